@@ -23,3 +23,7 @@
 //   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A read of a range cannot.
 //   - A dropped store keeps its files, also in backups. To erase one of them, a silo must have some store.
 package files
+
+// For maintainers: this package has only handles. Each method finds the silo's seam.Host through the caller's engine, and passes
+// the request on. Package internal/host implements that, and package seam has the types that both share with the silo. A store
+// is a declared collection of files, and not the data directory of a silo.

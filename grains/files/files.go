@@ -88,7 +88,7 @@ func kindOf(name string, l Limits, checkKey func(string) error) grains.Kind {
 	return wire.NewFilesKind(seam.Prefix+name, s)
 }
 
-// File is the place of one file in a store. Its methods may be called from any goroutine, but not inside an atomic block.
+// File is the handle of one key in a store. Its methods may be called from any goroutine, but not inside an atomic block.
 // No rule applies to them.
 type File struct {
 	engine wire.Engine

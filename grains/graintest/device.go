@@ -18,19 +18,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// A Device dials through Device.dial, on the edge node's own goroutines, and gets a pipe to a silo in memory. Tests cause
+// faults by closing that pipe, by refusing to dial, or by dropping what is read from it. Cluster.mu guards all of that state
+// but losesAnswers.
+
 // Device is an edge node whose store and connection are in memory. It has a real session with one silo, and goes to another
 // when that is killed or stopped. Pause, Partition, Drop and Delay do not touch its connection. It is closed when the test
 // ends.
 type Device struct {
 	*edge.Node
-	cluster   *Cluster
-	principal string
-	config    edge.Config
-	store     *store.Memory
-	deaf      atomic.Bool
+	cluster      *Cluster
+	principal    string
+	config       edge.Config
+	store        *store.Memory
+	losesAnswers atomic.Bool
 
 	// These are guarded by cluster.mu.
-	off  bool
+	off  bool         // dial refuses
 	conn session.Conn // the last one
 	to   *member      // its silo
 }
@@ -78,7 +82,7 @@ func (d *Device) open() {
 
 // try has the node dial now.
 func (d *Device) try() {
-	if !d.deaf.Load() {
+	if !d.losesAnswers.Load() {
 		_, _ = d.Online(d.cluster.t.Context()) // Status says why it stays offline
 	}
 }
@@ -103,15 +107,15 @@ func (d *Device) Disconnect() {
 
 // LoseAnswers loses all that silos send to the device, until Connect. What the device sends still arrives. The node gives its
 // session up after ten seconds, and gets no new one.
-func (d *Device) LoseAnswers() { d.deaf.Store(true) }
+func (d *Device) LoseAnswers() { d.losesAnswers.Store(true) }
 
 // Connect undoes Disconnect and LoseAnswers. The device is then online, if a silo serves and admits it. Connect does not wait
 // for its changes to arrive: Flush does.
 func (d *Device) Connect() {
 	d.cluster.t.Helper()
-	if d.deaf.Load() {
+	if d.losesAnswers.Load() {
 		d.Disconnect() // a session cannot go on with a gap
-		d.deaf.Store(false)
+		d.losesAnswers.Store(false)
 	}
 	d.cluster.mu.Lock()
 	d.off = false
@@ -156,7 +160,7 @@ func (d *Device) dial(_ context.Context, url string) (session.Conn, error) {
 	case m.reachable == nil:
 		return nil, errSiloDown
 	}
-	d.conn, d.to = &lossy{Conn: m.reachable.EdgePipeWith(d.who()), deaf: &d.deaf}, m
+	d.conn, d.to = &lossy{Conn: m.reachable.EdgePipeWith(d.who()), losesAnswers: &d.losesAnswers}, m
 	return d.conn, nil
 }
 
@@ -177,16 +181,16 @@ func (d *Device) cut() {
 	}
 }
 
-// lossy is a device's end of a connection. It gets nothing while deaf is set, or after Close.
+// lossy is a device's end of a connection. It drops what it reads while losesAnswers is set, or after Close.
 type lossy struct {
 	session.Conn
-	deaf   *atomic.Bool
-	closed atomic.Bool
+	losesAnswers *atomic.Bool
+	closed       atomic.Bool
 }
 
 func (l *lossy) Read(ctx context.Context) ([]byte, error) {
 	for {
-		if frame, err := l.Conn.Read(ctx); err != nil || !l.deaf.Load() && !l.closed.Load() {
+		if frame, err := l.Conn.Read(ctx); err != nil || !l.losesAnswers.Load() && !l.closed.Load() {
 			return frame, err
 		}
 	}

@@ -92,7 +92,7 @@ type exploration struct {
 	invariant func(ctx context.Context, c *Cluster) error
 }
 
-// finding is a run whose invariant does not hold.
+// finding is a seed that has failed, with the faults that happened.
 type finding struct {
 	seed    uint64
 	err     error
@@ -113,7 +113,8 @@ func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
 	return nil
 }
 
-// aftermath is longer than a lease. A silo may serve when the last fault ends, and lose its lease a moment later.
+// aftermath is the wait between the last fault and the check of the invariant. It is longer than a lease: a silo may serve
+// when the last fault ends, and lose its lease a moment later.
 const aftermath = 3 * time.Second
 
 // tryWithin bounds a program, by the simulated clock.
@@ -130,7 +131,7 @@ func (e exploration) try(t *testing.T, seed uint64) *finding {
 	c := StartWith(t, e.config)
 	ctx, cancel := context.WithTimeout(t.Context(), tryWithin)
 	defer cancel()
-	d := &disturbance{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, began: time.Now()}
+	d := &faultInjector{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, began: time.Now()}
 	defer func() {
 		if t.Failed() { // by the program itself, or because the cluster has not recovered
 			t.Log(finding{seed, errors.New("the test has failed"), d.history}.text(t))
@@ -156,8 +157,8 @@ func (e exploration) try(t *testing.T, seed uint64) *finding {
 	return nil
 }
 
-// disturbance is what happens to one cluster.
-type disturbance struct {
+// faultInjector causes random faults in one cluster, on a goroutine of its own, and records them.
+type faultInjector struct {
 	*Cluster
 	r       *rand.Rand
 	kinds   Fault
@@ -165,12 +166,12 @@ type disturbance struct {
 	history []string
 }
 
-func (d *disturbance) note(format string, args ...any) {
+func (d *faultInjector) note(format string, args ...any) {
 	d.history = append(d.history, fmt.Sprintf("%9v  %s", time.Since(d.began).Round(time.Millisecond), fmt.Sprintf(format, args...)))
 }
 
 // run lets one fault happen after the other, and leaves the cluster whole.
-func (d *disturbance) run(stop <-chan struct{}) {
+func (d *faultInjector) run(stop <-chan struct{}) {
 	var all []Fault
 	for f := Kills; f < AllFaults; f <<= 1 {
 		if d.kinds&f != 0 {

@@ -1,12 +1,3 @@
-// Package graintest runs whole clusters inside tests: silos and a client in one process, in memory. It works inside
-// testing/synctest, where leases and timeouts take no time, and [Cluster.Advance] lets months pass.
-//
-//	func TestPurchase(t *testing.T) {
-//		c := graintest.Start(t, 3, wine.Shop(labels))
-//		c.Kill(0)
-//		_, err := wine.GetUser(c, "alice").Purchase(t.Context(), "100062")
-//		require.ErrorIs(t, err, wine.ErrNoMoney)
-//	}
 package graintest
 
 import (
@@ -35,6 +26,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
+// This file starts, stops and restarts the silos of a Cluster, and waits for them to settle. A silo keeps its address and
+// its silo.Memory across restarts, so it finds what it had made durable. Helpers fail the test in place of returning an
+// error.
+
 // Cluster is a cluster in memory. It is also a client of that cluster, and so a grains.Caller. It is stopped when the
 // test ends. If the test fails, its output contains the last 256 KiB of what the cluster logged, from warnings on.
 type Cluster struct {
@@ -52,6 +47,7 @@ type Cluster struct {
 	operator *cluster.Operator // nil until a test asks for it
 }
 
+// member is one silo of the cluster, across its restarts.
 type member struct {
 	config silo.Config
 	silo   *silo.Silo // nil while it is down
@@ -227,7 +223,8 @@ func (c *Cluster) Settle() {
 	require.Eventually(c.t, func() bool { return c.settled(c.View()) }, 2*timeout, 50*time.Millisecond, "waiting for the silos that are up to share the slots")
 }
 
-// settled trusts a membership only if it is the newest at every silo. An older one may list a run that has ended, or a move.
+// settled trusts a membership only if it is the newest at every silo. An older one may list an incarnation that has ended,
+// or a move.
 func (c *Cluster) settled(table *view.Table) bool {
 	if !c.shareSlots(table) {
 		return false
@@ -332,7 +329,8 @@ func (c *Cluster) Restart(i int) {
 	require.NotNil(c.t, m.silo)
 }
 
-// Operator returns an operator of the cluster, to test what you do with backups and stored values. It is closed with the cluster.
+// Operator returns an administrator's client of the cluster, to test what you do with backups and stored values. It is
+// closed with the cluster.
 func (c *Cluster) Operator() *cluster.Operator {
 	c.t.Helper()
 	c.mu.Lock()
@@ -351,7 +349,7 @@ func (c *Cluster) stop() {
 	c.Heal()
 	if c.operator != nil {
 		if err := c.operator.Close(); err != nil {
-			c.t.Errorf("closing the operator: %v", err)
+			c.t.Errorf("closing the cluster.Operator: %v", err)
 		}
 	}
 	if c.Client != nil {
@@ -366,8 +364,8 @@ func (c *Cluster) stop() {
 	}
 }
 
-// output keeps the end of what is logged until the test ends, when a test that has failed shows it. Connections of
-// the log may end later, with a line in their log, and a test panics when something is written to it then.
+// output keeps the end of the cluster's log, and prints it when a test ends that has failed. It drops what is written later:
+// connections may still log as they close, and writing to a test that has ended panics.
 type output struct {
 	mu   sync.Mutex
 	of   testing.TB // nil at the end

@@ -25,26 +25,26 @@ import (
 type Regions struct {
 	t testing.TB
 
-	mu       sync.Mutex
-	clusters map[string]*Cluster
-	apart    []string           // the regions that are cut off
-	lines    context.Context    // the requests between regions end with it
-	hangUp   context.CancelFunc // ends lines
-	turn     int                // chooses the silo of a request
+	mu         sync.Mutex
+	clusters   map[string]*Cluster
+	cutOff     []string           // the regions that are cut off
+	links      context.Context    // the requests between regions end with it
+	breakLinks context.CancelFunc // ends links
+	requests   int                // chooses the silo of a request
 }
 
 // StartRegions starts a cluster for each name, all with one Config, and links them.
 func StartRegions(t testing.TB, config Config, names ...string) *Regions {
 	t.Helper()
 	r := &Regions{t: t, clusters: map[string]*Cluster{}}
-	r.lines, r.hangUp = context.WithCancel(context.Background())
+	r.links, r.breakLinks = context.WithCancel(context.Background())
 	addresses, secret, network := map[string]string{}, rand.Text()+rand.Text(), silo.NewNetwork()
 	for _, name := range names {
 		addresses[name] = "https://" + name
 	}
 	require.Len(t, addresses, len(names), "each region needs a name of its own")
 	for _, name := range names {
-		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: line{r, name}}
+		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: regionTransport{r, name}}
 		c := startOn(t, config, network.Another(), region)
 		r.mu.Lock()
 		r.clusters[name] = c
@@ -71,19 +71,19 @@ func (r *Regions) Cut(names ...string) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.hangUp()
-	r.apart = slices.Clone(names)
-	r.lines, r.hangUp = context.WithCancel(context.Background())
+	r.breakLinks()
+	r.cutOff = slices.Clone(names)
+	r.links, r.breakLinks = context.WithCancel(context.Background())
 }
 
 // Heal undoes Cut. It does not wait: the links come back within two seconds.
 func (r *Regions) Heal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, name := range r.apart {
+	for _, name := range r.cutOff {
 		r.clusters[name].network.Wake()
 	}
-	r.apart = nil
+	r.cutOff = nil
 }
 
 // route returns the next silo of a region that is up, as a load balancer would, or nil.
@@ -91,22 +91,22 @@ func (r *Regions) route(from, to string) (*silo.Silo, context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c := r.clusters[to]
-	if c == nil || slices.Contains(r.apart, from) != slices.Contains(r.apart, to) {
+	if c == nil || slices.Contains(r.cutOff, from) != slices.Contains(r.cutOff, to) {
 		return nil, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for range c.silos {
-		r.turn++
-		if s := c.silos[r.turn%len(c.silos)].reachable; s != nil {
-			return s, r.lines
+		r.requests++
+		if s := c.silos[r.requests%len(c.silos)].reachable; s != nil {
+			return s, r.links
 		}
 	}
 	return nil, nil
 }
 
-// line carries the requests of one region to the others.
-type line struct {
+// regionTransport carries the requests of one region to the others.
+type regionTransport struct {
 	regions *Regions
 	from    string
 }
@@ -114,13 +114,13 @@ type line struct {
 var errRegionAway = errors.New("the region is cut off, or none of its silos is up")
 
 // RoundTrip implements http.RoundTripper.
-func (l line) RoundTrip(request *http.Request) (*http.Response, error) {
-	s, lines := l.regions.route(l.from, request.URL.Host)
+func (l regionTransport) RoundTrip(request *http.Request) (*http.Response, error) {
+	s, links := l.regions.route(l.from, request.URL.Host)
 	if s == nil {
 		return nil, errRegionAway
 	}
 	ctx, cancel := context.WithCancel(request.Context())
-	unlink := context.AfterFunc(lines, cancel)
+	unlink := context.AfterFunc(links, cancel)
 	body, out := io.Pipe()
 	w := &streamed{Writer: out, response: http.Response{Header: http.Header{}, Body: body}, began: make(chan struct{})}
 	context.AfterFunc(ctx, func() { out.Close() })

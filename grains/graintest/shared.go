@@ -7,11 +7,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// queryPackage is among the imports of a schema if the Shared of its package has that schema too.
+// queryPackage is the import path of package query. Generated code has two lists of kinds: Grains for silos, and Shared for
+// clients and devices. Grains always has the schema, and Shared only if the application's package imports queryPackage.
 const queryPackage = "github.com/martinelli-go/martinelli/grains/query"
 
-// asShared takes from variables and views the schema that the Shared of their package lacks. Otherwise a query at a client or a
-// device would pass its test, and fail in production.
+// asShared returns the kinds for the test's client and devices. It removes the schema from the variables and views that
+// would lack it in Shared. Otherwise a query at a client or a device would pass its test, and fail in production.
 func asShared(kinds []grains.Kind) []grains.Kind {
 	kinds = slices.Clone(kinds)
 	isQuery := func(imported *wire.Schema) bool { return imported.Package == queryPackage }

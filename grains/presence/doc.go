@@ -43,3 +43,12 @@
 //
 // Watch returns version, peers, and the ids that are gone. If it returns whole, all others are gone.
 package presence
+
+// For maintainers: presence.go has the declarations, kind.go the three methods and their messages, member.go the caller's side,
+// and room.go the grain.
+//
+// # Terms
+//
+// A member is one visit of a room, from Enter to Leave. It shows a value, and watches those of the others. A peer here is another
+// member as a watcher sees it. A room's version counts its changes. A showing is the argument of Show and Hide, and news is the
+// answer of Watch. A session is a connection through Silo.Edges or Silo.API.

@@ -7,8 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// grainc describes these methods and messages in the schema table (codegen/internal/check/presence.go). So Silo.API serves a
-// room as it does any grain.
+// A room is a grain whose kind is written by hand, in this file: its three methods, their messages, and kindOf. Members
+// (member.go) call the methods, and a room (room.go) serves them. grainc describes the same methods and messages in the
+// schema table (codegen/internal/check/presence.go). So Silo.API serves a room as it does any grain.
 
 // showing is the argument of Show and Hide.
 //
@@ -92,6 +93,6 @@ func kindOf[V any](name string, codec wire.Codec[V]) wire.Kind {
 		}
 		return codec.Append([]byte{}, v), nil
 	}}
-	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * lease}, shared.open, &show, &hide, &watch)
+	k := wire.NewKind(name, wire.KindOptions{Sealed: true, IdleAfter: 2 * valueLifetime}, shared.open, &show, &hide, &watch)
 	return wire.NewPresenceKind(name, k.Grain(), codec)
 }

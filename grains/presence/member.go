@@ -16,10 +16,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the caller's side of a room. Set only stores the value. One goroutine for each member, run, sends the newest
+// value and repeats it every renewEvery, until the member leaves. Others polls the room's Watch on its caller's goroutine,
+// and applies each answer to its own copy of the peers.
+
 const (
-	pace       = 50 * time.Millisecond // between two changes that a member sends, and two that it fetches
-	retryPause = time.Second
-	leaveTime  = time.Second
+	minInterval = 50 * time.Millisecond // between two changes that a member sends, and two that it fetches
+	retryPause  = time.Second
+	leaveTime   = time.Second
 )
 
 // ErrLeft is the error of [Member.Set] after the member has left.
@@ -41,7 +45,7 @@ type Member[V any] struct {
 	codec wire.Codec[V]
 	life  context.Context
 	end   context.CancelFunc
-	due   chan struct{} // one: the room may lack the value
+	due   chan struct{} // capacity 1: tells run that the room may lack the value
 	left  chan struct{} // closed when run has returned
 
 	mu    sync.Mutex
@@ -110,11 +114,11 @@ func (m *Member[V]) wake() {
 // run sends and renews the value until the member leaves.
 func (m *Member[V]) run() {
 	defer close(m.left)
-	s, mayShow := showing{Member: m.id}, false
+	s, mayBeShown := showing{Member: m.id}, false // mayBeShown: the room may have a value, so a Hide is needed
 	send := func(ctx context.Context, limit time.Duration) (err error) {
 		method := &show
 		if s.Value == nil {
-			if method = &hide; !mayShow {
+			if method = &hide; !mayBeShown {
 				return nil
 			}
 		}
@@ -122,18 +126,18 @@ func (m *Member[V]) run() {
 		defer cancel()
 		s.Number++
 		_, err = wire.Call(ctx, m.room, method, s)
-		mayShow = s.Value != nil || passes(err)
+		mayBeShown = s.Value != nil || isTransient(err)
 		return err
 	}
-	for pause := beat; m.await(pause); backoff.Sleep(m.life, pace) {
+	for pause := renewEvery; m.await(pause); backoff.Sleep(m.life, minInterval) {
 		m.mu.Lock()
 		s.Value = m.value
 		m.mu.Unlock()
-		err := send(m.life, beat)
+		err := send(m.life, renewEvery)
 		m.mu.Lock()
 		m.err = err
 		m.mu.Unlock()
-		if pause = beat; passes(err) {
+		if pause = renewEvery; isTransient(err) {
 			pause = retryPause
 		}
 	}
@@ -151,8 +155,8 @@ func (m *Member[V]) await(longest time.Duration) bool {
 	return m.life.Err() == nil
 }
 
-// passes says whether a call has failed for a reason that may go away by itself.
-func passes(err error) bool {
+// isTransient says whether a call has failed for a reason that may go away by itself.
+func isTransient(err error) bool {
 	lost := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
 	return lost && !errors.Is(err, wire.ErrTooLarge)
 }
@@ -170,11 +174,11 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 		peers, after := map[string]Peer[V]{}, uint64(0)
 		for first := true; ; first = false {
 			n, err := m.fetch(ctx, after)
-			pause := pace
+			pause := minInterval
 			switch {
 			case ctx.Err() != nil || m.life.Err() != nil:
 				return
-			case passes(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errWatchers.
+			case isTransient(err), errors.As(err, new(*wire.RemoteError)): // The only error of the method is errWatchers.
 				n, pause = news{Whole: true}, retryPause
 			case err != nil:
 				yield(nil, err)
@@ -192,7 +196,7 @@ func (m *Member[V]) Others(ctx context.Context) iter.Seq2[[]Peer[V], error] {
 }
 
 func (m *Member[V]) fetch(ctx context.Context, after uint64) (news, error) {
-	ctx, cancel := context.WithTimeout(ctx, lease)
+	ctx, cancel := context.WithTimeout(ctx, valueLifetime)
 	defer cancel()
 	return wire.Call(ctx, m.room, &watch, watching{m.id, after})
 }

@@ -14,18 +14,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the grain of a room. It keeps an entry for each member, in memory only. Each change raises the room's
+// version, and Watch returns the entries that have changed since the watcher's version, or waits for one. A value that is
+// not renewed is emptied, and its entry is removed later. All methods are readonly and run side by side, so room.mu guards
+// the state.
+
 const (
-	// beat is how often a member renews its value, and how long a watch waits.
-	beat = 5 * time.Second
-	// lease is how long a value lasts that is not renewed. Its empty seat lasts as long again.
-	lease = 3 * beat
+	// renewEvery is how often a member renews its value, and how long a watch waits.
+	renewEvery = 5 * time.Second
+	// valueLifetime is how long a value lasts that is not renewed. Its empty entry lasts as long again.
+	valueLifetime = 3 * renewEvery
 
 	maxValue    = 2 << 10 // bytes; a full room fits one message
-	maxSeats    = 256
+	maxEntries  = 256
 	maxWatchers = 1024
-	// few is what the principal of a session gets of a room that is half full.
-	few = 4
-	// maxHeld bounds the seats of such a principal in all rooms of a kind on a silo.
+	// fairShare is how many entries, or watchers, the sessions of one principal may have in a room that is half full.
+	fairShare = 4
+	// maxHeld bounds the entries of such a principal in all rooms of a kind on a silo.
 	maxHeld = 4096
 )
 
@@ -42,7 +47,7 @@ func checkSize(value []byte) error {
 	return nil
 }
 
-// tally counts places by principal. The zero value has none.
+// tally counts entries or watchers, in all and by principal. The zero value has none.
 type tally struct {
 	all int
 	of  map[string]int
@@ -58,9 +63,10 @@ func (t *tally) add(principal string, n int) {
 	}
 }
 
-// admits keeps half of the places for principals that have few.
+// admits says whether who may have one more, of most in all. Sessions get the second half only while their principal has
+// fewer than fairShare.
 func (t *tally) admits(who wire.Origin, most int) bool {
-	return t.all < most && (t.all < most/2 || !who.Session || t.of[who.Principal] < few)
+	return t.all < most && (t.all < most/2 || !who.Session || t.of[who.Principal] < fairShare)
 }
 
 // rooms is what the rooms of one kind share.
@@ -73,9 +79,10 @@ type rooms struct {
 }
 
 func (all *rooms) open(*wire.Grain) *room {
-	// Each activation counts from elsewhere, so it tells the versions of another from its own. JavaScript holds them exactly.
+	// Each activation begins at a random version, so it can tell another activation's versions from its own. They stay below
+	// 2^53, so JavaScript holds them exactly.
 	first := 1 + rand.Uint64N(1<<52)
-	return &room{all: all, seats: map[string]*seat{}, version: first, horizon: first, changed: make(chan struct{})}
+	return &room{all: all, entries: map[string]*memberEntry{}, version: first, horizon: first, changed: make(chan struct{})}
 }
 
 func (all *rooms) take(who wire.Origin) bool {
@@ -99,18 +106,19 @@ type room struct {
 	wire.Grain
 	all *rooms
 
-	mu               sync.Mutex
-	seats            map[string]*seat // by ID
-	seated, watchers tally
-	version          uint64
-	horizon          uint64        // the seats have all changes after this version
-	changed          chan struct{} // closed at the next version
+	mu                   sync.Mutex
+	entries              map[string]*memberEntry // by ID
+	entryCount, watchers tally
+	version              uint64
+	horizon              uint64        // a watcher with an older version may have missed a removed entry, and gets the whole room
+	changed              chan struct{} // closed at the next version
 }
 
-// seat is the place of a member. Without a value it tells watchers that the member has gone, and keeps its late calls out.
-type seat struct {
+// memberEntry is what the room knows of one member. Without a value it tells watchers that the member has gone, and keeps
+// its late calls out.
+type memberEntry struct {
 	peer
-	number, version uint64
+	number, version uint64 // the Number of the member's last call, and the room's version when the value last changed
 	until           time.Time
 }
 
@@ -135,7 +143,7 @@ func (r *room) show(ctx context.Context, s showing) (err error) {
 
 func (r *room) hide(ctx context.Context, s showing) error {
 	s.Value = nil
-	_ = r.put(wire.OriginOf(ctx), s) // A member that gets no seat shows nothing.
+	_ = r.put(wire.OriginOf(ctx), s) // A member that gets no entry shows nothing.
 	return nil
 }
 
@@ -143,18 +151,18 @@ func (r *room) put(who wire.Origin, s showing) error {
 	id := idOf(who, s.Member)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at := r.seats[id]
+	at := r.entries[id]
 	switch {
 	case at != nil:
-	case !r.seated.admits(who, maxSeats):
+	case !r.entryCount.admits(who, maxEntries):
 		return errFull
 	case !r.all.take(who):
 		return errHeld
 	default:
-		at = &seat{peer: peer{ID: id, Principal: who.Principal}}
-		r.seats[id] = at
-		r.seated.add(who.Principal, 1)
-		r.expireIn(lease, at)
+		at = &memberEntry{peer: peer{ID: id, Principal: who.Principal}}
+		r.entries[id] = at
+		r.entryCount.add(who.Principal, 1)
+		r.expireIn(valueLifetime, at)
 	}
 	if s.Number >= at.number {
 		at.number = s.Number
@@ -163,9 +171,9 @@ func (r *room) put(who wire.Origin, s showing) error {
 	return nil
 }
 
-// set renews a seat; r.mu is held.
-func (r *room) set(at *seat, value []byte) {
-	at.until = time.Now().Add(lease)
+// set renews an entry, and wakes the watchers if its value changes; r.mu is held.
+func (r *room) set(at *memberEntry, value []byte) {
+	at.until = time.Now().Add(valueLifetime)
 	if (value == nil) == (at.Value == nil) && bytes.Equal(value, at.Value) {
 		return
 	}
@@ -175,8 +183,9 @@ func (r *room) set(at *seat, value []byte) {
 	r.changed = make(chan struct{})
 }
 
-// expireIn looks after a seat until it is gone. The timer is not the grain's, so it frees the seat however the activation ends.
-func (r *room) expireIn(d time.Duration, at *seat) {
+// expireIn sets the timer of an entry, which sets itself again until the entry is removed. It is no timer of the grain, so
+// it frees the entry however the activation ends.
+func (r *room) expireIn(d time.Duration, at *memberEntry) {
 	time.AfterFunc(d, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -185,19 +194,19 @@ func (r *room) expireIn(d time.Duration, at *seat) {
 			r.expireIn(left, at)
 		case at.Value != nil:
 			r.set(at, nil)
-			r.expireIn(lease, at)
+			r.expireIn(valueLifetime, at)
 		default:
-			delete(r.seats, at.ID)
+			delete(r.entries, at.ID)
 			r.horizon = max(r.horizon, at.version)
-			r.seated.add(at.Principal, -1)
+			r.entryCount.add(at.Principal, -1)
 			r.all.give(at.Principal)
 		}
 	})
 }
 
-// watch answers when there is news, or after a beat. The room keeps nothing for a reader between two calls.
+// watch answers when there is news, or after renewEvery. The room keeps nothing for a reader between two calls.
 func (r *room) watch(ctx context.Context, w watching) (news, error) {
-	who, wait := wire.OriginOf(ctx), beat
+	who, wait := wire.OriginOf(ctx), renewEvery
 	if end, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(end)/2)
 	}
@@ -228,9 +237,11 @@ func (r *room) await(ctx context.Context) bool {
 	return changed != r.changed && ctx.Err() == nil
 }
 
+// since returns the changes after a version, without those of the member own; r.mu is held. It returns the whole room for a
+// version that is too old, or of another activation.
 func (r *room) since(version uint64, own string) news {
 	n := news{Version: r.version, Whole: version < r.horizon || version > r.version}
-	for id, at := range r.seats {
+	for id, at := range r.entries {
 		switch {
 		case id == own, !n.Whole && at.version <= version:
 		case at.Value != nil:

@@ -21,32 +21,32 @@ func TestSeatsAreBoundedAndFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := &rooms{recode: func(b []byte) ([]byte, error) { return b, nil }}
 		fill := func(r *room, principal any) (n int) {
-			for n <= maxSeats && r.show(as(principal), showing{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
+			for n <= maxEntries && r.show(as(principal), showing{Member: fmt.Sprint(n), Value: make([]byte, maxValue)}) == nil {
 				n++
 			}
 			return n
 		}
 		r := all.open(nil)
-		require.Equal(t, maxSeats/2, fill(r, "greedy"))
-		for i := range maxSeats / 2 / few {
-			require.Equal(t, few, fill(r, i))
+		require.Equal(t, maxEntries/2, fill(r, "greedy"))
+		for i := range maxEntries / 2 / fairShare {
+			require.Equal(t, fairShare, fill(r, i))
 		}
 		require.Zero(t, fill(r, "late"))
 		n, err := r.watch(as("late"), watching{})
 		require.NoError(t, err)
-		require.Len(t, n.Peers, maxSeats)
+		require.Len(t, n.Peers, maxEntries)
 		require.Less(t, len(newsCodec.Append(nil, n)), 1<<20)
 
-		held := maxSeats / 2
+		held := maxEntries / 2
 		for range 40 {
 			held += fill(all.open(nil), "greedy")
 		}
 		require.Equal(t, maxHeld, held)
 
-		time.Sleep(2*lease + time.Second)
+		time.Sleep(2*valueLifetime + time.Second)
 		synctest.Wait()
-		require.Empty(t, r.seats)
-		require.Empty(t, r.seated.of)
+		require.Empty(t, r.entries)
+		require.Empty(t, r.entryCount.of)
 		require.Empty(t, all.held.of)
 	})
 }
@@ -65,7 +65,7 @@ func TestWatchersAreBoundedAndFreed(t *testing.T) {
 		synctest.Wait()
 		require.ErrorIs(t, try("greedy", 0), errWatchers)
 		require.NoError(t, try("modest", 0))
-		time.Sleep(beat + time.Second)
+		time.Sleep(renewEvery + time.Second)
 		require.NoError(t, try("greedy", 0))
 	})
 }

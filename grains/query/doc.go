@@ -32,3 +32,7 @@
 // A query cannot use a field with the tag json:"-", and ignores such fields inside a struct that it compares. But it
 // cannot compare a whole element of a set, or a whole key of a map, that has one: name the other fields instead.
 package query
+
+// For maintainers: query.go, field.go and reflect.go only build the JSON of a query. source.go and origin.go read the source,
+// encode its rows, and pass them to package eval, which does the filtering and ordering. An operator here is that of a
+// condition, such as "eq". A page that stays small is a program for the browser.

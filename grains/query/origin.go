@@ -34,6 +34,7 @@ type origin struct {
 
 func (o origin) named(err error) error { return fmt.Errorf("query of %.300v: %w", o.id, err) }
 
+// compile checks the JSON of a query against the schema of the source, and returns its result over no rows.
 func (o origin) compile(kind wire.Kind, json string) (*eval.Result, error) {
 	described, types := kind.Schema()
 	if described == nil || kind.Table().Package == "" {
@@ -50,6 +51,7 @@ func (o origin) compile(kind wire.Kind, json string) (*eval.Result, error) {
 	return q.NewResult(), nil
 }
 
+// variableRows reads the whole state of a set or a map, and returns its rows.
 func (o origin) variableRows(ctx context.Context) ([]eval.Row, error) {
 	var state []byte
 	if err := o.engine.Read(ctx, o.id, func(object wire.Object) { state = object.State() }); err != nil {

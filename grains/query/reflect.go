@@ -30,7 +30,8 @@ func fieldOf(v reflect.Value, i int) reflect.Value {
 	return reflect.NewAt(v.Type().Field(i).Type, v.Field(i).Addr().UnsafePointer()).Elem()
 }
 
-// allocate sets the pointers in a value, so that a function can go through them. Behind are the types of those on the way.
+// allocate makes all pointers in a value point to new values, so that the function of FieldOf can go through them. behind
+// has the pointer types on the way here, which stops it in a recursive type.
 func allocate(v reflect.Value, behind []reflect.Type) {
 	switch {
 	case v.Kind() == reflect.Pointer && !slices.Contains(behind, v.Type()):

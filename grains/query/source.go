@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A Source answers a query at the caller, in three steps. open compiles the query against the schema (origin.go). The rows
+// of the variable or view are read, and applied to the eval.Result in their encoding. The rows of the page are then decoded.
+// Watch applies each later change to the same Result.
+
 // Source is a set, a map or a view at a place, whose rows have type E. The rows of a map are its entries. Its methods may be
 // called from any goroutine.
 //

@@ -9,12 +9,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A silo makes its Book when it starts. cluster/internal/guard then calls MayAccess or MayRead for each request of a client
+// or a device, from any goroutine. They look up the rules for the request's kind and action. One rule may allow the whole
+// request, or several may allow the parts of a write between them. The rules Admin and Others are tried last.
+
 // Book is the rules of a silo. It is exported for silos, with no compatibility promise.
 type Book struct {
 	about map[subject][]*Rule
 	ruled map[string]bool // the kinds that a rule is about
 }
 
+// subject is what rules are looked up by. The kind is "" for Admin and Others.
 type subject struct {
 	kind   string
 	action action
@@ -54,7 +59,7 @@ var (
 	errInBlock = errors.New("no rule allows it inside the caller's own atomic block. Call it outside, or add rules.InBlock, or rules.InBlockOf for a saga or a stream")
 )
 
-// verdict collects why rules have not allowed a request.
+// verdict is the decision about one request, on the grain, variable or view id. It collects why rules have not allowed it.
 type verdict struct {
 	*Book
 	ctx context.Context
@@ -69,13 +74,14 @@ func (v *verdict) note(err error) {
 	}
 }
 
-// Undecided says whether the error of a rule or a hook is no refusal.
+// Undecided says whether the error of a rule or a hook means that it could not decide, as when a read has failed. That is no
+// refusal.
 func Undecided(err error) bool {
 	return errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// whole says whether one rule allows all of the request.
-func (v *verdict) whole(kind string, a action) bool {
+// allowsWhole says whether one rule allows all of the request.
+func (v *verdict) allowsWhole(kind string, a action) bool {
 	for _, r := range v.about[subject{kind, a}] {
 		allows, err := r.admit(v.ctx, v.id.Key())
 		if v.note(err); allows == nil {
@@ -85,18 +91,18 @@ func (v *verdict) whole(kind string, a action) bool {
 			return true
 		}
 		given, _, err := r.parts(v.ctx)
-		if v.note(err); err == nil && v.each(given, allows) {
+		if v.note(err); err == nil && v.allowsEach(given, allows) {
 			return true
 		}
 	}
 	return false
 }
 
-// blank is a part that has no value to show to a Which. Any rule allows it whose Who has.
+// blank is a part that has no value to show to a Which. Any rule allows it whose Who has said yes.
 type blank struct{}
 
-// each says whether each part is allowed by one of some rules.
-func (v *verdict) each(parts []any, some ...allows) bool {
+// allowsEach says whether each part is allowed by one of some rules.
+func (v *verdict) allowsEach(parts []any, some ...allows) bool {
 	for _, part := range parts {
 		_, isBlank := part.(blank)
 		allowed := isBlank && len(some) > 0
@@ -112,9 +118,9 @@ func (v *verdict) each(parts []any, some ...allows) bool {
 	return true
 }
 
-// partly says whether rules allow all that a write gives and takes. The operation is decoded only for somebody who may do
-// a part of that.
-func (v *verdict) partly() bool {
+// allowsByParts says whether rules allow all that a write adds (gives) and removes (takes). Different rules may allow
+// different parts. The operation is decoded only if the Who of at least one such rule has said yes.
+func (v *verdict) allowsByParts() bool {
 	var admitted [2][]allows
 	var one *Rule
 	for i, a := range [...]action{gives, takes} {
@@ -130,12 +136,13 @@ func (v *verdict) partly() bool {
 	}
 	given, taken, err := one.parts(v.ctx)
 	v.note(err)
-	return err == nil && v.each(given, admitted[0]...) && v.each(taken, admitted[1]...)
+	return err == nil && v.allowsEach(given, admitted[0]...) && v.allowsEach(taken, admitted[1]...)
 }
 
-// end returns the error for a request, nil if it is allowed.
+// end returns the error for a request, or nil if it is allowed. If the rules about its kind have not allowed it, Admin may.
+// Others may too, for a kind without rules.
 func (v *verdict) end(allowed bool) error {
-	if allowed || v.whole("", everything) || !v.ruled[v.id.Kind()] && v.whole("", unruled) {
+	if allowed || v.allowsWhole("", everything) || !v.ruled[v.id.Kind()] && v.allowsWhole("", unruled) {
 		return nil
 	}
 	if v.why != nil {
@@ -148,15 +155,15 @@ func (v *verdict) end(allowed bool) error {
 func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 	if !a.Variable.IsZero() {
 		v := verdict{Book: b, ctx: ctx, id: a.Variable}
-		return v.end(v.whole(a.Variable.Kind(), writes) || v.partly())
+		return v.end(v.allowsWhole(a.Variable.Kind(), writes) || v.allowsByParts())
 	}
 	v := verdict{Book: b, ctx: ctx, id: a.Grain}
 	if a.Method == "" {
-		return v.end(v.whole(a.Grain.Kind(), commits))
+		return v.end(v.allowsWhole(a.Grain.Kind(), commits))
 	}
-	allowed := v.whole(a.Grain.Kind(), action(a.Method))
+	allowed := v.allowsWhole(a.Grain.Kind(), action(a.Method))
 	if allowed && wire.AskedOf(ctx).InBlock {
-		if allowed = v.whole(a.Grain.Kind(), locks); !allowed {
+		if allowed = v.allowsWhole(a.Grain.Kind(), locks); !allowed {
 			v.note(errInBlock)
 		}
 	}
@@ -169,13 +176,13 @@ func (b *Book) MayRead(ctx context.Context, r wire.Reading) error {
 	switch {
 	case r.View != "":
 		v.id = wire.NewID(r.View, "")
-		return v.end(v.whole(r.View, follows) || v.whole(r.View, groups))
+		return v.end(v.allowsWhole(r.View, follows) || v.allowsWhole(r.View, groups))
 	case r.Keys:
-		if r.Variable.Key() != "" && v.whole(r.Variable.Kind(), ranges) {
+		if r.Variable.Key() != "" && v.allowsWhole(r.Variable.Kind(), ranges) {
 			return nil
 		}
 		v.id = wire.NewID(r.Variable.Kind(), "")
-		return v.end(v.whole(r.Variable.Kind(), lists))
+		return v.end(v.allowsWhole(r.Variable.Kind(), lists))
 	}
-	return v.end(v.whole(r.Variable.Kind(), reads))
+	return v.end(v.allowsWhole(r.Variable.Kind(), reads))
 }

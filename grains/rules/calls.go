@@ -14,9 +14,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the rules about calls: of grains, and of the framework's grains behind streams and sagas. The action of such
+// a rule is the name of a method. A Which gets the call's decoded arguments as the request's only part.
+
 // Grain is a grain interface.
 type Grain interface{ GrainID() grains.ID }
 
+// kindOf returns the kind of the grains that get refers to. It makes a reference, and no call.
 func kindOf[K comparable, G Grain](get func(grains.Caller, K) G) string {
 	var key K
 	return get(wire.NewCaller(nil), key).GrainID().Kind()

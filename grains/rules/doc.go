@@ -76,3 +76,13 @@
 // Nothing is decoded until a hook asks for it. A hook that does not look at the operation is asked once for each variable of a
 // hand-in.
 package rules
+
+// For maintainers: each exported constructor returns a Rule about one kind (a declared grain, variable, view, stream, saga, room
+// or store of files). rules.go has what they share. A silo indexes its rules in a Book (book.go) when it starts, and asks that
+// about each request. The details of a request are in its context, as a wire.Asked.
+//
+// # Terms
+//
+// An action is what a request does, such as a read or the call of one method. A part is one element, amount or set of arguments
+// in a request, which a Which decides about. A write gives the parts that it adds, and takes those that it removes. A session is
+// a connection through Silo.Edges or Silo.API. The silos' port is the one on which silos talk to each other.

@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the types that applications write rules with, and newRule, in which all constructors end. newRule erases the
+// types of the key and the parts, so that a Book (book.go) can keep all rules together. Rule.admit parses the key and asks
+// the Who. It returns a function that asks each Which about one part.
+
 type caller = wire.AtCaller
 
 // Request is what a rule decides about. It is a grains.Caller, and reads variables as a grains.Hook does.
@@ -63,7 +67,8 @@ type Rule struct {
 	kind string
 	// actions returns what the rule allows of its kind, or what is wrong with the rule.
 	actions func(wire.Kind) ([]action, error)
-	// admit returns nil unless the rule is for the asker and the key.
+	// admit asks the rule's Who about the request and its key. After a yes it returns the function that decides about parts,
+	// and else nil.
 	admit func(ctx context.Context, key string) (allows, error)
 	// parts returns what the request gives and what it takes away. It is nil if the rule decides about whole requests.
 	parts func(ctx context.Context) (given, taken []any, err error)
@@ -76,6 +81,7 @@ type allows func(part any) (bool, error)
 type action string
 
 const (
+	// These begin with a space, so that no method has such a name.
 	reads   action = " read"
 	lists   action = " list"
 	ranges  action = " range"
@@ -100,7 +106,7 @@ func request[K comparable](ctx context.Context, key K) Request[K] {
 	return Request[K]{wire.NewCaller(a.Place), a.Origin.Principal, key, a.Origin.Session, a.InBlock, a.Claims}
 }
 
-// keyed returns a rule about a kind whose keys are texts.
+// keyed returns a rule whose Request.Key is parsed from the text of a key. For Single that text must be empty.
 //
 //go:noinline
 func keyed[K comparable, E any](name, kind string, actions func(wire.Kind) ([]action, error), who Who[K], which ...Which[K, E]) Rule {

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the rules about variables and views. Read and Write allow whole requests. The rules that partial makes, such
+// as Add and Remove, allow a write part by part. Package variable decodes the operation into what it adds (gives) and
+// removes (takes), and each of those parts needs a rule that allows it.
+
 // Read allows reading, watching and holding a variable. For a stream it allows reading events. For a saga it allows Status,
 // Data and Wait of a run. For a room of package presence it allows seeing the others, and for a store of package files downloading.
 func Read[K comparable, T any](v Declared[K, T], who Who[K]) Rule {

@@ -68,7 +68,9 @@ type lateCase struct {
 	then   [][]byte // those of the saves that overtake it
 }
 
-// run returns false if the save has made no more than passes requests.
+// run lets the first passes requests of a save through, and holds the next back. It then loads, makes the saves of c.then,
+// delivers the held request, and checks that the value has not changed. It returns false if the save had no request left to
+// hold.
 func (c lateCase) run(t *testing.T, p state.Provider, d *Delay, passes int) bool {
 	by := owner(fmt.Sprint(t.Name(), passes), 1)
 	now := load(t, p, by, name)[0]

@@ -12,6 +12,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// These cases of Run test a state.Lister. They are skipped for a provider that is none.
+
 func lister(t *testing.T, p state.Provider) state.Lister {
 	l, ok := p.(state.Lister)
 	if !ok {
@@ -51,6 +53,8 @@ func testList(t *testing.T, p state.Provider) {
 	}
 }
 
+// testListBeside lists while writers load and save. It waits until each grain has been saved once, so every list must have
+// them all.
 func testListBeside(t *testing.T, p state.Provider) {
 	const grains, writers, lists = 200, 4, 5
 	l := lister(t, p)

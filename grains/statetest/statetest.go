@@ -1,8 +1,3 @@
-// Package statetest tests providers of grains' durable state: see package grains/state.
-//
-//	func TestProvider(t *testing.T) {
-//		statetest.Run(t, func(t *testing.T) state.Provider { return newProvider(t) })
-//	}
 package statetest
 
 import (
@@ -223,15 +218,15 @@ func testModel(t *testing.T, p state.Provider) {
 	run := 0
 	rapid.Check(t, func(t *rapid.T) {
 		run++
-		type place struct{ grain, field int }
-		stored, tokens := map[place]state.Record{}, map[int]uint64{}
-		drawPlace := func() (place, state.Owner, state.Field) {
-			at := place{rapid.IntRange(0, 1).Draw(t, "grain"), rapid.IntRange(1, 2).Draw(t, "field")}
+		type fieldKey struct{ grain, field int }
+		stored, tokens := map[fieldKey]state.Record{}, map[int]uint64{}
+		drawField := func() (fieldKey, state.Owner, state.Field) {
+			at := fieldKey{rapid.IntRange(0, 1).Draw(t, "grain"), rapid.IntRange(1, 2).Draw(t, "field")}
 			return at, state.Owner{Grain: ID(fmt.Sprintf("%d-%d", run, at.grain)), Slot: 2*run + at.grain}, state.Field{Number: uint32(at.field), Name: "f"}
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"load": func(t *rapid.T) {
-				at, by, _ := drawPlace()
+				at, by, _ := drawField()
 				by.Token = rapid.Uint64Range(1, 5).Draw(t, "token")
 				all, err := p.Load(context.Background(), by, []state.Field{{Number: 1, Name: "f"}, {Number: 2, Name: "f"}})
 				if by.Token < tokens[at.grain] {
@@ -247,7 +242,7 @@ func testModel(t *testing.T, p state.Provider) {
 				tokens[at.grain] = by.Token
 			},
 			"save": func(t *rapid.T) {
-				at, by, f := drawPlace()
+				at, by, f := drawField()
 				if tokens[at.grain] == 0 {
 					t.Skip("nobody saves before there was a load")
 				}

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file carries a trace from the caller of a grain to the silo that runs the call. The Trace interceptor (trace.go)
+// calls inject before an outgoing call, and extract before an incoming one. Each header of the trace travels as a
+// grains.Value.
+
 // carrier is the values of a request, as a propagator writes and reads them.
 type carrier struct{ ctx context.Context }
 

@@ -38,7 +38,7 @@
 //	grains.collected            grains that left memory (grains.reason): idle, memory, requested
 //	grains.calls.waiting        calls that wait for their turn
 //	grains.calls.arguments      bytes of arguments of calls from elsewhere that run or wait
-//	grains.calls.refused        calls not executed (grains.reason): grain, silo, bytes, expired
+//	grains.calls.refused        calls not executed (grains.reason): grain, silo, bytes, node, expired
 //	grains.oneway.pending       one-way calls on their way, or waiting for their turn
 //	grains.oneway.calls         what became of them (grains.became): delivered, failed, undelivered, unknown, refused
 //	grains.messages.dropped     messages between nodes that were lost: no room, or no receiver
@@ -48,3 +48,6 @@
 // The calls of an atomic block are made again when the block is tried again, and each time they have spans and are
 // counted; see [grains.Interceptor]. The span of the call that began the block says whether the block has committed.
 package telemetry
+
+// For maintainers: trace.go, measure.go and log.go have the interceptors, and outcome.go classifies errors for all of them.
+// "Both sides" are Outgoing, where a call is made, and Incoming, where it runs. A stream here is a method that returns an iterator.

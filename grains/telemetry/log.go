@@ -55,7 +55,7 @@ func (c Config) attributes(call grains.CallInfo) []slog.Attr {
 // other interceptors see the error.
 func Recover(c Config) grains.Interceptor {
 	c = c.withDefaults()
-	panics := told(c.Meter.Meter(scope).Int64Counter("grains.panics", metric.WithUnit("{call}"),
+	panics := reportFailure(c.Meter.Meter(scope).Int64Counter("grains.panics", metric.WithUnit("{call}"),
 		metric.WithDescription("Calls of grains that panicked here.")))
 	return func(ctx context.Context, call grains.CallInfo, next func(context.Context) error) (err error) {
 		defer func() {

@@ -24,19 +24,20 @@ func Measure(c Config) grains.Interceptor {
 	meter := c.withDefaults().Meter.Meter(scope)
 	histogram := func(name, what string) metric.Float64Histogram {
 		h, err := meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(what), metric.WithExplicitBucketBoundaries(bounds...))
-		return told(h, err)
+		return reportFailure(h, err)
 	}
 	m := &meters{
 		client: histogram("rpc.client.call.duration", "How long calls of grains take that are made here."),
 		server: histogram("rpc.server.call.duration", "How long calls of grains take that run here."),
-		active: told(meter.Int64UpDownCounter("grains.calls.active", metric.WithUnit("{call}"),
+		active: reportFailure(meter.Int64UpDownCounter("grains.calls.active", metric.WithUnit("{call}"),
 			metric.WithDescription("Calls of grains that are under way here."))),
 	}
 	return m.around
 }
 
-// told tells OpenTelemetry's own handler of an instrument that could not be made; it does nothing then.
-func told[I any](instrument I, err error) I {
+// reportFailure returns an instrument. If that could not be made, it passes err to OpenTelemetry's error handler, and the
+// instrument does nothing.
+func reportFailure[I any](instrument I, err error) I {
 	if err != nil {
 		otel.Handle(err)
 	}
@@ -46,12 +47,12 @@ func told[I any](instrument I, err error) I {
 type meters struct {
 	client, server metric.Float64Histogram
 	active         metric.Int64UpDownCounter
-	// sets are the attributes of what has been seen, by of: as many as there are methods, times outcomes.
+	// sets caches the attributes of each seriesKey that has been seen: as many as there are methods, times outcomes.
 	sets sync.Map
 }
 
-// of is what measurements are told apart by: no key of a grain is among it.
-type of struct {
+// seriesKey identifies one series of measurements. It never has the key of a grain.
+type seriesKey struct {
 	kind, method string
 	incoming     bool
 	outcome      Outcome // "" for active
@@ -59,7 +60,7 @@ type of struct {
 }
 
 func (m *meters) around(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
-	o := of{kind: c.Grain.Kind(), method: c.Method, incoming: c.Incoming}
+	o := seriesKey{kind: c.Grain.Kind(), method: c.Method, incoming: c.Incoming}
 	active := m.set(o)
 	m.active.Add(ctx, 1, active)
 	began := time.Now()
@@ -80,8 +81,8 @@ func (m *meters) around(ctx context.Context, c grains.CallInfo, next func(contex
 	return err
 }
 
-// set is the option that says what a measurement is of.
-func (m *meters) set(o of) metric.MeasurementOption {
+// set returns the attributes of a series, as an option for an instrument.
+func (m *meters) set(o seriesKey) metric.MeasurementOption {
 	if s, ok := m.sets.Load(o); ok {
 		return s.(metric.MeasurementOption)
 	}

@@ -4,8 +4,9 @@ import "context"
 
 type absentKey struct{}
 
-// ExpectAbsent returns a context under which a block takes a state that is not in memory for absent, and does not load it. The
-// ledger validates that like any read. Use it in a first attempt only, or a block that is wrong would never end.
+// ExpectAbsent returns a context under which an atomic block assumes that a state which is not in memory does not exist, and
+// does not load it. The ledger validates that assumption like any read. Use it in the first attempt only: a block that
+// assumes wrongly in each attempt would never end.
 func ExpectAbsent(ctx context.Context) context.Context {
 	return context.WithValue(ctx, absentKey{}, true)
 }

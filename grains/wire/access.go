@@ -1,6 +1,7 @@
 package wire
 
-// Access is something that is asked for from outside the silos; see grains.Call.
+// Access is a call or a write that a client or a device asks for, as rules and hooks see it; see grains.Call. A write has a
+// Variable. A Grain without a Method is a change of that grain in the client's own atomic block.
 type Access struct {
 	Principal string
 	Grain     ID
@@ -22,7 +23,8 @@ func (a Access) String() string {
 	return who + " calling " + a.Grain.String() + "." + a.Method
 }
 
-// Reading is something that is read from outside the silos; see grains.Reading.
+// Reading is a read that a client or a device asks for, as rules and hooks see it; see grains.Reading. It is of a View, of
+// the Keys of a family, or else of one Variable.
 type Reading struct {
 	Principal string
 	Variable  ID

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// What generated encoders are made of. They write the tag of a field themselves, as constant bytes, and leave
-// fields that are zero out.
+// This file has the building blocks of the encoders that grainc writes. The format is protobuf's. Those encoders write the
+// tag of a field themselves, as constant bytes, and leave out fields that are zero. For a nested message they reserve one
+// byte for its length, append the content, and then call Sealed to fill the length in.
 
 // maxScratch is the largest buffer that is kept for the next encoding.
 const maxScratch = 64 << 10
 
-// Scratch is a buffer that lasts for one encoding. Encoders that begin with nothing use one, so that their
-// only allocation is that of the result, which has no byte too many.
+// Scratch is a pooled buffer that lasts for one encoding. Encoders that have no buffer to append to use one, so that their
+// only allocation is the copy of the result.
 type Scratch struct{ b []byte }
 
 var scratches = sync.Pool{New: func() any { return &Scratch{make([]byte, 0, 512)} }}
@@ -22,10 +23,11 @@ var scratches = sync.Pool{New: func() any { return &Scratch{make([]byte, 0, 512)
 // NewScratch returns an empty Scratch, for the caller alone until Copy.
 func NewScratch() *Scratch { return scratches.Get().(*Scratch) }
 
-// Bytes is empty, and what the encoding is to be appended to.
+// Bytes returns the empty slice to append the encoding to.
 func (s *Scratch) Bytes() []byte { return s.b[:0] }
 
-// Copy returns a copy of b, to which Bytes has grown, and gives the scratch back; of no bytes it returns nil.
+// Copy returns a copy of b, the slice that has grown out of Bytes, and puts the scratch back into the pool. It returns nil
+// if b is empty.
 func (s *Scratch) Copy(b []byte) []byte {
 	c := append([]byte(nil), b...)
 	s.release(b)
@@ -82,7 +84,8 @@ func AppendMoment(b []byte, v time.Time) []byte {
 	return b
 }
 
-// Sealed writes the length of b[at:], for which one byte is kept before it.
+// Sealed writes the length of b[at:] into the byte that was reserved at b[at-1]. If the length needs more bytes, it moves
+// the content.
 func Sealed(b []byte, at int) []byte {
 	if size := len(b) - at; size < 1<<7 {
 		b[at-1] = byte(size)
@@ -101,8 +104,8 @@ func sealLong(b []byte, at int) []byte {
 	return b
 }
 
-// SealedUnlessEmpty is Sealed where something follows the head of a field, which has that many bytes and begins at from; else
-// the field is left out.
+// SealedUnlessEmpty finishes the field that begins at b[from], whose tag and reserved length byte take head bytes. If
+// content follows them, it calls Sealed. Otherwise it removes the field.
 func SealedUnlessEmpty(b []byte, from, head int) []byte {
 	if len(b) == from+head {
 		return b[:from]

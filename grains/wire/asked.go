@@ -8,25 +8,34 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// Asked is the context of a hook or a rule. It has what Access and Reading leave out, because programs compare those.
-// Nothing in it is decoded until somebody asks for it.
+// A silo puts a request of a client or a device into an Asked before it asks rules and hooks whether to allow it. Package
+// gateway and other endpoints fill in the request, and cluster/internal/guard does the asking. Packages rules and grains
+// find the Asked in their context with AskedOf, and decode the operation or the arguments only if the application wants
+// them.
+
+// Asked is the context of a hook or a rule, and describes the request that it decides about. It has what Access and Reading
+// leave out so that programs can compare those with ==. Nothing in it is decoded until somebody asks for it.
 type Asked struct {
 	context.Context
-	Origin  Origin
-	Claims  *Claims
+	Origin Origin
+	Claims *Claims
+	// InBlock says that the request is a part of an atomic block.
 	InBlock bool
 	// Judged says that rules have allowed each part of the block that is about to commit.
-	Judged  bool
+	Judged bool
+	// Written has the variables that the asker's session has changed lately. Reads of those must show the changes.
 	Written Written
 
-	// Variable and Op are those of a write. Op may be prepared, by somebody who is not trusted.
+	// Variable and Op describe a write: the variable, and the encoded operation. The sender may have prepared Op, and is not
+	// trusted.
 	Variable ID
 	Op       []byte
-	// Before returns the earlier operations of the same block. It may be nil.
+	// Before returns the operations on a variable that come before Op in the same block. It may be nil.
 	Before func(ID) [][]byte
 	// Names translates the dots of a device. It may be nil.
 	Names func(crdt.Run, func(crdt.Run)) error
-	// Admits says why replicas would refuse an operation of the device, or have it wait. It is nil unless Op is handed in.
+	// Admits returns why replicas would refuse an operation of the device, or make it wait. It is nil unless a device has
+	// handed Op in.
 	Admits func(ctx context.Context, op []byte) error
 	// Reads is told of each variable that is read at Place, from any goroutine. It may be nil.
 	Reads func(ID)
@@ -36,22 +45,24 @@ type Asked struct {
 	Method Handler
 	Args   []byte
 
-	// Weigh, if it is set, says why Op must not be decoded. It is called before that.
+	// Weigh, if it is set, is called before Op is decoded. Its error says that Op must not be decoded: see weigh.go.
 	Weigh func() error
-	// Early says that Op and Args have not come yet. Only the Who of rules is asked, and a refusal counts unless it has Looked.
+	// Early says that Op and Args have not come yet. Only the Who functions of rules are asked then. Their refusal is final
+	// unless Looked is set.
 	Early bool
 
 	// Group is the encoded key of the group of View that is read, and nil for the whole view.
 	View  string
 	Group []byte
 
-	// Place is set by the silo before it asks.
+	// Place is where rules and hooks read variables. The silo sets it before it asks.
 	Place HookPlace
-	// Looked is set when the answer may depend on Op or Args, and Doubt when it may depend on a replica that lags.
+	// Looked is set when a rule or a hook has asked for Op or Args, so its answer may depend on them. Doubt is set when it
+	// has read a replica, which may lag.
 	Looked, Doubt atomic.Bool
 }
 
-// HookPlace is where hooks read.
+// HookPlace is the engine through which rules and hooks read.
 type HookPlace interface {
 	Engine
 	// Peek is Read without the changes that the asker has made lately, or is making.
@@ -66,13 +77,14 @@ func Asking(ctx context.Context, a *Asked) context.Context {
 	return a
 }
 
-// AskedOf returns what the hook of ctx is asked about, nil outside of hooks.
+// AskedOf returns the request that a rule or a hook with that context decides about. It is nil for other contexts.
 func AskedOf(ctx context.Context) *Asked {
 	a, _ := ctx.Value(askedKey{}).(*Asked)
 	return a
 }
 
-// Value implements context.Context. The calls of a hook are not the client's own.
+// Value implements context.Context. It gives the hook the origin and the claims of the asker. Calls that the hook makes
+// carry the request's values, but do not count as made directly by the client.
 func (a *Asked) Value(key any) any {
 	switch key.(type) {
 	case askedKey:
@@ -85,7 +97,8 @@ func (a *Asked) Value(key any) any {
 	return a.Context.Value(key)
 }
 
-// Written is a set of variables that may seem to have more than were added. It travels.
+// Written is a set of variables, as a Bloom filter of 64 bits: Has may be true for a variable that was not added. It is sent
+// between silos.
 type Written uint64
 
 // WrittenOf returns the set of one variable.
@@ -109,7 +122,8 @@ type Carrier interface {
 	Carried(k Kind) (encoded []byte, codec any)
 }
 
-// Arguments decodes the arguments of a call: one value, or a struct of several. Those of a durable call are the method's own.
+// Arguments decodes the arguments of a call: one value, or a struct of several. For a request that stores a durable call, it
+// returns the arguments of the stored method. It sets Looked.
 func (a *Asked) Arguments() (any, error) {
 	if a.Looked.Store(true); a.Early {
 		return nil, ErrNoArguments

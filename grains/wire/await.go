@@ -5,25 +5,31 @@ import (
 	"time"
 )
 
-// Waiter is what a host knows of the turns that wait: the value of a turn's context for WaiterKey.
+// This file lets a grain's method wait without blocking its grain. Receive and AwaitNext find the host in the turn's
+// context, and give up the turn until the wait is over. If the method returns an iterator, its source (source.go) is told
+// before and after the wait, so that the reader gets the elements that were yielded so far.
+
+// Waiter is the host's side of a wait inside a turn. A turn's context has one under WaiterKey.
 type Waiter interface {
-	// Await calls wait, which is to return when leaving is closed: the grain leaves its silo then. Other turns of
-	// the grain run meanwhile, unless that of ctx cannot be given up. It has come back when Await returns.
+	// Await calls wait, which must return when leaving is closed: the grain then leaves its silo. Other turns of the grain
+	// run meanwhile, unless the turn of ctx cannot be given up. The caller has its turn again when Await returns.
 	Await(ctx context.Context, wait func(leaving <-chan struct{}))
 }
 
 // WaiterKey is the key of a Waiter.
 type WaiterKey struct{}
 
-// awaiting is the stream whose method waits.
-type awaiting interface {
-	// waits says that the method waits for something, back that it has the turn again; left, that it gets no other.
-	waits()
-	back(left bool)
+// waitingStream is the source of an iterator, which is told when its method waits.
+type waitingStream interface {
+	// beginWait says that the method is about to wait.
+	beginWait()
+	// endWait says that the method has its turn again. left says that the grain leaves its silo, so no further turn will
+	// come.
+	endWait(left bool)
 }
 
-// StreamKey is the key by which the context of a stream's method knows the stream. A turn has none: the context of its
-// caller may be that of another method.
+// StreamKey is the key under which the context of an iterator's method has its waitingStream. A turn's context must have no
+// value for it: it may derive from the caller's context, which may be that of another iterator.
 type StreamKey struct{}
 
 // Receive is grains.Receive.
@@ -48,7 +54,7 @@ func Receive[T any](ctx context.Context, from <-chan T) (v T, ok bool) {
 	return v, ok
 }
 
-// await calls wait without the turn of ctx. Wait says whether it has returned because the grain leaves.
+// await gives up the turn of ctx while it calls wait. wait reports whether it has returned because the grain leaves.
 func await(ctx context.Context, wait func(leaving <-chan struct{}) (left bool)) {
 	host, _ := ctx.Value(WaiterKey{}).(Waiter)
 	if host == nil {
@@ -56,18 +62,18 @@ func await(ctx context.Context, wait func(leaving <-chan struct{}) (left bool)) 
 		return
 	}
 	left := false
-	stream, _ := ctx.Value(StreamKey{}).(awaiting)
+	stream, _ := ctx.Value(StreamKey{}).(waitingStream)
 	if stream != nil {
-		stream.waits()
+		stream.beginWait()
 	}
 	host.Await(ctx, func(leaving <-chan struct{}) { left = wait(leaving) })
 	if stream != nil {
-		stream.back(left)
+		stream.endWait(left)
 	}
 }
 
-// AwaitNext calls wait, without the turn of ctx where that is of the method of a stream: in between elements other calls
-// of its grain run. Wait returns true when leaving is closed.
+// AwaitNext calls wait. If ctx is that of an iterator's method, it gives up the turn meanwhile, because other calls of the
+// grain may run between elements. Any other method keeps its turn. wait returns true when leaving is closed.
 func AwaitNext(ctx context.Context, wait func(leaving <-chan struct{}) (left bool)) {
 	if ctx.Value(StreamKey{}) == nil {
 		_ = wait(nil)
@@ -76,19 +82,20 @@ func AwaitNext(ctx context.Context, wait func(leaving <-chan struct{}) (left boo
 	await(ctx, wait)
 }
 
-func (s *source[A, R]) waits() {
+// beginWait sends the reader the elements that the batch has so far, unless the reader is in an atomic block.
+func (s *source[A, R]) beginWait() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.now; !f.alone && f.count > 0 {
+	if f := s.current; !f.inBlock && f.count > 0 {
 		s.complete(f)
 	}
 }
 
-func (s *source[A, R]) back(left bool) {
+func (s *source[A, R]) endWait(left bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.since = time.Now()
 	if left {
-		s.cut(errGone)
+		s.abort(errGone)
 	}
 }

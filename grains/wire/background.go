@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// Background work is the calls that silos make by themselves: ticks of reminders, durable calls, and deliveries of events.
+// Whoever makes one try of such a call wraps its engine with InBackground. The wrapper marks the call as a BackgroundCall,
+// which tells the grain's host the method's timeout, and stops waiting if the method ignores the end of its context.
+
 // Limits are what the directives timeout and tries say of a method that silos call by themselves. Zero is the default.
 type Limits struct {
 	Timeout time.Duration // of one try, from the start of its turn
@@ -36,16 +40,17 @@ func (m *Method[A, R]) limits() Limits { return m.Limits }
 // Background is what travels with one try of a tick, a durable call or an event.
 type Background struct {
 	Timeout time.Duration // as in Limits
-	// Keeper is the record that the try is made for, and ID names it there. The method does not run if that is gone when its
-	// turn comes. Keeper is zero if there is nothing to check.
+	// Keeper is the grain that stores what the try is made for: a reminder, a durable call, or the retry of a dead letter.
+	// ID identifies that there. The method does not run if it is gone when the turn comes. Keeper is zero if there is
+	// nothing to check.
 	Keeper ID
 	ID     uint64
 	Series *Series // may be nil
 }
 
-// Series is further calls of a try's method, whose result is a bool. The grain's silo makes as many of them as it likes, in
-// order, each only if the call before has returned true. The try has the outcome of the last call that was made. Silos of
-// earlier releases make none.
+// Series lets one try carry further calls of the same method, whose result must be a bool. The grain's silo makes as many of
+// them as it likes, in order, each only if the call before has returned true. The try has the outcome of the last call that
+// was made. Silos of earlier releases make none.
 type Series struct {
 	Args [][]byte // encoded
 	// Passed is how many calls have succeeded before that last one. Without an answer, more may have.
@@ -77,8 +82,9 @@ type BackgroundCall struct {
 	May func() error
 }
 
-// InBackground returns an engine whose calls are tries of background work. They take the same course whichever silo has the
-// grain. A method that ignores the end of its context is left behind, and its try has failed.
+// InBackground returns an engine whose calls are tries of background work. They behave the same whichever silo has the
+// grain. A method that ignores the end of its context is left running, and its try has failed. may becomes
+// BackgroundCall.May.
 func InBackground(e Engine, b Background, may func() error) Engine { return background{e, b, may} }
 
 type background struct {
@@ -92,7 +98,7 @@ func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 	defer cancel()
 	var err error
 	returned := RunOrAbandon(bounded, func() {
-		err = through(WithoutDeadline(bounded), b.Engine, to, &BackgroundCall{inv, b.Background, b.may})
+		err = callCheckingDepth(WithoutDeadline(bounded), b.Engine, to, &BackgroundCall{inv, b.Background, b.may})
 	})
 	switch {
 	case returned && (err == nil || bounded.Err() == nil):
@@ -110,16 +116,16 @@ func Try[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A, b Backgr
 }
 
 // WithoutDeadline returns a context that ends with ctx, and does not say when.
-func WithoutDeadline(ctx context.Context) context.Context { return undated{ctx} }
+func WithoutDeadline(ctx context.Context) context.Context { return noDeadlineContext{ctx} }
 
-type undated struct{ context.Context }
+type noDeadlineContext struct{ context.Context }
 
-func (undated) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (noDeadlineContext) Deadline() (time.Time, bool) { return time.Time{}, false }
 
-// The details of a *CallError begin with these. Silos of earlier releases say it in no other way.
+// These prefixes of CallError.Detail say why a call did not run. Silos of earlier releases report that in no other way.
 const (
 	activating = "activating "
-	// NoTurn is for hosts.
+	// NoTurn is the prefix that a host writes when a call has waited too long for its turn.
 	NoTurn = "gave up waiting for its turn: "
 )
 

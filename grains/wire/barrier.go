@@ -6,8 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// Barrier says why a client serves nothing for now, and ends what waits on it. The zero Barrier is open. It is safe for
-// concurrent use.
+// Barrier makes a client refuse all requests for a time, such as while another cluster has taken the place of its own. While
+// it is closed it holds the error to refuse them with, and closing it cancels the requests that wait. The zero Barrier is
+// open. It is safe for concurrent use.
 type Barrier struct {
 	why     atomic.Pointer[error]
 	mu      sync.Mutex
@@ -25,7 +26,7 @@ func (b *Barrier) Bar(why error) {
 	}
 }
 
-// Barred returns the error of Bar.
+// Barred returns the error that the barrier was closed with, or nil if it is open.
 func (b *Barrier) Barred() error {
 	if why := b.why.Load(); why != nil {
 		return *why
@@ -33,7 +34,8 @@ func (b *Barrier) Barred() error {
 	return nil
 }
 
-// UntilBarred returns a context that ends, with the error of Bar as its cause, when the barrier is closed. Call done after it.
+// UntilBarred returns a context that ends, with the error of Bar as its cause, when the barrier is closed. Call done when
+// the context is no longer needed.
 func (b *Barrier) UntilBarred(ctx context.Context) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	b.mu.Lock()

@@ -5,16 +5,19 @@ import (
 	"fmt"
 )
 
-// Build says which build's view a reader wants, or a silo computes. It covers all that the view is computed from. A number that
-// is not known is 0.
+// Silos of different builds may compute a view differently, as during a rolling upgrade. So a reader names the Build that it
+// was compiled with, and gets only a view that the same code has computed.
+
+// Build identifies the code of a view, and of all that the view is computed from, by two hashes. A hash that is not known is
+// 0.
 type Build struct {
-	// Fingerprint covers the source as it is written. All generated code has it.
+	// Fingerprint is a hash of the source code as it is written. All generated code has it.
 	Fingerprint uint64
-	// Code covers what the source does, whatever things are called. Older generated code has none.
+	// Code is a hash of what the source code does, so renaming things does not change it. Older generated code has none.
 	Code uint64
 }
 
-// Serves says whether a reader that wants one build may be given the view of b.
+// Serves says whether the view that b computes may be given to a reader of the build want.
 func (b Build) Serves(want Build) bool {
 	if b.Code != 0 && want.Code != 0 {
 		return b.Code == want.Code
@@ -22,7 +25,7 @@ func (b Build) Serves(want Build) bool {
 	return b.Fingerprint == want.Fingerprint || b.Fingerprint == 0 || want.Fingerprint == 0
 }
 
-// WithCode gives the kind of an operator or a variable its code, and returns it; see [Build]. It is for generated code.
+// WithCode sets the hash [Build.Code] of an operator or a variable, and returns k. It is for generated code.
 func (k Kind) WithCode(code uint64) Kind {
 	if n := k.Node(); n != nil {
 		n.Bound = n.Bound.WithCode(code)
@@ -42,7 +45,7 @@ func (e *BuildError) Error() string {
 // Unwrap returns ErrIncompatible.
 func (e *BuildError) Unwrap() error { return ErrIncompatible }
 
-// Operator returns the error in the only form in which readers of older releases take notice of it.
+// Operator returns the error as an OperatorError, because readers of older releases ignore any other error of a view.
 func (e *BuildError) Operator() *OperatorError {
 	return &OperatorError{Operator: e.View, Place: "another build", Panic: e.Error()}
 }

@@ -5,6 +5,10 @@ import (
 	"strings"
 )
 
+// This file is the path of an ordinary grain call. Generated code describes each method in a Method, and its stub calls
+// Call. That hands an Invocation to the engine. If the grain is on this silo, the engine calls Invocation.Run, which clones
+// arguments and result. Otherwise it sends the encoded arguments, and the grain's silo passes them to Handler.Serve.
+
 // Invocation is one call as an engine sees it, whatever its types.
 type Invocation interface {
 	// Method is the called method.
@@ -118,8 +122,9 @@ type Method[A, R any] struct {
 	Errors *ErrorTable
 	// Do calls the method on an implementation.
 	Do func(ctx context.Context, impl any, a A) (R, error)
-	// BindArgs and BindResult give the references in a value the engine that calls through them are made by:
-	// of the grain that is called, and of who has called. Nil where the type holds none. See RefType.
+	// BindArgs and BindResult attach an engine to the grain references in a value, so that calls through them are made as
+	// the receiver. Arguments get the engine of the called grain, and a result gets the caller's. They are nil if the type
+	// holds no references. See RefType.
 	BindArgs   func(e Engine, a A) A
 	BindResult func(e Engine, r R) R
 	// Limits are for a method that silos call by themselves.
@@ -158,6 +163,7 @@ func (m *Method[A, R]) Serve(ctx context.Context, impl any, args, b []byte) ([]b
 	return encode(m.Result, b, r)
 }
 
+// call is the Invocation of a Method. It holds the arguments and the result as Go values.
 type call[A, R any] struct {
 	m      *Method[A, R]
 	args   A
@@ -195,7 +201,7 @@ func (c *call[A, R]) Run(ctx context.Context, impl any) error {
 func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, error) {
 	c := &call[A, R]{m: m, args: args}
 	e := r.at()
-	if err := through(ctx, e, r.id, c); err != nil {
+	if err := callCheckingDepth(ctx, e, r.id, c); err != nil {
 		var none R
 		return none, err
 	}
@@ -205,8 +211,9 @@ func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, err
 	return c.result, nil
 }
 
-// Describe returns the name of an invocation's method, and its traits, which must not be changed. It is for hosts. Traits
-// that are returned by value are stored byte by byte and loaded as a word, which stalls the processor.
+// Describe returns the name of an invocation's method, and its traits, which must not be changed. It is for hosts. It
+// returns a pointer for speed: Traits that are returned by value are stored byte by byte and loaded as a word, which stalls
+// the processor.
 func Describe(inv Invocation) (method string, traits *Traits) {
 	if c, ok := inv.(interface{ describe() (string, *Traits) }); ok {
 		return c.describe()

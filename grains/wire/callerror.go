@@ -7,7 +7,12 @@ import (
 	"strings"
 )
 
-// CallError is an error of a call that its method did not return, or one that it passes on of a call of its own. Cause is one of this package's, or wraps one.
+// A CallError tells a caller what went wrong with a call, as opposed to the error that the method returned. Its Cause often
+// gives the call's fate: not executed, or unknown. This file also has its wire form, which appendErrorAt and decodeError
+// (errors.go) use for the CallError inside an error.
+
+// CallError is a failure of a call itself, and not an error that the called method returned. If PassedOn is set, it is the
+// failure of a further call that the method made. Cause is one of this package's errors, or wraps one.
 type CallError struct {
 	To     ID
 	Method string
@@ -19,8 +24,8 @@ type CallError struct {
 	// Ended is context.Canceled or context.DeadlineExceeded where the call ended because its context had, or
 	// because of the limit of one without a deadline; else nil. errors.Is finds it.
 	Ended error
-	// PassedOn: it is of a call that the method, or its grain's OnActivate, had made, and is a part of what that
-	// returned.
+	// PassedOn says that the method, or its grain's OnActivate, made the failed call, and returned this error inside its
+	// own.
 	PassedOn bool
 }
 
@@ -47,9 +52,9 @@ func (e *CallError) Error() string {
 	return b.String()
 }
 
-// WithoutFate takes from the end of a text what says whether some call was executed. Where it is the reason of another
-// error, that says so itself, and may say the opposite: that a question about a call was not executed leaves unknown
-// whether the call was.
+// WithoutFate removes the texts of ErrNotExecuted and ErrUnknown from the end of a text. Use it when the text becomes the
+// reason in another error. That error states a fate of its own, which may be the opposite: if a question about a call was
+// not executed, the fate of the call is unknown.
 func WithoutFate(text string) string {
 	for {
 		short := text
@@ -69,7 +74,7 @@ func (e *CallError) Unwrap() error { return e.Cause }
 // Is says that e is the error of the context that ended it, too.
 func (e *CallError) Is(target error) bool { return e.Ended != nil && target == e.Ended }
 
-// EndOf is the Ended of a call that waited under ctx for as long as it may.
+// EndOf returns CallError.Ended for a call that has waited as long as it may: the error of ctx, or else DeadlineExceeded.
 func EndOf(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -77,10 +82,10 @@ func EndOf(ctx context.Context) error {
 	return context.DeadlineExceeded
 }
 
-// NotActivated is the error of a call whose grain was not activated, because of err: it did not run, whatever
-// err says of calls that OnActivate has made. It panics where err's own methods do.
+// NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err says
+// about calls that OnActivate made. It panics if a method of err does.
 func NotActivated(to ID, method string, err error, t *ErrorTable) *CallError {
-	return &CallError{To: to, Method: method, Cause: fmt.Errorf("%w: %w", ErrNotExecuted, told(err, t, notRun)), Detail: activating + to.String()}
+	return &CallError{To: to, Method: method, Cause: fmt.Errorf("%w: %w", ErrNotExecuted, errorForCaller(err, t, methodNotRun)), Detail: activating + to.String()}
 }
 
 // maxCallDepth bounds how deep CallErrors inside of CallErrors are encoded and decoded.
@@ -98,8 +103,8 @@ type sentCall struct {
 
 const endedCanceled, endedDeadline = 1, 2
 
-// append appends the encoding. Own says that it is of the very call whose error is encoded, and not of one that
-// the method has made; depth is how many CallErrors are around it.
+// append appends the encoding. own says that e is the failure of the very call that is being answered, and not of one that
+// the method made. depth is how many CallErrors are around e.
 func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int) []byte {
 	m := sentCall{to: e.To, method: e.Method, detail: shortened(e.Detail), call: e.Call, own: own}
 	if e.Cause != nil {

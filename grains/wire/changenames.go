@@ -6,9 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// ChangeNames names the operations of an atomic block on one variable, so that one can say which earlier ones it has
-// observed. Grains that the block calls at once see different ones, and the log has them in an order that none of them
-// knows: so an operation is named by what it is, and equal ones are counted. The zero value has named none.
+// ChangeNames gives names to the operations of an atomic block on one variable, so that an operation can say which earlier
+// ones it has observed. A position would not do as a name: grains that the block calls concurrently see different
+// operations, and none of them knows the order in the log. So a name is a hash of the operation's bytes and of how many
+// equal operations came before it. The zero value is ready for use.
 type ChangeNames struct{ equal map[uint64]uint64 }
 
 // Next returns the name of the block's next operation, a multiple of [crdt.BlockDots] and not 0.

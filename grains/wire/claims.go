@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// Claims is what a login has shown of its user; see grains.Claims. Engines share one by its pointer, and do not change it.
+// Claims is what a login has verified of its user; see grains.Claims. Engines share one by its pointer, and do not change
+// it.
 type Claims struct {
 	Name, Email string
 	Roles       []string
@@ -40,7 +41,8 @@ func (v *Values) Claims() *Claims {
 	return v.claims
 }
 
-// WithClaims returns the values with other claims, or with none. Nil values have no origin, and stay nil.
+// WithClaims returns the values with other claims, or with none. Their Onward values get the same claims. Nil values have no
+// origin, and stay nil.
 func (v *Values) WithClaims(c *Claims) *Values {
 	if v == nil || v.claims == c {
 		return v

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file has the codecs of basic types, for generated code and for the framework's own messages. The format is
+// protobuf's. Put… and Take… write and read a value that is a whole message, such as the only argument of a method. Append…
+// write one field of a larger message. PathError and Deeper serve the generated decoders of structs.
+
 // Codec encodes values of one type; see package crdt. A struct is encoded as a message; a value of any
 // other type as field 1 of a message. A field that holds the zero value is absent, pointers apart.
 //
@@ -138,7 +142,7 @@ func TakeBytes[T ~[]byte](b []byte) (T, error) {
 // TakeTime decodes a time in field 1.
 func TakeTime(b []byte) (time.Time, error) { return takeTime(b, time.Time{}) }
 
-// The one field of what stands alone.
+// These describe a message that has a single value in field 1, for each wire type.
 var (
 	varintFirst  = Fields{{1 << 3, ""}}
 	fixed64First = Fields{{1<<3 | 1, ""}}
@@ -155,7 +159,8 @@ func onlyVarint(b []byte) (v uint64, ok bool) {
 	return v, n == len(b)-1
 }
 
-// take gives read the reader and has it back, because one that is pointed to would be allocated.
+// take decodes a message that has a single value in field 1. read gets the Reader by value and returns it, because a Reader
+// that is passed by pointer would be allocated.
 func take[T any](b []byte, first Fields, read func(Reader) (T, Reader)) (v T, err error) {
 	for r := NewReader(b, first); ; {
 		switch r.Next() {

@@ -8,6 +8,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// This file has the helpers with which generated codecs write nested messages and maps, and clone slices, maps and pointers.
+// A map is written sorted by its encoded keys, so equal maps give equal bytes. Calls within one silo pass clones in place of
+// encodings, so a clone gives what decoding would: an empty slice or map becomes nil.
+
 // AppendElement appends v as a length-delimited field, even when its encoding is empty.
 func AppendElement[T any](b []byte, n protowire.Number, v T, put func([]byte, T) []byte) []byte {
 	b = protowire.AppendTag(b, n, protowire.BytesType)

@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// Callers put their requirements for a read or a write of a variable into the context, as a Consistency. The engine finds it
+// there in Read and Mutate. Once and Tail are pointers because the engine also answers through them.
+
 // Level is how many replicas of a variable take part in a read or a write.
 type Level uint8
 
@@ -34,15 +37,18 @@ type Consistency struct {
 	Session *Session
 	Once    *Once // of one write
 	Tail    *Tail // of one read
-	// Followed says that a read must show all that watchers on this silo were told: a process runs because of that.
+	// Followed says that a read must show every change that watchers on this silo were told of. A process sets it, because
+	// such a change is why it runs.
 	Followed bool
 	// Validated says that a read is a part of the conflict check of its atomic block.
 	Validated bool
-	// Derived says that a write is that of a process, a bind or a move. Each region runs those, so they write no global variable.
+	// Derived says that a process, a bind or a move makes the write. Every region runs those itself, so they must write no
+	// global variable.
 	Derived bool
 }
 
-// ConsistencyKey is the key of a Consistency. A turn has none: it must not matter whether its caller is on the same silo.
+// ConsistencyKey is the context key of a Consistency. A turn does not inherit its caller's: it must not matter whether the
+// caller is on the same silo.
 type ConsistencyKey struct{}
 
 // ConsistencyOf returns what ctx requires.
@@ -71,13 +77,14 @@ type Once struct {
 // Tail turns a read into a wait for the next changes of a variable. The read ends after some seconds if there is none. If the
 // replica does not know the position, the state is read as usual. Either way the engine advances the position.
 type Tail struct {
-	Trail, Number uint64   // the position
-	Novelties     [][]byte // set by the engine
-	// Reset is set by the engine of a device with a state that it has read: that replaces what the watcher knows.
+	Trail, Number uint64   // the position: which list of recent changes at a replica, and how far in it
+	Novelties     [][]byte // set by the engine: the new parts of the deltas since the position
+	// Reset is set by the engine of a device when it has read the whole state. That state replaces what the watcher knows.
 	Reset bool
 }
 
-// LendingLattice is a Lattice whose replicas have rights, which they can give to each other.
+// LendingLattice is a Lattice whose replicas hold rights, as those of a bounded counter do. An operation may use rights up,
+// and replicas can give them to each other.
 type LendingLattice interface {
 	Lattice
 	// Spends says whether an operation uses rights up.

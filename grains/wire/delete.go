@@ -16,7 +16,8 @@ type VariableDeleter interface {
 	KeysToDelete(ctx context.Context, prefix ID) ([]string, error)
 }
 
-// DeleteVariable deletes a variable for good, if the engine may. That may be nil.
+// DeleteVariable deletes a variable for good. It is refused unless e is a VariableDeleter, and inside an atomic block. e may
+// be nil.
 func DeleteVariable(ctx context.Context, e Engine, variable ID) error {
 	d, err := deleterOf(ctx, e, variable)
 	if err != nil {

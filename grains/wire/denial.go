@@ -30,8 +30,8 @@ func (d *Denial) DenialReason() string {
 	return strings.TrimSuffix(d.Why.Error(), ": "+ErrDenied.Error())
 }
 
-// reasoned is an error that has the sentence of a rule or a hook.
-type reasoned interface {
+// reasonedError is an error that has the sentence of a rule or a hook.
+type reasonedError interface {
 	error
 	DenialReason() string
 }
@@ -47,7 +47,7 @@ func DenialReason(err error) string {
 	if !errors.Is(err, ErrDenied) || errors.Is(err, ErrNotExecuted) { // a rule that could not read has not refused
 		return ""
 	}
-	if d, ok := errors.AsType[reasoned](err); ok {
+	if d, ok := errors.AsType[reasonedError](err); ok {
 		return d.DenialReason()
 	}
 	call, ok := errors.AsType[*CallError](err)

@@ -5,11 +5,16 @@
 // It is exported for generated code and for silos. Applications use
 // packages grains, variable, dataflow and txn instead.
 //
-// The way of a call: a stub makes a [call] out of its arguments and hands it to the Engine of the place
-// that it was got from. An engine that hosts the grain runs the call where it is, on clones of what is
-// mutable; any other encodes it, sends it to the owner, and decodes the reply. Neither reflects. A one-way call
-// (Send) is one whose Traits say so. A stream (StreamMethod) is made of several; the grain's side of it (source.go)
-// is kept by its activation, and runs in the turns of those calls.
+// # How a call goes
+//
+// A stub makes a [call] out of its arguments, and hands it to the [Engine] of the place that the stub came from. An engine
+// that hosts the grain runs the call there, on clones of what is mutable. Any other engine encodes the call, sends it to
+// the grain's silo, and decodes the reply. Neither uses reflection. A one-way call ([Send]) is one whose Traits say so. A
+// method that returns an iterator ([StreamMethod]) is read by several calls. The grain's side of it (source.go) is kept by
+// the activation, and runs in the turns of those calls.
+//
+// Many options of a request are values of its context, with a pair of functions: WithX sets one, and XOf reads it. Many
+// abilities of an engine, an activation or a lattice are optional interfaces, which callers find by a type assertion.
 //
 // # Between builds
 //
@@ -23,5 +28,41 @@
 //
 // A reference travels as the text of its key. Calls through a received reference are made as the receiver.
 //
-// The engine reads protobuf fields with [Field], and the code of grainc with [Reader].
+// The framework's own decoders read protobuf fields with [Field]. Those that grainc writes use [Reader].
+//
+// # Files
+//
+//	contracts      engine.go, place.go, kind.go, grain.go, schema.go
+//	calls          call.go, ref.go, values.go, origin.go, background.go, observer.go
+//	errors         errors.go, callerror.go, errortree.go, denial.go
+//	iterators      stream.go (the reader), source.go (the method), streams.go, streamroom.go, await.go
+//	stored state   saved.go, journal.go, expire.go, migrate.go, stores.go
+//	reminders      reminder.go, post.go, letter.go
+//	events         events.go, subscription.go
+//	permissions    access.go, asked.go, outside.go, weigh.go
+//	encoding       append.go, codec.go, collect.go, reader.go, field.go, parts.go, key.go
+//
+// # Terms
+//
+// docs/glossary.md has the words of the manual. These are the package's own:
+//
+//   - grainc is the code generator. A stub is the type that it writes to call a grain.
+//   - A node is a silo, a client or a device. In [NodeKind] it is a variable or an operator of a dataflow graph.
+//   - An engine ([Engine]) is what a node does for the code that runs on it. A host is the part of a silo that runs
+//     grains, variables or views.
+//   - A kind ([Kind]) is one declaration that can be hosted, such as a grain interface or a variable.
+//   - A locked number is that of a method, a field or an error in grainc's lock file. It survives a rename.
+//   - A lattice ([Lattice]) is the type of a variable. An operation is an encoded change. Preparing it adds what its writer
+//     has observed, and its effect is a delta. Novelty is the part of a delta that was new to a replica.
+//   - A stream is a method that returns an iterator, except in events.go and subscription.go, which are about published events.
+//   - A post ([Post]) is a durable call. It is stored among the reminders of a grain. A tick is one firing of a reminder or a timer.
+//   - The fate of a call is whether it ran: it did, it did not (ErrNotExecuted), or nobody knows (ErrUnknown).
+//   - A [Slot] or [Cell] is a field of transactional state, and not a slot of the key space. A draft is the value that an open
+//     atomic block has given it.
+//   - A hook is Config.Authorize or Config.AuthorizeRead of a silo.
+//   - A session is the connection of a client or a device through Silo.Edges or Silo.API. The type [Session] is a session token.
+//   - The way back of a migration converts a value to its earlier version, so that earlier builds can read it.
+//   - An opening ([Writer]) is the name under which a device makes changes. It is new each time the device opens its database.
+//   - An ingress is the instance of a source of a dataflow graph. It numbers the updates that enter the graph.
+//   - A page is a program for the browser, except in [Query]. Code is kept out of reach of pages so that they stay small.
 package wire

@@ -1,7 +1,7 @@
 package wire
 
-// Encoded stands for a value of any type, in the encoding of its own codec. Fronts that know types only by their schema use
-// it as the type of arguments, results, events, and the data of sagas.
+// Encoded stands for a value of any type, in the encoding of its own codec. Code that knows types only by their schema, such
+// as the JSON API, uses it as the type of arguments, results, events, and the data of sagas.
 type Encoded []byte
 
 // EncodedCodec passes encodings on. Recode brings one that was read to the present version of its type; it may be nil.

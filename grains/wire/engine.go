@@ -5,6 +5,11 @@ import (
 	"fmt"
 )
 
+// Engine is the boundary between the packages that applications use (grains, variable, dataflow, txn) and the nodes that do
+// the work. Those packages get the Engine of a Place with Of. Silos, clients and devices implement it. This file also has
+// the further interfaces of the engine that a dataflow process runs on, and the types by which callers and hosts describe an
+// atomic block.
+
 // Engine is what silos, clients and edge nodes do for the places on them. Its methods may be called from
 // any goroutine. A method that a node cannot serve returns a typed error.
 type Engine interface {
@@ -33,11 +38,11 @@ type Engine interface {
 	Hosted(name string) (Kind, bool)
 }
 
-// Recorder is implemented by the engine of a process's turn: what the process has written, so that it can
-// write by difference to that. Elements are in the encoding of the variable's type.
+// Recorder is implemented by the engine of a process's turn. It records which elements the process has written to each
+// variable, so that the next run writes only the difference. Elements are in the encoding of the variable's type.
 type Recorder interface {
-	// Outputs returns the elements that the process has written to the variable, and those that it may
-	// have written and does not put out any more: a write was begun, or is taken back.
+	// Outputs returns the elements that the process has written to the variable. Doubtful elements may be in the variable
+	// although the process no longer outputs them: their write was begun, or is being taken back.
 	Outputs(ctx context.Context, variable ID) (written, doubtful map[string]struct{}, err error)
 	// RecordOutputs changes that record.
 	RecordOutputs(ctx context.Context, variable ID, c OutputChange) error
@@ -50,26 +55,27 @@ type OutputChange struct {
 	Doubted []string // will be taken back: doubtful from now on, because a replica may still bring them
 }
 
-// Sharer is implemented by the engine of a process's turn: values that the runs of a round share.
+// Sharer is implemented by the engine of a process's turn. Shared returns the value of a name, which the runs of one round
+// share. make computes it.
 type Sharer interface {
 	Shared(ctx context.Context, name string, make func(ctx context.Context, e Engine) (any, error)) (any, error)
 }
 
-// Fenced is implemented by the engine of a process's turn: a durable record for its key, and calls of grains. All of it fails
-// once another silo may have the key.
+// Fenced is implemented by the engine of a process's turn. It gives the process a durable record for its key, and lets it
+// call grains. All of that fails once another silo may run the process for the key.
 type Fenced interface {
 	// Load returns the record, nil if there is none. It comes before Save and Finish.
 	Load(ctx context.Context) ([]byte, error)
 	Save(ctx context.Context, record []byte) error
 	// Finish is Save. If that fails, the next Load on this silo saves the record first.
 	Finish(ctx context.Context, record []byte) error
-	// Caller returns an engine that can do everything. What is read there starts no run.
+	// Caller returns an engine that can do everything. Changes of what is read through it do not make the process run again.
 	Caller() Engine
 }
 
-// Stamped is a Followed that serves sessions.
+// Stamped is a Followed that can be read with a session token.
 type Stamped interface {
-	// UseIn is Use of a copy that is not behind what the session has read. Errors: ErrBehind and ErrReset.
+	// UseIn is Use of a copy that is not behind what was read with the token. Errors: ErrBehind and ErrReset.
 	UseIn(ctx context.Context, s *Session, use func(materialized any)) error
 }
 
@@ -86,22 +92,23 @@ type Followed interface {
 	Frontier() Frontier
 }
 
-// Frontier says which updates of its source a view contains: those up to Number, of one run of the
-// ingress that numbers them. Frontiers of different ingresses cannot be compared.
+// Frontier says which updates of its source a view contains. An ingress is the instance of the source that numbers the
+// updates. Ingress identifies one start of it, and the view has its updates up to Number. Frontiers with different Ingress
+// cannot be compared.
 type Frontier struct{ Ingress, Number uint64 }
 
 // Closure is an atomic block as its coordinator sees it.
 type Closure struct {
 	// Run is the block. It may be called several times; every call discards what the last one did.
 	Run func(ctx context.Context) error
-	// Encode returns the block's value in the encoding of the method that began the block, when the
-	// method returns a value of that type: what a retry of the call is answered with.
+	// Encode encodes the block's value with the result codec of the method that began the block. It returns false if the
+	// method's result has another type. A retry of the call is answered with these bytes.
 	Encode func(resultCodec any) ([]byte, bool)
 	// Restore sets the block's value from such an encoding.
 	Restore func(resultCodec any, b []byte) error
 	// ReadOnly says that the block may change nothing, and that all its reads of variables are validated.
 	ReadOnly bool
-	// Plan has the grain of each call that the block will make; nil: it has no plan.
+	// Plan lists the grain of each call that the block will make. It is nil if the block has not declared them.
 	Plan []ID
 }
 
@@ -156,7 +163,7 @@ func BlockOf(ctx context.Context) Block {
 	return b
 }
 
-// TurnKey is the key by which a host's contexts yield the grain whose turn they are of, an ID.
+// TurnKey is the key under which the context of a turn has the ID of its grain.
 type TurnKey struct{}
 
 // TurnOf returns the grain in whose turn ctx is, zero for none.

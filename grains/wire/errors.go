@@ -10,6 +10,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// This file has the framework's errors, and the wire form of any error. AppendError writes the text, and a number for each
+// error inside that the framework or the interface's ErrorTable knows. DecodeError rebuilds an error in which errors.Is and
+// errors.As find those. One rule runs through it: a caller may repeat a call after ErrNotExecuted. So if a method has run
+// and returns the ErrNotExecuted of a further call, that identity must not reach the method's caller (see fate).
+
 // Errors that say what happened to a call, whatever was called. Each is found by errors.Is in an error
 // whose text says what happened, to which grain, and what to do.
 var (
@@ -42,8 +47,8 @@ var (
 	ErrSaveInBlock = errors.New("durable state cannot be saved inside an atomic block, because it would stay if the block is undone: save it before or after the block, or use a txn.State")
 	// ErrAborted: the atomic block had no effect; trying again is safe.
 	ErrAborted = errors.New("the atomic block was aborted")
-	// ErrClientGone: the ledger does not remember the id that a block has, or knows nobody any more who had ids of that
-	// number. Whoever did gets another number.
+	// ErrClientGone: the ledger no longer remembers the block's id, or the client number in that id. The coordinator that
+	// had the number gets another.
 	ErrClientGone = errors.New("the coordinator's client number has ended")
 	// ErrUnbound: a state field of a struct that no silo made.
 	ErrUnbound = errors.New("the grain was not made by a silo. Get a reference from the generated Get function; in tests, from a cluster of package graintest. If a state is new, run go generate")
@@ -57,11 +62,11 @@ var (
 	// ErrNoLease: the call did not run, because the silos that it reached have no lease: they are cut off
 	// from most of the others, and only those may serve grains. It is an ErrNotExecuted too.
 	ErrNoLease = fmt.Errorf("the silo does not reach a majority of the silos, which serving grains requires. Call from another silo, or later: %w", ErrNotExecuted)
-	// ErrFenced: the silo may not run the turn any more: its lease has run out, or the grain is another's.
-	// It never travels: who called the turn is told ErrUnknown.
+	// ErrFenced: the silo may not run the turn any more: its lease has run out, or another silo has the grain. It never
+	// travels: the caller is told ErrUnknown.
 	ErrFenced = errors.New("the silo has lost the right to run this turn, which has no further effect. Return")
-	// ErrOverloaded: the call did not run, because too much waits already, at its grain, its silo or this
-	// node. It is an ErrNotExecuted too; who calls again at once makes it worse.
+	// ErrOverloaded: the call did not run, because too much waits already, at its grain, its silo or this node. It is an
+	// ErrNotExecuted too. Calling again at once makes the overload worse.
 	ErrOverloaded = fmt.Errorf("too many calls are waiting. Call again later: %w", ErrNotExecuted)
 	// ErrIncompatible: the call did not run, because caller and silo were built from interfaces that cannot
 	// talk.
@@ -89,12 +94,13 @@ var frameworkErrors = []error{
 	27: ErrSaveInBlock, 28: ErrClientGone, 29: ErrObserverGone, 30: ErrDeleted,
 }
 
-// errUnserved marks the error of a method inside of an atomic block that failed because some call was not executed. It
-// says nothing to users: what the block did so far still counts while its function runs.
+// errUnserved marks the error of a method that failed inside an atomic block because one of its calls was not executed. It
+// takes the place of ErrNotExecuted, which the method's caller must not see, until Undone turns it into ErrAborted. Users
+// are not shown it: while the block's function runs, what the block has done so far still counts.
 var errUnserved = errors.New("a call inside of the atomic block was not executed")
 
-// NotEverywhere is the error of changing a variable in an atomic block while some silos are of builds that do not have
-// it: each silo decides blocks by itself, and these could not. It is an ErrNoSuchKind.
+// NotEverywhere is the error of changing a variable in an atomic block while the builds of some silos lack that variable.
+// Each silo decides blocks by itself, and those silos could not. It is an ErrNoSuchKind.
 type NotEverywhere struct {
 	Variable string   // its name as declared
 	Silos    []string // addresses
@@ -173,16 +179,17 @@ func ErrorStruct[T error](number uint32, codec Codec[T]) ErrorEntry {
 		}}
 }
 
-// received is an error that came over the wire: the sender's text, and what it was made of here.
-type received struct {
+// receivedError is an error that came over the wire: the sender's text, and the errors inside it that this build knows.
+type receivedError struct {
 	text   string
 	causes []error
 }
 
-func (e *received) Error() string   { return e.text }
-func (e *received) Unwrap() []error { return e.causes }
+func (e *receivedError) Error() string   { return e.text }
+func (e *receivedError) Unwrap() []error { return e.causes }
 
 const (
+	// The field numbers of an encoded error (see formats.go), and the most causes that a decoder accepts.
 	errText, errFramework, errEntry, errDoubt, errCall, errCallError = 1, 2, 3, 4, 5, 6
 	errQuota, errReason                                              = 7, 8
 	maxCauses                                                        = 64
@@ -192,64 +199,67 @@ const (
 // identity. It also bounds how deep errors inside errors can be nested by whoever sends bytes.
 const maxErrorStruct = 64 << 10
 
-// fate is what an error that is encoded says of the call that it is of.
+// fate is what the encoder of an error knows about whether the call ran. It filters out framework errors that would say
+// otherwise.
 type fate uint8
 
 const (
-	itself    fate = iota // whatever it says
-	ranItself             // the method ran: that some call which it made did not is of that call alone
-	notRun                // the method did not run, and nobody doubts it
+	fateAsStated fate = iota // nothing is known: all that the error says travels
+	methodRan                // the method ran: an ErrNotExecuted inside is about a further call, and is dropped
+	methodNotRun             // the method surely did not run: an ErrUnknown inside is dropped too
 )
 
-// says whether an error of the framework is of the call, and travels.
-func (f fate) says(known error) bool {
-	return f == itself || !errors.Is(known, ErrNotExecuted) && (f == ranItself || known != ErrUnknown)
+// allows says whether a framework error keeps its identity in the encoding.
+func (f fate) allows(known error) bool {
+	return f == fateAsStated || !errors.Is(known, ErrNotExecuted) && (f == methodRan || known != ErrUnknown)
 }
 
-// MethodError is what a method's error looks like to its caller, here or elsewhere: that some call which
-// the method made was not executed says nothing of the method's own, and must not invite its caller to
-// call again. An error of such a call is a *CallError inside of what is returned, never that itself. It panics
-// where the error's own methods do.
-func MethodError(err error, t *ErrorTable) error { return told(err, t, ranItself) }
+// MethodError returns a method's error as its caller sees it, on this silo or another. The result is no ErrNotExecuted, even
+// if a call that the method made was not executed: the method itself ran, so its caller must not repeat it. The *CallError
+// of such a further call is inside the result, and never the result itself. It panics if a method of err does.
+func MethodError(err error, t *ErrorTable) error { return errorForCaller(err, t, methodRan) }
 
-func told(err error, t *ErrorTable, f fate) error {
-	_ = err.Error()   // a nil pointer may have no text: that is to be found out while a panic is the method's
-	if endless(err) { // here as elsewhere: whoever looks for something in it would not come back
+// errorForCaller filters err by a fate. Where there is anything to filter, it encodes and decodes err, so that a local
+// caller sees what a remote one would.
+func errorForCaller(err error, t *ErrorTable, f fate) error {
+	_ = err.Error()           // it may panic for a nil pointer, and must do so while that still counts as the method's panic
+	if hasTooManyParts(err) { // errors.Is might never return on it, so local callers get the flat form too
 		return DecodeError(appendError(nil, err, t, f), t)
 	}
 	_, passedOn := errors.AsType[*CallError](err)
-	if !passedOn && !errors.Is(err, ErrNotExecuted) && (f != notRun || !errors.Is(err, ErrUnknown)) {
+	if !passedOn && !errors.Is(err, ErrNotExecuted) && (f != methodNotRun || !errors.Is(err, ErrUnknown)) {
 		return err
 	}
 	return DecodeError(appendError(nil, err, t, f), t)
 }
 
-// Undone returns err, the error with which the function of an atomic block has ended and the block with it. If that is
-// because a call or an operation on a variable was not executed, and may be later, the result is an ErrAborted too, with
-// the same text: nothing has happened, and the caller may begin again.
+// Undone takes the error with which the function of an atomic block has ended, and the block with it. If the cause is a call
+// or an operation on a variable that was not executed, and may succeed later, the result is an ErrAborted too, with the same
+// text: nothing has happened, and the caller may begin again. Any other error is returned as it is.
 func Undone(err error) error {
 	if unserved(err) {
-		return &marked{err, ErrAborted}
+		return &markedError{err, ErrAborted}
 	}
 	return err
 }
 
-// insideBlock is the error of a method that was called under ctx. Its callers do not see the ErrNotExecuted of a call
-// that it made, because the method may have done something before; the block that it is in has to know.
+// insideBlock adds errUnserved to the error of a method that ran in an atomic block and failed because a further call was
+// not executed. The method's callers do not see that ErrNotExecuted, because the method may have done something before. But
+// the block has to know of it.
 func insideBlock(ctx context.Context, err error) error {
 	if BlockOf(ctx) != nil && unserved(err) {
-		return &marked{err, errUnserved}
+		return &markedError{err, errUnserved}
 	}
 	return err
 }
 
-// unserved says whether err is there because some call was not executed that may be later.
+// unserved says whether err stems from a call that was not executed and may succeed later. It is false for an ErrAborted.
 func unserved(err error) bool {
 	if err == nil {
 		return false
 	}
-	if endless(err) {
-		err = finite(err)
+	if hasTooManyParts(err) {
+		err = flatten(err)
 	}
 	if !errors.Is(err, ErrNotExecuted) && !errors.Is(err, errUnserved) || errors.Is(err, ErrAborted) {
 		return false
@@ -262,22 +272,24 @@ func unserved(err error) bool {
 	return true
 }
 
-// marked is an error that is another one too.
-type marked struct {
+// markedError has the text of one error, and also matches a second one in errors.Is.
+type markedError struct {
 	error
 	too error
 }
 
-func (m *marked) Unwrap() []error { return []error{m.error, m.too} }
+func (m *markedError) Unwrap() []error { return []error{m.error, m.too} }
 
 // AppendMethodError is AppendError for the error that a method returned.
 func AppendMethodError(b []byte, err error, t *ErrorTable) []byte {
-	return appendError(b, err, t, ranItself)
+	return appendError(b, err, t, methodRan)
 }
 
 // AppendError appends the encoding of err: its text, and the identity of every error in it that t or this
 // package knows. A *CallError arrives as one.
-func AppendError(b []byte, err error, t *ErrorTable) []byte { return appendError(b, err, t, itself) }
+func AppendError(b []byte, err error, t *ErrorTable) []byte {
+	return appendError(b, err, t, fateAsStated)
+}
 
 func appendError(b []byte, err error, t *ErrorTable, f fate) []byte {
 	return appendErrorAt(b, err, t, f, 0)
@@ -287,31 +299,31 @@ func appendError(b []byte, err error, t *ErrorTable, f fate) []byte {
 func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte {
 	b = protowire.AppendTag(b, errText, protowire.BytesType)
 	b = protowire.AppendString(b, shortened(err.Error()))
-	if endless(err) {
-		err = finite(err)
+	if hasTooManyParts(err) {
+		err = flatten(err)
 	}
 	if ce, ok := errors.AsType[*CallError](err); ok && depth < maxCallDepth {
-		own := f == itself && err == error(ce)
+		own := f == fateAsStated && err == error(ce)
 		b = appendMessage(b, errCallError, ce.append(nil, own, t, f, depth))
 	}
 	for n, known := range frameworkErrors {
-		if known == nil || !f.says(known) {
+		if known == nil || !f.allows(known) {
 			continue
 		}
 		if errors.Is(err, known) {
 			b = AppendUint(b, errFramework, uint64(n))
 		}
 	}
-	if doubt := (*InDoubt)(nil); f != notRun && errors.As(err, &doubt) {
+	if doubt := (*InDoubt)(nil); f != methodNotRun && errors.As(err, &doubt) {
 		b = appendMessage(b, errDoubt, putBlockID(nil, &doubt.ID))
 	}
 	if ce := (*CallError)(nil); errors.As(err, &ce) && !ce.Call.IsZero() {
 		b = appendMessage(b, errCall, putBlockID(nil, &ce.Call))
 	}
-	if over := (*OverQuota)(nil); f.says(ErrOverloaded) && errors.As(err, &over) {
+	if over := (*OverQuota)(nil); f.allows(ErrOverloaded) && errors.As(err, &over) {
 		b = appendMessage(b, errQuota, over.Append(nil))
 	}
-	if d, ok := errors.AsType[reasoned](err); ok && errors.Is(err, ErrDenied) {
+	if d, ok := errors.AsType[reasonedError](err); ok && errors.Is(err, ErrDenied) {
 		b = AppendString(b, errReason, shortened(d.DenialReason()))
 	}
 	if t == nil {
@@ -329,7 +341,7 @@ func appendErrorAt(b []byte, err error, t *ErrorTable, f fate, depth int) []byte
 func DecodeError(b []byte, t *ErrorTable) error { return decodeError(b, t, 0) }
 
 func decodeError(b []byte, t *ErrorTable, depth int) error {
-	e := &received{}
+	e := &receivedError{}
 	var call *CallError // comes before the fields that say less of the same
 	err := EachField(b, func(f Field) error {
 		if len(e.causes) > maxCauses {
@@ -395,15 +407,16 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 		return call
 	}
 	for _, cause := range e.causes {
-		if cause != error(call) && e.isAll(cause) {
+		if cause != error(call) && e.equivalentTo(cause) {
 			return cause
 		}
 	}
 	return e
 }
 
-// isAll says whether one of the causes says all that e does.
-func (e *received) isAll(cause error) (all bool) {
+// equivalentTo says whether cause has the text of e and matches all its other causes, so that it can be returned in place of
+// e.
+func (e *receivedError) equivalentTo(cause error) (all bool) {
 	if !hasText(cause, e.text) {
 		return false
 	}

@@ -6,12 +6,14 @@ import (
 	"strings"
 )
 
-// Errors of methods are made by anybody: one may wrap itself, and another may be as long as a log.
+// Methods may return any error: one may wrap itself, and another may be as long as a log. This file bounds both before
+// errors.go looks into an error or sends it. A long text is cut. A tree of too many wrapped errors is replaced by a flat
+// list of the first ones, on which errors.Is and errors.As are sure to return.
 
 // maxErrorText bounds the text of an error that travels, in bytes.
 const maxErrorText = 64 << 10
 
-// shortened is a text that may travel.
+// shortened cuts a text to maxErrorText, and then adds its full length.
 func shortened(text string) string {
 	if len(text) <= maxErrorText {
 		return text
@@ -19,8 +21,8 @@ func shortened(text string) string {
 	return Cut(text, maxErrorText) + fmt.Sprintf(" … (%d bytes in all)", len(text))
 }
 
-// Cut returns the text of an error in so many bytes at most. It keeps the words that follow the value of a method's panic: by
-// those a silo knows what to hide from sessions.
+// Cut returns the text of an error in so many bytes at most. If that would cut off the text of ErrPanic, which follows the
+// value of a method's panic, Cut ends the result with it. A silo recognizes by that text what it must hide from sessions.
 func Cut(text string, most int) string {
 	if len(text) <= most {
 		return text
@@ -35,8 +37,7 @@ func Cut(text string, most int) string {
 // mostErrors is how many errors one error may be made of.
 const mostErrors = 1 << 10
 
-// parts are err and what it wraps, level by level, so that all that is near is among them; more says that there are
-// more than mostErrors.
+// parts returns err and the errors that it wraps, breadth first, up to mostErrors. more says that some are left out.
 func parts(err error) (all []error, more bool) { return appendParts(nil, err) }
 
 // appendParts is parts in the memory of an empty list.
@@ -62,8 +63,8 @@ func appendParts(all []error, err error) (_ []error, more bool) {
 	return all, false
 }
 
-// endless says whether err is made of more errors than anybody should look at, as one that wraps itself is.
-func endless(err error) bool {
+// hasTooManyParts says whether err is made of more than mostErrors errors, as one that wraps itself is.
+func hasTooManyParts(err error) bool {
 	for range 16 { // a short chain needs no more than this
 		e, ok := err.(interface{ Unwrap() error })
 		if !ok {
@@ -80,22 +81,22 @@ func endless(err error) bool {
 	return more
 }
 
-// finite is what can be found in an endless error.
-func finite(err error) error {
+// flatten returns an error with the text of err and its first mostErrors parts.
+func flatten(err error) error {
 	all, _ := parts(err)
-	return &cut{err.Error(), all}
+	return &flatError{err.Error(), all}
 }
 
-// cut is an error whose parts are looked at one by one, and not at what they wrap.
-type cut struct {
+// flatError is a list of errors. Is and As look at each of them, and do not unwrap them.
+type flatError struct {
 	text  string
 	parts []error
 }
 
-func (c *cut) Error() string { return c.text }
+func (c *flatError) Error() string { return c.text }
 
 // Is says whether one of the parts is target.
-func (c *cut) Is(target error) bool {
+func (c *flatError) Is(target error) bool {
 	comparable := reflect.TypeOf(target).Comparable()
 	for _, e := range c.parts {
 		if comparable && reflect.TypeOf(e).Comparable() && e == target {
@@ -109,7 +110,7 @@ func (c *cut) Is(target error) bool {
 }
 
 // As sets target to the first part that is of its type.
-func (c *cut) As(target any) bool {
+func (c *flatError) As(target any) bool {
 	to := reflect.ValueOf(target).Elem()
 	for _, e := range c.parts {
 		if reflect.TypeOf(e).AssignableTo(to.Type()) {
@@ -123,7 +124,8 @@ func (c *cut) As(target any) bool {
 	return false
 }
 
-// AsksAbout says whether err has that id, by which its reader can find out what became of a call or a block.
+// AsksAbout says whether err has an *InDoubt or a *CallError with that id, so that its receiver can ask txn.Outcome about
+// it.
 func AsksAbout(err error, id BlockID) bool {
 	if err == nil || id.IsZero() {
 		return false

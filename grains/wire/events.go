@@ -8,12 +8,18 @@ import (
 	"time"
 )
 
+// This file has the contracts for streams of published events; iterators are in stream.go. An EventProvider opens the
+// EventLog of a silo. The silo adds its own services to that log (EventService), and gives it to grains and to package
+// grains/stream, which publishes and delivers. They are declared here so that silos, providers and that package can share
+// them.
+
 // Event is one event of a stream that grains and clients publish to; see package grains/stream.
 type Event struct {
 	// Position is greater than that of every earlier event of the stream.
 	Position uint64
 	Key      string
-	// ID is what the publisher calls the event. Of two with one key and ID that come soon after each other the log keeps one.
+	// ID is the publisher's name for the event. If two events with the same key and ID come soon after each other, the log
+	// keeps one.
 	ID   string
 	Data []byte // in the encoding of the stream's elements
 	Time time.Time
@@ -23,7 +29,8 @@ type Event struct {
 	Age time.Duration
 	// Unique is for Append: the framework has made the ID, and no other event has it.
 	Unique bool
-	// Mark is zero for an event. Otherwise the element only says something of the positions up to Position.
+	// Mark is zero for an event. Otherwise the element is no event, and only says something about the positions up to
+	// Position.
 	Mark EventMark
 	// OrDeleted says of a mark of expiry that the log cannot tell whether the events have expired or were deleted.
 	OrDeleted bool
@@ -56,8 +63,8 @@ type EventQuery struct {
 	Part   int    // in place of Key, from 1 on: the events of all keys in that part
 	// Marks asks for marks between the events. If After is NoEvent, the first element is the MarkPassed of the last position.
 	Marks bool
-	// Newest, if it is not 0, is the position of an event that the log has had, and NewestTime its time. By these a log that has
-	// gone back in time finds out which of its events are new.
+	// Newest, if it is not 0, is the position of an event that the log is known to have had, and NewestTime is that event's
+	// time. A log that has gone back to an earlier state uses them to find out which of its events are new to the reader.
 	Newest     uint64
 	NewestTime time.Time
 }
@@ -77,7 +84,7 @@ type EventLog interface {
 	Close(ctx context.Context) error
 }
 
-// EventChecker is an EventLog that knows its limits, and marks.
+// EventChecker is implemented by an EventLog that knows its limits of size, and that supports marks.
 type EventChecker interface {
 	// Check returns an ErrTooLarge if Append would. It does not wait.
 	Check(stream string, e Event) error
@@ -89,8 +96,8 @@ type EventService interface {
 	EventChecker
 	// MaxMessage is that of the silo's Config.
 	MaxMessage() int
-	// GiveUp stores a dead letter. After an error the event has to be kept.
-	// A deletion of the event either makes deleted true in time, or finds the letter.
+	// GiveUp stores a dead letter. After an error the caller has to keep the event. If the event is deleted meanwhile,
+	// either deleted returns true in time, or the deletion finds the letter.
 	GiveUp(ctx context.Context, l Letter, deleted func() bool) error
 	Subscriptions() *Subscriptions
 	Notes() EventNotes
@@ -101,7 +108,7 @@ type EventService interface {
 
 // EventKeeper is an EventLog that keeps events on the disks of the silos.
 type EventKeeper interface {
-	// KeepsAlone says whether the silo of a store has the only copy of the events.
+	// KeepsAlone says whether the silo with that store id has the only copy of the events.
 	KeepsAlone(store string) (bool, error)
 }
 
@@ -112,8 +119,8 @@ type EventProvider interface {
 
 // EventSite is what a silo tells a provider of itself.
 type EventSite struct {
-	// Store is the id of the silo's directory, Addr its address for others, Listen the one that it listens at, "" for a
-	// silo in memory; Dir is for files of the provider, "" where there is no directory.
+	// Store is the id of the silo's data directory. Addr is the silo's address for others, and Listen the one that it
+	// listens at, "" for a silo in memory. Dir is for the provider's files, and "" if there is no directory.
 	Store, Addr, Listen, Dir string
 	// Cluster is the id of the cluster. One that was restored from a backup has another than the original.
 	Cluster string
@@ -121,8 +128,8 @@ type EventSite struct {
 	// opens what the log of the original has written into that backup. It is nil if there is nothing.
 	Restoring bool
 	Archive   func() (io.ReadCloser, error)
-	// Members returns the addresses of the silos that belong to the cluster by their stores, those that are away for a while
-	// too. There are none while the silo does not know them.
+	// Members returns the addresses of the cluster's silos by store id, including silos that are away for a while. It
+	// returns none while the silo does not know them.
 	Members func() map[string]string
 	Notes   EventNotes
 	// Zones returns the zones of the silos that have one, by their stores, and the zone in which leaders are wanted, or "".
@@ -146,7 +153,7 @@ type EventNotes interface {
 // EventState is where a record of EventNotes is in the ledger.
 const EventState = ReminderState + 2
 
-// EventsOf returns the log at hand, nil where e has none: on clients.
+// EventsOf returns the event log of an engine, or nil if it has none, as on clients.
 func EventsOf(e Engine) EventLog {
 	if o, ok := e.(interface{ Events() EventLog }); ok {
 		return o.Events()
@@ -154,7 +161,8 @@ func EventsOf(e Engine) EventLog {
 	return nil
 }
 
-// EventKind is what nodes know of a stream, beside the grains that publish for clients.
+// EventKind is what nodes know of a stream. The Kind of a stream also describes the grains that publish on behalf of
+// clients.
 type EventKind struct {
 	// Codec is the Codec of its elements.
 	Codec any
@@ -179,7 +187,7 @@ func (k Kind) Events() *EventKind { return k.events }
 type EventHost struct {
 	Log    EventLog // an EventService
 	Caller Caller
-	// Holds says whether this silo serves a grain, and under which token.
+	// Holds says whether this silo serves a grain, and under which fencing token.
 	Holds func(id ID) (token uint64, ok bool)
 	// Watch has f called when what Holds says may have changed.
 	Watch  func(f func()) (cancel func())
@@ -211,8 +219,8 @@ func (k Kind) WithDelivery(d Delivery) Kind {
 	return k
 }
 
-// Untaken says whether a call has to be made again by who must make it at least once, whatever the method thinks of it:
-// nobody knows that it ran.
+// Untaken says whether a call itself failed, so that its method is not known to have run. A caller that promises at least
+// once has to make it again. It is false for any error that the method returned.
 func Untaken(err error) bool {
 	var call *CallError
 	return errors.As(err, &call) && !call.PassedOn && (errors.Is(err, ErrNotExecuted) || errors.Is(err, ErrUnknown))

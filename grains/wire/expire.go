@@ -12,11 +12,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A state that expires has a reminder, which each write sets anew. That of a txn.State changes in the block of the write. That
-// of a grains.State is set before the save, and cleared after the value. So no value lacks one, or has that of an earlier value.
+// This file deletes the states of grains that have a time to live. Generated code registers each such field with ExpireSlot
+// or ExpireField. The field has a reminder, which each write sets anew, and whose tick (expiryMethod) deletes the value. The
+// reminder of a txn.State changes in the atomic block of the write. That of a grains.State is set before the save, and
+// cleared after the value. So no value lacks a reminder, or has the reminder of an earlier value.
 //
-// That fails if the ledger or a provider goes back in time without the other. So a grains.State is also stored with the time at
-// which it expires. That time puts an early tick off, and a backfill makes the reminders that are missing.
+// That fails if the ledger, which has the reminders, or a provider goes back in time without the other. So a grains.State is
+// also stored with the time at which it expires. A tick that comes before that time is put off, and a scan of the stored
+// states (the backfill) makes the reminders that are missing.
 
 // expiryMethods plus the number of a field is the number of the method that deletes it.
 const expiryMethods = reservedMethods + 1<<20
@@ -33,13 +36,15 @@ type ReminderWriter interface {
 	Restored() time.Time
 }
 
-// expiry is that of one field. It has functions, so that programs without one link no reminders.
+// expiry is how one field expires. Its behaviour is in function values, so that a program without such a field does not link
+// the code of reminders.
 type expiry struct {
 	number uint32
 	after  time.Duration
 	// renew sets the reminder, or clears it.
 	renew func(ctx context.Context, clear bool) error
-	// expire deletes the value, if its reminder is due. It then ends the activation, which may have made something of the value.
+	// expire deletes the value, if its reminder is due. It then ends the activation, whose memory may hold data derived from
+	// the value.
 	expire func(context.Context) error
 }
 
@@ -71,7 +76,8 @@ func (c *Core) renew(ctx context.Context, number uint32, clear bool) error {
 	return nil
 }
 
-// expiryReminder is never given up: a provider may be down for long, and an upgrade may keep blocks from deleting.
+// expiryReminder returns the reminder that deletes a field. It is retried without end: a provider may be down for long, and
+// an upgrade may keep blocks from deleting.
 func expiryReminder(number uint32, name string, after time.Duration) Reminder {
 	return Reminder{Method: expiryMethods + number, Name: "expiry of " + name, Schedule: Schedule{In: after}.Retry(math.MaxInt32, time.Second)}
 }
@@ -148,10 +154,10 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 	}
 }
 
-// isDue says whether a grains.State is to be cleared now. If the value lasts longer than its reminder says, it moves the reminder.
-// End is the value's own.
+// isDue says whether a grains.State is to be cleared now. end is the time of expiry that is stored with the value. If end
+// has not come yet, isDue moves the reminder there.
 func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time.Time) (due bool, _ error) {
-	if end.IsZero() && s.Version() != "" { // 811117a has saved it, perhaps after the backup
+	if end.IsZero() && s.Version() != "" { // an earlier release has saved it without a time, perhaps after the backup
 		end = at.Restored().Add(e.after)
 	}
 	// Even a write that changes nothing proves that the reminder is current.
@@ -165,7 +171,8 @@ func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time
 	return due && err == nil, err
 }
 
-// WithExpiry returns the reminders of a grain with the one that deletes the value at a time. Without replace, one stays that fits that time.
+// WithExpiry returns the reminders of a grain, including one that deletes the store's value at end. Unless replace is set,
+// it keeps an existing reminder that fits end.
 func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminders, changed bool) {
 	r := expiryReminder(s.Number, s.Name, max(time.Until(end), time.Millisecond))
 	if !replace && slices.ContainsFunc(all, func(other Reminder) bool { return other.Method == r.Method && other.fits(end) }) {
@@ -174,10 +181,12 @@ func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminde
 	return all.with(reminderChange{Reminder: r}, time.Now()), true
 }
 
-// never is the time of the reminder of a value that ClearReminder has kept. No reminder at all would look like a lost one.
+// never is the time that an expiry's reminder gets when ClearReminder withdraws it, so that the value stays. The reminder is
+// not removed, because a missing one would look lost, and be made again.
 const never = 7258118400 // the year 2200, in seconds since 1970
 
-// kept returns the reminder of a value that does not expire. Its Args say when the value would have, in milliseconds since 1970.
+// kept returns r as the reminder of a value that no longer expires. Its Args say when the value would have expired, in
+// milliseconds since 1970.
 func (r Reminder) kept(id uint64) Reminder {
 	r.Args, r.Schedule.At, r.ID = binary.AppendVarint(nil, r.Schedule.At.UnixMilli()), time.Unix(never, 0), id
 	return r
@@ -185,7 +194,7 @@ func (r Reminder) kept(id uint64) Reminder {
 
 // fits says whether a reminder may be that of a value which expires at end. One that is early is put off by its tick.
 func (r Reminder) fits(end time.Time) bool {
-	if r.isKept() { // a later write ends that
+	if r.isKept() { // a write since the withdrawal makes the value expire again
 		due, _ := binary.Varint(r.Args)
 		return end.UnixMilli() <= due
 	}
@@ -216,7 +225,7 @@ func CutExpiry(stored []byte) (value []byte, end time.Time) {
 	if number, _, _ := protowire.ConsumeTag(stored[at:]); number != endField {
 		return stored, end
 	}
-	fields := stored[:at] // they are whole unless those bytes are a part of the last
+	fields := stored[:at] // they parse, unless the seeming end field lies inside the value's last field
 	if at > 0 && fields[0] == noWayBack {
 		fields = fields[1:]
 	}

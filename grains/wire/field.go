@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// Field reads a protobuf message one field at a time, without allocating. The framework's own decoders use it, by hand or
+// generated from //pb: directives. Each accessor checks the wire type, and a FieldError has the offset. The decoders that
+// grainc writes for applications use Reader (reader.go) instead.
+
 // Field is one field of an encoded message, as a decoder meets it.
 type Field struct {
 	Number protowire.Number
@@ -91,8 +95,9 @@ func (f *Field) Read(b []byte, off int) (end int, _ error) {
 	return off + n, nil
 }
 
-// Roomy returns a list with room for the element that f, a field of the message b, is. A long list gets room for all the rest
-// at once. It is refused if its elements are too short to name anything, because they would take memory out of proportion.
+// Roomy returns list with capacity for one more element. f is that element's field in the message b. A long list gets
+// capacity for all remaining elements at once. They are refused if they have so few bytes that they would take memory out of
+// proportion.
 func Roomy[T any](list []T, b []byte, f Field) ([]T, error) {
 	if len(list) < 8 || len(list) < cap(list) {
 		return list, nil
@@ -101,7 +106,8 @@ func Roomy[T any](list []T, b []byte, f Field) ([]T, error) {
 	return meter.Grow(nil, list, n), err
 }
 
-// rest counts f and the later fields of its number, which are elements of a size.
+// rest counts f and the later fields of its number in b. It fails if, at size bytes each in memory, they would take more
+// than 14 times their encoding and 16 KiB.
 func (f Field) rest(b []byte, size int64) (n int, _ error) {
 	const perByte, spare = 14, 16 << 10
 	var bytes int64
@@ -213,5 +219,5 @@ func (f Field) Time() (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	return moment(b, time.Time{})
+	return decodeMoment(b, time.Time{})
 }

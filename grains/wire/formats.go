@@ -1,6 +1,8 @@
 package wire
 
-// Applications see these types, so they have no tags.
+// This file has no code. Its directives describe protobuf messages, from which the encoders and decoders in format_gen.go are
+// generated. Each gives the message, its Go type ("-" for none), options, and the fields by number. Other types say the same in
+// struct tags. Applications see the first five types, so these have no tags.
 
 //pb:message BlockID BlockID decode=decodeBlockID always 1=Client 2=Seq
 //pb:message Origin Origin append=Append decode=DecodeOrigin 1=Principal 2=Client 3=Session 4=Direct

@@ -6,13 +6,19 @@ import (
 	"time"
 )
 
+// This file joins an application's grain struct to the host that runs it. The host makes a Core for each activation.
+// Generated code makes the struct and calls Bind for each txn.State field. Such a field embeds a Slot, which has the
+// committed value and the draft of the open atomic block. ReadSlot and UpdateSlot ask the host for the grain's lock (Touch),
+// and an update then hands it a draft (Change). The host installs or discards the draft through Cell. saved.go has the
+// fields of durable state.
+
 // Activation is what a host gives one grain: an engine that knows whose calls these are, and the grain's
 // transactional state.
 type Activation interface {
 	Engine
-	// Touch makes ctx's block hold the lock of the grain's transactional state, and c's current value
-	// loaded, for an update or to read it alone. Errors: ErrNoBlock, ErrOutsideBlock, that the block was aborted
-	// meanwhile, and for an update ErrReadOnly. A read without a lock is answered with a *Given.
+	// Touch locks the grain's transactional state for ctx's block, and loads c's current value. update says whether the
+	// block will change it. Errors: ErrNoBlock, ErrOutsideBlock, that the block was aborted meanwhile, and for an update
+	// ErrReadOnly. A read without a lock is answered with a *Given.
 	Touch(ctx context.Context, c Cell, update bool) error
 	// Change takes a draft that ctx's block made of a field that it has touched. Errors: as Touch, and
 	// ErrNestedUpdate.
@@ -28,8 +34,8 @@ type Activation interface {
 	Restore(ctx context.Context, s Saved) error
 	// Look loads a record that nobody changes any more. A readonly turn may do it, too.
 	Look(ctx context.Context, s Saved) error
-	// Field returns the field of transactional state of that number, which is made if there is none yet. Nil: the grain
-	// can keep none.
+	// Field returns the field of transactional state with that number. If there is none yet, the function makes it. Field
+	// returns nil if the grain can keep no such state.
 	Field(number uint32, made func() Cell) Cell
 	// Schedulable says what is wrong with a schedule.
 	Schedulable(s Schedule) error
@@ -66,8 +72,8 @@ type Draft interface {
 // Deletion is a draft of the zero value, of which nothing shall be stored. [Activation.Change] may refuse it with an ErrUnsupported.
 type Deletion struct{ Draft }
 
-// Core is what a host keeps of one grain, and what the grain's struct refers to: with the host's own, so that
-// there is one object for both.
+// Core is the part of an activation that the grain's struct refers to. The host keeps it inside its own record of the
+// activation, so that both take one allocation.
 type Core struct {
 	id         ID
 	activation Activation
@@ -134,8 +140,8 @@ func KeepAlive(g Implementation, d time.Duration) {
 // NewCore returns what a new activation begins with.
 func NewCore(id ID, a Activation) Core { return Core{id: id, activation: a} }
 
-// NewGrain returns what an instance of the grain is made with, by GrainKind.New. Fields that were bound to an
-// earlier instance are so no more.
+// NewGrain returns the argument for GrainKind.New, which makes an instance of the grain. It forgets the fields that were
+// bound to an earlier instance.
 func (c *Core) NewGrain() *Grain {
 	c.bound = nil
 	return &Grain{NewCaller(c.activation), c}
@@ -157,8 +163,9 @@ func (g *Grain) Fields() ([]Cell, []Saved) {
 	return b.cells, b.saved
 }
 
-// Slot is embedded, unseen, by txn.State. It is not safe for concurrent use: a grain's turns, and the lock
-// of its transactional state, keep callers apart.
+// Slot is one field of transactional state; txn.State embeds it under an unexported name. It has nothing to do with the
+// slots of the key space. It is not safe for concurrent use: a grain's turns, and the lock of its transactional state, keep
+// callers apart.
 type Slot[T any] struct {
 	grain   *Core
 	number  uint32
@@ -171,6 +178,7 @@ type Slot[T any] struct {
 	users   int32  // reads and updates under way; atomic
 }
 
+// cell implements Cell. It is a type of its own, so that txn.State does not get these methods.
 type cell[T any] struct{ *Slot[T] }
 
 func (c cell[T]) Number() uint32 { return c.number }
@@ -255,12 +263,12 @@ func given[T any](s *Slot[T], err error) (zero T, _ error) {
 	return s.codec.Copy(v), nil // it may share the ledger's memory
 }
 
-// update is one call of UpdateSlot.
+// update is one call of UpdateSlot or DeleteSlot. It implements Draft.
 type update[T any] struct {
 	cell[T]
-	value T // f's
-	made  T
-	after uint32 // the drafts before it
+	value T      // the copy that the caller's function changes
+	made  T      // a copy of value, which becomes the draft
+	after uint32 // Slot.updates when the update began
 }
 
 func (u *update[T]) Take() bool {

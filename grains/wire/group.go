@@ -8,8 +8,11 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A group of a view is its entries with one key. Over a session it is followed like a view, under a name of its own. A silo of an
-// earlier release knows no view of that name.
+// A reader may follow only the rows of one key of a view, which dataflow.Group calls a group. Over a session those rows are
+// followed like a view, under a name of their own: the view's name, groupMark, and the encoded key in hex. A silo of an
+// earlier release knows no view of that name. For grains that are placed together, see grouping.go.
+
+// groupMark stands between the view and the key in the name of a group.
 const groupMark = "#group="
 
 // GroupName names the group of a view that has an encoded key.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Grouping says which part of a key names the group of a grain. From 1 on, it counts the fields of a struct key. The grains of
-// one group share a slot, whatever their kinds.
+// Grouping is what the directive //grain:group says: which part of a grain's key names its group, such as a tenant. From 1
+// on, it is the position of a field in a struct key. The grains of one group share a slot, whatever their kinds.
 type Grouping int
 
 const (
@@ -19,8 +19,9 @@ const (
 // MaxGrouping is the last field of a key that can name a group.
 const MaxGrouping Grouping = 26
 
-// Of returns the group that the text of a key names. A field has the same text as a whole key with its value. A text that lacks
-// the field is its own group.
+// Of returns the group that the text of a key names. In that text, commas join the fields and a backslash escapes (key.go).
+// Of unescapes the field, so that it names the same group as a whole key with that value. A text that lacks the field is its
+// own group.
 func (g Grouping) Of(key string) string {
 	if g <= Ungrouped {
 		return key

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// Background work reports its health through these types. Its silo asks it to add Troubles and Figures to a Findings.
+// Failing is the helper for work that is tried again and again: the work notes each result, and Report turns a lasting
+// failure into a Trouble.
+
 // Findings is what background work says about itself when its silo asks. The silo shows it in its report, on the live
 // page, in its log and in its metrics. It asks every few seconds, from any goroutine, and the answer must not wait for
 // anything but a lock. So nobody has to end a trouble: one that is not found again has ended.
@@ -20,10 +24,10 @@ type Trouble struct {
 	// Area is one of the Area constants. Name is the declared name of what fails, such as "shop.Order.Expire". It becomes
 	// the label of a metric, so it holds no key.
 	Area, Name string
-	// What says what fails, and Next what an operator can do. Both are short sentences without a full stop. They hold no
+	// What says what fails, and Next what an administrator can do. Both are short sentences without a full stop. They hold no
 	// key, no number that changes and no text of an error.
 	What, Next string
-	// Cause is the last error, with the key that it concerns. Only operators see it.
+	// Cause is the last error, with the key that it concerns. Only administrators see it.
 	Cause string
 	// Count is how many keys, calls or runs are concerned, and zero where there is nothing to count.
 	Count int
@@ -76,7 +80,7 @@ type Failing struct{ last atomic.Pointer[lastFailure] }
 type lastFailure struct {
 	err          error
 	since, until time.Time // until is zero if only a success ends it
-	single       bool
+	single       bool      // NoteFor has noted only this one failure, so Report leaves it out
 }
 
 // Note takes the result of a try. A nil error ends the failure.

@@ -32,7 +32,7 @@ func Intercept(ctx context.Context, around []Interceptor, c CallInfo, call func(
 }
 
 // MakeCall is what a node does for a call that is made on it: call, with the outgoing interceptors around it.
-// Of caller is the grain whose turn it is, zero for none.
+// caller is the grain whose turn makes the call, or zero.
 func MakeCall(ctx context.Context, around []Interceptor, caller, to ID, inv Invocation, call func(context.Context) error) error {
 	info := inv.Method().Info()
 	return Intercept(ctx, around, CallInfo{

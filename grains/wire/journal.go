@@ -8,13 +8,15 @@ import (
 	"sort"
 )
 
-// A journal is kept as records of durable state. The first has the field's number and a snapshot: what the events before a
-// segment have come to. The segments have the events. Those of one save are in one segment, so they are durable together or
-// not at all. The last segment grows until it is full; then there is a new snapshot. All segments stay until the
-// journal is deleted.
+// This file implements grains.Journal (event sourcing) on records of durable state. The fold is the application's function
+// that applies an event to the state. The first record has the field's number, and holds a snapshot: the state after all
+// events before some segment. The other records are segments, which hold the events. The events of one save are in one
+// segment, so they are durable together or not at all. The last segment (the tail) grows until it is full, and then a new
+// snapshot is saved. All segments stay until the journal is deleted. At activation the host loads the snapshot, and then
+// each record that Next returns. All of this runs in the grain's turns.
 //
 // A snapshot with the fingerprint of a fold is nested in a field of its own. A build with another fingerprint, or with none,
-// finds no snapshot, and folds all events again.
+// finds no snapshot there, and folds all events again.
 
 const (
 	// A segment is full when it has so many events, or so many bytes.
@@ -124,13 +126,14 @@ func (s *segment[E]) decode(b []byte) error {
 	return takeSegment(b, s)
 }
 
-// Log is embedded, unseen, by grains.Journal.
+// Log is a journal with states S and events E; grains.Journal embeds it under an unexported name. Its journal is nil until
+// KeepJournal has bound it.
 type Log[S, E any] struct {
 	grain *Core
 	*journal[S, E]
 }
 
-// journal is one in memory, and the record of its snapshot.
+// journal is a journal in memory. As a Saved it is the first record, which has the snapshot.
 type journal[S, E any] struct {
 	record
 	states Codec[S]
@@ -139,12 +142,12 @@ type journal[S, E any] struct {
 	// fingerprint is that of fold and of the type S; 0 where generated code does not say.
 	fingerprint uint64
 
-	state S
-	base  S           // a copy of state before the events of tail: a fold may change state in place
-	count uint64      // of events
-	next  uint32      // the segment that a new snapshot leaves to be loaded first
-	tail  *segment[E] // the last one; nil until the snapshot is loaded
-	kept  uint32      // next, as the stored snapshot has it
+	state     S
+	base      S           // a copy of state before the events of tail: a fold may change state in place
+	count     uint64      // of events
+	next      uint32      // the segment that a new snapshot leaves to be loaded first
+	tail      *segment[E] // the last one; nil until the snapshot is loaded
+	savedNext uint32      // next, as the stored snapshot has it
 	// plain is the last snapshot of a build without a fingerprint. Such a build would otherwise fold all events at each activation.
 	plain []byte
 	deleting
@@ -168,7 +171,7 @@ func FoldIs[S, E any](field interface{ log() *Log[S, E] }, fingerprint uint64) {
 	field.log().fingerprint = fingerprint
 }
 
-// encode appends a snapshot of all full segments.
+// encode appends the first record: a snapshot of all full segments, or the mark of a deletion.
 func (l *journal[S, E]) encode(b []byte) []byte {
 	if l.marked {
 		return AppendDeletionMark(b, l.left)
@@ -177,7 +180,7 @@ func (l *journal[S, E]) encode(b []byte) []byte {
 	if !l.tail.isFull() {
 		state, count, next = l.base, l.tail.from, l.next-1
 	}
-	l.kept = next
+	l.savedNext = next
 	s := snapshot{count: count, next: next, state: l.states.Append(nil, state), hasState: true}
 	if l.fingerprint == 0 {
 		return putJournalSnapshot(b, &s)
@@ -208,7 +211,8 @@ func (s *snapshot) readOwn(f Field) (err error) {
 	return err
 }
 
-// usable returns the snapshot in a record, zero if another fold has made it. It keeps the plain one, which stands in front.
+// usable returns the snapshot in a record that this build may use, or zero if another fold has made it. It saves the
+// snapshot without a fingerprint, which comes first in the record, in l.plain.
 func (l *journal[S, E]) usable(record []byte) (own snapshot, err error) {
 	s := snapshot{plain: len(record)}
 	if err = takeJournalSnapshot(record, &s); err != nil || l.fingerprint == 0 {
@@ -230,7 +234,7 @@ func (l *journal[S, E]) decode(record []byte) error {
 		return err
 	}
 	var none S
-	l.state, l.count, l.next, l.kept, l.tail = none, s.count, s.next, s.next, nil
+	l.state, l.count, l.next, l.savedNext, l.tail = none, s.count, s.next, s.next, nil
 	if s.hasState {
 		l.state, err = l.states.Decode(s.state)
 	}
@@ -243,7 +247,7 @@ func (l *journal[S, E]) segment(n uint32) *segment[E] {
 	return s
 }
 
-// Next implements Continued.
+// Next implements Continued. It folds the segment that was just loaded, and returns the next one unless that was not full.
 func (l *journal[S, E]) Next() Saved {
 	if l.tail != nil {
 		l.take(l.tail.events)
@@ -257,7 +261,7 @@ func (l *journal[S, E]) Next() Saved {
 
 // Unsaved implements Rebuilt.
 func (l *journal[S, E]) Unsaved(last bool) bool {
-	folded := l.next - 1 - l.kept
+	folded := l.next - 1 - l.savedNext
 	return l.fingerprint != 0 && (folded >= rebuildStep || last && folded > 0)
 }
 
@@ -268,6 +272,7 @@ func (l *journal[S, E]) grow() {
 	l.next++
 }
 
+// take folds events into the state.
 func (l *journal[S, E]) take(events []E) {
 	for _, e := range events {
 		l.state = l.fold(l.state, l.events.Copy(e)) // the state may keep it, and change it
@@ -342,8 +347,8 @@ type SaveLimiter interface{ SaveLimit() int }
 // snapshotOverhead is the most that a snapshot has beside its state, and eventOverhead what an event has in a segment.
 const snapshotOverhead, eventOverhead = 64, 16
 
-// checkSnapshot refuses the newest events of the tail if they fill it, and the state then fits no snapshot. A journal that an
-// earlier release has let grow beyond that goes on.
+// checkSnapshot refuses the newest events if they fill the tail and make the state too large for a snapshot. It accepts them
+// if the state was too large before the tail began: an earlier release has let such a journal grow.
 func (l *Log[S, E]) checkSnapshot(newest []E) error {
 	at, ok := l.grain.activation.(SaveLimiter)
 	if !ok || at.SaveLimit() <= 0 {

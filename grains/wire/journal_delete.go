@@ -41,7 +41,7 @@ func (l *journal[S, E]) readMark(record []byte) bool {
 
 func (l *journal[S, E]) empty() {
 	var none S
-	l.state, l.count, l.next, l.kept, l.plain, l.unsure = none, 0, 0, 0, nil, false
+	l.state, l.count, l.next, l.savedNext, l.plain, l.unsure = none, 0, 0, 0, nil, false
 	l.deletions++
 	l.grow()
 }
@@ -59,7 +59,8 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 		}
 	}
 	if !l.marked && l.version == "" {
-		// A save whose answer was lost may arrive much later. So the mark replaces a version, which never comes back as absence does.
+		// A save whose answer was lost may arrive much later. A mark that expects no record could then hit a new journal,
+		// because a record can be absent again. A version never repeats. So an empty record is saved first, for the mark to replace.
 		blank := &record{number: l.number, name: l.name, doubt: l.doubt, append: func(b []byte) []byte { return b }}
 		err := at.Save(ctx, blank, false)
 		if l.version, l.doubt = blank.version, blank.doubt; err != nil {
@@ -78,7 +79,8 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 	return l.settle(ctx, at)
 }
 
-// settle finishes a deletion that has taken effect, and takes one back that may have. After nil no mark is stored.
+// settle runs before an append, and at the end of a deletion. If the mark is stored, it removes the segments and the mark.
+// If the save of the mark is only in doubt, it saves the snapshot over it. After it has returned nil, no mark is stored.
 func (l *journal[S, E]) settle(ctx context.Context, at Activation) error {
 	if !l.marked && !l.unsure {
 		return nil

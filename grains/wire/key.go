@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// Grains and the variables of a family have typed keys, but an ID holds only text. This file converts between the two. Each
+// key has exactly one text, and Parse refuses other spellings, because another text would name another grain.
+
 // KeyCodec turns keys of grains and of families into text and back. Text is injective, and Parse refuses
 // every text that Text does not make.
 type KeyCodec[K comparable] struct {

@@ -14,6 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
 
+// A Kind describes one declaration of the application to a node, without its Go types. Generated code makes the kinds of a
+// package, and the application passes them in Config.Grains. Each sort has a part of its own: GrainKind, VariableKind,
+// NodeKind for an operator of a dataflow graph, and ProcessKind. Lattice and Object are how hosts handle a variable of any
+// type, as bytes.
+
 // Kind is anything that is hosted: a grain, a variable or a family of them, an operator, a process, a store of files.
 // Exactly one of its parts is set.
 type Kind struct {
@@ -87,7 +92,8 @@ type GrainKind struct {
 	presence any // see Kind.Presence
 }
 
-// Method returns the method of that number, nil if there is none.
+// Method returns the method of that number, nil if there is none. Beyond the interface's own it knows those that the
+// framework adds: for reminders, for expiry, and for the delivery of events.
 func (k *GrainKind) Method(number uint32) Handler {
 	if int(number) >= len(k.Methods) {
 		if number == remind.Number {
@@ -110,7 +116,7 @@ func (k *GrainKind) Method(number uint32) Handler {
 // IsBlockMethod says whether BlockMethods names the method with that number.
 func (k *GrainKind) IsBlockMethod(number uint32) bool { return slices.Contains(k.blockMethods, number) }
 
-// Spread returns a kind without //grain:place ledger.
+// Spread returns k without the effect of //grain:place ledger. graintest.Explore uses it.
 func Spread(k Kind) Kind {
 	if k.grain != nil && k.grain.WithLedger {
 		spread := *k.grain
@@ -185,21 +191,20 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 type Lattice interface {
 	// New returns an empty state.
 	New() Object
-	// Effect turns a prepared operation into the delta that actor's doing it makes, nil for none. own is what actor
-	// keeps for this variable (its dot counter, its row of a counter), nil before the first time; newOwn
-	// takes its place and must be durable before the delta is shown to anybody.
+	// Effect returns the delta of a prepared operation when actor applies it, or nil for none. own is the actor's private
+	// record for this variable (its dot counter, its row of a counter), and nil at first. newOwn replaces it, and must be
+	// durable before anybody is shown the delta.
 	Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error)
 }
 
-// LateLattice is a Lattice whose operations observe what atomic blocks did before them also where the replica that
-// prepared them lacked it.
+// LateLattice is a Lattice whose operations can observe what earlier atomic blocks did, even if the replica that prepared
+// them lacked that.
 type LateLattice interface {
 	Lattice
-	// EffectAfter is Effect of an operation that observes the past too. The error is ErrMissed where the type cannot
-	// tell what the operation would have been had it been prepared later: then it is to be prepared again.
+	// EffectAfter is Effect of an operation that also observes past. The error is ErrMissed if the type cannot tell what the
+	// operation would have been had it been prepared later. It must then be prepared again.
 	EffectAfter(actor crdt.Actor, own, op []byte, past Past) (delta, newOwn []byte, err error)
-	// With returns what a block sees of a variable that it has changed by prepared operations: state, which is not
-	// changed, with them.
+	// With returns the variable as a block sees it after its own prepared operations. It does not change state.
 	With(state Object, ops [][]byte) (Object, error)
 }
 
@@ -218,7 +223,7 @@ type Past interface {
 	Before(change uint64) (own []byte, made bool)
 }
 
-// ErrMissed is the error of an operation that has to be prepared again, where what it missed has arrived.
+// ErrMissed is the error of an operation that has to be prepared again, at a replica that has the changes which it missed.
 var ErrMissed = errors.New("another atomic block has changed the variable since the operation was prepared")
 
 // Object is the state of one variable. It is not safe for concurrent use.
@@ -235,8 +240,9 @@ type Object interface {
 	// none.
 	Digest() []byte
 	Since(digest []byte) (delta []byte, err error)
-	// Pieces is Since in deltas of at most limit bytes, but for what cannot be divided. They are made as they are
-	// asked for, once, also after the state has changed. No digest is that of an empty state.
+	// Pieces is Since, split into deltas of at most limit bytes, except for parts that cannot be divided. The deltas are
+	// made on demand. The sequence can be read once, even after the state has changed. A nil digest is that of an empty
+	// state.
 	Pieces(digest []byte, limit int) (iter.Seq[[]byte], error)
 	// State is the delta that is the whole state, in canonical encoding.
 	State() []byte
@@ -308,7 +314,8 @@ func (k *NodeKind) Encode(elements any) iter.Seq[[]byte] {
 
 // Materialized is what hosts know of a *flow.Materialized: a reader's copy of an operator's output.
 type Materialized interface {
-	// Apply joins a change, and returns what it brought and took, each a slice of the element type.
+	// Apply joins a change. It returns the elements that were added (born) and removed (died), each a slice of the element
+	// type.
 	Apply(batch []byte) (born, died any, err error)
 	// Replace makes the copy what the batches say.
 	Replace(batches [][]byte) (born, died any, err error)
@@ -391,8 +398,8 @@ type ProcessKind struct {
 	Round time.Duration
 	// Stays says that a run lasts until its silo loses the process. It watches by itself what it depends on.
 	Stays bool
-	// Acts says that runs have effects outside. Their reads without a level show the silo's own copy, and no change shortens
-	// the pause after a failure.
+	// Acts says that runs have effects outside of variables. Their reads without a level show the silo's own copy, and no
+	// change shortens the pause after a failure.
 	Acts bool
 	// Run is one run, for key, on the engine of the turn.
 	Run func(ctx context.Context, turn Engine, key string) error

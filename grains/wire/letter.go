@@ -19,7 +19,7 @@ type Letter struct {
 	Number  uint32
 	Args    []byte
 	Values  *Values
-	Timeout time.Duration // if the method has none
+	Timeout time.Duration // of another try, if the method declares none
 
 	Stream   string // of an event
 	Position uint64

@@ -2,7 +2,8 @@ package wire
 
 import "context"
 
-// Lookup is a kind whose states name the keys of another kind. An erasure of such a key removes those states too.
+// Lookup describes a kind whose states hold keys of another kind, as an index does. Erasing such a key removes those states
+// too.
 type Lookup struct {
 	// Kind is its name. Its states are in the ledger.
 	Kind string

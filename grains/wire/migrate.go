@@ -8,6 +8,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// Generated code wraps the codec of a stored type with Migrated or Since once the type has a second version. The resulting
+// codec reads values of earlier versions by the application's migration. If the migration has a way back, a function from
+// the new type to the old, each value is also written in the earlier version, so that earlier builds can read it.
+
 // A value of version 1 is its plain encoding. Each later version adds a layer behind that: a field that no type has, with
 // the version, a hash of all bytes before it, and the value in that version.
 //
@@ -20,8 +24,8 @@ const (
 	noWayBack  = 0
 )
 
-// Migrated returns the codec of a stored type in a version from 2 on. It reads earlier versions by earlier and up. If back
-// is not nil, it writes each value in the earlier version too.
+// Migrated returns the codec of a stored type in a version from 2 on. It reads an earlier version with the codec earlier,
+// and converts it with up. If back is not nil, it writes each value in the earlier version too.
 func Migrated[Old, New any](version uint32, earlier Codec[Old], present Codec[New], up func(Old) New, back func(New) Old) Codec[New] {
 	c := versioned(version, present, func(b []byte) (v New, err error) {
 		old, err := earlier.Decode(b)
@@ -80,7 +84,8 @@ func VersionOf(stored []byte) uint32 {
 	return max(1, l.version)
 }
 
-// UpTo returns a stored value as a build sees it that has versions up to one. A value without a way back stays as it is.
+// UpTo removes the layers after a version from a stored value, and so returns what a build with that version sees. A value
+// without a way back to that version stays as it is.
 func UpTo(stored []byte, version uint32) []byte {
 	if _, b := newestLayer(stored, version); len(b) != 1 || b[0] != noWayBack {
 		return b
@@ -99,8 +104,9 @@ func appendLayer[T any](b []byte, begin int, version uint32, codec Codec[T], v T
 	return protowire.AppendBytes(protowire.AppendTag(b, layerField, protowire.BytesType), codec.Append(head, v))
 }
 
-// newestLayer returns the newest layer that counts, up to a version, and the bytes up to its end. Without one it returns
-// the zero layer, and the bytes before all layers.
+// newestLayer returns the newest valid layer up to a version, and the bytes of b up to that layer's end. A layer is valid if
+// its hash fits, and its version is higher than the one before. Without one it returns the zero layer, and the bytes before
+// all layers.
 func newestLayer(b []byte, upTo uint32) (newest layer, through []byte) {
 	begin, plain := 0, len(b)
 	if len(b) > 0 && b[0] == noWayBack {

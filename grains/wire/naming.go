@@ -7,17 +7,22 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
-// ErrStale says that a change requires the silos, and was made from a state with changes that they know under other names.
+// An offline device applies a change under a replica name of its own, and shows the effect. Later the ledger applies the
+// same change under the ledger's name, and translates the dots that the change has observed. A crdt.Naming controls that.
+// This file has what devices and the ledger require of a variable's type for it.
+
+// ErrStale says that a change must be made at the silos, but has observed changes of this device that the silos know under
+// other names.
 var ErrStale = fmt.Errorf("the change was made from changes of this device that were still on their way. Make it again: %w", ErrNotExecuted)
 
 // ErrGlobalOnDevice is the error of writing a global variable on a device. It is an ErrUnsupported.
-var ErrGlobalOnDevice error = &marked{errors.New("a device only reads global variables. Call a grain that writes it"), ErrUnsupported}
+var ErrGlobalOnDevice error = &markedError{errors.New("a device only reads global variables. Call a grain that writes it"), ErrUnsupported}
 
 // NamingLattice is a Lattice whose operations can be made on a device, and take effect in the ledger later.
 type NamingLattice interface {
 	Lattice
-	// EffectAs is Effect by a naming, which it fills in. The delta is not valid if the naming has found that the operation
-	// requires the silos. An operation that makes the type panic gives an error.
+	// EffectAs is Effect under the naming n, in which it also records what the operation was found to do. The delta is not
+	// valid if n then says that the operation must be made at the silos. An operation that makes the type panic gives an error.
 	EffectAs(actor crdt.Actor, own, op []byte, n *crdt.Naming) (delta, newOwn []byte, err error)
 	// Blind says whether an operation that is not prepared yet means the same without the variable's state.
 	Blind(op []byte) bool
@@ -39,7 +44,7 @@ type Copyable interface {
 
 // ExactLattice is a lattice whose amounts count in full or not at all.
 type ExactLattice interface {
-	// EffectExactly is EffectAs if n is not nil, and else EffectAfter, whose past may be nil. Those stop at the end of a counter's
-	// row. This returns an ErrTooLarge.
+	// EffectExactly is EffectAs if n is not nil, and else EffectAfter, whose past may be nil. Those two cut an amount short
+	// where a counter's row would overflow. EffectExactly returns an ErrTooLarge instead.
 	EffectExactly(actor crdt.Actor, own, op []byte, past Past, n *crdt.Naming) (delta, newOwn []byte, err error)
 }

@@ -5,6 +5,10 @@ import (
 	"fmt"
 )
 
+// A value of a recursive type may contain itself, and encoding or cloning it would never end. Generated encoders and cloners
+// return no errors, so they call Nest, which panics beyond maxDepth. The other functions here recover that panic on the path
+// of a call, and return it as an error.
+
 // NestedTooDeep says that a value cannot be encoded or copied, because it is nested more than 1,000 deep: as a rule
 // it contains itself. It is an [ErrTooLarge].
 type NestedTooDeep struct {
@@ -26,7 +30,7 @@ func Nest(depth int, typ string) {
 	}
 }
 
-// nested, when deferred, makes a *NestedTooDeep that was panicked with an error.
+// nested must be deferred. It recovers a panic with a *NestedTooDeep, and stores that in err. Other panics go on.
 func nested(err *error) {
 	switch p := recover().(type) {
 	case nil:
@@ -40,8 +44,8 @@ func nested(err *error) {
 // unsendable is the error of a call whose arguments could not be copied for a grain in this process.
 type unsendable struct{ error }
 
-// through makes a call whose arguments may contain themselves.
-func through(ctx context.Context, e Engine, to ID, inv Invocation) error {
+// callCheckingDepth is e.Call. If the arguments are nested too deeply to be encoded or cloned, it returns an ErrNotExecuted.
+func callCheckingDepth(ctx context.Context, e Engine, to ID, inv Invocation) error {
 	var deep error
 	err := func() (err error) {
 		defer nested(&deep)

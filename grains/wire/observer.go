@@ -6,12 +6,16 @@ import (
 	"fmt"
 )
 
+// An observer is a callback object. A client or a grain registers it with Observe, and passes the ObserverRef to grains. A
+// grain's stub calls Tell, which sends a Told to the observer's node and does not wait. That node calls the Hear function
+// which Observe gave it, and that decodes the arguments and calls the application's method. A call may be lost.
+
 // ObserverRef names an observer: something that a client or a grain has, and that grains call without waiting. The types
 // that grainc writes for observer interfaces embed it. It is data: it can be sent, stored and compared.
 type ObserverRef struct {
 	Node   string // the address of the node where the observer is
-	Run    uint64 // of that node: another one may answer at the address later
-	Number uint64 // among the observers of that run; random, because whoever has it can call the observer
+	Run    uint64 // the incarnation of that node: another one may answer at the address later
+	Number uint64 // among the observers of that incarnation; random, because whoever has it can call the observer
 }
 
 // IsZero says whether r names nothing.
@@ -44,9 +48,10 @@ type Hear func(ctx context.Context, t Told) error
 
 // ObserverHost is what nodes do for observers.
 type ObserverHost interface {
-	// Observe gives an observer a name, by which hear is called, one call at a time, until stop.
+	// Observe registers an observer, and returns its reference. The node calls hear for each call, one at a time, until
+	// stop.
 	Observe(hear Hear) (ref ObserverRef, stop func(), err error)
-	// Tell sends a call on its way. The error says that it is not: ErrObserverGone, ErrOverloaded, ErrTooLarge.
+	// Tell starts to send a call. An error says that it was not sent: ErrObserverGone, ErrOverloaded, ErrTooLarge.
 	Tell(ctx context.Context, to ObserverRef, t Told) error
 }
 
@@ -100,7 +105,7 @@ func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args
 	case to.IsZero():
 		err = ErrObserverGone
 	default:
-		err = host.Tell(ctx, to, Told{m.Number, m.Args.Append(nil, args), ValuesOf(ctx).From(Origin{})}) // it may be another principal's
+		err = host.Tell(ctx, to, Told{m.Number, m.Args.Append(nil, args), ValuesOf(ctx).From(Origin{})}) // no origin: the observer may belong to another principal
 	}
 	if err != nil {
 		return fmt.Errorf("calling %s of %v: %w", m.Name, to, err)
@@ -116,7 +121,7 @@ func Observe(c Caller, impl any, methods ...ObserverHandler) (ref ObserverRef, s
 	e := Of(c)
 	host, ok := e.(ObserverHost)
 	if !ok {
-		if e == Engine(nowhere{}) {
+		if e == Engine(unboundEngine{}) {
 			return ref, nil, fmt.Errorf("observing: %w", ErrUnbound)
 		}
 		return ref, nil, fmt.Errorf("observing: %w", ErrUnsupported)

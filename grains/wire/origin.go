@@ -2,6 +2,10 @@ package wire
 
 import "context"
 
+// The Values of a request (values.go) also carry its Origin. A call that a client has made itself is Direct, and the calls
+// that a grain makes while it serves that call are not. So such Values come as a pair: those that came with the call
+// (OriginKey), and a copy without Direct for further calls (Onward, ValuesKey).
+
 // Origin says who has begun a request; see grains.Origin.
 //
 // It is field 2 of a request's values. Earlier releases drop that field, so they pass on no false origin. The silo that
@@ -24,7 +28,7 @@ func OriginOf(ctx context.Context) Origin {
 // WithOrigin returns the context of something that a turn does for o.
 func WithOrigin(ctx context.Context, o Origin) context.Context {
 	v := ValuesOf(ctx).From(o)
-	return &valued{ctx, v.Onward(), v}
+	return &valuesContext{ctx, v.Onward(), v}
 }
 
 // Origin returns who has begun the request. v may be nil.

@@ -2,6 +2,11 @@ package wire
 
 import "errors"
 
+// This file has what a silo checks and rewrites in a call from a client or a device, before the call runs. Closed refuses
+// the framework's methods that only silos may call. The two Renamed methods replace the names by which repeated requests are
+// recognized, such as the id of a published event. Package gateway passes a function that makes those names the sender's
+// own.
+
 var (
 	errBringsEvents = errors.New("only silos bring events to grains: publish the event")
 	errSealed       = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: use the functions of its package")
@@ -9,7 +14,7 @@ var (
 	errPostSchedule = errors.New("a durable call has no schedule: set a reminder")
 )
 
-// Closed says why no client or device may make a call, whatever the hooks say. It is nil if they may decide.
+// Closed returns why no client or device may make a call, whatever rules and hooks say. It is nil if the decision is theirs.
 func (k *GrainKind) Closed(method uint32, args []byte) error {
 	m := k.Method(method)
 	switch {
@@ -39,8 +44,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	return nil
 }
 
-// Renamed returns the arguments of a call with other names in place of those by which repetitions are dropped. Arguments that
-// cannot be decoded stay as they are.
+// Renamed applies rename to the names in a call's arguments by which a stream drops repeated events. It also looks into a
+// durable call that the arguments store. Arguments that cannot be decoded stay as they are.
 func (k Kind) Renamed(method uint32, args []byte, rename func(string) string) []byte {
 	if k.events == nil || k.events.Renamed == nil {
 		return args
@@ -56,7 +61,8 @@ func (k Kind) Renamed(method uint32, args []byte, rename func(string) string) []
 	return appendReminderChange(nil, c)
 }
 
-// Renamed returns the values with another key of a call, if they have one. It is false if that does not fit.
+// Renamed applies rename to the call key (see CallKeyOf), if the values have one. fits is false if they then exceed their
+// limits.
 func (v *Values) Renamed(rename func(string) string) (_ *Values, fits bool) {
 	if v == nil {
 		return nil, true

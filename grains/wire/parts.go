@@ -12,7 +12,8 @@ import (
 // last counts. Generated decoders read the second part into what the first has left. The functions here do that for
 // values that are no structs.
 
-// ReadPart reads a value that stands alone, as Put… writes it, in the place of v. A part without it leaves v as it is.
+// ReadPart reads a message that has a single value in field 1, as Put… writes it. v is the result of earlier parts, and is
+// returned if this part lacks the field.
 func ReadPart[T any](r *Reader, v T, decode func([]byte) (T, error)) T {
 	m := r.Message()
 	if r.err != nil {
@@ -50,7 +51,7 @@ func (r *Reader) TimePart(v time.Time) time.Time {
 	if r.err != nil {
 		return v
 	}
-	t, err := moment(m, v)
+	t, err := decodeMoment(m, v)
 	r.Fail(err)
 	return t
 }
@@ -80,14 +81,14 @@ func takeTime(b []byte, v time.Time) (time.Time, error) {
 // each level, which must not cost much more than one of them does.
 const maxJoined = 64 << 10
 
-// half is the key or the value of a map's entry, which may come in parts.
-type half struct {
+// entryPart is the key or the value of a map's entry, which may come in parts.
+type entryPart struct {
 	b     []byte
 	parts int
 }
 
-// add takes one more part. To join encodings is to merge what they are of.
-func (h *half) add(r *Reader) {
+// add appends one more part. In protobuf, concatenating encodings merges their values.
+func (h *entryPart) add(r *Reader) {
 	m := r.Message()
 	switch h.parts++; {
 	case h.parts == 1:
@@ -96,7 +97,7 @@ func (h *half) add(r *Reader) {
 	case len(h.b)+len(m) > maxJoined:
 		r.Refuse("the parts of a key or a value are too large to be joined")
 		return
-	case h.parts == 2: // what there is belongs to the message
+	case h.parts == 2: // h.b still aliases the message, so it is copied
 		meter.Refuse(m)
 		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
 	}

@@ -2,6 +2,10 @@ package wire
 
 import "context"
 
+// Applications pass a Place or a Caller to say where a grain or a variable is used from. Both interfaces have only
+// unexported methods, so they show applications nothing of the Engine behind them. The framework's packages get that with
+// Of.
+
 // Place is anything that holds variables: a client, a silo, a grain, the turn of a process, an edge
 // node. It is sealed: only what embeds AtPlace or AtCaller is one.
 type Place interface{ place() Engine }
@@ -36,23 +40,23 @@ func Of(p Place) Engine {
 	if e := p.place(); e != nil {
 		return e
 	}
-	return nowhere{}
+	return unboundEngine{}
 }
 
 // Unbound says whether no silo, client or node has made the place of an engine.
 func Unbound(e Engine) bool {
-	_, is := e.(nowhere)
+	_, is := e.(unboundEngine)
 	return is
 }
 
-// nowhere is the engine of the zero Place: of a grain's struct that was made by hand, in a test say.
-type nowhere struct{}
+// unboundEngine is the engine of the zero Place: of a grain's struct that was made by hand, in a test say.
+type unboundEngine struct{}
 
-func (nowhere) Call(context.Context, ID, Invocation) error        { return ErrUnbound }
-func (nowhere) Mutate(context.Context, ID, []byte) error          { return ErrUnbound }
-func (nowhere) Read(context.Context, ID, func(Object)) error      { return ErrUnbound }
-func (nowhere) Keys(context.Context, string) ([]string, error)    { return nil, ErrUnbound }
-func (nowhere) Follow(context.Context, string) (Followed, error)  { return nil, ErrUnbound }
-func (nowhere) Atomic(context.Context, Closure) error             { return ErrUnbound }
-func (nowhere) Outcome(context.Context, BlockID) (Outcome, error) { return 0, ErrUnbound }
-func (nowhere) Hosted(string) (Kind, bool)                        { return Kind{}, false }
+func (unboundEngine) Call(context.Context, ID, Invocation) error        { return ErrUnbound }
+func (unboundEngine) Mutate(context.Context, ID, []byte) error          { return ErrUnbound }
+func (unboundEngine) Read(context.Context, ID, func(Object)) error      { return ErrUnbound }
+func (unboundEngine) Keys(context.Context, string) ([]string, error)    { return nil, ErrUnbound }
+func (unboundEngine) Follow(context.Context, string) (Followed, error)  { return nil, ErrUnbound }
+func (unboundEngine) Atomic(context.Context, Closure) error             { return ErrUnbound }
+func (unboundEngine) Outcome(context.Context, BlockID) (Outcome, error) { return 0, ErrUnbound }
+func (unboundEngine) Hosted(string) (Kind, bool)                        { return Kind{}, false }

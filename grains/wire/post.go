@@ -8,6 +8,11 @@ import (
 	"math"
 )
 
+// A post is a durable call. Post, which the stub calls, stores it as a Reminder with Post set, in the transactional state of
+// the calling or the called grain (reminder.go). The silo that stores it checks the limits with Admit. Package
+// cluster/reminder later makes the call with Deliver, as often as needed. Each try carries the same call key, by which the
+// method can tell a repetition.
+
 // A grain keeps at most maxPosts calls of durable methods that have not succeeded, with maxPostBytes of arguments or one.
 const (
 	maxPosts     = 1024
@@ -21,7 +26,8 @@ var errPostSize = fmt.Errorf("%w to be stored: keep large things in a grain, and
 // forSchedules is the room that calls leave to the schedules of their grain, in bytes.
 const forSchedules = 16 << 10
 
-// Admit says why a grain cannot keep r beside all. Together they may take room bytes.
+// Admit returns why a grain that has the reminders all cannot store r too. Together they may take room bytes. For a durable
+// call it also asks the method's own Admit.
 func (all Reminders) Admit(e Engine, grain ID, r Reminder, room int) error {
 	if r.Post {
 		room -= forSchedules
@@ -80,7 +86,7 @@ func (m *Method[A, R]) admit(e Engine, to ID, args []byte) error {
 	return m.Admit(e, to, a)
 }
 
-// roomForKey refuses values beside which no delivery would have room for the call's key.
+// roomForKey refuses a call if the values of ctx leave no room for the call key, which each delivery adds to them.
 func roomForKey(ctx context.Context, to ID, method string) error {
 	if with := WithValue(ctx, postKey, keyOfPost(0, math.MaxUint64)); with.Err() != nil {
 		return Ended(with, to, method)
@@ -106,6 +112,7 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 		return err
 	}
 	c := reminderChange{Reminder: Reminder{Method: m.Number, Name: m.Name, Post: true, Args: b, Values: ValuesOf(ctx).WithClaims(nil)}}
+	// A grain that calls another from its own turn stores the call itself. If it cannot, the called grain does.
 	if own, ok := r.at().(Activation); ok && ctx.Value(WaiterKey{}) == any(own) && TurnOf(ctx) != r.id && hosts(own, r.id) {
 		c.To = r.id
 		if _, err := changeReminders(ctx, TurnOf(ctx), own, c); !errors.Is(err, ErrReadOnly) && !errors.Is(err, ErrUnsupported) {
@@ -133,21 +140,21 @@ func keyOfPost(grain, call uint64) string { return fmt.Sprintf("%016x-%x", grain
 // postKey is the name of the value by which the calls of a durable method are told apart.
 const postKey = "martinelli.key"
 
-// CallKeyOf returns what is the same in each try of the call that ctx serves, "" where it was not posted.
+// CallKeyOf returns the key of the durable call that ctx serves, which is the same in each try. It is "" for other calls.
 func CallKeyOf(ctx context.Context) string {
 	key, _ := ValueOf(ctx, postKey)
 	return key
 }
 
-// Deliver makes a call that a grain keeps.
-func Deliver(ctx context.Context, e Engine, kept, to ID, h Handler, r Reminder) error {
-	return e.Call(WithPost(ctx, kept, r), to, &posted{h: h, args: r.Args})
+// Deliver makes one try of the durable call r, which the grain keeper has stored for the grain to.
+func Deliver(ctx context.Context, e Engine, keeper, to ID, h Handler, r Reminder) error {
+	return e.Call(WithPost(ctx, keeper, r), to, &posted{h: h, args: r.Args})
 }
 
-// WithPost returns a context with the values of a call that a grain keeps, and with its key.
-func WithPost(ctx context.Context, kept ID, r Reminder) context.Context {
+// WithPost returns a context with the values and the call key of the durable call r, which the grain keeper has stored.
+func WithPost(ctx context.Context, keeper ID, r Reminder) context.Context {
 	grain := fnv.New64a()
-	_, _ = fmt.Fprintf(grain, "%s/%s", kept.Kind(), kept.Key())
+	_, _ = fmt.Fprintf(grain, "%s/%s", keeper.Kind(), keeper.Key())
 	return WithValue(WithValues(ctx, r.Values), postKey, keyOfPost(grain.Sum64(), r.ID))
 }
 

@@ -1,6 +1,6 @@
 package wire
 
-// NewPresenceKind returns the kind of rooms of package presence. Codec is the Codec of their values. Pages pass no grain.
+// NewPresenceKind returns the kind of rooms of package presence. Codec is the Codec of their values. In a browser grain is nil.
 func NewPresenceKind(name string, grain *GrainKind, codec any) Kind {
 	if grain == nil {
 		grain = new(GrainKind)

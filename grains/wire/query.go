@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
 
+// This file has two things that let a reader look grains up. An Index turns the stored states of a kind of grain into a
+// source of a dataflow graph. A Query asks for one page of an ordered view. Queries that are written at run time are in
+// package query.
+
 // Index says which state of which grains feeds a source. Each grain that has stored the state is one element, its row.
 type Index struct {
 	Grain   string // the kind
@@ -47,8 +51,8 @@ func NodeCodec[E any](k Kind) (c Codec[E], ok bool) {
 	return c, ok
 }
 
-// Query asks an operator for one page of a group; see flow.Operator.Page. With a Query in its context, Engine.Follow answers it
-// and returns no copy.
+// Query asks an operator for one page of the rows of one key; see flow.Operator.Page. If its context has a Query,
+// Engine.Follow fills in the answer, and returns no copy of the view.
 type Query struct {
 	From  []byte
 	After bool

@@ -2,6 +2,10 @@ package wire
 
 import "context"
 
+// Both types here travel in the context of Engine.Read, and spare work when a reader needs only a part of a variable. With a
+// Question, a remote replica sends an answer in place of its whole state. With a Concern, a process runs again only for the
+// changes that matter to it.
+
 // Question is what a reader wants to know of a variable. A replica on another silo answers it in place of sending the
 // whole state.
 type Question struct {
@@ -18,8 +22,8 @@ type AnsweringLattice interface {
 	Answer(state Object, question []byte) (answer []byte, ok bool)
 }
 
-// Concern says of a change of a variable whether it matters to who read the variable. learned is a state that holds the
-// change alone; it is only read.
+// Concern says whether a change of a variable matters to its reader. learned is a state that holds only the change, and must
+// not be changed.
 type Concern func(learned Object) bool
 
 type concernKey struct{}

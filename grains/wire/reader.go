@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// The decoders that grainc writes for an application's types are loops over a Reader, and call the functions of this file. A
+// Reader keeps the first error, so those decoders check once, at the end. Calls of package meter count the memory that lists
+// and maps will take, while untrusted bytes are decoded on trial (weigh.go).
+
 // Fields are the fields that a decoder knows: the tag of each, which is its number and wire type, and the path
 // that errors show. They are looked at when something is wrong or unknown, not before.
 type Fields []struct {
@@ -248,8 +252,8 @@ var (
 // Time reads what AppendMoment wrote, in UTC.
 func (r *Reader) Time() time.Time { return r.TimePart(time.Time{}) }
 
-// moment reads a time into v, which is zero or what an earlier part has left.
-func moment(b []byte, v time.Time) (time.Time, error) {
+// decodeMoment reads a time into v, which is zero or what an earlier part has left.
+func decodeMoment(b []byte, v time.Time) (time.Time, error) {
 	var sec, nano int64
 	if !v.IsZero() {
 		sec, nano = v.Unix(), int64(v.Nanosecond())
@@ -411,8 +415,9 @@ func ReadError(r *Reader, t *ErrorTable) error {
 	return ReadMessage(r, func(m []byte) (value, err error) { return decodeErrorValue(m, t) })
 }
 
-// Room returns s with room for the element that the field at hand is. It makes room for those of the fields that
-// follow at once, within a small multiple of their bytes. A list that outgrows that gets room for all the rest.
+// Room returns s with capacity for one more element, the current field. For a short list it also makes room for the elements
+// that follow directly, up to a small multiple of their bytes. A list that outgrows that gets room for all remaining
+// elements.
 func Room[S ~[]T, T any](r *Reader, s S) S {
 	if len(s) < cap(s) {
 		return s
@@ -422,7 +427,7 @@ func Room[S ~[]T, T any](r *Reader, s S) S {
 	}
 	var none T
 	limit := max(4, 4*(len(r.b)-r.start)/max(1, int(unsafe.Sizeof(none))))
-	return meter.Grow(r.b, s, r.run(limit))
+	return meter.Grow(r.b, s, r.countAdjacent(limit))
 }
 
 // More returns s with one element more, which is zero.
@@ -435,8 +440,9 @@ func More[S ~[]T, T any](r *Reader, s S) S {
 	return append(Room(r, s), none)
 }
 
-// run counts the field at hand, which is length-delimited and not read yet, and those of its tag that follow it at once.
-func (r *Reader) run(limit int) int {
+// countAdjacent counts the current field, which is length-delimited and not read yet, and the fields with the same tag that
+// follow it directly, up to limit.
+func (r *Reader) countAdjacent(limit int) int {
 	b, head := r.b[r.start:], r.off-r.start
 	for n := 1; n < limit; n++ {
 		size, used := binary.Uvarint(b[head:])
@@ -472,7 +478,7 @@ func ReadMap[M ~map[K]V, K comparable, V any](r *Reader, m M, key func([]byte) (
 	if r.err != nil {
 		return m
 	}
-	var k, v half
+	var k, v entryPart
 	e := NewReader(entry, mapFields)
 	for tag := e.Next(); tag != 0; tag = e.Next() {
 		switch tag {

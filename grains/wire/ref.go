@@ -7,6 +7,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// A reference to a grain is its ID and the engine that makes the calls. Stubs embed it as a Ref. When a reference is passed
+// in a call, only the key travels, and the receiver binds it to its own engine: see RefType.
+
 // Ref is embedded by stubs. It is comparable: two references are equal if they are to one grain, for one
 // caller.
 type Ref struct {
@@ -23,10 +26,11 @@ func (r Ref) GrainID() ID { return r.id }
 // String prints as ParseRef reads.
 func (r Ref) String() string { return r.id.String() }
 
-// at is the engine that calls through r are made by. One that was decoded and not bound has none.
+// at returns the engine that makes the calls through r. A reference that was decoded and not bound gets one that refuses
+// them.
 func (r Ref) at() Engine {
 	if r.engine == nil {
-		return nowhere{}
+		return unboundEngine{}
 	}
 	return r.engine
 }
@@ -169,5 +173,5 @@ func engineOf(impl any) Engine {
 	if p, ok := impl.(Place); ok {
 		return Of(p)
 	}
-	return nowhere{}
+	return unboundEngine{}
 }

@@ -9,6 +9,11 @@ import (
 	"time"
 )
 
+// A grain's reminders and its waiting durable calls (post.go) are one list, Reminders. The list is a hidden field of the
+// grain's transactional state, so it changes together with the caller's atomic block. All changes through SetReminder,
+// ClearReminder and Post end in changeReminders, in a turn of that grain. Other callers reach it through remind, a method
+// that every kind has. This file only keeps the list: package cluster/reminder makes the calls when they are due.
+
 // Schedule says when a reminder's method is called. One of Cron, Period, At and In is set.
 type Schedule struct {
 	Cron   string
@@ -127,8 +132,9 @@ var remind = Method[reminderChange, Reminders]{
 // IsAboutReminders says whether a method only lists or changes its grain's reminders and durable calls.
 func IsAboutReminders(m Handler) bool { return m == Handler(&remind) }
 
-// Subject returns the name of the method that a call is about, for who asks whether it may be made: setting the reminder of a
-// method, or ending it, is about that method. The error says that this method cannot be called so.
+// Subject returns the method name that rules and hooks are asked about for a call. That is the called method's, except that
+// setting or clearing a reminder, or storing a durable call, has the name of the method that silos would call. The error
+// says that the method cannot be called in that way.
 func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error) {
 	if !IsAboutReminders(called) {
 		return called.Info().Name, nil
@@ -153,18 +159,20 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 type ReminderKeeper interface {
 	// Finished says whether a reminder needs no more delivery.
 	Finished(r Reminder) bool
-	// Takes says why r cannot be kept beside all.
+	// Takes returns why r cannot be stored beside all, or nil.
 	Takes(all Reminders, r Reminder) error
 }
 
-// Reminds says whether the cell of a grain's reminders has one of that ID: in its value, and in a block's draft.
+// Reminds says whether the cell of a grain's reminders has one with that ID, both in its committed value and in the draft of
+// an open block, if there is one.
 func Reminds(c Cell, id uint64) bool {
 	held, ok := c.(cell[Reminders])
 	is := func(r Reminder) bool { return r.ID == id }
 	return ok && slices.ContainsFunc(held.value, is) && (!held.drafted || slices.ContainsFunc(held.draft, is))
 }
 
-// errNothingToClear saves a deletion, for which the next block at the grain would wait.
+// errNothingToClear stops an update of an empty list. That spares a deletion, for which the grain's next block would have to
+// wait.
 var errNothingToClear = errors.New("no reminder")
 
 // changeReminders changes the reminders of a grain, in its turn. Inside an atomic block the change is a part of that. Each
@@ -236,8 +244,9 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 	return all, err
 }
 
-// unconfirmed returns the Args of a new reminder. One that recurs has some until a silo has delivered its first tick: see
-// package reminder. Releases that cannot delete would never remove them.
+// unconfirmed returns the Args of a new reminder. One that recurs has a marker there until a silo has delivered its first
+// tick: see package reminder. It gets none while a silo runs a release that cannot delete, which would never remove the
+// marker.
 func unconfirmed(at Activation, s Schedule) []byte {
 	if d, ok := at.(Deleter); ok && s.recurs() && d.MayDelete() == nil {
 		return []byte{1}
@@ -245,7 +254,9 @@ func unconfirmed(at Activation, s Schedule) []byte {
 	return nil
 }
 
-// with returns the reminders after a change.
+// with returns the reminders after a change. A new schedule replaces that of the same method, and a durable call is added. A
+// clear removes the schedule of a method, or the reminder with an ID. The reminder of an expiry that is cleared by its ID
+// stays, and is never due.
 func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 	set := c.Reminder
 	set.Set, set.ID = now, rand.Uint64()|1 // not the time: a clock may stand still, or go back when the grain moves
@@ -255,7 +266,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 			return all // a program that sets it whenever it starts does not put its ticks off
 		}
 		if c.clear && c.ID != 0 {
-			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // clients are refused by the method that they name
+			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // Closed looks only at c.Method, so the ID alone must not reach an expiry
 			if same && isExpiry(r.Method) {
 				r, same = r.kept(set.ID), false
 			}
@@ -273,7 +284,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 	return append(after, set)
 }
 
-// listed returns what is told of the reminders: not what calls carry.
+// listed returns the reminders as callers may see them: without arguments and values, and without withdrawn expiries.
 func (all Reminders) listed() Reminders {
 	told := slices.DeleteFunc(slices.Clone(all), Reminder.isKept)
 	for i := range told {
@@ -307,7 +318,7 @@ func SetReminder(ctx context.Context, to Referrer, method Handler, s Schedule) e
 	return err
 }
 
-// ClearReminder ends that.
+// ClearReminder removes the schedule of a method.
 func ClearReminder(ctx context.Context, to Referrer, method Handler) error {
 	_, err := change(ctx, to, reminderChange{Reminder: Reminder{Method: method.Info().Number}, clear: true})
 	return err

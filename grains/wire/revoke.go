@@ -10,7 +10,7 @@ type Revoker interface {
 	Revoke(ctx context.Context, principal string) error
 }
 
-// Revoke ends the sessions of a principal, if the engine may. That may be nil.
+// Revoke ends the sessions of a principal. It is refused unless e is a Revoker, and inside an atomic block. e may be nil.
 func Revoke(ctx context.Context, e Engine, principal string) error {
 	r, may := e.(Revoker)
 	switch {

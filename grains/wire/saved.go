@@ -5,6 +5,11 @@ import (
 	"time"
 )
 
+// This file implements grains.State, a field of durable state that a provider stores. Generated code binds each such field
+// with Keep. The application's Save, Clear and Load come to the functions at the end, in a turn of the grain. They pass the
+// field to the host as a Saved, and the host talks to the provider. A field with a time to live also renews its reminder
+// (expire.go).
+
 // Saved is a field of durable state as its host sees it. The host uses it in a turn of its grain alone.
 type Saved interface {
 	// Number is the field's locked number, Name its name in the code.
@@ -16,15 +21,15 @@ type Saved interface {
 	Load(version string, b []byte) error
 	// Append appends the value's encoding to b.
 	Append(b []byte) []byte
-	// Is says that the value in memory is the one that the storage calls so; "" after it was cleared.
+	// Is records that the storage now has the value in memory, under that version. It is "" after the field was cleared.
 	Is(version string)
 	// Doubt says whether a save may have been lost, so that Version may be old. Load and Is end it.
 	Doubt() bool
-	// Lost says that the answer to a save was.
+	// Lost records that the answer to a save was lost. Doubt is true from then on.
 	Lost()
 }
 
-// Keeper is embedded, unseen, by grains.State: all of it but the value.
+// Keeper is all of a grains.State but its value, to which it points. grains.State embeds it under an unexported name.
 type Keeper[T any] struct {
 	grain   *Core
 	number  uint32
@@ -43,6 +48,7 @@ func (k *Keeper[T]) expires() time.Time {
 	return time.UnixMilli(k.end)
 }
 
+// saved implements Saved. It is a type of its own, so that grains.State does not get these methods.
 type saved[T any] struct{ *Keeper[T] }
 
 func (s saved[T]) Number() uint32 { return s.number }

@@ -1,7 +1,10 @@
 package wire
 
-// Schema describes what one package stores and sends. grainc writes it into the function GrainSchema. Grains calls that
-// and Shared does not, so a page does not link it.
+// A schema is plain data that describes an application's types, methods and stored values. Code that lacks the Go types
+// works from it, as package transcode does for JSON. Clusters also store the schemas of kinds, as JSON.
+
+// Schema describes what one package stores and sends. grainc writes it into the generated function GrainSchema. The
+// generated function Grains calls that, and Shared does not, so a program for the browser does not link it.
 type Schema struct {
 	// Package is the import path. It is "" in generated code that describes only what is stored.
 	Package string

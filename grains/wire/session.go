@@ -10,17 +10,22 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// This file implements session tokens, with which a reader never sees less than it has seen. For each variable the token
+// keeps stamps, each of which names a state that one replica had. An engine gets them with Stamps before a read or a write,
+// requires them of the replica, and records the replica's new stamp with Saw. A view has one stamp. Append and Merge carry a
+// token between processes.
+
 // ErrBehind is variable.ErrBehind.
 var ErrBehind = errors.New("no replica within reach is known to hold what the session token has seen; try again, or start with a new token")
 
 // ErrSessionLost is variable.ErrSessionLost.
-var ErrSessionLost error = &marked{
+var ErrSessionLost error = &markedError{
 	errors.New("the session token is of the cluster before a restore, and what it has seen may be lost; start with a new token"),
 	errors.Join(ErrBehind, ErrNotExecuted),
 }
 
 // ErrOtherCluster is cluster.ErrOtherCluster.
-var ErrOtherCluster error = &marked{
+var ErrOtherCluster error = &markedError{
 	errors.New("another cluster has taken the place of this client's, as after a restore. Close the client and connect anew"),
 	ErrNotExecuted,
 }
@@ -34,7 +39,7 @@ const SessionLimit = 10_000
 // Stamp names a state that a replica had of a variable.
 type Stamp struct {
 	Silo        uint64 // the hash of its id
-	Run, Number uint64 // its incarnation, and how many stamps that had made
+	Run, Number uint64 // the silo's incarnation, and how many stamps that incarnation had made
 	View        uint64 // the version of the membership
 	Hash        uint64 // of the state; 0 for a large one
 }
@@ -42,7 +47,8 @@ type Stamp struct {
 // regionRun is the Run of the stamps of regions. No silo has that incarnation.
 const regionRun = 1 << 63
 
-// RegionStamp returns a stamp that stands for the first global writes of an origin, up to a number: see commit.Serial.
+// RegionStamp returns a stamp that stands for the writes of global variables that one origin has made, up to a number: see
+// commit.Serial. It reuses the fields of a Stamp.
 func RegionStamp(origin, number, era uint64) Stamp {
 	return Stamp{Silo: origin, Run: regionRun, Number: number, View: era}
 }
@@ -131,7 +137,8 @@ func (s *Session) RegionStamps() []Stamp {
 	return s.variables[ID{}]
 }
 
-// Saw notes a state that holds those of before. Stamps that other goroutines have added meanwhile stay.
+// Saw records that the session has seen the state now, which includes the states before. It drops those stamps, and keeps
+// only the newer of two from one silo. Stamps that other goroutines have added meanwhile stay.
 func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

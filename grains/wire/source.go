@@ -8,79 +8,83 @@ import (
 	"time"
 )
 
+// This file is the grain's side of a method that returns an iterator (a "stream" here). The reader (stream.go) fetches the
+// elements in numbered batches, with one call for each. StreamMethod.pull serves such a call: it finds or opens the iterator
+// in the activation's Streams (streams.go), and calls answer. That lets the method's goroutine run in the call's turn, and
+// waits until the batch is ready. The last batch is kept, so a repeated call gets the same elements.
+
 const (
-	// batchTime is for how long an element waits for others before it is sent, and for how long a method has the
-	// turn before it has to stand still at a yield.
+	// batchTime is how long an element waits for others before it is sent. It is also how long a method may have the turn
+	// before it is suspended at its next yield.
 	batchTime = 20 * time.Millisecond
-	// quietTime is after which time a call is answered without elements: in good time before the end of one that
-	// has the usual limit.
+	// quietTime is the time after which a call is answered without elements. That is well before the usual limit of a call.
 	quietTime = 10 * time.Second
 )
 
-// source is the grain's side of a stream. The method runs on a goroutine of its own, as the calls that ask for
-// elements let it: in the turn of one of them it goes on until a batch is full, and then stands still in its yield.
-// Where it takes longer than the reader is to wait, the call is answered with what there is, and the method keeps
-// the turn. Then the calls that follow need none: they wait for what it yields next.
+// source runs the method of one iterator, on a goroutine of its own. The method runs only in the turn of a call that asks
+// for elements. It goes on until the batch is full, and is then suspended inside its yield. If it takes longer than the
+// reader should wait, the call is answered with the elements so far, and the method keeps the turn. The calls that follow
+// then need no turn: they wait for what the method yields next.
 type source[A, R any] struct {
-	m       *StreamMethod[A, R]
-	host    StreamHost
-	encoded bool // for a reader elsewhere
-	run     func()
-	own     context.Context // what the method was given
-	cancel  context.CancelCauseFunc
-	present present
-	goOn    chan struct{} // 1: lets a method that stands still go on; it may not have come that far
-	scratch []byte        // the method's, for the element that it yields
+	m           *StreamMethod[A, R]
+	host        StreamHost
+	encoded     bool            // the reader is on another node, so batches hold encodings
+	run         func()          // the body of the method's goroutine
+	own         context.Context // the context that the method was given
+	cancel      context.CancelCauseFunc
+	turnContext turnContext
+	wake        chan struct{} // resumes the suspended method; capacity 1, because it may not be receiving yet
+	scratch     []byte        // the encoding of the element being yielded; only the method's goroutine uses it
 
-	mu      sync.Mutex
-	work    work
-	stopped chan struct{} // closed when a method that is at work is so no more
-	since   time.Time     // when it got the turn
-	seq     uint64        // of now
-	now     *filling[R]   // what was asked for last; nil: nothing was
-	held    *filling[R]   // an element that did not fit, or that the method has yielded before it was asked for
-	refused bool          // its yields return false from now on
-	lost    error         // why the stream was ended
-	leaving bool          // see leave
+	mu          sync.Mutex
+	methodState methodState
+	stopped     chan struct{}    // closed when the running method is suspended or returns
+	since       time.Time        // when the method got the turn
+	seq         uint64           // the number of current
+	current     *pendingBatch[R] // the batch that was asked for last; nil before the first
+	overflow    *pendingBatch[R] // an element that did not fit, or that the method has yielded before it was asked for
+	refused     bool             // the method's yields return false from now on
+	lost        error            // why the stream was ended
+	leaving     bool             // the grain is about to leave its silo
 }
 
-// work is what a method does.
-type work uint8
+// methodState is the state of the method's goroutine.
+type methodState uint8
 
 const (
-	fresh  work = iota // it has not begun
-	stands             // still in its yield
-	runs               // or waits for something
-	over               // it has returned
+	notStarted     methodState = iota // the first batch has not been asked for
+	suspended                         // blocked inside its yield, without a turn
+	running                           // at work, or waiting for something of its own
+	methodReturned                    // its goroutine has ended
 )
 
-// filling is a batch, and how far it has come.
-type filling[R any] struct {
+// pendingBatch is a batch that is being filled, or is ready to be sent. source.mu guards it.
+type pendingBatch[R any] struct {
 	batch[R]
 	count, want int
 	size        int
-	alone       bool          // it is whole only when the method stands still, or has ended
-	late        bool          // nobody has waited for its first element
-	done        chan struct{} // closed when it is whole
-	whole       bool
-	timer       *time.Timer // makes it whole in time
+	inBlock     bool          // the reader is in an atomic block, so no timer sends the batch while the method runs
+	late        bool          // its first element came after the batch before was sent, so it is sent as soon as it is asked for
+	done        chan struct{} // closed when ready is set
+	ready       bool
+	timer       *time.Timer // makes the batch ready after batchTime or quietTime
 }
 
 // full says that no element is to be added.
-func (f *filling[R]) full() bool { return f.count >= f.want || f.size >= batchBytes }
+func (f *pendingBatch[R]) full() bool { return f.count >= f.want || f.size >= batchBytes }
 
-// present is the context of the turn that a method has, without its end: what the method was given lasts as long as
-// its stream.
-type present struct {
+// turnContext is the parent of the method's context. It has the values of whichever turn the method runs in now. It never
+// ends, because the method outlives each of those calls.
+type turnContext struct {
 	turn   atomic.Pointer[context.Context]
-	source awaiting
+	source waitingStream
 }
 
-func (p *present) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
-func (p *present) Done() <-chan struct{}                   { return nil }
-func (p *present) Err() error                              { return nil }
+func (p *turnContext) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
+func (p *turnContext) Done() <-chan struct{}                   { return nil }
+func (p *turnContext) Err() error                              { return nil }
 
-func (p *present) Value(key any) any {
+func (p *turnContext) Value(key any) any {
 	if key == (StreamKey{}) {
 		return p.source
 	}
@@ -90,7 +94,8 @@ func (p *present) Value(key any) any {
 	return nil
 }
 
-// pull answers one call of a stream: in the turn of ctx, or in none where joins has said so.
+// pull answers one call of a reader. It runs in the turn of ctx, or outside any turn if joins has returned true. args
+// returns the method's arguments, and is called only to open the stream.
 func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded bool, args func() (A, error)) (*batch[R], error) {
 	engine := engineOf(impl)
 	host, ok := engine.(StreamHost)
@@ -108,7 +113,7 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 			a = m.BindArgs(engine, a)
 		}
 		from := OriginOf(ctx)
-		n = &stream{source: m.open(host, impl, a, encoded), reader: reader{from.Principal, from.Client}, takes: int64(batchBytes + len(p.args))}
+		n = &stream{source: m.open(host, impl, a, encoded), reader: reader{from.Principal, from.Client}, reserved: int64(batchBytes + len(p.args))}
 		if n, ok = streams.add(p.id, n); !ok {
 			return &batch[R]{status: batchOverloaded, detail: "too many iterators are open, of the grain or at its silo"}, nil
 		}
@@ -118,25 +123,26 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 	}
 	s, ok := n.source.(*source[A, R])
 	if !ok || s.encoded != encoded || s.m != m {
-		streams.leave(p.id, n, false, true, 0)
+		streams.endCall(p.id, n, false, true, 0)
 		return &batch[R]{status: batchLost, detail: "it is another's"}, nil
 	}
 	if p.over {
 		s.end(ctx, context.Canceled)
-		streams.leave(p.id, n, true, false, 0)
+		streams.endCall(p.id, n, true, false, 0)
 		return &batch[R]{end: true}, nil
 	}
 	b, lost, err := s.answer(ctx, p, streams.forget.On())
-	// What has ended with its first batch is not asked for again, or may be run again.
-	streams.leave(p.id, n, b.end, !lost && !(b.end && (p.seq == 0 || !encoded)), len(b.encoded))
+	// A stream that has ended is kept only for a remote reader that may repeat its last call. A first call is not repeated,
+	// unless the method may run again.
+	streams.endCall(p.id, n, b.end, !lost && !(b.end && (p.seq == 0 || !encoded)), len(b.encoded))
 	return b, err
 }
 
 // open makes the source of a new stream; the method runs when its first element is asked for.
 func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) *source[A, R] {
-	s := &source[A, R]{m: m, host: host, encoded: encoded, goOn: make(chan struct{}, 1)}
-	s.present.source = s
-	s.own, s.cancel = context.WithCancelCause(&s.present)
+	s := &source[A, R]{m: m, host: host, encoded: encoded, wake: make(chan struct{}, 1)}
+	s.turnContext.source = s
+	s.own, s.cancel = context.WithCancelCause(&s.turnContext)
 	s.run = func() {
 		returned := false
 		defer func() {
@@ -159,11 +165,11 @@ func (m *StreamMethod[A, R]) open(host StreamHost, impl any, a A, encoded bool) 
 	return s
 }
 
-// answer returns the batch that is asked for, never nil: the next one, or the last one again. Lost says that there is
-// no stream any more.
+// answer returns the batch that p asks for, never nil: the next one, or the last one again. lost says that the stream has
+// been aborted. forget is a fault for tests, which makes a repeated call get the next batch.
 func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batch[R], lost bool, err error) {
 	s.mu.Lock()
-	if forget && s.now != nil {
+	if forget && s.current != nil {
 		s.seq = p.seq - 1
 	}
 	f, why := s.ask(p, BlockOf(ctx) != nil)
@@ -171,8 +177,8 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 		defer s.mu.Unlock()
 		return &batch[R]{status: batchLost, detail: why}, s.lost != nil, nil
 	}
-	var stopped chan struct{} // of the work that is done in the turn of ctx
-	if !f.whole && s.work != runs {
+	var stopped chan struct{} // set if this call has resumed the method in its own turn
+	if !f.ready && s.methodState != running {
 		stopped = s.resume(ctx)
 	}
 	s.mu.Unlock()
@@ -200,16 +206,17 @@ func (s *source[A, R]) answer(ctx context.Context, p pull, forget bool) (b *batc
 		b, err = &batch[R]{status: batchCut, detail: "the context has ended of the call that asked for more: " + why.Error()}, nil
 	}
 	if stopped != nil {
-		s.part(ctx, stopped)
+		s.holdTurn(ctx, stopped)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return b, s.lost != nil, err
 }
 
-// part ends a call in whose turn the method has gone on. Where it is still at work it keeps the turn; but not that of
-// a block, which must not end before all that was done in it is known.
-func (s *source[A, R]) part(ctx context.Context, stopped chan struct{}) {
+// holdTurn runs at the end of a call that has resumed the method. If the method is still running, the host keeps the call's
+// turn for it until stopped is closed. In an atomic block the call itself waits, because the block must not end before all
+// that was done in it is known.
+func (s *source[A, R]) holdTurn(ctx context.Context, stopped chan struct{}) {
 	select {
 	case <-stopped:
 		return
@@ -226,29 +233,29 @@ func (s *source[A, R]) part(ctx context.Context, stopped chan struct{}) {
 	}()
 }
 
-// ask returns the batch that is asked for, which it begins if it is the next. Where there is none it says why; s.mu
-// is held.
-func (s *source[A, R]) ask(p pull, alone bool) (f *filling[R], why string) {
+// ask returns the batch that p asks for, and begins it if it is the next one. If p is out of order, or the stream was
+// aborted, it returns nil and the reason. s.mu is held.
+func (s *source[A, R]) ask(p pull, inBlock bool) (f *pendingBatch[R], why string) {
 	switch {
 	case s.lost != nil:
 		return nil, "it was ended: " + s.lost.Error()
-	case s.now != nil && p.seq == s.seq:
-		return s.now, ""
-	case s.now == nil && p.seq != 0, s.now != nil && (p.seq != s.seq+1 || !s.now.whole):
+	case s.current != nil && p.seq == s.seq:
+		return s.current, ""
+	case s.current == nil && p.seq != 0, s.current != nil && (p.seq != s.seq+1 || !s.current.ready):
 		return nil, "what is asked for does not follow what was asked for"
 	}
-	f, s.held = s.held, nil
+	f, s.overflow = s.overflow, nil
 	if f == nil {
-		f = &filling[R]{}
+		f = &pendingBatch[R]{}
 	}
-	f.want, f.alone, f.done = p.want, alone, make(chan struct{})
-	s.seq, s.now = p.seq, f
+	f.want, f.inBlock, f.done = p.want, inBlock, make(chan struct{})
+	s.seq, s.current = p.seq, f
 	switch {
-	case s.work == over:
+	case s.methodState == methodReturned:
 		s.complete(f)
 	case f.full(), f.late:
 		s.complete(f)
-	case !alone:
+	case !inBlock:
 		wait := quietTime
 		if f.count > 0 {
 			wait = batchTime
@@ -258,75 +265,78 @@ func (s *source[A, R]) ask(p pull, alone bool) (f *filling[R], why string) {
 	return f, ""
 }
 
-// complete ends the filling of a batch; s.mu is held.
-func (s *source[A, R]) complete(f *filling[R]) {
-	if f.whole {
+// complete makes a batch ready, and wakes the calls that wait for it; s.mu is held.
+func (s *source[A, R]) complete(f *pendingBatch[R]) {
+	if f.ready {
 		return
 	}
 	if f.timer != nil {
 		f.timer.Stop()
 	}
-	f.whole, f.end = true, s.work == over && s.held == nil
+	f.ready, f.end = true, s.methodState == methodReturned && s.overflow == nil
 	close(f.done)
 }
 
-// send answers the calls that wait for a batch with what there is of it.
-func (s *source[A, R]) send(f *filling[R]) {
+// send runs when the timer of a batch fires. It answers the calls that wait with the elements so far.
+func (s *source[A, R]) send(f *pendingBatch[R]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f.alone {
+	if f.inBlock {
 		return
 	}
 	s.complete(f)
 	if s.leaving {
-		s.cut(errGone)
+		s.abort(errGone)
 	}
 }
 
-// joins implements anySource. Where it says yes, a batch that was not begun is: the method does not stand still
-// before that is whole.
+// joins implements anySource. A call needs no turn if its answer is ready, or if the method is running in an earlier turn.
+// If such a call asks for the next batch, joins begins that batch under the same lock, so the method is not suspended before
+// the batch is ready.
 func (s *source[A, R]) joins(p pull) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.lost != nil, s.work == over:
+	case s.lost != nil, s.methodState == methodReturned:
 		return true
-	case s.now != nil && p.seq == s.seq && !p.over:
-		return s.now.whole || s.work == runs
-	case s.work == runs && p.over:
-		s.cut(context.Canceled)
+	case s.current != nil && p.seq == s.seq && !p.over:
+		return s.current.ready || s.methodState == running
+	case s.methodState == running && p.over:
+		s.abort(context.Canceled)
 		return true
-	case s.work == runs, s.held != nil && s.held.late && !p.over:
+	case s.methodState == running, s.overflow != nil && s.overflow.late && !p.over:
 		_, _ = s.ask(p, false)
 		return true
 	}
 	return false
 }
 
-// resume lets the method go on in the turn of ctx; s.mu is held. What it returns is closed when the method stands
-// still again, or has returned.
+// resume starts or wakes the method in the turn of ctx; s.mu is held. The channel is closed when the method is suspended
+// again, or has returned.
 func (s *source[A, R]) resume(ctx context.Context) (stopped chan struct{}) {
-	begins := s.work == fresh
-	s.work, s.since, s.stopped = runs, time.Now(), make(chan struct{})
-	s.present.turn.Store(&ctx)
+	begins := s.methodState == notStarted
+	s.methodState, s.since, s.stopped = running, time.Now(), make(chan struct{})
+	s.turnContext.turn.Store(&ctx)
 	if begins {
 		go s.run()
 	} else {
-		s.goOn <- struct{}{}
+		s.wake <- struct{}{}
 	}
 	return s.stopped
 }
 
-// stop notes that the method is not at work any more; s.mu is held.
-func (s *source[A, R]) stop(is work) {
-	s.work = is
-	s.present.turn.Store(nil)
+// stop records that the method is suspended or has returned; s.mu is held.
+func (s *source[A, R]) stop(is methodState) {
+	s.methodState = is
+	s.turnContext.turn.Store(nil)
 	close(s.stopped)
 }
 
-// yield takes what the method yields. It returns when the method may go on, or has to return.
+// yield is the method's yield function, on its goroutine. It adds the element to the batch. If the batch is ready or full,
+// or the method has had the turn for batchTime, it blocks until a call resumes the method. It returns false if the method
+// must return.
 func (s *source[A, R]) yield(v R, err error) bool {
-	if misplaced := s.host.Yielded(*s.present.turn.Load()); misplaced != nil {
+	if misplaced := s.host.Yielded(*s.turnContext.turn.Load()); misplaced != nil {
 		var none R
 		s.put(none, misplaced, true)
 		s.mu.Lock()
@@ -341,13 +351,13 @@ func (s *source[A, R]) yield(v R, err error) bool {
 	if s.refused {
 		return false
 	}
-	if !s.now.whole && !s.now.full() && s.held == nil && time.Since(s.since) <= batchTime {
+	if !s.current.ready && !s.current.full() && s.overflow == nil && time.Since(s.since) <= batchTime {
 		return true
 	}
-	s.stop(stands)
-	s.complete(s.now)
+	s.stop(suspended)
+	s.complete(s.current)
 	s.mu.Unlock()
-	<-s.goOn
+	<-s.wake
 	s.mu.Lock()
 	return !s.refused
 }
@@ -356,13 +366,14 @@ func (s *source[A, R]) yield(v R, err error) bool {
 func (s *source[A, R]) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stop(over)
-	s.complete(s.now)
+	s.stop(methodReturned)
+	s.complete(s.current)
 	s.cancel(nil)
 }
 
-// put adds an element to the batch that was asked for, as it is now: the method may go on changing it; or an error,
-// of the method or of the host's own.
+// put adds an element or an error to the current batch, or to overflow if that batch is ready or has no room. It encodes or
+// clones the element at once, because the method may go on changing it. own says that err is the host's, and not the
+// method's.
 func (s *source[A, R]) put(v R, err error, own bool) {
 	i, size := item[R]{err: err}, 0
 	switch {
@@ -379,10 +390,10 @@ func (s *source[A, R]) put(v R, err error, own bool) {
 	if s.refused {
 		return
 	}
-	f := s.now
-	if f.whole || s.encoded && f.count > 0 && len(f.encoded)+size > batchBytes {
-		s.held = &filling[R]{late: f.whole}
-		f = s.held
+	f := s.current
+	if f.ready || s.encoded && f.count > 0 && len(f.encoded)+size > batchBytes {
+		s.overflow = &pendingBatch[R]{late: f.ready}
+		f = s.overflow
 	} else if f.count == 0 && f.timer != nil {
 		f.timer.Reset(batchTime)
 	}
@@ -411,15 +422,16 @@ func (s *source[A, R]) measure(v R) int {
 	return size
 }
 
-// cut ends the stream; s.mu is held. A method that stands still has to be let go on after that.
-func (s *source[A, R]) cut(why error) {
+// abort ends the stream, and cancels the method's context; s.mu is held. A suspended method must be resumed afterwards, so
+// that it returns.
+func (s *source[A, R]) abort(why error) {
 	if s.lost != nil {
 		return
 	}
-	s.lost, s.refused, s.held = why, true, nil
-	if s.now != nil && !s.now.whole {
-		s.now.batch = batch[R]{status: batchLost, detail: "it was ended: " + why.Error()}
-		s.complete(s.now)
+	s.lost, s.refused, s.overflow = why, true, nil
+	if s.current != nil && !s.current.ready {
+		s.current.batch = batch[R]{status: batchLost, detail: "it was ended: " + why.Error()}
+		s.complete(s.current)
 	}
 	s.cancel(why)
 }
@@ -428,17 +440,17 @@ func (s *source[A, R]) cut(why error) {
 func (s *source[A, R]) interrupt(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.work == runs {
-		s.cut(why)
+	if s.methodState == running {
+		s.abort(why)
 	}
 }
 
 // end implements anySource.
 func (s *source[A, R]) end(ctx context.Context, why error) {
 	s.mu.Lock()
-	s.cut(why)
+	s.abort(why)
 	var stopped chan struct{}
-	if s.work == stands {
+	if s.methodState == suspended {
 		stopped = s.resume(ctx)
 	}
 	s.mu.Unlock()
@@ -452,7 +464,7 @@ func (s *source[A, R]) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leaving = true
-	if s.work == runs && s.now.whole {
-		s.cut(errGone)
+	if s.methodState == running && s.current.ready {
+		s.abort(errGone)
 	}
 }

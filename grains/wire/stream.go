@@ -7,6 +7,10 @@ import (
 	"math/rand/v2"
 )
 
+// This file is the reader's side of a method that returns an iterator, which the code calls a stream. Published events are
+// in events.go. Stream sends a pull for each batch, as an ordinary call, and yields the elements of the reply. source.go is
+// the grain's side.
+
 // StreamMethod describes a method that returns an iter.Seq2[R, error] alone. Generated code holds one, as a
 // variable, for each, beside the Methods of the interface and in the same list of Handlers:
 //
@@ -23,7 +27,7 @@ import (
 //	}
 //
 // A stream is made of ordinary calls. The first runs the method until it has yielded a batch, and each of the
-// others lets it go on for another, all in turns of the grain; in between the method stands still in its yield,
+// others lets it go on for another, all in turns of the grain; in between the method is suspended in its yield,
 // and other calls run. A method that takes its time keeps its turn, or gives it up while it waits, and the calls are
 // answered with what there is, perhaps nothing. The reader numbers its calls, and the grain's side keeps the last
 // batch: a call whose reply was lost is made again, and no element comes twice or is left out. The very first is made
@@ -117,7 +121,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 		}()
 		for ; ; c.seq++ {
 			call := c
-			err := through(ctx, e, r.id, &call)
+			err := callCheckingDepth(ctx, e, r.id, &call)
 			if err == nil {
 				if err = call.batch.refused(r.id, m.Name); err != nil {
 					open = false
@@ -155,9 +159,9 @@ type streamCall[A, R any] struct {
 	batch batch[R]
 }
 
-// ended is the error of a stream whose reader's context has ended. It is the same wherever the grain is, and
-// however far the call had come: that a call of a stream was not executed, or may have been, says nothing of use
-// once there are elements.
+// ended turns the error of a call that failed because the reader's context ended into an ErrStreamLost. So the reader gets
+// the same error wherever the grain is, and however far the call had come. Once there are elements, it is of no use to know
+// whether one call of the stream was executed. Other errors stay as they are.
 func (c *streamCall[A, R]) ended(ctx context.Context, to ID, err error) error {
 	call, own := err.(*CallError)
 	switch {
@@ -168,8 +172,8 @@ func (c *streamCall[A, R]) ended(ctx context.Context, to ID, err error) error {
 	return err
 }
 
-// close tells the grain that nobody reads any more, outside of the block that ctx may be in: nobody waits for what
-// the method does then. Where that gets lost the stream ends by itself.
+// close tells the grain by a one-way call that nobody reads any more. The call is outside of any block of ctx, because
+// nobody waits for what the method does then. If the call is lost, the stream expires by itself.
 func (c *streamCall[A, R]) close(ctx context.Context, e Engine, to ID) {
 	c.over = true
 	_ = e.Call(WithBlock(context.WithoutCancel(ctx), nil), to, c)
@@ -286,7 +290,7 @@ func (d itemDecoder[R]) add(b *batch[R], f Field) error {
 	return err
 }
 
-// refused is the error of a batch that is none.
+// refused returns the error that the batch's status stands for, or nil if the status is good.
 func (b *batch[R]) refused(to ID, method string) error {
 	switch b.status {
 	case batchGood:
@@ -302,9 +306,9 @@ func (b *batch[R]) refused(to ID, method string) error {
 // appendItem appends an element to a batch's encoding, or an error: the method's, or one of the host's own.
 func appendItem[R any](b []byte, v R, err error, own bool, element Codec[R], t *ErrorTable) []byte {
 	if err != nil {
-		f := ranItself
+		f := methodRan
 		if own {
-			f = itself
+			f = fateAsStated
 		}
 		return appendMessage(b, batchError, appendError(nil, err, t, f))
 	}

@@ -9,17 +9,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
+// An activation keeps its open iterators ("streams" here) in a Streams, by the id that each reader has chosen.
+// StreamMethod.pull (source.go) brackets each call of a reader with read or add, and endCall. This file limits how many are
+// open, and ends those whose reader has paused or was revoked. A suspended method can end only in a turn, so a timer finds
+// such streams and asks the host for a turn in which to call Expire.
+
 // StreamHost is what an activation does for the streams of its grain.
 type StreamHost interface {
 	// Streams returns the grain's open streams. It is called in a turn.
 	Streams() *Streams
 	// Panicked logs the panic of a method and returns what it is to its caller.
 	Panicked(method string, value any, stack []byte) error
-	// Yielded is asked in the turn of ctx when a method has yielded: an error says that it must not stand
-	// still there, because it has opened an atomic block in the turn.
+	// Yielded is called in the turn of ctx each time a method yields. It returns an error if the method must not be
+	// suspended there, because it has opened an atomic block in the turn.
 	Yielded(ctx context.Context) error
-	// Aside waits as wait does, without the turn of ctx as far as that may be given up. The error is wait's, or
-	// says that the turn must not go on.
+	// Aside calls wait, and gives up the turn of ctx meanwhile if that is allowed. The error is wait's, or says that the
+	// turn must not go on.
 	Aside(ctx context.Context, wait func() error) error
 	// Keep keeps the turn of ctx until release is called, although the call that it serves is about to be
 	// answered: the method of a stream is still at work in it. lost is called where the turn must not go on.
@@ -54,31 +59,32 @@ type Streams struct {
 	forget faults.Switch // a fault for tests: a batch is not kept
 }
 
-// stream is what does not depend on the type of the elements; Streams.mu guards it.
+// stream is the record of one iterator, without the type of its elements. Streams.mu guards it.
 type stream struct {
-	source anySource
-	reader reader
-	reads  int       // calls that ask for elements, or wait for them
-	used   time.Time // when the last of them ended
-	over   bool      // the method has returned
-	takes  int64     // of the room
-	barred bool      // its reader was revoked
+	source   anySource
+	reader   reader
+	reads    int       // calls that ask for elements, or wait for them
+	used     time.Time // when the last of them ended
+	over     bool      // the method has returned
+	reserved int64     // bytes of Streams.Room
+	revoked  bool      // its reader was revoked
 }
 
-// anySource is a *source of the types of its method.
+// anySource is a *source, whatever its type parameters.
 type anySource interface {
 	// joins says whether a call is answered without a turn of its own.
 	joins(p pull) bool
-	// end ends the stream, in the turn of ctx, in which a method that stands still in its yield ends.
+	// end aborts the stream. If the method is suspended, end resumes it in the turn of ctx, and waits until it returns.
 	end(ctx context.Context, why error)
-	// interrupt ends it where the method is at work: in the turn that it has, so that this needs none.
+	// interrupt aborts the stream only if the method is running. The method then has a turn already, so the caller needs
+	// none.
 	interrupt(why error)
 	// leave says that no more turns begin: from now on a method that nobody waits for is interrupted.
 	leave()
 }
 
-// NewStreams returns no streams. One whose reader pauses for longer than pause, 0 standing for DefaultPause,
-// is lost; then expire is called, on a goroutine of its own, and is to call Expire in a turn of the grain.
+// NewStreams returns an empty set. A stream whose reader pauses for longer than pause is lost; 0 stands for DefaultPause.
+// expire is then called on a goroutine of its own, and must call Expire in a turn of the grain.
 func NewStreams(pause time.Duration, expire func()) *Streams {
 	if pause <= 0 {
 		pause = DefaultPause
@@ -100,12 +106,13 @@ func (s *Streams) Open() int {
 	return len(s.all) - len(s.ended)
 }
 
-// read returns a stream, nil where there is none, for a call that leave ends.
+// read returns the stream of an id, and counts a call at it until endCall. It returns nil if there is none, or its reader
+// was revoked.
 func (s *Streams) read(id uint64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.all[id]
-	if n == nil || n.barred {
+	if n == nil || n.revoked {
 		return nil
 	}
 	n.reads++
@@ -116,28 +123,28 @@ func (s *Streams) read(id uint64) *stream {
 func (s *Streams) joins(p pull) bool {
 	s.mu.Lock()
 	n := s.all[p.id]
-	open := n != nil && !n.barred
+	open := n != nil && !n.revoked
 	s.mu.Unlock()
 	return open && n.source.joins(p)
 }
 
-// add keeps a stream, unless there is one of that id, which it returns, or there are too many. The call that has
-// opened it reads it.
+// add stores a new stream, and counts a call at it as read does. If there is one with that id already, it returns that one
+// instead. It reports false if there are too many, or the reader was revoked.
 func (s *Streams) add(id uint64, n *stream) (*stream, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if had := s.all[id]; had != nil && had.barred {
+	if had := s.all[id]; had != nil && had.revoked {
 		return nil, false
 	} else if had != nil {
 		had.reads++
 		return had, true
 	}
-	if s.full(n.reader) || !s.Room.take(n.reader, n.takes) {
+	if s.full(n.reader) || !s.Room.take(n.reader, n.reserved) {
 		return nil, false
 	}
 	n.reads, n.used = 1, time.Now()
 	s.all[id] = n
-	s.watch()
+	s.armTimer()
 	return n, true
 }
 
@@ -155,9 +162,10 @@ func (s *Streams) full(who reader) bool {
 	return own >= fewStreams || open >= 2*mostStreams
 }
 
-// leave ends a call at a stream, which is kept or not. One that is over, of which only the last batch is left, of
-// that size, is kept where there is plenty of room.
-func (s *Streams) leave(id uint64, n *stream, over, keep bool, size int) {
+// endCall ends a call that read or add has counted. Unless keep is set, it removes the stream. over says that the method has
+// returned: the reservation then shrinks to size, that of the last batch, and the stream is kept only while half of the room
+// is free.
+func (s *Streams) endCall(id uint64, n *stream, over, keep bool, size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n.reads--
@@ -168,8 +176,8 @@ func (s *Streams) leave(id uint64, n *stream, over, keep bool, size int) {
 	if over && !n.over {
 		n.over = true
 		s.ended = append(s.ended, id)
-		s.Room.give(n.reader, n.takes-int64(size))
-		n.takes = int64(size)
+		s.Room.give(n.reader, n.reserved-int64(size))
+		n.reserved = int64(size)
 		keep = keep && s.Room.plenty()
 	}
 	if !keep {
@@ -182,7 +190,7 @@ func (s *Streams) leave(id uint64, n *stream, over, keep bool, size int) {
 
 // remove forgets a stream; s.mu is held.
 func (s *Streams) remove(id uint64) {
-	s.Room.give(s.all[id].reader, s.all[id].takes)
+	s.Room.give(s.all[id].reader, s.all[id].reserved)
 	delete(s.all, id)
 	for i, e := range s.ended {
 		if e == id {
@@ -192,15 +200,16 @@ func (s *Streams) remove(id uint64) {
 	}
 }
 
-// watch sees to it that streams are lost in time; s.mu is held.
-func (s *Streams) watch() {
+// armTimer schedules checkIdle, unless that is scheduled; s.mu is held.
+func (s *Streams) armTimer() {
 	if s.timer == nil && len(s.all) > 0 {
-		s.timer = time.AfterFunc(s.pause, s.look)
+		s.timer = time.AfterFunc(s.pause, s.checkIdle)
 	}
 }
 
-// look forgets the streams that have ended some time ago, and has those ended that are not read.
-func (s *Streams) look() {
+// checkIdle runs on the timer's goroutine, and finds the streams that nobody has read for s.pause. It removes those that
+// have ended. It interrupts the others, and asks for a turn in which Expire ends them.
+func (s *Streams) checkIdle() {
 	s.mu.Lock()
 	s.timer = nil
 	waits := s.pause
@@ -218,7 +227,7 @@ func (s *Streams) look() {
 		}
 	}
 	if len(s.all) > 0 {
-		s.timer = time.AfterFunc(waits, s.look)
+		s.timer = time.AfterFunc(waits, s.checkIdle)
 	}
 	s.mu.Unlock()
 	for _, n := range lost {
@@ -230,9 +239,9 @@ func (s *Streams) look() {
 }
 
 var (
-	errPaused = errors.New("its reader has paused for too long")
-	errGone   = errors.New("its grain has left its silo, or was idle")
-	errBarred = errors.New("the application has revoked its reader")
+	errPaused  = errors.New("its reader has paused for too long")
+	errGone    = errors.New("its grain has left its silo, or was idle")
+	errRevoked = errors.New("the application has revoked its reader")
 )
 
 // Revoke ends the streams that a principal reads. No later call gets an element of them.
@@ -241,12 +250,12 @@ func (s *Streams) Revoke(principal string) {
 	var lost []*stream
 	for _, n := range s.all {
 		if n.reader == (reader{principal, true}) {
-			n.barred, lost = true, append(lost, n)
+			n.revoked, lost = true, append(lost, n)
 		}
 	}
 	s.mu.Unlock()
 	for _, n := range lost {
-		n.source.interrupt(errBarred)
+		n.source.interrupt(errRevoked)
 	}
 	if len(lost) > 0 {
 		go s.expire() // it waits for a turn
@@ -258,7 +267,7 @@ func (s *Streams) Expire(ctx context.Context) {
 	s.mu.Lock()
 	var lost []*stream
 	for id, n := range s.all {
-		if !n.over && n.reads == 0 && (n.barred || time.Since(n.used) >= s.pause) {
+		if !n.over && n.reads == 0 && (n.revoked || time.Since(n.used) >= s.pause) {
 			lost = append(lost, n)
 			s.remove(id)
 		}
@@ -294,7 +303,7 @@ func (s *Streams) Close() {
 	}
 	s.mu.Unlock()
 	for _, n := range all {
-		s.Room.give(n.reader, n.takes)
+		s.Room.give(n.reader, n.reserved)
 		n.source.end(context.Background(), errGone)
 	}
 }

@@ -6,6 +6,10 @@ import (
 	"sync"
 )
 
+// A grain may subscribe one of its functions to a stream of events while it is active (package grains/stream). If such a
+// function gives an event up, the dead letter holds a Redelivery. A retry calls redeliver, a method that every kind has,
+// which looks the function up in the silo's Subscriptions.
+
 // Subscriptions are those that the activations of a silo have made by themselves. The retry of a dead letter finds its
 // function here.
 type Subscriptions struct{ all sync.Map }

@@ -7,6 +7,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// During an upgrade, builds with different fields in a type run side by side. This file has what keeps their data whole:
+// Unknown carries fields through a build that lacks them, and BuildLattice lets hosts find states that differ between
+// builds.
+
 // Unknown, as a field of a struct, keeps the fields of the struct's message that this build of the code does not
 // know, and writes them back behind those that it knows. The zero value has none. Two are equal if they hold the
 // same bytes.

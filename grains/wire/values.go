@@ -11,6 +11,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// Request values are named texts that travel with a call and with all calls that it causes, such as the headers of a trace.
+// They are kept in the context, and applications use them through grains.Value. The same struct carries the request's origin
+// (origin.go) and claims (claims.go). A Values is never changed: each change makes a copy.
+
 // Values are what a request carries beside its arguments: texts by name, and its origin. They do not change.
 type Values struct {
 	all  []value `pb:"1,read=.add"` // sorted by name
@@ -49,13 +53,14 @@ func (e *ValuesError) Error() string {
 // ValuesKey is the key of the *Values that calls under a context carry.
 type ValuesKey struct{}
 
-// valued is a context with values.
-type valued struct {
+// valuesContext is a context with two sets of values: those that further calls carry, and those that came with the call
+// being served.
+type valuesContext struct {
 	context.Context
 	values, came *Values
 }
 
-func (c *valued) Value(key any) any {
+func (c *valuesContext) Value(key any) any {
 	switch key.(type) {
 	case ValuesKey:
 		return c.values
@@ -67,7 +72,7 @@ func (c *valued) Value(key any) any {
 
 // BeforeValues returns the context that WithValues has made ctx of, or else ctx.
 func BeforeValues(ctx context.Context) context.Context {
-	if c, ok := ctx.(*valued); ok {
+	if c, ok := ctx.(*valuesContext); ok {
 		return c.Context
 	}
 	return ctx
@@ -84,7 +89,7 @@ func WithValues(ctx context.Context, v *Values) context.Context {
 	if v == nil {
 		return ctx
 	}
-	return &valued{ctx, v, v}
+	return &valuesContext{ctx, v, v}
 }
 
 // WithValue returns a context that has one more value, in the place of one of the same name. Where that is

@@ -21,10 +21,12 @@ type VariableValues struct {
 	Floats bool
 }
 
-// Converted returns the codec of a variable's values, of which migrated is the codec with all migrations and their ways back.
-// Encoding a value that it has decoded does not panic.
+// Converted returns the codec of a variable's values. migrated is the codec with all migrations and their ways back
+// (migrate.go). Decoding also tries to encode the value, and turns a panic into an error. So encoding a decoded value does
+// not panic.
 //
-// Readers and the way back get a value as it is stored: its times are in UTC, for example. So all nodes make the same bytes of it.
+// Both directions pass the value through its encoding first, which puts its times into UTC, for example. So readers and the
+// way back get a value as it is stored, and all nodes make the same bytes of it.
 func Converted[T any](migrated Codec[T]) Codec[T] {
 	c := migrated
 	c.Append = func(b []byte, v T) []byte {

@@ -7,6 +7,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// Each request names the interface that its caller was compiled with. This file has the encoding of that, and the
+// comparisons by which the grain's silo decides whether the two builds can talk. Interface (call.go) defines fingerprint and
+// lineage.
+
 // AppendInterface appends what a silo needs to know of a caller's interface, whose kind it knows: 8 bytes for
 // one that is as it was first, up to 26 otherwise.
 func AppendInterface(b []byte, i Interface) []byte {

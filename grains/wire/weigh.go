@@ -8,7 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
-// What a stranger sends is weighed before anybody decodes it; see package meter.
+// A few bytes can decode to a large value. So what a client or a device sends is weighed before it is used: package meter
+// decodes a copy on trial, and counts the memory that this takes. This file finds the right decoder for a call, an operation
+// or a delta. Bytes that cannot be decoded pass here, and are refused by the real decoding.
 
 // WeighCall says why the arguments of a call take too much memory: also those of a durable call or a reminder that it sets, and
 // an event or a saga's data in them. The error is an ErrTooLarge, or that of the scale's Reserve. K is the kind of a grain.

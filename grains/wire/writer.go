@@ -2,11 +2,13 @@ package wire
 
 import "context"
 
-// Writer is who hands a change in; see crdt.Pen. It is zero for a change that goes to a replica, or into an atomic block.
+// Writer identifies the device that makes a change and will hand it in. A crdt.Pen needs it to name what is inserted into
+// texts and lists. It is zero for a change that goes to a replica, or into an atomic block.
 type Writer struct {
 	// Principal is "" until the device has been online.
 	Principal string
-	// Opening changes when the device has to stop using its names.
+	// Opening is the name under which the device makes changes now. When it changes, the device has to stop using the names
+	// of its pens.
 	Opening uint64
 }
 

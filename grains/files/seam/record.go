@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the formats of what the ledger stores for files: a Record for each file, and a Note for bytes that belong to
+// no file. Package files/internal/host writes them, and its package comment says how. They are here because silos also read
+// them, as for backups.
+
 // State is the number of the state that holds a Record, and each other value of a Host.
 const State = 1
 

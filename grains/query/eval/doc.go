@@ -15,6 +15,17 @@
 //
 // A key never has a field that JSON leaves out. So neither the order nor a cursor tells anything about such a field.
 //
+// query.go compiles a query, with filter.go for its conditions and path.go for the fields that it names. value.go reads encoded
+// rows, result.go and sorted.go keep the matches, and feed.go turns a variable into rows.
+//
+// # Terms
+//
+//   - The source is the set, the map or the view that is queried. A row is one of its elements, in its protobuf encoding.
+//   - A weight is positive for a row that enters the source, and negative for one that leaves.
+//   - An operator is that of a condition, such as "eq".
+//   - A page is a part of a result. Where the size of code matters, it is a program for the browser.
+//   - A parameter named at is the position in the query's JSON, such as "where.and[1]", for errors.
+//
 // # Words
 //
 // A word is a run of letters, digits and marks. Its characters are decomposed (NFKD) and their case is folded. The accents of

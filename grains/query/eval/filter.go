@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file compiles the "where" of a query from JSON into a tree of closures, for Compile. Each value in the query becomes
+// a sort key once. A closure then makes the sort key of a row's field (value.go), and compares bytes. The closures share one
+// buffer, so only one goroutine may use them at a time.
+
 // condition says whether a row matches.
 type condition func(row value) bool
 
@@ -153,7 +157,7 @@ func (f *filter) contains(at string, p *path, json []byte) (condition, error) {
 		return nil, wrong(at, `%s is no slice, array or map. Use "eq", or "words" for a text`, p.typ.Name)
 	}
 	elem := new(path)
-	elem.arrive(p.typ.Of[0])
+	elem.setType(p.typ.Of[0])
 	key, err := f.literal(at, elem, json)
 	return func(row value) (found bool) {
 		if list := p.in(row); list.typ != nil {
@@ -225,7 +229,7 @@ func (f *filter) texts(at string, json []byte) (paths []*path, err error) {
 
 const null = "null"
 
-// members returns those of an object, and refuses any that is not known.
+// members returns the members of a JSON object by name. It refuses one that is not known, or comes twice.
 func members(at string, json []byte, known []string) (map[string][]byte, error) {
 	all := map[string][]byte{}
 	var refusal error
@@ -244,7 +248,7 @@ func members(at string, json []byte, known []string) (map[string][]byte, error) 
 	return all, refusal
 }
 
-// elements visits those of an array.
+// elements calls visit with each element of a JSON array, and its position in the query.
 func elements(at string, json []byte, visit func(at string, json []byte) error) error {
 	var refusal error
 	n := 0

@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// A query names a field by a path such as "address.city". parsePath resolves that against the row's type when the query is
+// compiled, and path.in then finds the field in each encoded row.
+
 // path leads from a row to one of its fields, through structs and pointers.
 type path struct {
 	text     string
@@ -25,7 +28,7 @@ func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
 		return nil, wrong(at, "%v", err)
 	}
 	p := &path{text: text}
-	if p.arrive(row); text == "" {
+	if p.setType(row); text == "" {
 		return p, nil
 	}
 	for name := range strings.SplitSeq(text, ".") {
@@ -34,12 +37,13 @@ func parsePath(at string, json []byte, row *transcode.Type) (*path, error) {
 			return nil, wrong(at, "%s has no field %.100q in this build, or JSON leaves it out. %s", p.typ.Name, name, fieldNames(p.typ))
 		}
 		p.steps = append(p.steps, f)
-		p.arrive(f.Type)
+		p.setType(f.Type)
 	}
 	return p, nil
 }
 
-func (p *path) arrive(t *transcode.Type) {
+// setType makes t, without its pointers, the type at the end of the path.
+func (p *path) setType(t *transcode.Type) {
 	for p.typ = t; p.typ.Class == transcode.Pointer; {
 		p.typ, p.nullable = p.typ.Of[0], true
 	}

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// Compile turns the JSON of a query into a Query: a condition, an order, a size and a cursor. The order makes the sort key
+// of each row. A cursor is such a key, so it is valid only for the same order and fields, which its signature checks.
+// result.go applies a Query to rows.
+
 // The limits of a query.
 const (
 	// MaxBytes bounds the JSON of its conditions, and that of its order.

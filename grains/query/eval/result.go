@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// A Result holds all rows of the source that match a query, sorted by their keys (sorted.go). Its user calls Apply with the
+// source's rows and then with each change, and Page or JSON for the page that the query asks for. A Result also estimates
+// its memory and its work, so that a caller can limit them.
+
 // The limits of a source, and of the encoded rows of a page.
 const (
 	MaxRows        = 200_000
@@ -21,7 +25,7 @@ type Row = flow.Weighted[string]
 // Result is the answer to a query, which follows the changes of its source.
 type Result struct {
 	query   *Query
-	merges  bool
+	merges  bool // rows with equal sort keys count as one
 	matches sorted
 
 	sourceRows, sourceBytes int64
@@ -56,7 +60,7 @@ func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bo
 		encoded = append(encoded[:0], row.Elem...)
 		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
 			key, concerns = r.query.appendKey(key[:0], v), true
-			r.weigh(string(key), row)
+			r.addWeight(string(key), row)
 		}
 		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveEvery {
 			if err := reserve(grown); err != nil {
@@ -82,7 +86,8 @@ func CheckSource(rows, bytes int64) error {
 // These are about what a row takes in memory besides its bytes: in the copy of a variable, and as a match.
 const rowOverhead, matchOverhead = 128, 96
 
-func (r *Result) weigh(key string, row Row) {
+// addWeight adds the weight of a row to its match. It inserts the match if that is new, and removes it if no weight is left.
+func (r *Result) addWeight(key string, row Row) {
 	m := &match{key: key, tie: row.Elem, row: row.Elem, weight: row.Weight}
 	if r.merges {
 		m.tie = ""

@@ -27,7 +27,7 @@ func isList(t *transcode.Type) bool {
 	return t.Class == transcode.Slice || t.Class == transcode.Array || t.Class == transcode.Map
 }
 
-// eachField calls visit with the fields of a message that have a number.
+// eachField calls visit with each field of a message that has the given number.
 func eachField(message []byte, number uint32, visit func(typ protowire.Type, bits uint64, content []byte)) {
 	var f wire.Field
 	for at := 0; at < len(message); {
@@ -65,8 +65,8 @@ func inField(t *transcode.Type, message []byte, number uint32) value {
 	return value{typ: t, bits: bits, bytes: content}
 }
 
-// half returns the key or the value of an entry.
-func half(t *transcode.Type, entry []byte, number uint32) value {
+// entryPart returns the key or the value of an entry.
+func entryPart(t *transcode.Type, entry []byte, number uint32) value {
 	_, message := lastField(entry, number)
 	return alone(t, message)
 }
@@ -74,7 +74,7 @@ func half(t *transcode.Type, entry []byte, number uint32) value {
 // field returns a field of a struct or an entry.
 func (v value) field(f *transcode.Field) value {
 	if v.typ.Class == transcode.Entry {
-		return half(f.Type, v.bytes, f.Number)
+		return entryPart(f.Type, v.bytes, f.Number)
 	}
 	return inField(f.Type, v.bytes, f.Number)
 }
@@ -96,7 +96,7 @@ func (v value) each(visit func(value)) {
 	eachField(v.bytes, v.number, func(typ protowire.Type, bits uint64, content []byte) {
 		switch {
 		case v.typ.Class == transcode.Map:
-			visit(half(elem, content, 1))
+			visit(entryPart(elem, content, 1))
 		case typ != protowire.BytesType || elem.Class == transcode.String:
 			visit(value{typ: elem, bits: bits, bytes: content})
 		case elem.Class == transcode.Bool || elem.Class == transcode.Int || elem.Class == transcode.Uint || elem.Class == transcode.Float:
@@ -163,7 +163,7 @@ func (v value) appendKey(key []byte) []byte {
 		return append(key, absent)
 	case transcode.Map:
 		eachField(v.bytes, v.number, func(_ protowire.Type, _ uint64, entry []byte) {
-			key = half(v.typ.Of[1], entry, 2).appendKey(half(v.typ.Of[0], entry, 1).appendNullable(key))
+			key = entryPart(v.typ.Of[1], entry, 2).appendKey(entryPart(v.typ.Of[0], entry, 1).appendNullable(key))
 		})
 		return append(key, absent)
 	case transcode.Reference:

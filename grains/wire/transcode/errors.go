@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file converts errors that wire.AppendError has encoded. In JSON an error inside a value is an object with "message".
+// It has "name" if it is one of the package's errors, and "value" if that is a struct. If the encoding holds more than
+// these, it comes along in "encoded", so that nothing is lost when the value is sent back.
+
 // The fields of the messages Error and NumberedError of package wire.
 const (
 	errorText, errorEntry     = 1, 3
@@ -62,7 +66,7 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 		return err
 	}
 	d.out = appendString(append(d.out, `{"message":`...), text)
-	untold := -1 // fields of the encoding, apart from the text
+	untold := -1 // counts the fields of the encoding that the JSON does not show; -1 allows for the text
 	_ = wire.EachField(encoded, func(wire.Field) error {
 		untold++
 		return nil

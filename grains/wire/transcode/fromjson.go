@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file turns JSON into the protobuf encoding of a Type, in one pass. The bytes must be exactly those that the generated
+// codec writes, because sets compare their elements by bytes. But JSON may have members in any order, and leave some out. So
+// the encoder notes the span of each field that it appends, adds the missing fields, and then puts the spans in order.
+
 // Options say how JSON is read. The zero value works.
 type Options struct {
 	// MaxSize bounds the JSON, in bytes. The default is 1 MiB.
@@ -86,6 +90,7 @@ func (e *encoder) open(number uint32) int {
 	return len(e.out)
 }
 
+// seal writes the length of the field that open has begun.
 func (e *encoder) seal(at int) { e.out = wire.Sealed(e.out, at) }
 
 func (e *encoder) sealUnlessEmpty(number uint32, at int) {
@@ -290,7 +295,7 @@ func (t *Type) Requires(f Field) bool {
 	return t.Class == Entry || t.Class == Arguments && !f.Type.Nullable()
 }
 
-// arrange puts the spans that fill out[begin:] into their order.
+// arrange reorders out[begin:], which the spans cover, so that their bytes come in the order of the slice.
 func (e *encoder) arrange(begin int, spans []span) {
 	at, end := begin, len(e.out)
 	for _, s := range spans {

@@ -11,6 +11,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// This file converts numbers, bytes and times, in both directions. A number passes as its "bits": the uint64 of its protobuf
+// field, which is zigzag for a signed integer and IEEE 754 for a float. Integers are never rounded: they are parsed digit by
+// digit, and written as strings from 2^53 on, where JavaScript would round them.
+
 // decimal is a number of JSON, taken apart.
 type decimal struct {
 	negative        bool
@@ -66,7 +70,7 @@ func (d decimal) magnitude() (n uint64, ok bool) {
 	return n, true
 }
 
-// number reads a value that lists pack, and returns the bits of its encoding.
+// number reads a boolean, an integer or a float, and returns its bits.
 func (s *scanner) number(t *Type) (uint64, *Error) {
 	if t.Class == Bool {
 		switch {

@@ -8,6 +8,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file has the JSON syntax, without regard to types: the scanner that the encoder and envelope.go read with, and
+// appendString. Errors get their path on the way up: each level that returns one puts its own step in front, with in or at.
+
 // Error says what is wrong with JSON or with an encoding, and where.
 type Error struct {
 	Field  string // "order.lines[2].price"; "" for the whole value
@@ -57,7 +60,7 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// shown is input as an error repeats it.
+// shown returns input for the text of an error, cut to 64 bytes.
 func shown(input []byte) string {
 	const most = 64
 	if len(input) > most {

@@ -1,27 +1,3 @@
-// Package transcode turns JSON into the encoding of generated code, and back.
-// It is an engine, and not for applications: see docs/stability.md.
-//
-// It needs only the schema tables that grainc writes, and none of the application's types. docs/http.md has the JSON form of
-// each Go type.
-//
-// Pages link this package, so it uses neither reflection nor encoding/json. A Table and all its parts are only read, by any
-// number of goroutines.
-//
-// # How it works
-//
-// grainc writes the function GrainSchema into each package. It returns a table of the package's types, methods and errors. This
-// package follows that table, and turns JSON into the encoding of grains in one pass, and back. It writes the same bytes as
-// generated code, because sets tell their elements apart by their bytes. It calls no methods such as MarshalJSON, because silos
-// and tools convert values without their Go types. Protobuf's own JSON would show each int as a string, and each map as pairs.
-//
-// An error names the field, as in: order.lines[2].price: expected a number, found "true". A byte of a string that is not UTF-8
-// becomes one of \udc80 to \udcff, as with Python's surrogateescape. Other lone surrogates become U+FFFD. A year outside 0 to
-// 9999 has a sign and six digits or more. All NaNs become the same one.
-//
-// # Tests
-//
-// "make test-random" generates random interfaces. It passes random values from Go through JSON, the OpenAPI schemas and the
-// generated TypeScript back to Go, and compares their bytes. "go test -fuzz FuzzJSON" searches for input that is misread.
 package transcode
 
 import (
@@ -31,6 +7,9 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// New and Of turn the schemas that grainc writes into a Table. Callers look up a Kind and a Method by the names in a
+// request, and get the Types that convert its arguments and its result. The resolver of type.go makes those Types.
 
 // Table has the kinds and observer interfaces of some packages.
 type Table struct {

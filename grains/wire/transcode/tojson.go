@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file turns the protobuf encoding of a Type into JSON. The decoder follows the Type, and looks each field up in the
+// message. So the JSON has the fields in the type's order, with zeros for those that are absent. The bytes may be untrusted:
+// depth, the size of the result and the copying of split messages are bounded.
+
 // ToJSON appends the JSON of an encoded value, on one line. It leaves out fields that the type does not have. The error is an
 // *Error.
 func (t *Type) ToJSON(dst, encoded []byte) ([]byte, error) {
@@ -70,7 +74,7 @@ func (d *decoder) comma() {
 	}
 }
 
-// each calls do with the fields of a message that have a number.
+// each calls do with each field of a message that has the given number.
 func each(message []byte, number uint32, do func(typ protowire.Type, bits uint64, b []byte) *Error) *Error {
 	var f wire.Field
 	for at := 0; at < len(message); {

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A Type is a type of the schema, with the names of its parts resolved to pointers. The encoder and the decoder walk it.
+// Table.add makes all Types through a resolver, once. This file also has the rules by which a name in JSON finds its field.
+
 // Class says how a type is encoded.
 type Class uint8
 

@@ -18,4 +18,15 @@
 //     a name before the ledger confirms that the record is still current. A backup uses all names.
 //
 // The silo that gives bytes a note removes them at once if it can. One silo sweeps all notes once a minute.
+//
+// A silo makes one Host for each incarnation. Package files calls it for Go code, and cluster/internal/api calls ServeFile for
+// HTTP. The Host reaches the ledger and the provider only through a seam.Silo.
+//
+// # Terms
+//
+//   - A store is a declared collection of files. The provider keeps their bytes, in a directory or a bucket.
+//   - A name is the random name of one upload's bytes at the provider, and not a file's key. Callers see it as the file's tag.
+//   - Bytes are released when their record is replaced or deleted.
+//   - A change is one atomic block over the values above.
+//   - To tidy is to remove the bytes that this silo has just released. The sweep removes what any silo has left behind.
 package host

@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Open marks the name of a file's bytes as used before the ledger confirms the record, so no silo removes the bytes while
+// the reader is open. The reader streams them from the provider. If it has read from offset 0 without a jump, it checks the
+// record's hash before it returns the last bytes.
+
 // reader reads the bytes of one record. It asks the provider only when it is read.
 type reader struct {
 	*Host
@@ -42,7 +46,7 @@ func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.In
 		return nil, seam.Info{}, err
 	}
 	r := &reader{Host: h, done: done, id: id, record: record}
-	r.ctx, r.cancel = h.during(ctx)
+	r.ctx, r.cancel = h.whileSiloLives(ctx)
 	context.AfterFunc(r.ctx, done)
 	return r, infoOf(record), nil
 }
@@ -59,9 +63,10 @@ func (r *reader) Read(p []byte) (int, error) {
 		_, _ = r.hash.Write(p[:n]) // It cannot fail.
 	}
 	switch isLast := int64(n) == left; {
+	// The bytes are damaged: their hash is wrong, they end early, or the provider has none.
 	case isLast && r.hash != nil && sumOf(r.hash) != r.record.Sum, !isLast && err == io.EOF, errors.Is(err, fs.ErrNotExist):
 		r.damaged.Store(&damage{r.id, time.Now()})
-		r.err = fmt.Errorf("%s: %w. Upload it again", shown(r.id), seam.ErrDamaged)
+		r.err = fmt.Errorf("%s: %w. Upload it again", fileLabel(r.id), seam.ErrDamaged)
 	case !isLast && err != nil:
 		r.err = r.failed(r.ctx, err)
 	default:
@@ -72,7 +77,8 @@ func (r *reader) Read(p []byte) (int, error) {
 	return 0, r.err
 }
 
-// read asks the provider again if a body fails that has brought bytes before. A server closes the connection of a slow reader.
+// read reads from the provider's response, which it opens at r.offset if there is none. If an open response fails, read
+// opens one more, because servers close the connection of a slow reader.
 func (r *reader) read(p []byte) (int, error) {
 	if r.body != nil {
 		n, err := r.body.Read(p)
@@ -99,7 +105,7 @@ func (r *reader) Seek(offset int64, whence int) (int64, error) {
 		offset += int64(r.record.Size)
 	}
 	if offset < 0 {
-		return 0, fmt.Errorf("%s: the offset %d is before its start", shown(r.id), offset)
+		return 0, fmt.Errorf("%s: the offset %d is before its start", fileLabel(r.id), offset)
 	}
 	if offset != r.offset {
 		r.closeBody()

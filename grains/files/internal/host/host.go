@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the Host, the requests that move no bytes (Stat, Delete, Used), and the count of the names that uploads and
+// downloads use on this silo. Before any silo removes bytes, it asks all silos for that count through InUse (sweep.go). Any
+// goroutine may call a Host.
+
 const (
 	// maxKey bounds the text of a key, in bytes.
 	maxKey = 1 << 10
@@ -22,11 +26,11 @@ const (
 // Host implements seam.Host.
 type Host struct {
 	silo seam.Silo
-	// released has the work of Tidy. When it is full, further names are left to the sweep.
+	// released queues the names whose bytes Tidy is to remove. When it is full, further names are left to the sweep.
 	released chan removal
 
 	mu   sync.Mutex
-	uses map[string]int // by name
+	uses map[string]int // how many uploads and downloads use each name
 
 	failing              wire.Failing
 	damaged              atomic.Pointer[damage]
@@ -61,7 +65,7 @@ func (h *Host) storeOf(ctx context.Context, id wire.ID) (*seam.Store, error) {
 	return store, nil
 }
 
-// use keeps the bytes of a name until done is called. That may be called more than once.
+// use keeps the bytes of a name from being removed until done is called. done may be called more than once.
 func (h *Host) use(name string) (done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,8 +91,9 @@ func (h *Host) InUse(names []string) (used []string) {
 	return used
 }
 
-// during returns a context that also ends with the silo's incarnation. Other silos no longer ask that about its names.
-func (h *Host) during(ctx context.Context) (context.Context, context.CancelFunc) {
+// whileSiloLives returns a context that also ends with the silo's incarnation. A transfer must end then, because other silos
+// no longer ask that incarnation which names it uses.
+func (h *Host) whileSiloLives(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unlink := context.AfterFunc(h.silo.Life, func() { cancel(errStopped) })
 	return ctx, func() {
@@ -114,14 +119,15 @@ func (h *Host) Stat(ctx context.Context, id wire.ID) (seam.Info, error) {
 	return infoOf(r), err
 }
 
-// find returns the present record of a file. It calls seen with each record before the ledger confirms that one.
+// find returns the present record of a file. It calls seen with the record of each try, before the ledger confirms that the
+// record is current.
 func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r seam.Record, err error) {
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return r, err
 	}
 	err = h.change(ctx, func(v *values) error {
 		if r = v.record(id); r.Name == "" {
-			return fmt.Errorf("%s: %w", shown(id), seam.ErrNotFound)
+			return fmt.Errorf("%s: %w", fileLabel(id), seam.ErrNotFound)
 		}
 		seen(r)
 		return nil
@@ -170,7 +176,7 @@ func (h *Host) Examine(f *wire.Findings) {
 	})
 	if d := h.damaged.Load(); d != nil && time.Since(d.found) < troubleTime {
 		f.Trouble(wire.Trouble{
-			Area: wire.AreaProvider, Name: "files", What: "the bytes of a file are missing or damaged", Cause: shown(d.id),
+			Area: wire.AreaProvider, Name: "files", What: "the bytes of a file are missing or damaged", Cause: fileLabel(d.id),
 			Next: "Upload the file again, delete it, or copy its bytes from a backup",
 		})
 	}
@@ -183,7 +189,7 @@ func infoOf(r seam.Record) seam.Info {
 	return seam.Info{Size: int64(r.Size), Type: r.Type, Owner: r.Owner, Time: r.Time, Tag: r.Name}
 }
 
-// shown names a file in an error.
-func shown(id wire.ID) string {
+// fileLabel names a file in an error.
+func fileLabel(id wire.ID) string {
 	return fmt.Sprintf("file %.100q of %s", id.Key(), strings.TrimPrefix(id.Kind(), seam.Prefix))
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// cluster/internal/api calls ServeFile on the request's goroutine, after the rules have allowed the request. This file
+// serves PUT and DELETE, and http_get.go serves downloads. An upload may take any time, so requestBody replaces the server's
+// timeouts by a limit on silence. It also asks the rules again after the last byte.
+
 // stallTime is how long a client may send or take nothing. No other time bounds a transfer.
 const stallTime = time.Minute
 

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
+// This file serves GET and HEAD of a file, for ServeFile. http.ServeContent handles ranges and conditions. The uploader has
+// chosen the bytes and their media type, so headerOf makes sure that a browser does not run them.
+
 // dispositions has the media types that no browser runs as a page, a script or a style. All others are sent as plain bytes. A
 // header would not be enough: a page can make a blob: address of a download, which has its type and the page's origin.
 var dispositions = map[string]string{
@@ -95,7 +98,7 @@ func (r *response) Write(p []byte) (int, error) {
 	return r.to.Write(p)
 }
 
-// ReadFrom is how http.ServeContent sends the content. That drops the error.
+// ReadFrom is how http.ServeContent sends the content. ServeContent drops the error, so ReadFrom keeps it in r.failure.
 func (r *response) ReadFrom(content io.Reader) (n int64, _ error) {
 	n, r.failure = io.CopyBuffer(struct{ io.Writer }{r}, content, r.buffer)
 	return n, r.failure

@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file removes bytes that no file has any more. Three paths lead to remove: Tidy, on one goroutine of each silo, for
+// what that silo has just released; Sweep, which one silo runs periodically over all notes; and Erase, for one key. remove
+// skips the names that any silo uses. For each other name it deletes the bytes at the provider, and only then the note.
+
 const (
 	// Silos are asked about askedAtOnce names at a time, and removedAtOnce of them are removed together.
 	askedAtOnce, removedAtOnce = 256, 8
@@ -36,8 +40,8 @@ type removal struct {
 	tried func()
 }
 
-// tidy has the bytes of a released record removed soon, if there is one. If they count towards a quota, it waits a little for
-// that: the owner's next upload may need their room.
+// tidy queues the bytes of a released record for Tidy. r may be zero. If the bytes count towards a quota, tidy waits up to
+// refundTime for their removal, because the owner's next upload may need their room.
 func (h *Host) tidy(ctx context.Context, r seam.Record) {
 	if r.Name == "" {
 		return
@@ -112,7 +116,7 @@ func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, 
 		}
 		notes, err := h.notes(ctx, func(n seam.Note) bool { return n.File == file })
 		for name := range notes {
-			missing -= termOf(name)
+			missing -= checksumTerm(name)
 		}
 		if err != nil || missing == 0 {
 			return notes, err
@@ -123,7 +127,7 @@ func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, 
 	}
 }
 
-// notes returns those that are wanted, by name.
+// notes scans the ledger, and returns the wanted notes by the name of their bytes.
 func (h *Host) notes(ctx context.Context, wanted func(seam.Note) bool) (map[string]seam.Note, error) {
 	notes := map[string]seam.Note{}
 	var unreadable error
@@ -161,8 +165,9 @@ func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (kept boo
 	return kept, failure
 }
 
-// removeUpload abandons an upload, and removes its bytes. It does nothing if the upload has committed. Settled says that the
-// provider has no request of it any more.
+// removeUpload abandons an upload, and removes its bytes. It does nothing if the upload has committed. settled says that no
+// request of the upload can still be running at the provider. Otherwise the note stays for lateTime, so that sweeps remove
+// late bytes.
 func (h *Host) removeUpload(ctx context.Context, name string, settled bool) error {
 	var n seam.Note
 	err := h.change(ctx, func(v *values) error {
@@ -178,7 +183,8 @@ func (h *Host) removeUpload(ctx context.Context, name string, settled bool) erro
 	return h.removeBytes(ctx, name, settled || time.Since(n.Abandoned).Abs() > lateTime)
 }
 
-// removeBytes gives their room back to the owner when they have gone.
+// removeBytes deletes the bytes of a name at the provider, and then gives their room in the quota back to the owner. With
+// andNote it also deletes their note.
 func (h *Host) removeBytes(ctx context.Context, name string, andNote bool) error {
 	if err := h.silo.Provider.Delete(ctx, name); err != nil {
 		return fmt.Errorf("%w: %w", seam.ErrStorage, err)

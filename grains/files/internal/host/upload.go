@@ -18,6 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// An upload runs on its caller's goroutine, in three steps. reserve commits a note for a new random name, and takes room in
+// the owner's quota. write streams the bytes to the provider. commit replaces the note by the file's record, and releases
+// the bytes of the old file. If write or commit fails, put removes the bytes, or leaves them to the sweep, which finds them
+// by their note.
+
 const (
 	// maxType bounds a media type, in bytes.
 	maxType = 255
@@ -48,12 +53,12 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 	if err != nil {
 		return seam.Info{}, false, err
 	}
-	ctx, cancel := h.during(ctx)
+	ctx, cancel := h.whileSiloLives(ctx)
 	defer cancel()
 	defer h.use(u.name)()
 	room, err := u.reserve(ctx)
 	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
-		err = fmt.Errorf("%s: the upload could not begin: %s: %w", shown(id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+		err = fmt.Errorf("%s: the upload could not begin: %s: %w", fileLabel(id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 	if err != nil {
 		return seam.Info{}, false, err
@@ -101,11 +106,11 @@ func normalType(given string) (string, error) {
 }
 
 func (u *upload) tooLarge() error {
-	return fmt.Errorf("%s: %w. Send at most %d bytes", shown(u.id), seam.ErrTooLarge, u.store.Size)
+	return fmt.Errorf("%s: %w. Send at most %d bytes", fileLabel(u.id), seam.ErrTooLarge, u.store.Size)
 }
 
 func (u *upload) overQuota() error {
-	return fmt.Errorf("%s: %w of %d bytes. Delete some first. A deleted file counts while a download or a backup reads it", shown(u.id), seam.ErrQuota, u.store.Quota)
+	return fmt.Errorf("%s: %w of %d bytes. Delete some first. A deleted file counts while a download or a backup reads it", fileLabel(u.id), seam.ErrQuota, u.store.Quota)
 }
 
 // reserve commits the note of the upload, and returns how many bytes the file may have.
@@ -139,7 +144,7 @@ func (u *upload) reserve(ctx context.Context) (room int64, err error) {
 
 // write stores the bytes, and returns their record.
 func (u *upload) write(ctx context.Context, content io.Reader, room int64) (seam.Record, error) {
-	m := &measured{upload: u, ctx: ctx, content: content, room: room, hash: xxh3.New()}
+	m := &uploadReader{upload: u, ctx: ctx, content: content, room: room, hash: xxh3.New()}
 	failure := u.silo.Provider.Put(ctx, u.name, m, u.Size)
 	if failure == nil { // With a known size the provider need not read to the end.
 		if unread, _ := io.Copy(io.Discard, m); unread > 0 {
@@ -164,7 +169,7 @@ func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Recor
 	err = u.change(ctx, func(v *values) error {
 		n := v.note(u.name)
 		if n.File == "" || !n.Abandoned.IsZero() {
-			return fmt.Errorf("%s: another silo has taken the upload for dead. Try again: %w", shown(u.id), wire.ErrNotExecuted)
+			return fmt.Errorf("%s: another silo has taken the upload for dead. Try again: %w", fileLabel(u.id), wire.ErrNotExecuted)
 		}
 		old, err := v.replaceable(u.id, u.Allows)
 		if err != nil {
@@ -181,8 +186,9 @@ func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Recor
 	return replaced, err
 }
 
-// measured counts and hashes the content of an upload, and fails beyond its room.
-type measured struct {
+// uploadReader is the content of an upload as the provider reads it. It counts and hashes the bytes, and fails if there are
+// more than room.
+type uploadReader struct {
 	*upload
 	ctx     context.Context
 	content io.Reader
@@ -194,7 +200,7 @@ type measured struct {
 	err  error
 }
 
-func (m *measured) Read(p []byte) (int, error) {
+func (m *uploadReader) Read(p []byte) (int, error) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	if m.err = cmp.Or(m.err, context.Cause(m.ctx)); m.err != nil {
@@ -211,7 +217,7 @@ func (m *measured) Read(p []byte) (int, error) {
 	case m.size > m.room:
 		m.err = m.overQuota()
 	case err != nil && err != io.EOF: // A provider may take a bare io.ErrUnexpectedEOF for the end.
-		m.err = fmt.Errorf("reading %s: %w", shown(m.id), err)
+		m.err = fmt.Errorf("reading %s: %w", fileLabel(m.id), err)
 	default:
 		_, _ = m.hash.Write(p[:n]) // It cannot fail.
 		m.err = err
@@ -221,7 +227,7 @@ func (m *measured) Read(p []byte) (int, error) {
 }
 
 // close refuses further reads. It returns why the content has failed, if it has.
-func (m *measured) close() error {
+func (m *uploadReader) close() error {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	err := m.err

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file reads and writes the records, notes, accounts and checksums in the ledger, inside Host.change. That runs a
+// function as an atomic block, perhaps several times. All writes of notes go through setNote, which keeps the owner's
+// account and the file's checksum in step with them.
+
 // leastCharge is what a small file counts as. So a quota also bounds the number of records.
 const leastCharge = 4 << 10
 
@@ -29,8 +33,8 @@ func accountOf(kind, owner string) string { return hashOf(kind, owner) }
 // fileOf returns the File of a note. That is also the key of the file's checksum, which no owner's account has.
 func fileOf(id wire.ID) string { return hashOf("notes of "+id.Kind(), id.Key()) }
 
-// termOf returns what the note of a name adds to the checksum of its file.
-func termOf(name string) int64 { return 1 + int64(xxh3.HashString(name)>>32) }
+// checksumTerm returns what the note of a name adds to the checksum of its file.
+func checksumTerm(name string) int64 { return 1 + int64(xxh3.HashString(name)>>32) }
 
 // values decodes the values of one try of a change. After an error all of them read as absent, and the try fails.
 type values struct {
@@ -64,7 +68,7 @@ func (v *values) record(id wire.ID) seam.Record {
 func (v *values) replaceable(id wire.ID, allows seam.Condition) (seam.Record, error) {
 	r := v.record(id)
 	if allows != nil && !allows(r.Name) {
-		return r, fmt.Errorf("%s: %w. Look at it again", shown(id), seam.ErrChanged)
+		return r, fmt.Errorf("%s: %w. Look at it again", fileLabel(id), seam.ErrChanged)
 	}
 	return r, nil
 }
@@ -79,13 +83,14 @@ func (v *values) note(name string) seam.Note {
 // setNote deletes the note if n is zero. It adjusts the checksum and the account.
 func (v *values) setNote(name string, n seam.Note) {
 	old := v.note(name)
-	v.charge(old.File, -termOf(name))
-	v.charge(n.File, termOf(name))
+	v.charge(old.File, -checksumTerm(name))
+	v.charge(n.File, checksumTerm(name))
 	v.charge(old.Account, -int64(old.Reserved))
 	v.charge(n.Account, int64(n.Reserved))
 	v.Set(wire.NewID(seam.NotesKind, name), n.Append(nil))
 }
 
+// used returns the value of an account or a checksum.
 func (v *values) used(account string) int64 {
 	used, _ := binary.Varint(v.get(wire.NewID(seam.AccountsKind, account)))
 	return used

@@ -2,11 +2,12 @@ package wire
 
 import "sync"
 
-// StreamRoom is what the open streams of a silo may take together: each counts for a full batch and its arguments.
-// Its methods may be called from any goroutine; of a nil room there is always enough.
+// StreamRoom is the memory budget that the open iterators of one silo share. Streams (streams.go) reserves a full batch and
+// the arguments for each, and refuses a new iterator that does not fit. Its methods may be called from any goroutine. A nil
+// StreamRoom has no limit.
 type StreamRoom struct {
-	// Bytes is the most, but a quarter more is kept for principals that have less than a 64th. It does not change once the
-	// room is used.
+	// Bytes is the limit. A principal that would hold at most a 64th of it may exceed it by a quarter, so that heavy readers
+	// do not lock others out. It does not change once the room is used.
 	Bytes int64
 
 	mu    sync.Mutex
@@ -31,7 +32,7 @@ func (r *StreamRoom) IsRead(principal string) bool {
 	return has
 }
 
-// take says whether there was room for n bytes, which are taken until give.
+// take reserves n bytes for a reader until give returns them. It reports false if they do not fit.
 func (r *StreamRoom) take(who reader, n int64) bool {
 	if r == nil {
 		return true

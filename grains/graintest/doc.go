@@ -1,0 +1,15 @@
+// Package graintest runs whole clusters inside tests: silos and a client in one process, in memory. It works inside
+// testing/synctest, where leases and timeouts take no time, and [Cluster.Advance] lets months pass.
+//
+//	func TestPurchase(t *testing.T) {
+//		c := graintest.Start(t, 3, wine.Shop(labels))
+//		c.Kill(0)
+//		_, err := wine.GetUser(c, "alice").Purchase(t.Context(), "100062")
+//		require.ErrorIs(t, err, wine.ErrNoMoney)
+//	}
+package graintest
+
+// For maintainers: the silos are real ones, on a silo.Network and a silo.Memory in place of sockets and disks. graintest.go
+// starts and stops them. faults.go disturbs the network, explore.go does so at random, device.go adds devices, regions.go links
+// several clusters, and upgrade.go changes their builds. A member is one silo across its restarts. A view.Table is the
+// membership, and a cluster.Operator is an administrator's client.
