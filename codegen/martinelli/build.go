@@ -12,13 +12,13 @@ import (
 	"strings"
 )
 
-// buildCommand makes one program, with the page in it.
+// buildCommand is "martinelli build". It runs go generate, builds the page, and compiles one program with the page in it.
 type buildCommand struct {
 	file         string
 	goos, goarch string
 }
 
-// setTarget is there because "go tool" would take GOOS and GOARCH for this command itself.
+// setTarget parses --target. The flag exists because "go tool" would apply GOOS and GOARCH to this command itself.
 func (c *buildCommand) setTarget(target string) error {
 	if c.goos, c.goarch, _ = strings.Cut(target, "/"); c.goos == "" || c.goarch == "" {
 		return errors.New(`write it like linux/arm64: "go tool dist list" has all`)

@@ -12,12 +12,17 @@ import (
 	"strings"
 )
 
+// This file gives an application's page the npm package @martinelli/client. The package is compiled from the sources in the
+// Go module that the application uses, so it always fits the server. new, dev and build call installPage. The archive's name
+// has a hash of the sources, so the package is compiled again only when those change.
+
 // clientSources is what the client is compiled from, in cluster/web.
 var clientSources = []string{"package.json", "tsconfig.json", "tsconfig.build.json", "README.md", "src"}
 
 // ownArchive matches a dependency on a client that this command has compiled.
 var ownArchive = regexp.MustCompile(`^file:(martinelli-[0-9a-f]{12}\.tgz)$`)
 
+// needNode returns an error if Node.js or npm is not installed.
 func needNode() error {
 	for _, program := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -27,7 +32,8 @@ func needNode() error {
 	return nil
 }
 
-// installPage installs the packages of the page, with the client that belongs to the Go module.
+// installPage runs npm install for the page. It then compiles and installs the client, unless package.json already names the
+// present archive, or another source.
 func (p project) installPage(ctx context.Context) error {
 	if err := needNode(); err != nil {
 		return err
@@ -81,7 +87,8 @@ func (p project) clientDependency() (string, error) {
 	return manifest.Dependencies["@martinelli/client"], err
 }
 
-// packClient compiles the client with the page's own TypeScript. That checks no types, so it needs none of the optional packages.
+// packClient compiles the client with the page's own TypeScript, and packs it as web/archive. It checks no types, so it
+// needs none of the client's optional dependencies.
 func (p project) packClient(ctx context.Context, sources files, archive string) error {
 	const scratch = "web/.client" // below the page's node_modules
 	if err := errors.Join(os.RemoveAll(p.path(scratch)), sources.write(p.path(scratch))); err != nil {

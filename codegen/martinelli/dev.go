@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
 
+// This file is the main loop of "martinelli dev". It opens the public address (proxy.go), starts Vite, and builds the
+// server. It then waits for a changed file, the end of a child process, or a line from the terminal. A failed build does not
+// end dev: report shows the problem, and the last good build keeps running.
+
 const (
 	// devDir has all that dev stores.
 	devDir    = ".martinelli"
@@ -27,20 +31,20 @@ type devCommand struct {
 	fresh bool
 }
 
-// session is one dev, from its start to its end. All its methods run on one goroutine.
+// session is the state of one dev command, from its start to its end. All its methods run on one goroutine.
 type session struct {
 	project
-	group  *process.Group
-	front  *front
-	vite   *vite // nil without a page
-	env    []string
-	server *server // the last good build; nil while none runs
+	group  *process.Group // has Vite, the server and the go commands, so that none outlives dev
+	proxy  *proxy
+	vite   *vite    // nil without a page
+	env    []string // is added to the server's environment
+	server *server  // the last good build; nil while none runs
 	// generated is the module as the latest go generate has left it.
 	generated inputs
-	// refusal is why stored data forbids the latest change, if it does.
-	refusal  *refusal
-	terminal *terminal
-	greeted  bool
+	// dataConflict is why stored data forbids the latest change, if it does.
+	dataConflict *dataConflict
+	terminal     *terminal
+	greeted      bool
 }
 
 func (c *devCommand) run(ctx context.Context, out io.Writer) error {
@@ -54,10 +58,10 @@ func (c *devCommand) run(ctx context.Context, out io.Writer) error {
 	}
 	defer lock.Close()
 	s := &session{project: p, terminal: openTerminal()}
-	if s.front, err = openFront(c.addr, p); err != nil {
+	if s.proxy, err = openProxy(c.addr, p); err != nil {
 		return err
 	}
-	defer s.front.close()
+	defer s.proxy.close()
 	if s.group, err = process.NewGroup(); err != nil {
 		return err
 	}
@@ -84,8 +88,10 @@ func (p project) lock() (io.Closer, error) {
 	return f, nil
 }
 
+// serve builds the application, and builds it again at each change, until ctx ends or dev cannot go on. With fresh it begins
+// with a fresh start.
 func (s *session) serve(ctx context.Context, fresh bool) error {
-	s.env = s.front.serverSettings(s.path(dataDir))
+	s.env = s.proxy.serverSettings(s.path(dataDir))
 	if s.hasPage() {
 		if err := s.startVite(ctx); err != nil {
 			return err
@@ -98,7 +104,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 	defer w.close()
 	s.say("building. The first time, this takes some minutes")
 	if fresh {
-		s.refusal, _ = errors.AsType[*refusal](s.generate(ctx))
+		s.dataConflict, _ = errors.AsType[*dataConflict](s.generate(ctx))
 		err = s.startFresh(ctx)
 	} else {
 		err = s.rebuild(ctx)
@@ -122,7 +128,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 				err = s.rebuild(ctx)
 			}
 		case line := <-s.terminal.lines:
-			if line == "fresh" && s.refusal != nil {
+			if line == "fresh" && s.dataConflict != nil {
 				err = s.startFresh(ctx)
 			}
 		}
@@ -134,7 +140,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 func (s *session) rebuild(ctx context.Context) error {
 	began := time.Now()
 	problem := s.update(ctx)
-	s.refusal, _ = errors.AsType[*refusal](problem)
+	s.dataConflict, _ = errors.AsType[*dataConflict](problem)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -164,11 +170,12 @@ func (s *session) update(ctx context.Context) error {
 	return s.replaceServer(ctx, program)
 }
 
+// generate runs go generate. The error is a *dataConflict if a lock file refuses the change.
 func (s *session) generate(ctx context.Context) error {
 	said, err := s.runGo(ctx, "generate", "./...")
 	s.generated = s.read()
 	if err != nil {
-		return refusalOfLocks(err)
+		return lockConflict(err)
 	}
 	fmt.Fprint(s.out, said)
 	return nil
@@ -195,8 +202,8 @@ func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 // report shows a problem in the terminal and in the page.
 func (s *session) report(problem error) error {
 	text := problem.Error() + "\n\n"
-	if s.refusal != nil {
-		text += s.refusal.advice(s.terminal.ask()) + "\n\n"
+	if s.dataConflict != nil {
+		text += s.dataConflict.advice(s.terminal.ask()) + "\n\n"
 	}
 	if s.server != nil {
 		text += "The last good build goes on."
@@ -211,12 +218,12 @@ func (s *session) report(problem error) error {
 func (s *session) greet() {
 	fmt.Fprintln(s.out)
 	if s.vite != nil {
-		fmt.Fprintf(s.out, "  page       %s/  (sign in with any name)\n", s.front.url)
+		fmt.Fprintf(s.out, "  page       %s/  (sign in with any name)\n", s.proxy.url)
 	} else {
-		fmt.Fprintf(s.out, "  API        %s/api/\n", s.front.url)
-		fmt.Fprintf(s.out, "  a token    %s%s?name=ada\n", s.front.url, tokenPath)
+		fmt.Fprintf(s.out, "  API        %s/api/\n", s.proxy.url)
+		fmt.Fprintf(s.out, "  a token    %s%s?name=ada\n", s.proxy.url, tokenPath)
 	}
-	fmt.Fprintf(s.out, "  live page  %s%s  (the cluster, and its stored values)\n\n", s.front.url, livePath)
+	fmt.Fprintf(s.out, "  live page  %s%s  (the cluster, and its stored values)\n\n", s.proxy.url, livePath)
 }
 
 func (s *session) say(format string, args ...any) {

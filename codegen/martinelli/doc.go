@@ -49,3 +49,17 @@
 // The server gets your environment, but dev sets or clears the variables that could connect it with a deployed one: HTTP, MONITOR,
 // DATA, LISTEN, JOIN, EXPECT, ZONE, DISTANT_ZONES, CERTS, BACKUPS and those of the login.
 package main
+
+// For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go or dev.go. All three work on a
+// project (project.go), and install its page with client.go. dev is one loop (session.serve) that waits for changed files
+// (watch.go), builds, replaces the server (server.go) and tells Vite (vite.go). Browsers reach both through proxy.go.
+//
+// # Terms
+//
+//   - page: the application's web front end, a Vite project in the directory web. The live page is the silo's monitoring page.
+//   - server: the application's own program, which dev runs as a child process.
+//   - client: the npm package @martinelli/client.
+//   - offline node: the application's edge node in WebAssembly, which the Vite plugin builds.
+//   - grainc: the code generator, which go generate runs.
+//   - lock file: a grain_gen.lock, in which grainc records the stored types. grainc refuses a change that does not fit it.
+//   - fresh start: dev moves the data and the refusing lock files aside, and builds again (fresh.go).

@@ -15,8 +15,13 @@ import (
 	"golang.org/x/term"
 )
 
-// refusal says that stored data forbids a change. Either grainc or the server has found that.
-type refusal struct {
+// This file handles a change of the application that does not fit its stored data. dev learns of that from the output of go
+// generate (a lock file refuses the change) or from the server's exit code. It prints advice, and offers a fresh start.
+// session.serve calls startFresh for --fresh, and when the user types "fresh".
+
+// dataConflict is the error of a change that stored data forbids. It has no locks if the server has found that, and not
+// grainc.
+type dataConflict struct {
 	error
 	locks []string // the lock files that refuse, as grainc names them
 	dir   string   // where grainc has run
@@ -28,9 +33,9 @@ var (
 	failedGenerator = regexp.MustCompile(`(?m)^(.*\.go):\d+: running "`)
 )
 
-// refusalOfLocks returns a failure of go generate as a refusal, if it is one.
-func refusalOfLocks(failure error) error {
-	r := &refusal{error: failure}
+// lockConflict returns a failure of go generate as a *dataConflict if lock files have caused it, and otherwise as it is.
+func lockConflict(failure error) error {
+	r := &dataConflict{error: failure}
 	for _, match := range refusingLock.FindAllStringSubmatch(failure.Error(), -1) {
 		r.locks = append(r.locks, match[1])
 	}
@@ -42,7 +47,7 @@ func refusalOfLocks(failure error) error {
 	return r
 }
 
-func (r *refusal) advice(hasTerminal bool) string {
+func (r *dataConflict) advice(hasTerminal bool) string {
 	how, moved := "start dev again with --fresh", "The old data moves"
 	if hasTerminal {
 		how = `type "fresh" and Enter in the terminal of dev`
@@ -80,14 +85,15 @@ func (s *session) startFresh(ctx context.Context) error {
 	return s.rebuild(ctx)
 }
 
-// refusingLocks returns the paths of those lock files in the module. grainc names them from the directory of its go:generate line.
+// refusingLocks returns the lock files that refuse the latest change, relative to the module. It leaves out those outside
+// the module. grainc names them relative to the directory of its go:generate line.
 func (s *session) refusingLocks() (paths []string) {
-	if s.refusal == nil {
+	if s.dataConflict == nil {
 		return nil
 	}
-	for _, lock := range s.refusal.locks {
+	for _, lock := range s.dataConflict.locks {
 		if !filepath.IsAbs(lock) {
-			lock = s.path(s.refusal.dir, lock)
+			lock = s.path(s.dataConflict.dir, lock)
 		}
 		if path, err := filepath.Rel(s.dir, lock); err == nil && filepath.IsLocal(path) {
 			paths = append(paths, path)
@@ -99,12 +105,12 @@ func (s *session) refusingLocks() (paths []string) {
 // terminal yields the lines that the user types.
 type terminal struct {
 	isOpen bool
-	lines  chan string // nil until the first question: a job in the background is suspended when it reads
+	lines  chan string // nil until ask: a background job that reads the terminal is suspended
 }
 
 func openTerminal() *terminal { return &terminal{isOpen: term.IsTerminal(int(os.Stdin.Fd()))} }
 
-// ask begins to read, until the process ends. It says whether anybody can answer.
+// ask starts a goroutine that reads lines until the process ends. It returns false if there is no terminal to answer from.
 func (t *terminal) ask() bool {
 	if t.isOpen && t.lines == nil {
 		t.lines = make(chan string)

@@ -9,7 +9,8 @@ import (
 
 const audience = "dev"
 
-// mountLogin serves a provider that takes any name, and its tokens for curl.
+// mountLogin adds the login of dev to the proxy's mux: an OpenID Connect provider that accepts any name, and a path that
+// returns a token, for curl. url is the public address of dev.
 func mountLogin(mux *http.ServeMux, url string, p project) error {
 	provider, err := logintest.New(logintest.Config{Issuer: url + issuerPath, KeyFile: p.path(devDir, "login-key.json")})
 	if err != nil {

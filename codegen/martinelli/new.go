@@ -20,14 +20,19 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// templates has the application, and what a service without a page has in place of its files.
+// This file is "martinelli new". It copies the embedded directory template into a new directory, with the application's name
+// and module path filled in. It writes a go.mod that uses Martinelli from where this command came, and installs the Go and
+// npm packages.
+
+// templates has the application in the directory template. With --no-web, the files of service replace those of the same name,
+// and web is left out.
 //
 //go:embed all:template service
 var templates embed.FS
 
 const templatePath = framework + "/codegen/martinelli/template"
 
-// The unit for systemd calls the application "app", so that tests can use it as it is.
+// unitFile is the template's unit for systemd. It calls the application "app", so that tests can use it as it is.
 const unitFile = "deploy/app.service"
 
 var unitsName = regexp.MustCompile(`\bapp\b`)
@@ -104,7 +109,7 @@ func (c *newCommand) check(p project) error {
 	return needNode()
 }
 
-// files returns those of the new application, but go.mod.
+// files returns the files of the new application, except go.mod.
 func (c *newCommand) files(name string) (files, error) {
 	embedded, err := readFiles(templates, "template", "service")
 	if err != nil {
@@ -142,7 +147,8 @@ func (c *newCommand) goMod(from origin, dir string) []byte {
 	return append(text, ")\n"...)
 }
 
-// seenFrom returns a relative path for a clone beside dir, so that the two can move together.
+// seenFrom returns the path of the clone for the go.mod in dir. It is relative if the two are siblings, so that they can
+// move together.
 func seenFrom(dir, clone string) string {
 	beside := "../" + filepath.Base(clone)
 	there, _ := os.Stat(filepath.Join(dir, beside))

@@ -21,7 +21,7 @@ import (
 // framework is the path of Martinelli's module.
 const framework = "github.com/martinelli-go/martinelli"
 
-// project is an application on the disk.
+// project is an application on the disk. Every subcommand finds its paths, and runs go and npm, through these methods.
 type project struct {
 	dir  string // absolute
 	name string
@@ -57,7 +57,8 @@ func (p project) path(names ...string) string { return filepath.Join(p.dir, file
 
 func (p project) hasPage() bool { return exists(p.path("web", "package.json")) }
 
-// command returns a command that runs in a directory of the project. What it compiles is for this machine.
+// command returns a command that runs in a directory of the project. GOOS and GOARCH are unset, so go compiles for this
+// machine.
 func (p project) command(ctx context.Context, dir, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.path(dir), p.out, p.out

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
 
+// This file starts and stops the application's server for dev, on the session's goroutine. Builds alternate between two
+// files, so the last good program is still there if the new one does not start. A server has started when its /readyz
+// answers 200.
+
 const (
 	// startTime and stopTime are how long a program may take to answer, and to end.
 	startTime, stopTime = time.Minute, 10 * time.Second
@@ -27,7 +31,8 @@ type server struct {
 	log     tail
 }
 
-// ended never yields if s is nil.
+// ended returns a channel that is closed when the server has ended. For a nil server it returns nil, which blocks in a
+// select.
 func (s *server) ended() <-chan struct{} {
 	if s == nil {
 		return nil
@@ -35,12 +40,13 @@ func (s *server) ended() <-chan struct{} {
 	return s.Ended()
 }
 
-// failure describes a server that has ended.
+// failure returns an error with the end of the server's output. It is a *dataConflict if the server has refused its stored
+// data.
 func (s *server) failure(what string) error {
 	state := s.State()
 	err := fmt.Errorf("the server %s (%v):\n%s", what, state, strings.TrimSpace(string(s.log)))
 	if state.ExitCode() == exitWrongBuild {
-		return &refusal{error: err}
+		return &dataConflict{error: err}
 	}
 	return err
 }
@@ -54,9 +60,10 @@ func (s *session) spareProgram() string {
 	return program
 }
 
-// replaceServer goes back to the last good build if the new one does not start. Requests wait meanwhile.
+// replaceServer stops the server and starts program. If that does not start, it starts the last good build again, and still
+// returns the error. Requests wait meanwhile.
 func (s *session) replaceServer(ctx context.Context, program string) error {
-	defer s.front.pause()()
+	defer s.proxy.pause()()
 	last := s.server
 	s.stopServer()
 	err := s.startServer(ctx, program)
@@ -78,7 +85,7 @@ func (s *session) startServer(ctx context.Context, program string) (err error) {
 	if next.Process, err = s.group.Start(cmd); err != nil {
 		return err
 	}
-	if err := awaitAnswer(ctx, next.Process, "http://"+s.front.monitor+"/readyz"); err != nil {
+	if err := awaitAnswer(ctx, next.Process, "http://"+s.proxy.monitor+"/readyz"); err != nil {
 		next.Stop(stopTime)
 		return next.failure(err.Error())
 	}

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
 
+// This file runs Vite for dev, and tells Vite's plugin the result of each build by rewriting .martinelli/status.json. The
+// plugin then builds the offline node if it must and reloads the browser's pages, or shows the problem in them.
+
 // vite is Vite's development server. Its plugin martinelli() follows a file with the status: see cluster/web/src/vite/dev.ts.
 // A nil *vite stands for an application without a page.
 type vite struct {
@@ -19,8 +22,9 @@ type vite struct {
 	status status
 }
 
+// status is the content of the file that the plugin follows.
 type status struct {
-	// Build counts the builds that have started.
+	// Build counts the builds whose server has started.
 	Build int `json:"build"`
 	// Shared changes when the offline node must be built again.
 	Shared string `json:"shared"`
@@ -36,14 +40,14 @@ func (s *session) startVite(ctx context.Context) (err error) {
 	if err := v.write(); err != nil {
 		return err
 	}
-	host, port, _ := net.SplitHostPort(s.front.vite)
+	host, port, _ := net.SplitHostPort(s.proxy.vite)
 	// At the level "info" Vite would print its own address, at which nothing but the page works.
 	cmd := s.command(ctx, "web", "node", "node_modules/vite/bin/vite.js", "--host", host, "--port", port, "--strictPort", "--logLevel", "warn")
 	cmd.Env = append(cmd.Env, "MARTINELLI_DEV="+v.file)
 	if v.Process, err = s.group.Start(cmd); err != nil {
 		return err
 	}
-	if err := awaitAnswer(ctx, v.Process, "http://"+s.front.vite+"/@vite/client"); err != nil {
+	if err := awaitAnswer(ctx, v.Process, "http://"+s.proxy.vite+"/@vite/client"); err != nil {
 		return fmt.Errorf("the page's server, Vite, %w. Mend what it has printed, and start again", err)
 	}
 	s.vite = v
@@ -57,6 +61,7 @@ func (v *vite) ended() <-chan struct{} {
 	return v.Ended()
 }
 
+// showBuild reports a new running build, and clears the problem. shared is the hash of what the offline node depends on.
 func (v *vite) showBuild(shared []byte) error {
 	if v == nil {
 		return nil

@@ -19,6 +19,11 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
+// This file tells dev when to build again. After any event of the file system, the watcher's goroutine waits for saveTime,
+// reads all inputs of the module, and compares their hashes with the last ones. So only a change of contents counts, and
+// lost events do no harm. Generated files are not among the sources, or each go generate would start another build.
+// session.serve receives the signals.
+
 // saveTime is how long the steps of one save may take: many editors move the old file away, and then write the new one.
 const saveTime = 40 * time.Millisecond
 
@@ -27,7 +32,7 @@ const (
 	generatedFile = "grain_gen.go"
 )
 
-// watcher says when what the server is built from has changed. An event of the file system only makes it read the files again.
+// watcher signals when the sources or the lock files of a module have changed.
 type watcher struct {
 	dir    string
 	events *fsnotify.Watcher
@@ -141,6 +146,8 @@ func isIgnored(dir string) bool {
 	return name[0] == '.' || name[0] == '_' || name == "node_modules" || name == "testdata" || dir == "vendor" || dir == "web"
 }
 
+// addGo adds a Go file: a generated one to shared, and any other to sources. If its package has generated code (hasGrains),
+// the package-level variables and constants of the file go to shared too.
 func (in inputs) addGo(module fs.FS, name string, hasGrains bool) {
 	text, err := fs.ReadFile(module, name)
 	if err != nil || strings.HasSuffix(name, "_test.go") {

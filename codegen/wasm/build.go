@@ -35,7 +35,8 @@ func Build(ctx context.Context, pkg, dir string, tags ...string) error {
 
 var compilerFlags = []string{"-trimpath", "-gcflags=all=-l", "-gcflags=syscall/js="}
 
-// compile writes the program to file. added has source files that are not on the disk.
+// compile strips the sources (strip.go), and runs go build, which writes the program to file. added has source files that
+// are not on the disk. The go command sees those and the stripped files through an overlay.
 func compile(ctx context.Context, pkg, file string, tags []string, added map[string][]byte, flags []string) error {
 	scratch, err := os.MkdirTemp("", "wasmc")
 	if err != nil {
@@ -61,6 +62,7 @@ func compile(ctx context.Context, pkg, file string, tags []string, added map[str
 	return nil
 }
 
+// build is Build with source files that are not on the disk, and with more flags for the go command.
 func build(ctx context.Context, pkg, dir string, tags []string, added map[string][]byte, flags ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -2,6 +2,10 @@ package wasm
 
 import "encoding/binary"
 
+// This file decodes the code section of a module for the passes of Optimize. Each pass gives rewriteCode a function that
+// gets one decoded function body, and returns its new bytes. An instruction keeps its original bytes, so a pass copies what
+// it does not change.
+
 // The instructions that this package looks for.
 const (
 	block    = 0x02
@@ -39,14 +43,14 @@ func (i instruction) is(op byte, arg int) bool { return i.op == op && i.arg == a
 
 // body is one function of a code section.
 type body struct {
-	index  int    // in the section
-	groups int    // of locals
+	index  int    // of the function in the code section
+	groups int    // how many groups of locals it declares
 	locals []byte // the groups, each with a count and a type
 	code   []instruction
 }
 
-// rewriteCode returns a code section with the functions that rewrite returns. The others stay as they are, and so do those with
-// unknown instructions.
+// rewriteCode returns a code section in which each function is replaced by the bytes that rewrite returns for it. A function
+// stays as it is if rewrite returns false, or if it has an unknown instruction.
 func rewriteCode(section []byte, rewrite func(body) ([]byte, bool)) ([]byte, error) {
 	r := reader{rest: section}
 	count := r.number()
@@ -118,7 +122,7 @@ func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 	return code, !r.failed
 }
 
-// labels returns those of a br_table. The last is its default.
+// labels returns the labels of a br_table. The last is its default.
 func (i instruction) labels() []int {
 	r := reader{rest: i.bytes[1:]}
 	all := make([]int, r.number()+1)

@@ -7,7 +7,7 @@ import (
 )
 
 // Go's linker cuts a program's data into up to 100,000 segments, to leave out runs of zeros. The addresses of these segments
-// compress badly, and the zeros well.
+// compress badly, and the zeros well. So this pass of Optimize joins segments that lie close together, and writes the zeros out.
 
 // maxGap is the longest run of zeros that is written out.
 const maxGap = 4096
@@ -27,6 +27,7 @@ func joinData(section []byte) ([]byte, error) {
 	return encodeData(segments), err
 }
 
+// join sorts the segments, and merges those that are at most maxGap apart. Segments that overlap are an error.
 func join(segments []segment) (joined []segment, _ error) {
 	slices.SortFunc(segments, func(a, b segment) int { return cmp.Compare(a.address, b.address) })
 	for _, s := range segments {

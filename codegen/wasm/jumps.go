@@ -39,7 +39,7 @@ func findSwitch(code []instruction) (loopAt, tableAt int, ok bool) {
 	return loopAt, at + 1, at+1 < len(code) && code[at].is(localGet, 0) && code[at+1].op == brTable
 }
 
-// shorten appends a function's code to out, with direct jumps.
+// shorten appends a function's code to out, with direct forward jumps. It returns false if the function must stay as it is.
 func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 	loopAt, tableAt, ok := findSwitch(code)
 	if !ok {
@@ -54,14 +54,15 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 
 	part, nested, loops := -1, 0, false // nested counts the open blocks of the part
 	for at := tableAt + 1; at < len(code); at++ {
-		i, toLoop := code[at], nested+parts-1-part
+		i, toLoop := code[at], nested+parts-1-part // toLoop is the label of the loop, seen from here
+		// A jump is "i32.const n; local.set 0; br toLoop". partOf maps n to the part that it goes to.
 		if rest := code[at:]; len(rest) > 3 && i.op == i32Const && rest[1].is(localSet, 0) && rest[2].is(br, toLoop) {
 			to := partOf[min(i.arg, len(partOf)-1)]
 			label := nested + to - part - 1
 			switch {
-			case to <= part:
+			case to <= part: // a backward jump still needs the loop
 				out, loops = appendCode(out, rest[:3]), true
-			case code[at-1].is(ifThen, noResult) && rest[3].op == end:
+			case code[at-1].is(ifThen, noResult) && rest[3].op == end: // "if; jump; end" becomes one br_if
 				out = binary.AppendUvarint(append(out[:len(out)-len(code[at-1].bytes)], brIf), uint64(label-1))
 				at, nested = at+1, nested-1
 			default:

@@ -6,6 +6,9 @@ import (
 	"errors"
 )
 
+// Optimize copies a module section by section, and passes the code and the data through the rewrites in the other files. The
+// reader and the append functions below handle the LEB128 numbers and length-prefixed fields of the format for all of them.
+
 // The format: https://webassembly.github.io/spec/core/binary/modules.html
 const (
 	header = "\x00asm\x01\x00\x00\x00"
@@ -52,11 +55,12 @@ func Optimize(module []byte) (_ []byte, err error) {
 	return out, nil
 }
 
+// optimizeCode runs the three passes over a code section. isGo is the result of goFunctions.
 func optimizeCode(section []byte, isGo []bool) (_ []byte, err error) {
 	if section, err = shortenJumps(section); err != nil {
 		return nil, err
 	}
-	if section, err = relateReturns(section, isGo); err != nil {
+	if section, err = makeReturnsRelative(section, isGo); err != nil {
 		return nil, err
 	}
 	return foldOffsets(section)
@@ -76,11 +80,13 @@ func appendSigned(b []byte, n uint64) []byte {
 	return b
 }
 
+// reader consumes the binary format. An error sets failed, which stays set, so callers check it once at the end.
 type reader struct {
 	rest   []byte
 	failed bool
 }
 
+// number reads an unsigned LEB128 number below 1<<31.
 func (r *reader) number() int {
 	n, size := binary.Uvarint(r.rest)
 	if size <= 0 || n >= 1<<31 {
@@ -93,6 +99,7 @@ func (r *reader) number() int {
 
 func (r *reader) expect(n int) { r.failed = r.number() != n || r.failed }
 
+// bytes reads a length, and that many bytes.
 func (r *reader) bytes() (b []byte) {
 	n := r.number()
 	if n > len(r.rest) {

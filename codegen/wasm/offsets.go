@@ -2,7 +2,7 @@ package wasm
 
 import "encoding/binary"
 
-// Go computes the address of most places on the stack in 64 bits:
+// This pass of Optimize shortens accesses to memory. Go computes most addresses on the stack in 64 bits:
 //
 //	i64.extend_i32_u; i64.const 8; i64.add; i32.wrap_i64; i64.load offset=0
 //
@@ -30,10 +30,10 @@ func foldOffsets(section []byte) ([]byte, error) {
 // cutSum returns the constant of a sum at the beginning of code, and what follows the sum. Without one it returns 0.
 func cutSum(code []instruction) (offset uint64, rest []instruction) {
 	isSum := len(code) > 4 && code[0].op == extend && code[1].op == i64Const && code[2].op == i64Add && code[3].op == wrap
-	if !isSum || code[1].natural() >= maxOffset {
+	if !isSum || code[1].unsignedValue() >= maxOffset {
 		return 0, nil
 	}
-	return code[1].natural(), code[4:]
+	return code[1].unsignedValue(), code[4:]
 }
 
 // addToAccess raises the offset of the load or store whose address is on top of the stack. It says whether it has found one.

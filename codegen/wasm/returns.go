@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// Before each call, Go stores the return address: the number of the function, and below it that of the part. So no two
-// functions have the same bytes there, and calls compress badly. Here a function keeps its own address in local 1, and adds
-// the part to that. Browsers fold the sum into a constant again.
+// This pass of Optimize makes calls compress better. Before each call, Go stores the return address as a constant: the
+// number of the function, and in the low bits that of the part to resume at (see jumps.go). So no two functions have the
+// same bytes there. After the pass, a function keeps its own address in a new local 1, and adds the part to that. Its other
+// locals move up by one. Browsers fold the sum into a constant again.
 
 const (
 	// firstFunction is the number that Go's linker gives the first function of the code section.
@@ -19,7 +20,8 @@ const (
 	goType = "\x60\x01\x7f\x01\x7f"
 )
 
-// goFunctions says of each function whether it has goType. Local 1 is no parameter of those.
+// goFunctions says of each function whether it has goType, from the type section and the function section. Such a function
+// has only one parameter, so a new local can take the index 1.
 func goFunctions(types, functions []byte) (is []bool) {
 	r := reader{rest: types}
 	if r.number(); !bytes.HasPrefix(r.rest, []byte(goType)) {
@@ -32,11 +34,12 @@ func goFunctions(types, functions []byte) (is []bool) {
 	return is
 }
 
-// relateReturns returns a code section whose return addresses are relative. A constant that only looks like one keeps its value too.
-func relateReturns(section []byte, isGo []bool) ([]byte, error) {
+// makeReturnsRelative returns a code section whose return addresses are relative. It also rewrites constants that only look
+// like one, which is harmless: the sum has the same value.
+func makeReturnsRelative(section []byte, isGo []bool) ([]byte, error) {
 	return rewriteCode(section, func(f body) ([]byte, bool) {
 		own := uint64(firstFunction+f.index) << partBits
-		returns := func(i instruction) bool { return i.op == i64Const && i.natural()>>partBits == own>>partBits }
+		returns := func(i instruction) bool { return i.op == i64Const && i.unsignedValue()>>partBits == own>>partBits }
 		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, returns) {
 			return nil, false
 		}
@@ -46,7 +49,7 @@ func relateReturns(section []byte, isGo []bool) ([]byte, error) {
 		for _, i := range f.code {
 			switch {
 			case returns(i):
-				out = append(appendSigned(append(out, localGet, 1, i64Const), i.natural()-own), i64Add)
+				out = append(appendSigned(append(out, localGet, 1, i64Const), i.unsignedValue()-own), i64Add)
 			case i.op >= localGet && i.op <= localTee && i.arg > 0:
 				out = binary.AppendUvarint(append(out, i.op), uint64(i.arg+1))
 			default:
@@ -57,8 +60,8 @@ func relateReturns(section []byte, isGo []bool) ([]byte, error) {
 	})
 }
 
-// natural returns the value of an i64.const, or 0 if that is negative.
-func (i instruction) natural() uint64 {
+// unsignedValue returns the value of an i64.const, or 0 if that is negative.
+func (i instruction) unsignedValue() uint64 {
 	if i.bytes[len(i.bytes)-1]&0x40 != 0 {
 		return 0
 	}

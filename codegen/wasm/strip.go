@@ -20,8 +20,11 @@ import (
 	"strings"
 )
 
-// Go runs the initializers of all package-level variables, so its linker keeps every function that a declaration names. This file
-// rewrites the declarations of what only silos run, for the compiler alone. An expression x of type T becomes
+// This file keeps code that only silos run out of the program that anybody can download: rules, and the functions of sagas,
+// triggers, invariants and unused processes. Go runs the initializers of all package-level variables, so its linker keeps
+// every function that a declaration names. Before go build, compile calls strip, which type-checks the application's
+// packages and rewrites such expressions. Only the compiler sees the result, through an overlay. An expression x of type T
+// becomes
 //
 //	func() (_ T) { if false { return x }; return }()
 //
@@ -37,8 +40,8 @@ const (
 // generated has the names of the files that grainc writes.
 var generated = regexp.MustCompile(`^grain_gen(\.\d+)?\.go$`)
 
-// compiled is what go list says of a package of the program.
-type compiled struct {
+// compiledPackage is what go list says of a package of the program.
+type compiledPackage struct {
 	ImportPath, Dir, Export string
 	GoFiles, Deps           []string
 	Module                  struct {
@@ -48,9 +51,9 @@ type compiled struct {
 	}
 }
 
-// mayDeclare says whether p belongs to the application and can declare what only silos run. The go command replaces no file in
-// its cache of modules.
-func (p compiled) mayDeclare() bool {
+// mayDeclare says whether p belongs to the application and can declare what only silos run. Packages in Go's cache of
+// modules do not count, because the go command allows no overlay there.
+func (p compiledPackage) mayDeclare() bool {
 	version := p.Module.Version
 	if p.Module.Replace != nil {
 		version = p.Module.Replace.Version
@@ -64,9 +67,9 @@ func (p compiled) mayDeclare() bool {
 		slices.ContainsFunc(p.Deps, func(d string) bool { return d == txnPath || d == dataflowPath || d == rulesPath })
 }
 
-// strip returns the new contents of the program's files that declare what only silos run. It has the packages compiled with flags,
-// for their types. The build then finds all in its cache but those that change, and those that import them. added is the main
-// of a worker, or nil.
+// strip returns the new contents of the program's files that declare what only silos run. To get the types, it has go list
+// compile the packages with the same flags as the build. So the build compiles again only the changed packages and those
+// that import them. added is the generated main of a worker, or nil.
 func strip(ctx context.Context, pkg string, tags, flags []string, added map[string][]byte) (map[string][]byte, error) {
 	var said bytes.Buffer
 	list := goCommand(ctx, "list", tags, slices.Concat(flags, []string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Deps,Module", pkg}))
@@ -76,9 +79,9 @@ func strip(ctx context.Context, pkg string, tags, flags []string, added map[stri
 		return nil, fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said.Bytes()))
 	}
 	exports := map[string]string{}
-	var packages []compiled
+	var packages []compiledPackage
 	for all := json.NewDecoder(bytes.NewReader(out)); all.More(); {
-		var p compiled
+		var p compiledPackage
 		if err := all.Decode(&p); err != nil {
 			return nil, err
 		}
@@ -102,6 +105,8 @@ func strip(ctx context.Context, pkg string, tags, flags []string, added map[stri
 	return changed, nil
 }
 
+// stripper has the type-checked files of the application. All packages are read before any file is rewritten, to complete
+// wanted.
 type stripper struct {
 	fset    *token.FileSet
 	imports types.Importer
@@ -118,7 +123,8 @@ type file struct {
 	info *types.Info
 }
 
-func (s *stripper) read(p compiled, added map[string][]byte) error {
+// read parses and type-checks a package, and adds to s.files and s.wanted.
+func (s *stripper) read(p compiledPackage, added map[string][]byte) error {
 	info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}}
 	var files []*file
 	var trees []*ast.File
@@ -198,8 +204,9 @@ func (s *stripper) rewrite(f *file) []byte {
 	return slices.Concat(f.text[:head], imports, body, f.text[done:])
 }
 
-// silosOnly returns the rules in the initializer of a package-level variable, and the functions of the processes in it that the
-// program cannot run.
+// silosOnly returns the expressions to strip from the initializer of a package-level variable: all rules (rules.Rule), and
+// the function arguments of triggers, invariants and those processes (dataflow.Rule) that the program cannot run. A program
+// can run a process only if it is no worker, and names the variable or the package's Grains.
 func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead []ast.Expr) {
 	wanted := !s.worker && (s.wanted[f.pkg.Path()+"."+name] || s.wanted[f.pkg.Path()+".Grains"])
 	ast.Inspect(initializer, func(n ast.Node) bool {
@@ -210,13 +217,13 @@ func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead [
 		}
 		t, o := f.info.TypeOf(call), called(f.info, call)
 		switch {
-		case holds(t, rulesPath, "Rule"):
+		case isOrSliceOf(t, rulesPath, "Rule"):
 			dead = append(dead, call)
-		case !holds(t, dataflowPath, "Rule") || o == nil || o.Pkg().Path() != dataflowPath:
+		case !isOrSliceOf(t, dataflowPath, "Rule") || o == nil || o.Pkg().Path() != dataflowPath:
 		case !wanted || slices.Contains([]string{"Trigger", "TriggerEach", "Invariant"}, o.Name()):
 			for _, arg := range call.Args {
 				t := f.info.TypeOf(arg)
-				if _, ok := t.Underlying().(*types.Signature); ok && !holds(t, dataflowPath, "Option") {
+				if _, ok := t.Underlying().(*types.Signature); ok && !isOrSliceOf(t, dataflowPath, "Option") {
 					dead = append(dead, arg)
 				}
 			}
@@ -228,14 +235,15 @@ func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead [
 
 // stepFunctions returns the functions among the arguments of a call that makes a saga or a step.
 func stepFunctions(info *types.Info, call *ast.CallExpr) (all []ast.Expr) {
-	if t := info.TypeOf(call); !holds(t, txnPath, "StepOf") && !holds(t, txnPath, "SagaOf") {
+	if t := info.TypeOf(call); !isOrSliceOf(t, txnPath, "StepOf") && !isOrSliceOf(t, txnPath, "SagaOf") {
 		return nil
 	}
 	o := called(info, call)
 	for _, arg := range call.Args {
 		f, ok := info.TypeOf(arg).Underlying().(*types.Signature)
-		// A helper of the application may call a function while it declares, but has no context to give to an action.
-		if ok && (o != nil && o.Pkg().Path() == txnPath || f.Params().Len() > 0 && holds(f.Params().At(0).Type(), "context", "Context")) {
+		// A helper of the application may call a function argument during initialization. So of its arguments, only those that take a
+		// context are stripped: the helper has no context to call them with.
+		if ok && (o != nil && o.Pkg().Path() == txnPath || f.Params().Len() > 0 && isOrSliceOf(f.Params().At(0).Type(), "context", "Context")) {
 			all = append(all, arg)
 		}
 	}
@@ -263,8 +271,8 @@ func called(info *types.Info, call *ast.CallExpr) *types.Func {
 	}
 }
 
-// holds says whether t is the named type, or a slice of it.
-func holds(t types.Type, path, name string) bool {
+// isOrSliceOf says whether t is the named type, or a slice of it.
+func isOrSliceOf(t types.Type, path, name string) bool {
 	if t == nil {
 		return false
 	}

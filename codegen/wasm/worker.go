@@ -17,6 +17,11 @@ import (
 	"text/template"
 )
 
+// This file builds the offline node of the TypeScript client, for "wasmc -worker". The application has no main for that. So
+// findApplication reads the generated code of its packages, to learn which have a function Shared and which types of
+// variables those use. buildWorker fills the template workerMain with that, and builds it through an overlay. Unused types
+// are not linked.
+
 // BuildWorker is Build for the offline node of the TypeScript client. It generates the main, which hosts Shared() of some
 // packages. They are named as for go build, and those for which grainc has generated nothing are left out. The build tag
 // martinelli_worker is set, which leaves out the code for peers.
@@ -39,9 +44,9 @@ func buildWorker(ctx context.Context, packages []string, dir string, tags []stri
 	if err := workerMain.Execute(&source, app); err != nil {
 		return err
 	}
-	// The go command sees the main below the application, whose internal packages it may import then. Nothing is written there.
+	// The overlay puts the main below the application's directory, so it may import internal packages. Nothing is written there.
 	seen := filepath.Join(app.home, "martinelli-worker", "main.go")
-	// With a commit in it, browsers would fetch the program again after each deployment.
+	// With the commit stamped into it, the program would change with each deployment, and browsers would fetch it again.
 	return build(ctx, filepath.Dir(seen), dir, tags, map[string][]byte{seen: source.Bytes()}, "-buildvcs=false")
 }
 
@@ -111,6 +116,7 @@ type listed struct {
 	Module                struct{ Main bool }
 }
 
+// add adds a package and the types of its variables, if its generated code has a function Shared.
 func (app *application) add(p listed) error {
 	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(p.Dir, "grain_gen.go"), nil, parser.SkipObjectResolution)
 	if errors.Is(err, os.ErrNotExist) {

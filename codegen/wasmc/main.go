@@ -103,6 +103,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
+// build runs compile, which writes the program into dir. It then writes the compressed copy, and prints both sizes.
 func build(ctx context.Context, compile func() error, dir string, quality int, stdout, progress io.Writer) error {
 	file := filepath.Join(dir, wasm.Program)
 	if err := os.Remove(file + ".br"); err != nil && !errors.Is(err, os.ErrNotExist) { // it would be stale after a failure

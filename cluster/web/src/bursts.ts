@@ -1,12 +1,14 @@
-// What keeps the cost of many unawaited writes in proportion to their number.
+// Two helpers that keep the cost of a burst of unawaited writes in proportion to their number. Pacer limits how often a watched value
+// is computed and shown (thin.ts, offline/topic.ts). Semaphore limits the writes that are open on the socket (thin.ts).
 
-/** Up to so many writes of a variable may be under way, and still show one by one. */
+/** With up to this many unfinished writes of a variable, each change shows at once. */
 const fewWrites = 64;
+/** In milliseconds. */
 const shortestPause = 16;
 /** The milliseconds that each write under way adds to the pause. Showing a write takes far less. */
 const pausePerWrite = 0.02;
 
-/** Decides when a value is shown. That takes time for each element and each write under way, so a burst shows in batches. */
+/** Decides when a value is shown. Showing takes time for each element and each unfinished write, so a burst shows in batches. */
 export class Pacer {
   readonly #show: () => void;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -15,14 +17,14 @@ export class Pacer {
     this.#show = show;
   }
 
-  /** Shows the value now or soon. With no writes under way it is always now. */
+  /** Shows the value now, or after a pause. `writes` is the number of unfinished writes. With none, the value always shows now. */
   request(writes: number): void {
     const isBurst = writes > (this.#timer === undefined ? fewWrites : 0);
     if (isBurst) this.#timer ??= setTimeout(() => this.flush(), shortestPause + writes * pausePerWrite);
     else this.#showNow();
   }
 
-  /** Shows a value that waits. */
+  /** Shows the value now if a pause is running. */
   flush(): void {
     if (this.#timer !== undefined) this.#showNow();
   }
@@ -43,11 +45,11 @@ export class Semaphore {
   readonly #waiting: (() => void)[] = [];
   #free: number;
 
-  constructor(places: number) {
-    this.#free = places;
+  constructor(permits: number) {
+    this.#free = permits;
   }
 
-  /** Waits for a place, which stays taken until `done` settles. */
+  /** Waits for a permit, which stays taken until `done` settles. */
   async enter(done: Promise<unknown>): Promise<void> {
     if (this.#free-- <= 0) await new Promise<void>((admit) => this.#waiting.push(admit));
     const leave = () => {

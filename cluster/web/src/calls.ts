@@ -1,3 +1,8 @@
+// The requests that both clients have: calls of grains, single reads, writes, sagas and publishing. `callsOver` turns the references
+// of generated code (schema.ts) into Requests, and `perform` (retry.ts) sends and repeats those over a Link, which is HTTP or the
+// socket. `createHttpClient` uses HTTP alone. `createClient` (client.ts) adds its socket and its Store, which then does the reads and
+// writes of variables. An error's "fate" says whether the request has taken effect: see errors.ts.
+
 import type { Json } from "./codec.js";
 import { MartinelliError, typed } from "./errors.js";
 import { httpLink, type HttpOptions } from "./http.js";
@@ -72,9 +77,10 @@ export interface HttpClient {
   readonly [settingsKey]?: HttpOptions;
 }
 
-/** The key of a client's settings, for the other entries of this package. */
+/** The property under which a client keeps its settings, for the other entry points of this package. */
 export const settingsKey = Symbol();
 
+/** Runs an encoder, and reports its exception as a request that was not sent. */
 function encoded<T>(encode: () => T): T {
   try {
     return encode();
@@ -105,10 +111,11 @@ function inSessionOf(socket: Link, http: Link): Link {
   };
 }
 
-/** Makes the requests of both clients. Reads and writes go to `store`, or else over HTTP. */
+/** Builds the methods that both clients have. Without `socket` and `store`, all requests go over HTTP. */
 export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): HttpClient {
   const http = socket ? inSessionOf(socket, httpLink(settings)) : httpLink(settings);
-  // Silos keep the keys of HTTP for a day, and those of sockets for minutes. A caller's own key may come again much later.
+  // Silos keep idempotency keys for a day if they came by HTTP, and for minutes if by a socket. A key that the caller has chosen
+  // may come again much later, so its request goes by HTTP.
   const hasOwnKey = (options?: CallOptions) => typeof options?.idempotencyKey === "string";
   const timed = (policy?: Policy): Policy => ({ ...policy, timeout: policy?.timeout ?? settings.timeout });
   const send = (request: Request, policy: Policy) => perform(socket && !hasOwnKey(policy) ? socket : http, request, timed(policy));
@@ -145,7 +152,7 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
       ref.writer(async (encode) => {
         const body = encoded(encode);
         if (store && !hasOwnKey(options)) return store.write(ref, body, options);
-        // This write goes past the store, and must not overtake those that wait there.
+        // This write bypasses the store. It must not overtake the writes that wait in the store.
         const turn = options?.idempotencyKey ? store?.drain?.(timed(options)) : undefined;
         await send(writeOf(ref.target, body), { ...writePolicy(body, options), turn });
       }),

@@ -1,3 +1,7 @@
+// Assembles the client with live data from a Socket (socket.ts), a Store for variables and views (store.ts), shared watches
+// (watches.ts), subscriptions (subscriptions.ts) and the plain requests (calls.ts). The store is the "thin" one (thin.ts), which keeps
+// no replica, unless the option `offline` wraps it in a store that keeps data in the browser (offline/).
+
 import { callsOver, type HttpClient } from "./calls.js";
 import type { Observer, StreamRef } from "./schema.js";
 import { type Connection, Socket, type SocketOptions } from "./socket.js";
@@ -47,7 +51,7 @@ export interface Client<S = Store | undefined> extends HttpClient {
   readonly [socketKey]?: unknown;
 }
 
-/** The key of a client's socket, for the other entries of this package. */
+/** The property under which a client keeps its socket, for the other entry points of this package. */
 export const socketKey = Symbol();
 
 /** Creates a client with live data. It connects at its first use. */

@@ -1,3 +1,7 @@
+// Codecs convert between the TypeScript values of an application and the JSON that silos exchange. There is one for each kind of Go
+// type. The code that `grainc -ts` generates combines them (through schema.ts) into codecs for the application's own types. The codecs
+// at the end of the file are for keys, which travel as text.
+
 /** A value as it travels. */
 export type Json = null | boolean | number | string | Json[] | { [name: string]: Json };
 
@@ -91,7 +95,7 @@ export function array<T>(element: Codec<T>): Codec<T[]> {
   };
 }
 
-/** A pointer to what can be null itself. */
+/** A pointer to a value that can itself be null. The value is wrapped in an array, to tell the two nulls apart. */
 export function boxed<T>(codec: Codec<T>): Codec<[T] | null> {
   return nullable(array(codec) as Codec<[T]>);
 }
@@ -124,12 +128,18 @@ export function entryMap<K, V>(keys: Codec<K>, values: Codec<V>): Codec<Map<K, V
   };
 }
 
-/** Holds the fields of a later build. They go back with the value: without them it would be another element of a set. */
+/**
+ * The hidden property of a decoded struct that keeps the fields which this build does not know. They are sent back with the value:
+ * without them it would be another element of a set.
+ */
 const newer = /* @__PURE__ */ Symbol("newer fields");
 
 type Struct = Record<string, unknown> & { [newer]?: JsonObject };
 
-/** Encodes a field that is left out, as zero. Beside an unknown field it is probably misspelled, and its value would be lost. */
+/**
+ * Encodes a missing field as zero. It throws if the value also has an unknown field: that is probably a misspelling, and its value
+ * would be lost.
+ */
 function leftOut(name: string, given: object, fields: object): null {
   const unknown = Object.keys(given).find((other) => !Object.hasOwn(fields, other));
   if (unknown) throw new TypeError(`The field ${name} is missing, and ${unknown} is unknown. Use the names of the generated type`);
@@ -159,7 +169,7 @@ export function struct<T>(declare: () => { [N in keyof T]: Codec<T[N]> }): Codec
   });
 }
 
-/** Encodes what can be compared without its codec: the type of such a value in JavaScript says enough. */
+/** Encodes a value without its codec, by its type in JavaScript. That is enough for the values that a query compares. */
 export function encodeUntyped(value: unknown): Json {
   if (typeof value === "bigint") return bigint.encode(value);
   if (typeof value === "number") return float.encode(value);
@@ -186,6 +196,7 @@ export function someOf<T>(fields: { [N in keyof T]: Codec<T[N]> }): Codec<Partia
   };
 }
 
+/** Makes the codec at its first use. */
 export function lazy<T>(make: () => Codec<T>): Codec<T> {
   let codec: Codec<T> | undefined;
   return { encode: (value) => (codec ??= make()).encode(value), decode: (value) => (codec ??= make()).decode(value) };
@@ -217,6 +228,7 @@ function assemble(fields: KeyFields, parts: string[]): unknown {
   return Object.fromEntries(fields.map(([name, of]) => [name, Array.isArray(of) ? assemble(of, parts) : of.decode(parts.shift() ?? null)]));
 }
 
+/** A key that is a struct. Its text is the texts of its fields, joined by commas. Commas and backslashes in them are escaped. */
 export function structKey<K>(fields: KeyFields): Codec<K> {
   return {
     encode: (key) => flatten(fields, key).join(","),

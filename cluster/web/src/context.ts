@@ -1,3 +1,7 @@
+// What all React hooks of this package build on: the context that provides the client, and hooks that keep the identity of a reference
+// between renders. They follow the client's Audience (audience.ts), which says when the user may have changed, so that hooks drop the
+// last user's values. Applications import the public parts from react.ts.
+
 import { createContext, createElement, type ReactNode, useContext, useMemo, useSyncExternalStore } from "react";
 
 import type { Audience } from "./audience.js";
@@ -31,14 +35,14 @@ export function useLogin(): number | undefined {
   );
 }
 
-/** An application's test may have a client of its own making, which has none. */
+/** Returns the Audience of a client. A fake client in an application's test has none. */
 export function audienceOf(client: Client): Audience | undefined {
   return (client[socketKey] as Socket | undefined)?.audience;
 }
 
 const never = () => () => undefined;
 
-/** Like {@link useSame}, for hooks that show values. Each login gets another object, and there is null between two. */
+/** Like {@link useSame}, for hooks that show values. It returns a new object for each login, and null while nothing may show. */
 export function useStable<R extends { target: object } | null>(ref: R): R | null {
   const same = useSame(ref);
   const login = useLogin();

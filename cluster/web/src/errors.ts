@@ -1,3 +1,6 @@
+// MartinelliError, the one error type of requests and subscriptions, and the functions that make and classify it. Besides its code,
+// each error has a "fate": whether the request took effect. retry.ts decides by the fate whether to try again.
+
 import type { Json } from "./codec.js";
 
 /**
@@ -64,7 +67,7 @@ export function badResponse(fate: Fate, cause: unknown): MartinelliError {
   return new MartinelliError({ code: "BadResponse", message, fate, cause });
 }
 
-/** Wraps what a codec has thrown. All other errors are typed already. */
+/** Returns a MartinelliError as it is, and wraps any other exception as a "BadResponse". Those come from codecs. */
 export function typed(error: unknown): MartinelliError {
   return error instanceof MartinelliError ? error : badResponse("run", error);
 }

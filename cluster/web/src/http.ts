@@ -1,3 +1,7 @@
+// The Link (protocol.ts) that carries requests by `fetch`: it maps a Request to a route of Go's `Silo.API`, makes one try, and turns a
+// failure into a MartinelliError. Repeating is left to retry.ts. Iterators arrive as server-sent events. The socket, files and the
+// offline store share the settings and the helpers for addresses and tokens.
+
 import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, MartinelliError, type Problem } from "./errors.js";
 import { type Link, queryMethod, type Request, type Update } from "./protocol.js";
@@ -15,7 +19,10 @@ export interface HttpOptions {
   fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
 }
 
-/** Says whether an address lacks its host. A server that renders a page runs the page's modules, so only a request may fail for that. */
+/**
+ * Says whether an address lacks its host. That must not fail the creation of a client, only its requests: a server that renders a page
+ * runs the page's modules too.
+ */
 export function isRelative(address: string): boolean {
   return !/^[a-z][\w+.-]*:/i.test(address);
 }
@@ -39,6 +46,7 @@ export async function tokenOf({ token }: HttpOptions): Promise<string | undefine
   return (typeof token === "function" ? await token() : token) ?? undefined;
 }
 
+/** Returns the HTTP method, and the path with its query, below the address of the API. */
 function route(request: Request): { method: string; path: string } {
   const { op, name, key, method = "", group, size, after } = request;
   // URLs lose these segments, so such a key goes into the query.
@@ -118,6 +126,7 @@ export function httpLink(options: HttpOptions): Link {
     return response;
   }
 
+  /** Converts what was thrown. Without an answer, or with a status above 500, later requests go to the next address. */
   function failed(thrown: unknown, address: number): MartinelliError {
     // Node.js tells that there never was a connection. Browsers do not.
     const wasRefused = (thrown as { cause?: { code?: string } } | null)?.cause?.code === "ECONNREFUSED";

@@ -1,3 +1,8 @@
+// The main entry point, `@martinelli/client`: the browser's and Node.js's client of a cluster. It only exports.
+//
+// A request goes from calls.ts through retry.ts to http.ts or socket.ts. Watches and writes of variables go through a Store
+// (store.ts): thin.ts, or offline/ with an edge node in the browser. Generated code builds on schema.ts.
+
 export { createHttpClient, type HttpClient, type Outcome, type SagaRun, type SagaStatus } from "./calls.js";
 export { type Client, type ClientOptions, createClient } from "./client.js";
 export { type Fate, MartinelliError } from "./errors.js";

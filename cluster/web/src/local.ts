@@ -1,3 +1,7 @@
+// Local views: views and queries that the offline node (the edge node in the browser, see offline/) computes in place of the silos.
+// `local` sets a flag in the target of a reference, which the offline store passes to the node. The node answers `{ local: true, value
+// }`, and a silo answers the plain value. `withOrigin` decodes both, and notes which it was.
+
 import type { Json } from "./codec.js";
 import type { LiveRef, Page, PagedRef, PageOptions, QueryRef } from "./variables.js";
 

@@ -1,3 +1,9 @@
+// The entry point `@martinelli/client/login`: signing in with OpenID Connect. Here "provider" is the identity provider.
+//
+// The server's `login.Login` says which provider to use ("config"), and which principal a token stands for ("user"). The browser is
+// redirected to the provider, and comes back with tokens. All tabs share these in one record (shared-record.ts), and renew them under
+// one Web Lock. An "erasure" is the deletion of a user's data on the silos, which ends that user's earlier logins.
+
 import { ErrorResponse, OidcClient, type SigninResponse, type UserProfile } from "oidc-client-ts";
 
 import { SharedRecord } from "./shared-record.js";
@@ -47,12 +53,15 @@ interface Stored {
 /** How long a request may take, and how long the start waits for one before it goes on as the last user. In milliseconds. */
 const requestTime = 8_000;
 const startTime = 2_000;
-/** The least time between two questions for the principal. */
+/** The least time between two requests for the principal. */
 const checkPause = 5_000;
-/** The `max_age` of a login, in seconds. It makes the provider send `auth_time`, by which silos know a login from before an erasure. */
+/**
+ * The `max_age` of a login, in seconds. It makes the provider send `auth_time`, by which silos recognize a login from before an
+ * erasure.
+ */
 const longestLogin = 10 * 365 * 24 * 3600;
 
-/** The provider's errors that end a login: those of RFC 6749, section 5.2, and those that ask for the user. All others may pass. */
+/** The provider's errors that end a login: those of RFC 6749, section 5.2, and those that ask for the user. Others may be temporary. */
 const finalErrors = [
   "invalid_request",
   "invalid_client",
@@ -70,7 +79,7 @@ const finalErrors = [
 /** The provider or the silos want the user to sign in again. */
 class Refused extends Error {}
 
-/** The user has been erased since the login. Only one for which the provider has asked the user counts now. */
+/** The user has been erased since the login. The silos now accept only a login at which the provider has prompted the user. */
 class Erased extends Refused {}
 
 /**
@@ -83,6 +92,7 @@ export function signIn(options: SignInOptions = {}): Promise<User> {
   return new Login(options).start();
 }
 
+/** The login of one page. */
 class Login {
   readonly #url: URL;
   readonly #redirectUri: string;
@@ -90,7 +100,7 @@ class Login {
   /** It names the record, and the lock under which a tab renews the tokens. */
   readonly #key: string;
   readonly #stored: SharedRecord<Stored>;
-  /** Whose data the page shows. */
+  /** The principal whose data the page shows. */
   #shown: string | undefined;
   #isLeaving = false;
   #checked = 0;
@@ -112,7 +122,8 @@ class Login {
     try {
       await (last ? Promise.race([this.#check().catch(throwIfRefused), sleep(startTime)]) : this.#check());
     } catch (error) {
-      // If the silos refuse a token that is new, another redirect would only bring the same, unless the user was not asked.
+      // If the silos refuse a new token, another redirect would only bring the same refusal. The exception is an erased user whom
+      // the provider has not prompted.
       if (error instanceof Refused && (!isNew || (error instanceof Erased && !wasAsked))) return this.#redirect();
       throw error;
     }
@@ -145,7 +156,10 @@ class Login {
     setTimeout(check, this.#checked + checkPause - Date.now());
   }
 
-  /** Asks a silo whose the token is. A refusal may come from a key that is withdrawn, so a token that is not new is renewed once. */
+  /**
+   * Asks a silo for the principal of the token, and stores it. A refusal may be due to a signing key that was withdrawn, so the tokens
+   * are then renewed once.
+   */
   async #check(): Promise<void> {
     this.#checked = Date.now();
     let tokens = await this.#validTokens();
@@ -162,7 +176,7 @@ class Login {
     await this.#update((stored) => (isSamePerson(stored.tokens, tokens) ? { ...stored, identity } : stored));
   }
 
-  /** After an erasure it signs out in all tabs, so that none renews the tokens. */
+  /** Requests the user of a token. If that user was erased, it signs out in all tabs, so that no tab renews the tokens. */
   async #user({ id }: Tokens): Promise<Response> {
     const response = await this.#get("user", id);
     if (!response.headers.get("WWW-Authenticate")?.includes("insufficient_user_authentication")) return response;
@@ -196,7 +210,7 @@ class Login {
     return { ...tokensOf(response), refresh: response.refresh_token ?? refresh };
   }
 
-  /** It fails if the provider is down, so the browser is not sent to a page that would not load. */
+  /** Returns a client for the provider. It fails if the provider is down, so the browser is not sent to a page that would not load. */
   async #provider(): Promise<OidcClient> {
     const { issuer, client, scope } = await jsonOf<{ issuer: string; client: string; scope: string }>(await this.#get("config"));
     const provider = new OidcClient({
@@ -229,7 +243,7 @@ class Login {
     if (!has("state") || !(has("code") || has("error"))) return false;
     const provider = await this.#provider();
     const asked = await provider.readSigninResponseState(answer.href).catch(() => undefined);
-    if (!asked) return false; // This browser has not asked for it, or has used it.
+    if (!asked) return false; // This browser has not requested this answer, or has used it already.
     history.replaceState(null, "", String(asked.state.data));
     const tokens = tokensOf(await provider.processSigninResponse(answer.href));
     await this.#update((last) => (isSamePerson(last.tokens, tokens) ? { ...last, tokens } : { tokens }));
@@ -245,7 +259,7 @@ class Login {
     });
     try {
       const provider = await this.#provider();
-      if (tokens?.refresh) await provider.revokeToken(tokens.refresh, "refresh_token").catch(() => undefined); // Not all can.
+      if (tokens?.refresh) await provider.revokeToken(tokens.refresh, "refresh_token").catch(() => undefined); // Not all providers can.
       const hint = tokens && this.#signOutWithToken ? { id_token_hint: tokens.id } : {};
       location.assign((await provider.createSignoutRequest({ client_id: provider.settings.client_id, ...hint })).url);
     } catch {

@@ -1,3 +1,7 @@
+// Optimistic updates: a watch shows this client's writes before a silo has confirmed them. Each such write is a "layer" on top of the
+// last value received. The thin store (thin.ts) and the offline store (offline/value.ts) keep one OptimisticValue for each watch. The
+// "identity" of an element is the text that `Source.identify` gives it. A "take" subtracts from a bounded counter.
+
 import type { Json } from "./codec.js";
 import type { Change, Update } from "./protocol.js";
 import { counts, type Source } from "./store.js";
@@ -12,10 +16,11 @@ export type Patch = ReadonlyMap<string, Json | undefined>;
 export interface Layer {
   change: Change;
   patch: Patch;
-  /** A try was lost. Until the write ends, nobody knows whether the silo's values contain it. */
+  /** A try has ended without an answer. Until the write ends, nobody knows whether the silo's values contain it. */
   inDoubt: boolean;
 }
 
+/** Returns what a change does to the elements of a collection. For other variables the patch is empty. */
 export function patchOf({ identify }: Source, change: Change): Patch {
   const patch = new Map<string, Json | undefined>();
   if (!identify) return patch;
@@ -46,11 +51,16 @@ function predicted(value: Json, { set, increment }: Change): Json {
  */
 export class OptimisticValue {
   readonly #source: Source;
-  /** "applied": the write has succeeded while the watch was down. "contained": `#latest` has it. */
+  /**
+   * The writes in their order. "applied": the write has succeeded while the watch was down, so the next whole value will contain it.
+   * "contained": `#latest` contains it.
+   */
   readonly #layers = new Map<Layer, "pending" | "applied" | "contained">();
+  /** The last value received. */
   #latest: State | undefined;
-  /** What the layers lie on. It stays behind `#latest` while an increment is in doubt. */
+  /** The value below the layers. It stays behind `#latest` while an increment is in doubt, which would otherwise show twice. */
   #base: State | undefined;
+  /** The watch is up, and has delivered a value. */
   #isCurrent = false;
 
   constructor(source: Source) {
@@ -78,6 +88,7 @@ export class OptimisticValue {
     this.#isCurrent = false;
   }
 
+  /** Applies an update of the watch. `acknowledged` is the write that this update is the first to contain. */
   receive({ value, added = [], removed = [], splices }: Update, acknowledged?: Layer): void {
     const { identify, splice } = this.#source;
     if (value !== undefined) {

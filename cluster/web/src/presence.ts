@@ -1,4 +1,7 @@
-// A member of a room, as Member of package grains/presence is in Go. It only makes calls, so other pages contain nothing of it.
+// The entry point `@martinelli/client/presence`. A room is a grain in which each member shows one short-lived value, such as a caret,
+// to the others. This is a member, like `Member` of the Go package grains/presence. While the client is online it runs two loops: one
+// sends its value after each change and as a heartbeat, and one long-polls the room for the values of the others. It needs only calls
+// of grains, so a page without presence contains none of this code.
 import type { Client } from "./client.js";
 import { type Json, json } from "./codec.js";
 import { isTransient, type MartinelliError, notify, typed } from "./errors.js";
@@ -34,8 +37,10 @@ export interface PresenceOptions {
   onError?: OnError | undefined;
 }
 
+/** The room's answer to `watch`: the changes after a version, or with `whole` all peers. */
 type News = { version: Json; whole: boolean; peers: Peer<Json>[]; gone: string[] };
 
+/** The methods of the room's grain. `number` counts the member's messages. */
 interface Room {
   show(member: string, number: number, value: Json): Promise<void>;
   hide(member: string, number: number): Promise<void>;
@@ -51,10 +56,10 @@ const methods = () => ({
 // In milliseconds, as in Go.
 const pace = 50;
 const retryPause = 1000;
-const beat = 5000;
+const heartbeat = 5000;
 const lease = 15_000;
 
-const passes = (error: MartinelliError) => isTransient(error) || error.code === "Timeout";
+const isTemporary = (error: MartinelliError) => isTransient(error) || error.code === "Timeout";
 
 class Member<V> implements Presence<V> {
   others: readonly Peer<V>[] = [];
@@ -66,10 +71,11 @@ class Member<V> implements Presence<V> {
   readonly #listeners = new Set<(others: readonly Peer<V>[]) => void>();
   readonly #unlisten: () => void;
   #connected = new AbortController();
-  /** It aborts when the room may lack the value. */
+  /** It aborts when the value must be sent again, because the room may lack it. */
   #due = new AbortController();
   #value: Json = null;
   #number = 0;
+  /** The room may have a value of this member, so there is something to hide. */
   #mayShow = false;
   #hasLeft = false;
 
@@ -78,7 +84,7 @@ class Member<V> implements Presence<V> {
     this.#ref = ref;
     this.#onError = onError;
     this.#unlisten = client.onConnection(() => this.#restart());
-    if (typeof addEventListener === "function") addEventListener("pagehide", this.#part);
+    if (typeof addEventListener === "function") addEventListener("pagehide", this.#hideValue);
     this.#restart();
   }
 
@@ -96,19 +102,20 @@ class Member<V> implements Presence<V> {
     if (this.#hasLeft) return;
     this.#hasLeft = true;
     this.#unlisten();
-    if (typeof removeEventListener === "function") removeEventListener("pagehide", this.#part);
+    if (typeof removeEventListener === "function") removeEventListener("pagehide", this.#hideValue);
     this.#restart();
-    this.#part();
+    this.#hideValue();
   }
 
-  /** If this is lost, the value expires. A page that comes back renews it. */
-  readonly #part = () => void this.#send(null).catch(() => undefined);
+  /** Takes the value out of the room. If the call is lost, the value expires. A page that comes back sends it again. */
+  readonly #hideValue = () => void this.#send(null).catch(() => undefined);
 
+  /** Ends both loops, and starts them again if the client is online. */
   #restart(): void {
     this.#connected.abort();
     this.#due.abort();
     const { signal } = (this.#connected = new AbortController());
-    this.#tell([]);
+    this.#setOthers([]);
     const { status } = this.#client.connection;
     if (status === "closed") this.leave();
     if (status !== "online" || this.#hasLeft) return;
@@ -125,9 +132,9 @@ class Member<V> implements Presence<V> {
     const number = ++this.#number;
     if (value !== null) {
       this.#mayShow = true;
-      await this.#room(beat, signal).show(this.#id, number, value);
+      await this.#room(heartbeat, signal).show(this.#id, number, value);
     } else if (this.#mayShow) {
-      await this.#room(beat, signal).hide(this.#id, number);
+      await this.#room(heartbeat, signal).hide(this.#id, number);
       if (number === this.#number) this.#mayShow = false;
     }
   }
@@ -139,9 +146,9 @@ class Member<V> implements Presence<V> {
     while (!isOver()) {
       const error = await step().then(() => undefined, typed);
       if (isOver()) return;
-      if (error && !passes(error) && error.code !== reported) notify(() => this.#onError(error));
+      if (error && !isTemporary(error) && error.code !== reported) notify(() => this.#onError(error));
       reported = error?.code;
-      if (error) await failed(passes(error) ? retryPause : beat);
+      if (error) await failed(isTemporary(error) ? retryPause : heartbeat);
     }
   }
 
@@ -152,7 +159,7 @@ class Member<V> implements Presence<V> {
     const step = async () => {
       this.#due = new AbortController();
       await this.#send(this.#value, signal);
-      await rest(beat);
+      await rest(heartbeat);
     };
     return this.#repeat(signal, step, rest);
   }
@@ -169,7 +176,7 @@ class Member<V> implements Presence<V> {
     };
     return this.#repeat(signal, step, (pause) => {
       after = 0;
-      this.#tell([]);
+      this.#setOthers([]);
       return sleep(pause, signal);
     });
   }
@@ -178,10 +185,10 @@ class Member<V> implements Presence<V> {
     const all = new Map(whole ? [] : this.others.map((peer) => [peer.id, peer]));
     for (const id of gone) all.delete(id);
     for (const peer of peers) all.set(peer.id, { ...peer, value: this.#ref.value.decode(peer.value) });
-    this.#tell([...all.values()].sort((a, b) => (a.id < b.id ? -1 : 1)));
+    this.#setOthers([...all.values()].sort((a, b) => (a.id < b.id ? -1 : 1)));
   }
 
-  #tell(others: Peer<V>[]): void {
+  #setOthers(others: Peer<V>[]): void {
     if (others.length === this.others.length && others.every((peer, i) => peer === this.others[i])) return;
     this.others = others;
     for (const listener of [...this.#listeners]) notify(() => listener(this.others));

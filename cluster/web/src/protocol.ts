@@ -1,3 +1,7 @@
+// The messages between the client and Go's `Silo.API` (cluster/internal/front/doc.go describes them), and Link, the interface that
+// http.ts and socket.ts implement. A Target names what is read, watched or written, and `requestFor` makes a Request of it. "The
+// offline node" is the edge node in the browser (offline/). A "page" is a part of the ordered rows of a view or a query.
+
 import type { Json } from "./codec.js";
 
 /** A request as the WebSocket carries it. Over HTTP its fields become the path, the query and the body. */
@@ -9,7 +13,7 @@ export interface Request {
   body?: Json | undefined;
   /** The idempotency key. */
   once?: string | undefined;
-  /** The group of a view. */
+  /** The key of a view whose rows are wanted. */
   group?: Json | undefined;
   size?: number | undefined;
   after?: string | undefined;
@@ -93,7 +97,7 @@ export function requestFor(op: "read" | "watch" | "write", { kind, name, key, pa
   return { ...request, group: key, size: page?.limit, after: page?.after, isView: true };
 }
 
-/** Whom a connection speaks for, and to which cluster. */
+/** The principal that a connection acts as, and the cluster that it reaches. */
 export interface Session {
   principal: string;
   cluster: string;

@@ -1,4 +1,6 @@
-// Queries at run time. A condition is the JSON that silos and devices evaluate, with the values of the generated types in it.
+// Queries that a page builds at run time: `from(source).where(…).orderBy(…).page()`. Silos and the offline node evaluate them. This
+// file only builds their JSON and puts it into the target of a reference. Its first half is types: they derive the valid field paths
+// and comparisons from the type of a row, so that the compiler rejects a wrong condition.
 import { encodeUntyped, type Json } from "./codec.js";
 import { MartinelliError } from "./errors.js";
 import { withOrigin } from "./local.js";
@@ -13,7 +15,7 @@ type Collection<T> = T extends readonly unknown[] | ReadonlyMap<unknown, unknown
 /** Counts the levels of structs that the compiler still follows. A struct may contain itself. */
 type Levels = [1, 1, 1, 1, 1, 1];
 
-/** Each field of `T`, and `T` itself, as its path and its type. `Null` is null behind a pointer. */
+/** A union with the path and the type of `T` itself and of each nested field. `Null` adds null to the fields behind a pointer. */
 type Field<T, Path extends string = "", Null = never, Left = Levels> =
   { path: Path; type: T | Null } | InnerField<NonNullable<T>, Path extends "" ? "" : `${Path}.`, Null | Extract<T, null>, Left>;
 
@@ -23,7 +25,7 @@ type InnerField<T, Prefix extends string, Null, Left> = [T] extends [Scalar | Co
     ? { [N in keyof T & string]: Field<T[N], `${Prefix}${N}`, Null, Rest> }[keyof T & string]
     : never;
 
-/** Has `false` if values of `T` cannot be compared. */
+/** A union that includes `false` if values of `T` cannot be compared. */
 type IsOrdered<T, Left = Levels> = T extends Scalar | null
   ? true
   : T extends Collection<T>
@@ -42,6 +44,7 @@ type Containment<T> = T extends readonly (infer E)[] | ReadonlyMap<infer E, unkn
     ? { contains: string }
     : never;
 
+/** The conditions on one field: comparisons, or `contains` for a collection. */
 type Test<F> = F extends { path: infer Path; type: infer T }
   ? { field: Path } & (false extends IsOrdered<T> ? Containment<NonNullable<T>> : Comparison<T>)
   : never;

@@ -1,3 +1,7 @@
+// The entry point `@martinelli/client/react`. Each hook wraps a method of the client (client.ts), mostly as a small store for
+// `useSyncExternalStore`. References pass through `useStable` (context.ts): it keeps their identity between renders, and changes it
+// with each login, so a hook subscribes again and never shows the last user's values.
+
 "use client";
 
 import { type DependencyList, useCallback, useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
@@ -241,7 +245,7 @@ export function usePresence<V>(
         if (stable) member = enter(client, stable, { onError: (error) => latest.current(error) });
         member?.onOthers(changed);
         member?.set(own);
-        // The member would show its value as the next user before React has rendered again.
+        // Leave at once when the user changes. Until React renders again, the member would show its value under the new login.
         const audience = audienceOf(client);
         const forget = audience?.listen(() => audience.isHidden && member?.leave());
         return () => {

@@ -1,3 +1,8 @@
+// Retries, timeouts and cancellation of single requests, and the helpers for waiting that the whole package uses. `perform` and
+// `iterate` send a request over a Link (HTTP or the socket), which makes one try. A request is repeated if the error says that this is
+// safe. After an unknown fate (errors.ts) it is repeated only if it is repeatable or has an idempotency key. It is never sent as
+// another user, or to another cluster, than it was made for.
+
 import type { Json } from "./codec.js";
 import { type ErrorFields, isTransient, MartinelliError, typed } from "./errors.js";
 import type { Link, Request, Session } from "./protocol.js";
@@ -15,12 +20,13 @@ export interface CallOptions {
   idempotencyKey?: string | true | undefined;
 }
 
+/** The caller's options for a request, with what the client itself knows about it. */
 export interface Policy extends CallOptions {
   /** The request may run twice, so it needs no key. */
   repeatable?: boolean | undefined;
   /** For how many milliseconds a try may be repeated under its key. */
   keyLifetime?: number;
-  /** The first try waits for this. */
+  /** The first try waits for this promise. That keeps writes in order. */
   turn?: Promise<unknown> | undefined;
   /** Is called when a try has ended with an unknown fate. */
   onDoubt?: () => void;
@@ -31,10 +37,10 @@ export const defaultTimeout = 30_000;
 /** Timers fire at once if their delay is longer. */
 const longestTimer = 2 ** 31 - 1;
 
-/** Half the shortest time for which silos keep a key. A later repetition, as after a laptop's sleep, might count twice. */
+/** Half the shortest time for which silos keep an idempotency key. A later try, as after a laptop's sleep, might take effect twice. */
 const defaultKeyLifetime = 5 * 60_000;
 
-/** The same for an event. After a silo's death only the stream knows its key, and for two minutes. */
+/** The same for publishing an event. After a silo's death only the stream knows the event's key, and only for two minutes. */
 export const eventKeyLifetime = 60_000;
 
 /** Returns the pause after some failures in a row. It is random, so that clients do not all return together. */
@@ -112,7 +118,7 @@ class Tries {
     const mayBeForgotten = !repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
     if (mayBeForgotten) this.#abort.abort();
     if (this.signal.aborted) throw this.#last ?? this.#aborted();
-    // A request from before the first connection belongs to that one, unless somebody has signed in since.
+    // A request that was made without a session takes that of the next connection, unless somebody has signed in since.
     if (this.#login === this.#link.login) this.#session ??= this.#link.session;
     if (this.#session !== this.#link.session) throw sessionChanged();
   }
@@ -123,7 +129,7 @@ class Tries {
     this.#last = error;
     if (error.fate === "unknown" || hasResults) {
       this.#doubt ??= { began: this.#began, id: error.id };
-      // That one block has aborted says nothing about another try.
+      // The tries name different atomic blocks. The outcome of one block says nothing about the others, so the error gets no id.
       if (this.#doubt.id !== error.id) this.#doubt.id = undefined;
       this.#policy.onDoubt?.();
     }
@@ -133,7 +139,7 @@ class Tries {
     if (again && !this.signal.aborted) return;
 
     const final: ErrorFields = this.signal.aborted && error.fate !== "run" ? this.#aborted() : error;
-    // That the last try did not run says nothing about an earlier one.
+    // An earlier try may have taken effect, even if the last one did not run.
     const fate = this.#doubt && final.fate === "not-run" ? "unknown" : final.fate;
     const retry = final.retry && !this.#doubt;
     throw new MartinelliError({ ...final, message: final.message, fate, retry, id: (this.#doubt ?? error).id });

@@ -1,4 +1,6 @@
-// What the code of `grainc -ts` is made of. Applications import that code, and not this module.
+// The building blocks of the code that `grainc -ts` generates. Applications import that code, and not this module. Each function here
+// declares a grain, an observer, a stream, a room, a file, a saga or an error. The result is plain data, a "reference": a `target`
+// that names the thing, and its codecs. Nothing here does I/O: the client's methods take the references.
 import type { Codec, Json } from "./codec.js";
 import { MartinelliError } from "./errors.js";
 
@@ -45,6 +47,7 @@ export function grain<K, I>(name: string, keys: Codec<K>, methods: () => NoInfer
   return Object.assign((key: K) => ({ kind, key, target: { name, key: keys.encode(key) as string } }), { keys });
 }
 
+/** The codec of a reference to a grain inside a value. The reference travels as its key. */
 export function grainRef<K, I>(of: () => Grain<K, I>): Codec<GrainRef<I, K> | null> {
   return {
     encode: (ref) => ref?.target.key ?? null,
@@ -65,7 +68,7 @@ export function observer<I>(name: string, methods: () => NoInfer<Record<keyof I,
   return { name, methods };
 }
 
-/** Silos never send such a reference, because it is a secret. */
+/** The codec of a reference to an observer. It decodes to null: silos never send such a reference, because it is a secret. */
 export function observerRef<I>(): Codec<ObserverRef<I> | null> {
   return { encode: (value) => value?.ref ?? null, decode: () => null };
 }
@@ -107,6 +110,7 @@ export interface Family<K, R> {
   readonly single: R;
 }
 
+/** Declares a family. Its references are copies of `single` with a key in the target. */
 export function by<K, R extends { target: object }>(keys: Codec<K>, single: R): Family<K, R> {
   return Object.assign((key: K) => ({ ...single, target: { ...single.target, key: keys.encode(key) } }), { keys, single });
 }

@@ -1,4 +1,5 @@
-// Texts and lists as plain variables. Editors use "@martinelli/client/editing", so that other pages do not carry a replica.
+// References to texts and lists, for generated code (see schema.ts). Here they are plain variables, whose writes name positions.
+// Editing with a replica in the page is in `@martinelli/client/editing`, so that other pages do not carry that code.
 import { array, type Codec, type Json, string } from "./codec.js";
 import type { Splice } from "./protocol.js";
 import { readOnly, remembering, type VariableRef } from "./variables.js";
@@ -31,13 +32,13 @@ export interface ListRef<E, W = ListWriter<E>> extends VariableRef<readonly E[],
 
 export type MovableListRef<E> = ListRef<E, MovableListWriter<E>>;
 
-/** Strings and arrays have the same two methods. */
+/** Applies a splice to a text or a list. Strings and arrays both have `slice` and `concat`. */
 function splice(whole: Json, { at, remove, insert }: Splice<Json>): Json {
   const old = whole as Json[];
   return old.slice(0, at).concat(insert, old.slice(at + remove));
 }
 
-/** JSON would make null of NaN, and that stands for the end. */
+/** Encodes a position, and throws unless it is an integer. JSON would turn NaN into null, which stands for the end. */
 function index(n: number): string {
   return String(BigInt(n));
 }

@@ -1,3 +1,5 @@
+// The storage in which login.ts keeps the tokens for all tabs.
+
 /**
  * One record that all tabs of an origin share. It is in IndexedDB, because a tab may read an old value from localStorage, even
  * while it holds a lock. A tab would then use a refresh token twice, and providers end a login for that.

@@ -1,3 +1,8 @@
+// The one WebSocket of a client with live data (the protocol is in cluster/internal/front/doc.go). It connects at its first use, sends
+// "hello" with the token, and is online after the silo's "welcome". Each request has an id, which its updates and its answer repeat.
+// When the connection is lost, open requests fail with an unknown fate, and the socket tries the next address after a pause. retry.ts
+// repeats single requests, and `follow` repeats subscriptions.
+
 import { Audience } from "./audience.js";
 import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, isTransient, MartinelliError, notify, type Problem, typed } from "./errors.js";
@@ -45,14 +50,15 @@ type Message =
   | { op: "token" | "pong" }
   | { op?: undefined; id: number; result?: Json; error?: Problem; update?: Update; ack?: number };
 
-interface Open {
+/** A request that was sent, and has not ended. */
+interface OpenRequest {
   request: Request;
   onUpdate: OnUpdate | undefined;
   resolve(result: Json): void;
   reject(error: MartinelliError): void;
 }
 
-/** The client pings after this much silence, and gives up the connection after twice its patience. */
+/** In milliseconds. The client pings after `shortestPatience` of silence, and gives up the connection after twice `#patience`. */
 const shortestPatience = 10_000;
 const longestPatience = 80_000;
 
@@ -67,6 +73,7 @@ export function closed(): MartinelliError {
 export class Socket implements Link {
   /** It stays the same object while principal and cluster stay the same. */
   session: Session | undefined;
+  /** Counts the calls of `reconnect`. */
   login = 0;
   connection: Connection = { status: "connecting" };
   readonly audience = new Audience();
@@ -75,15 +82,16 @@ export class Socket implements Link {
   readonly #addresses: string[];
   /** Why there will never be a connection. */
   readonly #unusable: MartinelliError | undefined;
-  readonly #open = new Map<number, Open>();
+  readonly #open = new Map<number, OpenRequest>();
   readonly #listeners = new Set<() => void>();
+  /** The platform's WebSocket, while one is open or opening. */
   #wire: WebSocketLike | undefined;
   #lastSession: Session | undefined;
-  /** The heartbeat while there is a wire, and the pause while there is none. */
+  /** The heartbeat while there is a WebSocket, and the pause before the next try while there is none. */
   #timer: ReturnType<typeof setTimeout> | undefined;
-  /** It is longer only for the first values of a connection, and falls with the first pong. */
+  /** It doubles when a new connection falls silent, because a large first value may be on its way. The next pong resets it. */
   #patience = shortestPatience;
-  /** Until when the connection counts as new. It is zero once a later message has come. */
+  /** Until when the connection counts as new. The first message after that time sets it to zero. */
   #newUntil = 0;
   #address = 0;
   #failures = 0;
@@ -184,7 +192,7 @@ export class Socket implements Link {
       during.abort();
       if (error && !isTransient(error)) throw error;
       if (Date.now() - began > shortestPatience) failures = 0;
-      // The connection has pauses of its own.
+      // After a lost connection, #lose does the pausing.
       if (error?.code !== "Disconnected") await sleep(backoff(failures++, error), signal);
     }
   }
@@ -289,6 +297,7 @@ export class Socket implements Link {
     if (this.#open.delete(id)) this.#post({ op: "stop", id });
   }
 
+  /** Restarts the heartbeat, when connecting and after each message: silence leads to a ping, and more silence to `#lose`. */
   #expectMessage(): void {
     if (this.#newUntil && Date.now() >= this.#newUntil) {
       this.#newUntil = 0;
@@ -307,6 +316,7 @@ export class Socket implements Link {
     });
   }
 
+  /** Gives up the connection, and schedules a try at the next address. After an error that is not transient the pause is the longest. */
   #lose(error: MartinelliError): void {
     this.#hangUp();
     this.#address = (this.#address + 1) % this.#addresses.length;
@@ -333,7 +343,10 @@ export class Socket implements Link {
     this.#wire?.send(JSON.stringify(message));
   }
 
-  /** `first` runs before the listeners, so that none of them finds a value of the last user. */
+  /**
+   * Sets `connection`, and calls the listeners. `first` updates the audience before that, so no listener sees a value of the last
+   * user.
+   */
   #announce(connection: Connection, first?: () => unknown): void {
     this.connection = connection;
     first?.();

@@ -1,3 +1,7 @@
+// Store is the seam between a client and the source of its variables and views. It has two implementations: ThinStore (thin.ts) asks
+// the silos over the socket, and Tab (offline/tab.ts) asks an edge node in the browser. calls.ts and watches.ts use it, and do the
+// encoding and decoding.
+
 import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
 import type { Change, Splice, Target } from "./protocol.js";
@@ -28,14 +32,14 @@ export interface Store {
   close(): void;
 }
 
-/** Says whether a change may count twice if it were made twice. */
+/** Says whether a change would count twice if it were made twice: an increment, a take, or a write of a composed variable. */
 export function counts(change: Change): boolean {
   return change.increment !== undefined || change.take !== undefined || change.parts !== undefined;
 }
 
 /**
- * Gives a key to a write that counts. A write without a key is not repeated after a lost answer: its first try could still
- * arrive, and undo a later write although both have succeeded.
+ * Gives an idempotency key to a write that counts, splices or moves. A write without a key is not repeated after a lost answer: its
+ * first try could still arrive, and undo a later write although both have succeeded.
  */
 export function writePolicy(change: Change, options?: CallOptions): Policy {
   return { ...options, idempotencyKey: options?.idempotencyKey ?? (counts(change) || change.splices || change.moves ? true : undefined) };

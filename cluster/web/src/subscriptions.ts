@@ -1,3 +1,5 @@
+// `client.subscribe` and `client.observe`. Both build on `Socket.follow`, which sends their request again on each connection.
+
 import { isTransient, MartinelliError, notify } from "./errors.js";
 import { backoff, sessionChanged, sleep } from "./retry.js";
 import type { Method, Observer, ObserverRef, StreamRef } from "./schema.js";
@@ -22,6 +24,7 @@ export interface SubscribeOptions {
   onError?: OnError | undefined;
 }
 
+/** Reads the events of a stream. After a lost connection it goes on behind the last position that it has received. */
 export function subscribe<E>(
   socket: Socket,
   ref: StreamRef<E>,
@@ -56,6 +59,10 @@ export interface ObserveOptions<I> {
   onError?: ((error: unknown) => void) | undefined;
 }
 
+/**
+ * Lets grains call `handlers`. On each connection the silo first sends a new reference to the observer, which `register` hands to a
+ * grain again and again. The later updates are the calls.
+ */
 export function observe<I>(socket: Socket, kind: Observer<I>, handlers: I, options: ObserveOptions<I>): () => void {
   const { register, renew = 30_000, onError = console.error } = options;
   const methods = Object.entries<Method>(kind.methods());

@@ -1,3 +1,9 @@
+// The default Store (store.ts). It is "thin" because it keeps no replica: reads, watches and writes go to a silo over the socket. Each
+// watch shows the client's unfinished writes as layers on top of the silo's value (optimistic.ts).
+//
+// Writes of the same "part" of a variable (an element, a key, or the whole value) are sent one after another, and others in parallel.
+// An assignment that still waits is replaced by a later one that overwrites it.
+
 import { Pacer, Semaphore } from "./bursts.js";
 import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
@@ -7,13 +13,14 @@ import { type CallOptions, onAbort, perform } from "./retry.js";
 import type { Socket } from "./socket.js";
 import { type Source, type Store, writePolicy } from "./store.js";
 
+/** A write that has not ended, with the session and the login in which it was made. */
 interface Write extends Layer {
   request: Request;
   session: Session | undefined;
   login: number;
-  /** The audience's turn in which it was made. It shows in no other. */
+  /** The value of `Audience.turn` when the write was made. After a change of the user, new watches do not show the write. */
   turn: number;
-  /** It still waits for an earlier write, and has no signal or key of its own. */
+  /** A later write may replace this one: it still waits for an earlier write, and has no signal or key of its own. */
   isReplaceable: boolean;
   done: Promise<void>;
 }
@@ -43,7 +50,10 @@ function partsOf({ change, patch }: Layer): string[] {
   return patch.size > 0 || change.take !== undefined ? [...patch.keys()] : [wholeValue];
 }
 
-/** Names the parts whose earlier writes must end first. Increments have no order, but a take may need them. */
+/**
+ * Names the parts whose earlier writes must end first. Increments wait for nothing. A take (a subtraction from a bounded counter)
+ * waits for earlier increments, because it may need them.
+ */
 function awaitedBy(layer: Layer): string[] {
   if (layer.change.increment !== undefined) return [];
   return layer.change.take === undefined ? partsOf(layer) : [wholeValue];
@@ -64,6 +74,7 @@ function overwrites(later: Layer, earlier: Layer): boolean {
   return putsOneKey(later) && putsOneKey(earlier) && partsOf(later).every((key) => earlier.patch.has(key));
 }
 
+/** Compares by identity, and two arrays by the identities of their elements. */
 export function same(a: Json, b: Json | undefined): boolean {
   if (!Array.isArray(a) || !Array.isArray(b)) return a === b;
   return a.length === b.length && a.every((element, i) => element === b[i]);
@@ -142,6 +153,7 @@ export class ThinStore implements Store {
     this.#socket.close();
   }
 
+  /** Shows a new write in the watches, and sends it when the earlier writes of its parts have ended and `#openWrites` admits it. */
   #begin(source: Source, activity: Activity, layer: Layer, options: CallOptions): Write {
     const request = writeOf(source.target, layer.change);
     const before = awaitedBy(layer).flatMap((part) => activity.busy.get(part) ?? []);

@@ -1,3 +1,7 @@
+// References to variables and views, for generated code (see schema.ts). Each function declares one type of variable. It returns the
+// target that names it, how to decode its whole value, and a "writer": typed methods that encode a Change (protocol.ts). Nothing here
+// does I/O: `client.variable` gives the writer its `Write` function, and `client.watch` uses `decode`.
+
 import type { Codec, Json } from "./codec.js";
 import type { Change, Entry, Target } from "./protocol.js";
 import type { Source } from "./store.js";
@@ -73,9 +77,9 @@ export interface PagedRef<R> {
   page(options?: PageOptions): LiveRef<Page<R>>;
 }
 
-/** Names one group of an ordered view. */
+/** Names the rows of one key of an ordered view. */
 export interface QueryRef<R> extends PagedRef<R> {
-  /** All rows of the group, in no fixed order. The offline node can hold this. It has pages only of a `local` query. */
+  /** All those rows, in no fixed order. The offline node can hold them. It has pages only of a `local` query. */
   all(): LiveRef<readonly R[]>;
 }
 

@@ -1,3 +1,6 @@
+// `client.watch` and `client.peek`, on top of the client's Store (store.ts). When the Audience (audience.ts) says that the user may
+// have changed, all watches of the store stop and their values are dropped. They start again when values may show.
+
 import type { Audience } from "./audience.js";
 import type { Json } from "./codec.js";
 import { type MartinelliError, notify, typed } from "./errors.js";
@@ -8,12 +11,13 @@ import type { LiveRef } from "./variables.js";
 interface Watcher<T> {
   onValue: (value: T) => void;
   onError: OnError;
-  /** A watcher that has it outlasts errors. */
+  /** Is called when the value is dropped. A watcher that has it stays registered after an error. */
   onReset: (() => void) | undefined;
   isStopped?: boolean;
 }
 
-interface Shared {
+/** The store's watch of one target, with its watchers. `stop` is undefined while the watch does not run. */
+interface SharedWatch {
   ref: LiveRef<unknown>;
   watchers: Set<Watcher<unknown>>;
   value?: unknown;
@@ -24,19 +28,19 @@ interface Shared {
 export class Watches {
   readonly #store: Store;
   readonly #audience: Audience;
-  readonly #all = new Map<string, Shared>();
+  readonly #all = new Map<string, SharedWatch>();
 
   constructor(store: Store, audience: Audience) {
     this.#store = store;
     this.#audience = audience;
-    audience.listen(() => this.#follow());
+    audience.listen(() => this.#onAudienceChange());
   }
 
   peek<T>(ref: LiveRef<T>): T | undefined {
     return this.#all.get(JSON.stringify(ref.target))?.value as T | undefined;
   }
 
-  /** Never calls the watcher before it has returned, so that the watcher can use the result. */
+  /** Adds a watcher, and returns what removes it. The watcher is never called before `add` returns, so it can use that result. */
   add<T>(ref: LiveRef<T>, { onValue, onError, onReset }: Watcher<T>): () => void {
     const id = JSON.stringify(ref.target);
     const shared = this.#all.get(id) ?? { ref, watchers: new Set() };
@@ -73,7 +77,7 @@ export class Watches {
   }
 
   /** Begins the store's watch, unless it runs or must wait for a login. */
-  #run(id: string, shared: Shared): void {
+  #run(id: string, shared: SharedWatch): void {
     if (shared.stop || this.#audience.isHidden) return;
     const fail = (error: MartinelliError) =>
       queueMicrotask(() => {
@@ -97,7 +101,7 @@ export class Watches {
     shared.stop = stop;
   }
 
-  #follow(): void {
+  #onAudienceChange(): void {
     const all = [...this.#all];
     if (this.#audience.isHidden) {
       for (const [, shared] of all) halt(shared);
@@ -107,14 +111,15 @@ export class Watches {
     }
   }
 
-  #tidy(id: string, shared: Shared): void {
+  /** Ends a watch that has no watchers left. */
+  #tidy(id: string, shared: SharedWatch): void {
     if (shared.watchers.size > 0 || this.#all.get(id) !== shared) return;
     this.#all.delete(id);
     halt(shared);
   }
 }
 
-function halt(shared: Shared): void {
+function halt(shared: SharedWatch): void {
   shared.stop?.();
   shared.stop = shared.value = undefined;
 }

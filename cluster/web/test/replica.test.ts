@@ -51,10 +51,10 @@ test("replicas follow the definition, whatever parts of deltas they get", () => 
     const below = seeded(seed);
     const parts: Partial<Delta>[] = [];
     const writers = ["9", "10", "18446744073709551001", "18446744073709551000"];
-    const all = writers.map((writer) => ({ replica: new Replica(true), pen: { seed: "", writer, last: 0 }, got: [] as typeof parts }));
+    const all = writers.map((writer) => ({ replica: new Replica(true), idSource: { seed: "", writer, last: 0 }, got: [] as typeof parts }));
     for (let step = 0; step < (seed === 1 ? 300 : 15); step++) {
-      for (const { replica, pen, got } of all) {
-        const draft = new Draft(replica, pen);
+      for (const { replica, idSource, got } of all) {
+        const draft = new Draft(replica, idSource);
         const { at, remove, insert } = randomSplice(valueOf(replica), below, seed === 2 && step === 0 ? ["x🍷".repeat(300)] : undefined);
         draft.splice(at, remove, insert ? [insert] : []);
         const { places, contents, deleted } = merged(draft.deltas);
@@ -343,7 +343,7 @@ test("a node that comes late stores the edits that wait for a silo", async (t) =
   assert.deepEqual([text.value, text.unsaved], ["oneself", 0]);
 });
 
-test("edits have the pen that friends may see, unless they go to a silo", async (t) => {
+test("edits have the seed that friends may see, unless they go to a silo", async (t) => {
   const { silo, text, tab, sent, start, last } = await beforeTheNode(t);
   start();
   const json = JSON.stringify({ seed: "s", writer: "6", shared: { seed: "9.8", writer: "7" }, deltas: [typed("1.1", "one")] });
@@ -356,7 +356,7 @@ test("edits have the pen that friends may see, unless they go to a silo", async 
   assert.match(JSON.stringify(await silo.take("write")), /"seed":"s".*\["5\.1","t"\]/);
 });
 
-test("an edit with the pen for friends waits for a node that lags", async (t) => {
+test("an edit with the seed for friends waits for a node that lags", async (t) => {
   const { silo, text, told, tab, start, last } = await beforeTheNode(t);
   const json = JSON.stringify({ seed: "s", writer: "6", shared: { seed: "9.8", writer: "7" }, deltas: [typed("1.1", "one")] });
   const problem = { name: "NotHeld", detail: "", fate: "not-run" } as const;

@@ -1,3 +1,7 @@
+// A CodeMirror extension that shows the carets and selections of the other users of a shared text (editing/). It sends this editor's
+// selection to a room (presence.ts), and draws those that the room reports. Selections travel as cursors, which name characters by id
+// and so survive concurrent edits. The editor hides the "\r" of "\r\n", so positions are mapped (returns.ts).
+
 import { type ChangeDesc, ChangeSet, type Extension, type Range } from "@codemirror/state";
 import { Decoration, type DecorationSet, EditorView, ViewPlugin, type ViewUpdate, WidgetType } from "@codemirror/view";
 
@@ -66,8 +70,9 @@ function hueOf({ principal, id }: Peer<unknown>): number {
 class Carets<V extends Caret> {
   readonly #stop: () => void;
   #isDestroyed = false;
+  /** The cursors that were sent last, or "". */
   #sent = "";
-  /** The last carets of the others whose characters have arrived. A caret travels faster than the text. */
+  /** By peer, the last caret that could be drawn. A caret may arrive before the character that it names, and this one shows meanwhile. */
   #placed = new Map<string, Caret>();
   decorations: DecorationSet;
 
@@ -85,7 +90,7 @@ class Carets<V extends Caret> {
 
   update({ selectionSet, docChanged, focusChanged, transactions }: ViewUpdate): void {
     if (transactions.length > 0) this.decorations = this.#draw();
-    // Who has only looked at the text has no caret.
+    // A change of the text alone sends no first caret, so a user who only reads shows none.
     if (selectionSet || focusChanged || (docChanged && this.#sent)) this.#send();
   }
 
@@ -95,7 +100,7 @@ class Carets<V extends Caret> {
     this.presence.set(null);
   }
 
-  /** Returns the way from positions of the text to those of the view, unless the view lags. */
+  /** Returns the mapping from positions of the text to those of the view, or undefined while the view lags behind the text. */
   #toView(): ChangeDesc | undefined {
     const { length } = this.view.state.doc;
     const hidden = length === this.text.length ? ChangeSet.empty(length) : hideReturns(this.text.value);

@@ -1,6 +1,8 @@
+// Carriage returns. CodeMirror counts a line end as one character, but a shared text may contain "\r\n", so their positions differ.
+
 import { ChangeSet } from "@codemirror/state";
 
-/** An editor has one character for each line end, and a text may have two. These changes lead from its positions to the editor's. */
+/** Returns the changes that delete the "\r" of each "\r\n". They map positions of the text to those of the editor. */
 export function hideReturns(text: string): ChangeSet {
   const returns = [];
   for (let from = text.indexOf("\r\n"); from >= 0; from = text.indexOf("\r\n", from + 2)) returns.push({ from, to: from + 1 });

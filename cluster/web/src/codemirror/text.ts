@@ -1,3 +1,7 @@
+// Binds a CodeMirror editor (here "view") to a SharedText (editing/text.ts, here "text"). `#save` turns the user's transactions into
+// edits of the text, and `#show` turns the text's other changes into transactions. Whenever the two may differ, `#reload` makes the
+// view equal to the text again. A text with carriage returns needs its positions mapped: see returns.ts.
+
 import { Annotation, ChangeSet, EditorState, type Extension, Prec, StateField, Text, Transaction } from "@codemirror/state";
 import { EditorView, keymap, ViewPlugin, type ViewUpdate } from "@codemirror/view";
 
@@ -5,7 +9,7 @@ import type { SharedText, Splice } from "../editing/index.js";
 import { difference, wellFormed } from "../editing/unicode.js";
 import { hideReturns, withNewlines } from "./returns.js";
 
-/** Marks the transactions of the binding. It says whether the text is open. */
+/** Marks the transactions that the binding dispatches, so that they are not saved again. Its value says whether the text is open. */
 const fromText = Annotation.define<boolean>();
 
 /** The milliseconds between two keystrokes that undo takes back together. */
@@ -34,7 +38,10 @@ class Binding {
   /** The view differs from the text until the next microtask. A view takes no transaction while it is built or updated. */
   #isStale = false;
   #lastKey = { time: 0, kind: "" };
-  /** The text as the view last had it, and the way from there to the view. It is undefined while both are the same. */
+  /**
+   * The text with its carriage returns, as of the view's last change, and the changes that hide them. It is undefined if there are
+   * none.
+   */
   #original: { doc: Text; hidden: ChangeSet } | undefined;
 
   constructor(view: EditorView, text: SharedText) {
@@ -89,6 +96,7 @@ class Binding {
     }
   }
 
+  /** Sets `#original` for a new value of the text. */
   #keep(value: string): void {
     this.#original = value.includes("\r") ? { doc: linesOf(value), hidden: hideReturns(value) } : undefined;
   }
@@ -110,6 +118,7 @@ class Binding {
     return this.#original ? shown.compose(this.#original.hidden) : shown;
   }
 
+  /** Decides how undo treats a transaction. Quick keystrokes of one kind, and those of an input method, merge into one step. */
   #undoOf(transaction: Transaction): "step" | "merge" | "never" {
     if (transaction.annotation(Transaction.addToHistory) === false) return "never";
     const last = this.#lastKey;
@@ -151,7 +160,7 @@ class Binding {
 /** Makes an editor show and edit a text. The keys for undo and redo take back only this client's edits. */
 export function sharedText(text: SharedText): Extension {
   const isOpen = StateField.define({ create: () => text.isOpen, update: (was, transaction) => transaction.annotation(fromText) ?? was });
-  // It is true in any case, so that CodeMirror's own history never runs.
+  // The command always returns true, so that CodeMirror's own history never runs.
   const revert = (way: "undo" | "redo") => (view: EditorView) => {
     if (!view.state.readOnly && text.isOpen) text[way]();
     return true;

@@ -1,11 +1,15 @@
-// The changes of texts and lists as they travel. The Go side is cluster/internal/front/deltas.go.
+// The deltas of texts and lists as they travel. The Go side is cluster/internal/front/deltas.go, and doc.go beside it has the format.
+//
+// Each code point or element has an id, and the ids form a tree (replica.ts). A "place" is the position of an id in that tree. A
+// "writer" is the number under which one editor makes ids, and a "seed" is the secret that lets it do so. A "sketch" is a summary of
+// what a page has already (sketch.ts). The "node" is the edge node in the browser (offline/).
 import type { Json } from "../codec.js";
 import { unitsOf } from "./unicode.js";
 
 /** Names a code point or an element for good: its writer and a counter, as in "7.12". */
 export type Id = string;
 
-/** The parent of all that has no other. */
+/** The root of the tree. It shows nothing. */
 export const rootId: Id = "0.0";
 
 /** Consecutive ids of one writer. */
@@ -17,6 +21,7 @@ export type Delta = {
   places: [first: Id, length: number, parent: Id, isLeft: boolean][];
   /** Some characters, or one element. */
   contents: [first: Id, value: Json][];
+  /** Each entry moves an element of a list to a new place. */
   moves: [place: Id, element: Id][];
   deleted: Run[];
 };
@@ -45,6 +50,7 @@ export function idAfter(id: Id, distance: number): Id {
   return `${writer}.${counter + distance}`;
 }
 
+/** Concatenates deltas into one. */
 export function merged(all: readonly Partial<Delta>[]): Delta {
   return {
     places: all.flatMap(({ places = [] }) => places),
@@ -64,8 +70,8 @@ export function sizeOf({ places, contents, moves, deleted }: Delta): number {
 }
 
 /**
- * Cuts the delta of a draft into deltas of about a size, which silos admit one after another. Insertions come first, and
- * share no delta with deletions, so that nothing is missing if the rest is never sent.
+ * Cuts the delta of one change (draft.ts) into deltas of about `size` characters, which silos admit one after another. Insertions come
+ * first, and share no delta with deletions, so that no content is lost if the rest is never sent.
  */
 export function inPieces({ places, contents, moves, deleted }: Delta, size: number): Delta[] {
   const pieces: Partial<Delta>[][] = [];

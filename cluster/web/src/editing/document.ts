@@ -1,8 +1,14 @@
+// The state behind an open text or list. Applications use "handles" (shared.ts), and all handles of a variable share one Document.
+//
+// A Feed (feed.ts) brings the deltas of others, from a silo or from the node (the edge node in the browser). A local edit is made in a
+// Draft (draft.ts), shows at once, and goes to the Outbox (outbox.ts), which saves it. Both kinds are joined into the Replica
+// (replica.ts). That yields a "trace": the splices by which the visible value has changed, which the handles get.
+
 import type { Json } from "../codec.js";
 import { type MartinelliError, notify } from "../errors.js";
 import { closed } from "../socket.js";
 import { type Batch, type Delta, merged } from "./delta.js";
-import { Draft, type Pen } from "./draft.js";
+import { Draft, type IdSource } from "./draft.js";
 import { Feed, type Reader, type Routes } from "./feed.js";
 import { joinGroup } from "./group.js";
 import { History } from "./history.js";
@@ -12,13 +18,13 @@ import { Replica, type Trace } from "./replica.js";
 /** Why a text or a list has changed. "remote" includes edits that were refused and are taken back. */
 export type Cause = "edit" | "undo" | "redo" | "remote";
 
-/** What a document tells its handles. Without any member, only its status has changed. */
+/** What a document tells its handles. If both fields are missing, only its status has changed. */
 export interface News {
   change?: { trace: Trace; cause: Cause; origin?: unknown };
   refusal?: { error: MartinelliError; values: Json[] };
 }
 
-/** The least number of deltas that the log may grow by. */
+/** The log is compacted when it has more deltas than this, and later for a long document. */
 const shortestLog = 256;
 
 /**
@@ -33,11 +39,14 @@ export class Document implements Reader, Author {
   readonly #feed: Feed;
   readonly #life = new AbortController();
   readonly #listeners = new Set<(news: News) => void>();
-  readonly #untold: (() => void)[] = [];
-  /** All but the unsaved writes. */
+  /** The calls of listeners that `#tell` is working through. */
+  readonly #queuedCalls: (() => void)[] = [];
+  /** All deltas that were received or saved: everything but the unsaved writes. A new replica is built from them. */
   #log: Delta[] = [];
-  #pen: Pen | undefined;
-  #sharedPen: Pen | undefined;
+  /** Makes the ids of this page's insertions. It comes with the first whole state. */
+  #idSource: IdSource | undefined;
+  /** Replaces `#idSource` for edits that go to a node with friends (other users' browsers), who may see this seed. */
+  #sharedIdSource: IdSource | undefined;
   replica: Replica;
   /** Grows with each change that shows. */
   version = 0;
@@ -54,7 +63,7 @@ export class Document implements Reader, Author {
   }
 
   get isLoaded(): boolean {
-    return this.#pen !== undefined;
+    return this.#idSource !== undefined;
   }
 
   /** The document lasts while it has a listener or an unsaved write. */
@@ -67,33 +76,37 @@ export class Document implements Reader, Author {
     };
   }
 
-  /** Makes one change, and says whether that is anything. `make` must not throw once it has used the draft. */
+  /** Makes one change, and returns false if it was empty. `make` must not throw once it has used the draft. */
   change(cause: Cause, make: (draft: Draft) => void, origin?: unknown): boolean {
-    if (this.error || !this.#pen) throw this.error ?? closed();
-    const pen = (this.outbox.node && this.#sharedPen) ?? this.#pen;
-    const draft = new Draft(this.replica, pen);
+    if (this.error || !this.#idSource) throw this.error ?? closed();
+    const idSource = (this.outbox.node && this.#sharedIdSource) ?? this.#idSource;
+    const draft = new Draft(this.replica, idSource);
     make(draft);
     if (draft.deltas.length === 0) {
       if (cause !== "edit") this.#tell({}); // The history may have lost steps.
       return false;
     }
-    const write = { change: { seed: pen.seed, delta: merged(draft.deltas) }, pen, needsNode: pen === this.#sharedPen };
+    const write = { change: { seed: idSource.seed, delta: merged(draft.deltas) }, idSource, needsNode: idSource === this.#sharedIdSource };
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
-    // In pieces, a replacement could delete although its insertion is refused.
+    // An edit that inserts is never divided: a replacement in pieces could delete although its insertion is refused.
     else if (cause === "edit" && write.change.delta.places.length > 0) this.outbox.add(write);
     else this.outbox.addDivisible(write);
     this.#tell({ change: { trace: draft.trace, cause, origin } });
     return true;
   }
 
+  /**
+   * Takes a batch from the feed. A whole state (one with a seed) replaces the log, unless it may be older than what shows. Other
+   * deltas are joined.
+   */
   receive({ deltas, seed, writer, shared }: Batch, mayBeOlder: boolean): void {
-    this.#sharedPen ??= shared && { ...shared, last: 0 };
+    this.#sharedIdSource ??= shared && { ...shared, last: 0 };
     let trace: Trace = [];
-    if (seed && writer && !(mayBeOlder && this.#pen)) {
+    if (seed && writer && !(mayBeOlder && this.#idSource)) {
       this.#log = deltas;
       trace = this.#rebuild();
-      this.#pen ??= { seed, writer, last: 0 };
+      this.#idSource ??= { seed, writer, last: 0 };
     } else {
       for (const delta of deltas) {
         this.#log.push(delta);
@@ -127,7 +140,7 @@ export class Document implements Reader, Author {
   }
 
   saved(writes: Write[]): void {
-    // They go first, so that the silos' form of an element counts.
+    // They go to the front of the log. The last content of an id counts, and that must be the form that the silos have sent.
     this.#log.unshift(...writes.map(({ change }) => change.delta));
     this.#shortenLog();
     this.#tell({});
@@ -143,6 +156,7 @@ export class Document implements Reader, Author {
     this.#feed.restart();
   }
 
+  /** Builds a new replica from the log and the unsaved writes, and returns how it differs from the old one. */
   #rebuild(): Trace {
     const [old, next] = [this.replica, new Replica(this.replica.isText)];
     for (const delta of this.#log) next.join(delta);
@@ -157,14 +171,14 @@ export class Document implements Reader, Author {
     if (isLong && this.outbox.writes.size === 0) this.#log = [this.replica.state()];
   }
 
-  /** A listener may edit. All still get the changes in their order. */
+  /** Calls the listeners. One may edit, and so call this again. Calls are queued, so that all listeners get the changes in order. */
   #tell(news: News): void {
     if (news.change?.trace.length) this.version++;
-    const isTelling = this.#untold.length > 0;
-    for (const listener of this.#listeners) this.#untold.push(() => this.#listeners.has(listener) && listener(news));
+    const isTelling = this.#queuedCalls.length > 0;
+    for (const listener of this.#listeners) this.#queuedCalls.push(() => this.#listeners.has(listener) && listener(news));
     if (isTelling) return;
-    for (const tell of this.#untold) notify(tell);
-    this.#untold.length = 0;
+    for (const tell of this.#queuedCalls) notify(tell);
+    this.#queuedCalls.length = 0;
     if (this.#listeners.size === 0) queueMicrotask(() => this.#tidy());
   }
 

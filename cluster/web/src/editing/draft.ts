@@ -1,28 +1,32 @@
+// Turns edits by position into deltas by id (delta.ts). `Document.change` makes one Draft for each edit, undo or redo. The draft
+// collects the deltas to save, the acts that undo needs (history.ts), and the trace: the splices that the watchers get. A Run is a
+// range of consecutive ids, and a "place" is the position of an id in the replica's tree (replica.ts).
+
 import type { Json } from "../codec.js";
 import { type Delta, type Id, idAfter, rootId, type Run } from "./delta.js";
 import { jsonOf, type Replica, type Trace } from "./replica.js";
 import { countPoints } from "./unicode.js";
 
-/** Names what a page inserts. */
-export interface Pen {
+/** Makes the ids of a page's insertions: `writer`, and a counter of which `last` is used. `seed` proves the right to use `writer`. */
+export interface IdSource {
   readonly seed: string;
   readonly writer: string;
   last: number;
 }
 
 /** Uses up consecutive ids. */
-function take(pen: Pen, length: number): Run {
-  const first = `${pen.writer}.${pen.last + 1}`;
-  pen.last += length;
+function take(idSource: IdSource, length: number): Run {
+  const first = `${idSource.writer}.${idSource.last + 1}`;
+  idSource.last += length;
   return [first, length];
 }
 
 /**
- * Returns a delta that shows nothing, and builds on some ids: it attaches a deleted place to each. Silos do not apply a change
- * with it unless they have all of those ids.
+ * Returns a delta that shows nothing, and depends on some ids: it attaches a deleted place to each. Silos apply a change that includes
+ * this delta only if they have all of those ids.
  */
-export function buildingOn(ids: Id[], pen: Pen): Delta {
-  const run = take(pen, ids.length);
+export function buildingOn(ids: Id[], idSource: IdSource): Delta {
+  const run = take(idSource, ids.length);
   return { places: ids.map((id, i) => [idAfter(run[0], i), 1, id, false]), contents: [], moves: [], deleted: [run] };
 }
 
@@ -34,13 +38,13 @@ export class Draft {
   readonly deltas: Partial<Delta>[] = [];
   readonly acts: Act[] = [];
   readonly trace: Trace = [];
-  readonly #pen: Pen;
+  readonly #idSource: IdSource;
 
   constructor(
     readonly replica: Replica,
-    pen: Pen,
+    idSource: IdSource,
   ) {
-    this.#pen = pen;
+    this.#idSource = idSource;
   }
 
   /** Returns the id that shows before a position. */
@@ -58,14 +62,18 @@ export class Draft {
     }
   }
 
+  /** Inserts a string or one element directly behind an id, and returns the new ids. */
   insert(behind: Id, value: Json): Run {
-    const run = take(this.#pen, this.replica.isText ? countPoints(value as string) : 1);
+    const run = take(this.#idSource, this.replica.isText ? countPoints(value as string) : 1);
     this.acts.push({ kind: "insert", run });
     this.#apply({ places: [[...run, ...this.replica.behind(behind)]], contents: [[run[0], value]] });
     return run;
   }
 
-  /** Removes what is left of some characters or elements. A place stands for its element. */
+  /**
+   * Removes those characters or elements of a run that still show. The id of a place that an element was moved to stands for that
+   * element.
+   */
   remove(run: Run): void {
     const deleted: Run[] = [];
     for (const piece of this.replica.pieces(...run).map((place) => place.moved ?? place)) {
@@ -81,7 +89,7 @@ export class Draft {
   move(element: Id, behind: Id): Id {
     const piece = this.replica.piece(element);
     const deleted = (piece.moves ?? []).filter(({ block }) => block).map(({ id }): Run => [id, 1]);
-    const [to] = take(this.#pen, 1);
+    const [to] = take(this.#idSource, 1);
     this.acts.push({ kind: "move", from: this.replica.placeOf(piece).id, to });
     this.#apply({ places: [[to, 1, ...this.replica.behind(behind)]], moves: [[to, element]], deleted });
     return to;

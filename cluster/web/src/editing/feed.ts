@@ -1,3 +1,9 @@
+// The receiving half of an open text or list (document.ts). outbox.ts is the sending half. Deltas come from a silo over the socket, or
+// from the "node": the edge node in the browser, reached through this tab's offline store (offline/tab.ts). "The copy" is the
+// document's replica. The node "overtakes" the silos by first fetching all that they have at that moment.
+//
+// On a new connection a text sends a sketch (sketch.ts) of what it has, so that the silo sends only the rest.
+
 import { type MartinelliError, typed } from "../errors.js";
 import type { Tab } from "../offline/tab.js";
 import { requestFor, type Session, type Target } from "../protocol.js";
@@ -6,9 +12,10 @@ import { closed, type Socket } from "../socket.js";
 import type { Batch, Delta } from "./delta.js";
 import { Facts, narrowest } from "./sketch.js";
 
+/** In milliseconds. */
 const retryTime = 5000;
 
-/** The ways to a variable. */
+/** The two ways to one variable, the socket and the node. The feed and the outbox of a document share it. */
 export class Routes {
   #session: Session | undefined;
   /** Where the copy is from. */
@@ -34,10 +41,11 @@ export class Routes {
   }
 }
 
+/** The document, as its feed sees it. */
 export interface Reader {
   /** A whole state replaces the copy, unless `mayBeOlder`. */
   receive(batch: Batch, mayBeOlder: boolean): void;
-  /** Returns all that was received or saved, if a silo may send only what that lacks. */
+  /** Returns all deltas that were received or saved, for a sketch. With undefined, the silo must send its whole state. */
   known(): readonly Delta[] | undefined;
   fail(error: MartinelliError): void;
   /** Resolves when the node has answered the writes so far. */
@@ -47,12 +55,13 @@ export interface Reader {
 /**
  * Brings the deltas of a variable: from the offline node, or else from a silo.
  *
- * The page paints from the silo while the node loads. It then joins both, until the node has overtaken the silos.
+ * The page shows the silo's deltas while the node loads. It then joins the deltas of both, until the node has overtaken the silos.
  */
 export class Feed {
   readonly #routes: Routes;
   readonly #reader: Reader;
   readonly #life: AbortSignal;
+  /** The result of `#phaseNow` at the last restart. The feed restarts when that changes. */
   #phase = "";
   #stopSilo: (() => void) | undefined;
   /** It aborts at the next restart. */
@@ -85,13 +94,15 @@ export class Feed {
     if (this.#phase === "closed") {
       this.#reader.fail(closed());
     } else if (this.#phase === "running") {
-      // A state from before the answer to a repeated write would not tell whether that was refused since.
+      // Wait for the node's answers first. A state from before the answer to a repeated write would not tell whether that write
+      // was refused since.
       void this.#reader.stored().then(() => signal.aborted || this.#watchNode(signal, false));
     } else if (this.#phase === "unavailable" || this.#routes.source !== "node") {
       this.#watchSilo();
     }
   }
 
+  /** Returns the state of the node: "loading", "running", "unavailable" (also if the client has none) or "closed". */
   #phaseNow(): string {
     const { socket, tab } = this.#routes;
     const state = tab?.status.state ?? (socket.connection.status === "closed" ? "closed" : "unavailable");
@@ -99,10 +110,13 @@ export class Feed {
     return ["connecting", "online", "offline"].includes(state) ? "running" : state;
   }
 
-  /** `width` is that of the first sketch. With Infinity there is none, and the silo sends the whole state. */
+  /**
+   * Watches the deltas at a silo. `width` is that of the first sketch. With Infinity there is none, and the silo sends the whole
+   * state.
+   */
   #watchSilo(width = narrowest): void {
     const routes = this.#routes;
-    /** What the sketch stands for, until that is answered. Writes that are saved meanwhile may be missing in the answer. */
+    /** The facts that the sketch was made of, until the silo answers it. Writes that are saved meanwhile may be missing in the answer. */
     let sketched: Facts | undefined;
     this.#leaveSilo();
     this.#stopSilo = routes.socket.follow({
@@ -134,8 +148,8 @@ export class Feed {
 
   #siloFailed(error: MartinelliError): void {
     const { node, source } = this.#routes;
-    if (node && error.code !== "Denied") return; // It may still have what Silo.API does not serve.
-    // Other errors may pass, as in a rolling upgrade, and must not cost unsaved edits.
+    if (node && error.code !== "Denied") return; // The node may have a variable that Silo.API does not serve.
+    // Other errors may be temporary, as in a rolling upgrade, and must not cost unsaved edits.
     const isFinal = !source || ["Denied", "Deleted", "SessionChanged"].includes(error.code);
     const { signal } = this.#attempt;
     if (isFinal) this.#reader.fail(error);
@@ -147,6 +161,10 @@ export class Feed {
     this.#stopSilo = undefined;
   }
 
+  /**
+   * Watches the deltas at the node. If the copy is from a silo, the node must overtake first. While it cannot, a second watch with
+   * `mayBeOlder` brings what the node has meanwhile, and the document joins that.
+   */
   #watchNode(signal: AbortSignal, mayBeOlder: boolean): void {
     let overtake = this.#routes.source === "silo" && !mayBeOlder;
     const meanwhile = new AbortController();

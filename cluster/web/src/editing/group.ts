@@ -1,3 +1,6 @@
+// Lets edits of open texts and lists be part of a group: changes of a device that take effect all or none. `together` notes the group
+// in a module variable while its synchronous function runs. `Document.change` calls `joinGroup` for each edit, and so finds it.
+
 import type { Group, OfflineStore } from "../offline/types.js";
 import type { Change } from "../protocol.js";
 import type { Write } from "../variables.js";
@@ -6,7 +9,7 @@ import type { Routes } from "./feed.js";
 /** The group whose function runs now. */
 let open: { store: OfflineStore; group: Group; done: Promise<void> } | undefined;
 
-/** Is `client.offline.group`, and also takes in the edits that its function makes of open texts and lists. */
+/** Like `client.offline.group`, but the group also includes the edits that `make` makes of open texts and lists. */
 export function together(store: OfflineStore, make: (group: Group) => undefined): Promise<void> {
   if (open) throw new TypeError("Groups do not nest. Use the outer one");
   let settle!: (result: Promise<void>) => void;

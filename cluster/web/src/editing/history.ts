@@ -1,13 +1,20 @@
+// Undo and redo of one open text or list (document.ts). A step is a list of the acts that a Draft (draft.ts) has recorded. To revert a
+// step is to make a new change with the opposite acts, which becomes a step of the other stack.
+//
+// A deleted id never shows again, so undoing a removal inserts the content under new ids. Older steps still name the old ids, and
+// `#restored` and `#places` lead from those to the new ones. A Run is a range of consecutive ids. replica.ts explains places and
+// pieces.
+
 import { type Id, idAfter, parseId, type Run } from "./delta.js";
 import type { Act, Draft } from "./draft.js";
 import type { Piece } from "./order.js";
 import { unitsOf } from "./unicode.js";
 
 const mostSteps = 1000;
-/** For how many consecutive ids the history keeps one list of what it has restored. */
-const shelfLength = 256;
+/** `#restored` has one list, a bucket, for this many consecutive ids of a writer. */
+const bucketLength = 256;
 
-/** Characters or an element that undo has brought back under new ids. */
+/** Characters or an element that undo has brought back: `length` old ids from `counter` on now have the ids from `as` on. */
 interface Restored {
   counter: number;
   length: number;
@@ -17,12 +24,13 @@ interface Restored {
 /** Takes back the edits of one page, and leaves those of others. */
 export class History {
   readonly steps: Record<"undo" | "redo", Act[][]> = { undo: [], redo: [] };
-  /** By the shelves of the old ids. Earlier steps mean the new ids too. */
+  /** What undo has brought back, by the buckets of the old ids. An earlier step that names an old id applies to the new one too. */
   readonly #restored = new Map<string, Restored[]>();
-  /** The places that undo has brought elements back to, by the places that they stand for. */
+  /** For each place that undo has brought an element back to, the new place that stands for it. */
   readonly #places = new Map<Id, Id>();
   #mayMerge = false;
 
+  /** Adds the acts of an edit as a new step, or with `merge` to the last step. */
   record(acts: Act[], merge: boolean): void {
     if (acts.length === 0) return;
     const { undo, redo } = this.steps;
@@ -33,7 +41,7 @@ export class History {
     this.#mayMerge = true;
   }
 
-  /** Reverts the last step of which something is left. */
+  /** Reverts the last step that still has an effect. It drops the steps after that one. */
   revert(draft: Draft, way: "undo" | "redo"): void {
     this.#mayMerge = false;
     while (draft.acts.length === 0) {
@@ -48,7 +56,7 @@ export class History {
   /** Does what Go's `crdt.History` does: passages come back in the order of their ids, each directly before its old place. */
   #revertText(draft: Draft, step: Act[]): void {
     const { replica } = draft;
-    const inserted = step.flatMap((act) => (act.kind === "insert" ? this.#incarnations(act.run) : []));
+    const inserted = step.flatMap((act) => (act.kind === "insert" ? this.#withRestored(act.run) : []));
     const removals = step.filter((act) => act.kind === "remove");
     for (const run of [...inserted, ...removals.map(({ run }) => run)]) replica.pieces(...run); // No piece is cut after this.
     const own = new Set(inserted.flatMap((run) => replica.pieces(...run)));
@@ -74,10 +82,11 @@ export class History {
     for (const { first, behind, text } of passages) this.#remember(first, draft.insert(behind, text));
   }
 
+  /** Reverts one act on a list. */
   #revertAct(draft: Draft, act: Act): void {
     const { replica } = draft;
     if (act.kind === "insert") {
-      for (const run of this.#incarnations(act.run)) draft.remove(run);
+      for (const run of this.#withRestored(act.run)) draft.remove(run);
     } else if (act.kind === "remove") {
       const wasRefused = replica.pieces(...act.run).some(({ isDeleted }) => !isDeleted);
       if (wasRefused || !replica.piece(act.place).block) return;
@@ -93,18 +102,18 @@ export class History {
   }
 
   #remember(old: Id, [first, size]: Run): void {
-    for (const { shelf, counter, length, offset } of shelvesOf([old, size])) {
-      if (!this.#restored.has(shelf)) this.#restored.set(shelf, []);
-      this.#restored.get(shelf)?.push({ counter, length, as: idAfter(first, offset) });
+    for (const { bucket, counter, length, offset } of bucketsOf([old, size])) {
+      if (!this.#restored.has(bucket)) this.#restored.set(bucket, []);
+      this.#restored.get(bucket)?.push({ counter, length, as: idAfter(first, offset) });
     }
   }
 
-  /** Returns a run, and all that has been restored of it. */
-  #incarnations(run: Run): Run[] {
+  /** Returns a run, and all runs under which its ids have been restored, also repeatedly. */
+  #withRestored(run: Run): Run[] {
     const all = [run];
     for (const next of all) {
-      for (const part of shelvesOf(next)) {
-        for (const { counter, length, as } of this.#restored.get(part.shelf) ?? []) {
+      for (const part of bucketsOf(next)) {
+        for (const { counter, length, as } of this.#restored.get(part.bucket) ?? []) {
           const [from, to] = [Math.max(part.counter, counter), Math.min(part.counter + part.length, counter + length)];
           if (from < to) all.push([idAfter(as, from - counter), to - from]);
         }
@@ -114,11 +123,11 @@ export class History {
   }
 }
 
-/** Cuts a run where shelves end. */
-function* shelvesOf([id, size]: Run) {
+/** Cuts a run where buckets end. */
+function* bucketsOf([id, size]: Run) {
   const [writer, first] = parseId(id);
   for (let counter = first, length; counter < first + size; counter += length) {
-    length = Math.min(first + size - counter, shelfLength - (counter % shelfLength));
-    yield { shelf: `${writer}.${Math.floor(counter / shelfLength)}`, counter, length, offset: counter - first };
+    length = Math.min(first + size - counter, bucketLength - (counter % bucketLength));
+    yield { bucket: `${writer}.${Math.floor(counter / bucketLength)}`, counter, length, offset: counter - first };
   }
 }

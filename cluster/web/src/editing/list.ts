@@ -1,3 +1,6 @@
+// The handles of open lists. They check indexes, encode and decode elements, and make each edit through `Shared.change` (shared.ts).
+// The state is in the Document (document.ts), which all handles of the variable share.
+
 import type { Client } from "../client.js";
 import type { Codec, Json } from "../codec.js";
 import type { ListRef, MovableListRef } from "../sequences.js";
@@ -16,6 +19,7 @@ export interface Item<E> {
 /** An open list. An index outside it throws a RangeError. */
 export class SharedList<E> extends Shared<readonly E[]> {
   readonly #codec: Codec<E>;
+  /** The items of the last value, by id. An unchanged element keeps its item, and is not decoded again. */
   #known = new Map<string, { element: Element; item: Item<E> }>();
   readonly #items = this.cached((contents) => {
     const all = (contents as Element[]).map((element) => {

@@ -1,3 +1,7 @@
+// The data structures of a Replica (replica.ts). The ids of a text or a list form a tree, and a Piece is a node of it that stands for
+// consecutive ids. Order keeps the same pieces as a flat sequence, deleted ones too, to convert between positions and pieces. A
+// "width" is a visible length, in UTF-16 units or elements. The "place" of an id is its parent and side in the tree.
+
 import type { Json } from "../codec.js";
 import type { Id } from "./delta.js";
 
@@ -14,7 +18,10 @@ export function widthOf(content: Content | undefined): number {
   return typeof content === "object" ? 1 : (content?.length ?? 0);
 }
 
-/** Consecutive ids of which the same is known. Only the first has left children, and only the last has other right children. */
+/**
+ * Consecutive ids of one writer that are all in the same state. Each is the right child of the one before. Only the first has left
+ * children, and only the last has other right children.
+ */
 export class Piece {
   /** It is undefined until the place has arrived. */
   parent: Id | undefined;
@@ -27,8 +34,9 @@ export class Piece {
   moved: Piece | undefined;
   /** The places that this element was moved to. */
   moves: Piece[] | undefined;
+  /** What is visible at this piece. The content of a moved element shows at the piece that it was moved to. */
   shown: Content | undefined;
-  /** A piece has one as soon as its parents reach the root. */
+  /** Its block of the Order. A piece has one as soon as all its ancestors up to the root have arrived. */
   block: Block | undefined;
 
   constructor(
@@ -56,6 +64,7 @@ export class Piece {
   }
 }
 
+/** Neighbouring pieces, with the sum of their widths. It has nothing to do with an atomic block. */
 interface Block {
   pieces: Piece[];
   width: number;
@@ -93,6 +102,7 @@ export class Order {
     piece.block?.pieces.splice(piece.block.pieces.indexOf(piece), 1);
   }
 
+  /** Sets what a piece shows, and updates the widths. */
   show(piece: Piece, content: Content | undefined): void {
     const growth = widthOf(content) - widthOf(piece.shown);
     (piece.block as Block).width += growth;

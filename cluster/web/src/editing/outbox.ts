@@ -1,46 +1,57 @@
+// The sending half of an open text or list (document.ts). feed.ts is the receiving half. A write goes to the "node" (the edge node in
+// the browser) if that runs, and otherwise "directly" to a silo. It stays in `writes` until it is saved or refused.
+//
+// "The copy" is the document's replica, and a "seed" is the secret that lets the page use its ids. A write "builds on" the ids that it
+// inserts beside, moves or deletes. It is an "orphan" if the copy has lost those, as after a refusal. A deletion, an undo or a redo
+// that is too large is sent in parts: the insertions first, and the deletions when those are saved.
+
 import { isTransient, MartinelliError, typed } from "../errors.js";
 import { writeOf } from "../protocol.js";
 import { backoff, sleep } from "../retry.js";
 import { type Delta, inPieces, merged, sizeOf } from "./delta.js";
-import { buildingOn, type Pen } from "./draft.js";
+import { buildingOn, type IdSource } from "./draft.js";
 import type { Routes } from "./feed.js";
 
 /** A change of this page that is not saved yet. */
 export interface Write {
   readonly change: { seed: string; delta: Delta };
-  readonly pen: Pen;
-  /** Silos refuse its seed. So it waits for a node that lags. */
+  readonly idSource: IdSource;
+  /** Its seed is the one for friends, which silos refuse. So the write waits for the node, even if that lags. */
   readonly needsNode: boolean;
-  /** It goes as several changes if it is too large for one. All of those share this list of them. */
+  /** It is set if the change may be divided. All parts of one change share this list of them. */
   readonly parts?: Write[];
   /** It deletes, and waits until the parts that insert are saved. */
   isHeld?: boolean;
-  /** It is sent with a part that deletes. So the silos refuse that if they refuse an insertion which the node has stored. */
+  /**
+   * A part that deletes is sent with this delta, which depends on the insertions of the same change. If the silos refuse an insertion
+   * that the node has stored, they then refuse the deletion too.
+   */
   condition?: Delta;
   /** It waits for a silo, and not for the node. */
   isDirect?: boolean;
   /** A try has ended without an answer. */
   inDoubt?: boolean;
-  /** Since when the silos lack what it builds on. */
+  /** Since when the write is an orphan. */
   orphaned?: number | undefined;
 }
 
+/** The document, as its outbox sees it. */
 export interface Author {
   /** Says whether the copy has all that a delta builds on. */
   supports(delta: Delta): boolean;
   saved(writes: Write[]): void;
   refused(writes: Write[], error: MartinelliError): void;
-  /** The silos keep putting a write off. They may have lost what it builds on. */
+  /** The silos keep answering "Unavailable". They may have lost what the write builds on. */
   stuck(): void;
 }
 
-/** The characters of JSON up to which waiting writes leave as one. */
+/** Waiting writes are sent as one request up to this many characters of JSON. */
 const largestBatch = 64 << 10;
-/** The size from which a divisible write is not even tried. A character takes up to 3 bytes, and limits are usually 1 MiB. */
+/** Above this size a divisible write is divided without trying it whole. A character takes up to 3 bytes, and limits are usually 1 MiB. */
 const largestWhole = 300 << 10;
 /** For how many milliseconds a saved write is sent again if the next replica lacks it. */
 const repairTime = 5 * 60_000;
-/** For how many milliseconds a write waits for what it builds on. */
+/** For how many milliseconds an orphan waits for what it builds on, while the client is online. It is then refused. */
 const orphanTime = 30_000;
 
 /**
@@ -52,12 +63,15 @@ export class Outbox {
   readonly #routes: Routes;
   readonly #author: Author;
   readonly #life: AbortSignal;
-  /** What a replica has confirmed lately. It may die before the others have it. */
+  /** The writes that a silo has confirmed within `repairTime`. That silo may die before the other replicas have them. */
   #recent: { write: Write; time: number }[] = [];
   #isSending = false;
-  /** The node has no copy. It would store an insertion ahead of the waiting write that this builds on. */
+  /**
+   * The node has no copy of the variable. It gets no writes while others wait for a silo: it would store an insertion ahead of the
+   * waiting write that the insertion builds on.
+   */
   #lacksCopy = false;
-  /** A refused batch is halved until one write is found to be the cause. */
+  /** The limit of writes in a batch. It is halved after a refusal, until one write is found to be the cause. */
   #mostWrites = Infinity;
   writes = new Set<Write>();
   /** Resolves when the node has answered the writes so far. */
@@ -69,11 +83,12 @@ export class Outbox {
     this.#life = life;
   }
 
-  /** The node, if it gets the next write. */
+  /** The node, if the next write goes there. It is undefined if the write must queue behind those that wait for a silo. */
   get node(): Routes["node"] {
     return this.#isSending && (this.#routes.source !== "node" || this.#lacksCopy) ? undefined : this.#routes.node;
   }
 
+  /** Adds a write, and sends it to the node or to a silo. */
   add(write: Write): void {
     const { node } = this;
     const { target } = this.#routes;
@@ -99,7 +114,7 @@ export class Outbox {
     );
   }
 
-  /** Adds a deletion, an undo or a redo. The user cannot make those in parts. */
+  /** Adds a deletion, an undo or a redo. It is divided if it is too large, because the user cannot make it in smaller steps. */
   addDivisible(write: Write): void {
     const { delta } = write.change;
     this.#addParts(partsOf(write, sizeOf(delta) > largestWhole ? inPieces(delta, largestBatch) : [delta]));
@@ -139,7 +154,7 @@ export class Outbox {
     return [...this.writes].filter(({ isDirect }) => isDirect);
   }
 
-  /** Takes back writes, and with each its other parts that are not with the node. */
+  /** Takes back writes, and those other parts of their changes that have not been given to the node. */
   refuse(writes: Write[], error: MartinelliError): void {
     const unsent = writes.flatMap(({ parts = [] }) => parts.filter(({ isHeld, isDirect }) => isHeld === true || isDirect));
     const open = [...writes, ...unsent].filter((write) => this.writes.delete(write));
@@ -175,7 +190,7 @@ export class Outbox {
     if (open.some(inserts)) return;
     const inserted = new Set(parts.flatMap(({ change }) => change.delta.places.slice(0, 1).map(([id]) => id)));
     for (const part of open.filter(({ isHeld }) => isHeld)) {
-      if (inserted.size > 0) part.condition = buildingOn([...inserted], part.pen);
+      if (inserted.size > 0) part.condition = buildingOn([...inserted], part.idSource);
       this.add(Object.assign(part, { isHeld: false }));
     }
   }
@@ -200,6 +215,7 @@ export class Outbox {
     if (!this.#isSending) void this.#sendAll();
   }
 
+  /** Sends batches to a silo until no direct write is left. Only one such loop runs at a time. */
   async #sendAll(): Promise<void> {
     this.#isSending = true;
     for (let failures = 0, putOff = 0; this.direct().length > 0 && !this.#life.aborted;) {
@@ -229,7 +245,7 @@ export class Outbox {
     return this.direct().filter((write) => !this.#isSupported(write));
   }
 
-  /** Returns the error after which to try again. */
+  /** Sends one batch. It returns an error if the caller should pause before the next try. */
   async #sendBatch(): Promise<MartinelliError | undefined> {
     const batch = this.#nextBatch();
     if (!batch[0]) return orphaned();
@@ -250,7 +266,7 @@ export class Outbox {
     }
     this.#forgetOld();
     for (const write of batch) this.#recent.push({ write, time: Date.now() });
-    this.#mostWrites++; // There may be no such write.
+    this.#mostWrites++; // The limit grows again, because no single write may have caused the refusal.
     this.#save(batch);
     return undefined;
   }
@@ -274,8 +290,8 @@ function changeOf(seed: string, writes: Write[]): Write["change"] {
 }
 
 /** Makes a write of each piece, and adds those to the parts of the change. */
-function partsOf({ change: { seed }, pen, needsNode, inDoubt = false, parts = [] }: Write, pieces: Delta[]): Write[] {
-  const added = pieces.map((delta) => ({ change: { seed, delta }, pen, needsNode, inDoubt, parts }));
+function partsOf({ change: { seed }, idSource, needsNode, inDoubt = false, parts = [] }: Write, pieces: Delta[]): Write[] {
+  const added = pieces.map((delta) => ({ change: { seed, delta }, idSource, needsNode, inDoubt, parts }));
   parts.push(...added);
   return added;
 }

@@ -1,3 +1,7 @@
+// The entry point `@martinelli/client/editing/react`: hooks that keep a text or a list open while a component is mounted. A "handle"
+// is the SharedText or SharedList that `openText` or `openList` returns. `useOpen` manages its life, and `useProperty` renders again
+// when one of its properties changes.
+
 "use client";
 
 import { useCallback, useEffect, useRef, useState, useSyncExternalStore } from "react";
@@ -12,7 +16,7 @@ import { type Item, openList, type SharedList, type SharedMovableList } from "./
 import type { OpenOptions, Shared } from "./shared.js";
 import { openText, type SharedText } from "./text.js";
 
-/** The functions of the last render count. Without `onError`, an error goes to the nearest error boundary. */
+/** The callbacks of the latest render are used. Without `onError`, an error goes to the nearest error boundary. */
 export type HookOptions<V> = Omit<OpenOptions<V>, "signal">;
 
 /** Keeps a text or a list open while the component is mounted. It opens it anew for another login. */

@@ -1,10 +1,16 @@
+// The CRDT of an open text or list. The Document (document.ts) joins received deltas into it, and a Draft (draft.ts) local edits.
+//
+// Each code point or element has an id (delta.ts). Its "place" is its parent and side in a tree. Consecutive ids are stored as one
+// Piece (order.ts), which is cut when a delta names a part of it. A piece enters the Order, the flat sequence that gives positions,
+// once all its ancestors have arrived. To move an element is to make a new place that points to it.
+
 import type { Json } from "../codec.js";
 import type { Splice } from "../sequences.js";
 import { type Delta, type Id, idAfter, merged, parseId, type Run } from "./delta.js";
 import { type Content, Order, Piece, widthOf } from "./order.js";
 import { countPoints, unitsOf } from "./unicode.js";
 
-/** Splices, to be made one after another. `end` is the position behind what one inserts. */
+/** How the visible value has changed: splices, to be made one after another. `end` is the position behind what a splice inserts. */
 export type Trace = (Splice<Content[]> & { end: number })[];
 
 /** Bounds the code points that finding a position in a piece has to count. */
@@ -27,6 +33,7 @@ export class Replica {
 
   constructor(readonly isText: boolean) {}
 
+  /** Merges a delta, and appends the visible changes to `trace`. It first updates the tree, and then what the touched pieces show. */
   join({ places = [], contents = [], moves = [], deleted = [] }: Partial<Delta>, trace?: Trace): void {
     for (const place of places) this.#place(...place);
     for (const run of deleted) this.#delete(run);
@@ -63,7 +70,7 @@ export class Replica {
     return this.pieces(id, 1)[0] as Piece;
   }
 
-  /** Returns where an element shows: at the greatest place that it was moved to, or else at its first. */
+  /** Returns where an element shows: at the place with the greatest id that it was moved to, or else at its own. */
   placeOf(element: Piece): Piece {
     const places = element.moves?.filter(({ block, isDeleted }) => block && !isDeleted) ?? [];
     return places.reduce((a, b) => (a.precedes(b) ? b : a), places[0] ?? element);
@@ -110,13 +117,14 @@ export class Replica {
     return hasPlaces && deleted.every((run) => this.pieces(...run).every(({ isDeleted }) => isDeleted));
   }
 
-  /** Says whether all is here that a delta builds on. */
+  /** Says whether all ids that a delta inserts beside, moves or deletes are in the order. */
   supports({ places, moves, deleted }: Delta): boolean {
     const needed = [...places.map(([, , parent]) => parent), ...moves.map(([, element]) => element)];
     const hasNeeded = needed.every((id) => this.positionOf(id, true) !== undefined);
     return hasNeeded && deleted.every((run) => this.pieces(...run).every(({ block }) => block));
   }
 
+  /** Returns the whole state as one delta. */
   state(): Delta {
     const state = merged([]);
     for (const { id, length, parent, isLeft, content, moved, isDeleted } of [...this.#writers.values()].flat()) {
@@ -162,7 +170,7 @@ export class Replica {
     return all;
   }
 
-  /** Splits the piece that goes on at a counter. It returns the index of the first piece from there on. */
+  /** Splits the piece that spans a counter, so that a piece begins there. It returns the index of the first piece from that counter on. */
   #cut(all: Piece[], counter: number): number {
     const index = search(all, counter);
     const head = all[index];
@@ -200,7 +208,7 @@ export class Replica {
     all.splice(index, 1);
   }
 
-  /** Returns the piece that begins or ends with an id. */
+  /** Returns the piece that begins with an id, or that ends with it. It cuts a piece if it must. */
   #edge(id: Id, begins: boolean): Piece {
     const [writer, counter] = parseId(id);
     const all = this.#piecesOf(writer);
@@ -210,7 +218,7 @@ export class Replica {
   }
 
   #place(first: Id, length: number, parent: Id, isLeft: boolean): void {
-    this.#edge(parent, isLeft); // It must not cut one of the pieces later.
+    this.#edge(parent, isLeft); // Cut at the parent now, so that the loop cuts none of the pieces that it goes through.
     for (const piece of this.pieces(first, length)) {
       this.#touched.add(piece);
       if (piece.parent === undefined) this.#adopt(this.#edge(parent, isLeft), Object.assign(piece, { parent, isLeft }));
@@ -219,6 +227,7 @@ export class Replica {
     }
   }
 
+  /** Links a child among its siblings, and puts it into the order if its parent is there. */
   #adopt(parent: Piece, child: Piece): void {
     const siblings = child.isLeft ? parent.lefts : parent.rights;
     const index = siblings.findLastIndex((sibling) => sibling.precedes(child)) + 1;
@@ -230,7 +239,7 @@ export class Replica {
     else this.#enter(child, before ? outermost(before, "rights") : parent, "after");
   }
 
-  /** Puts a piece into the order, with all that has waited for it. */
+  /** Puts a piece into the order, with all its descendants that have arrived before it. */
   #enter(top: Piece, neighbor: Piece, side: "before" | "after"): void {
     this.order.insert(top, neighbor, side);
     const entered = [top];
@@ -262,7 +271,7 @@ export class Replica {
     }
   }
 
-  /** The last content counts. Go may have rounded an element of this page. */
+  /** Sets the content of a piece. The last content counts: Go may send an element of this page back with rounded values. */
   #fill(piece: Piece, content: Content): void {
     if (piece.isDeleted) return;
     if (piece.moved) this.isContradicted = true;
@@ -281,6 +290,7 @@ export class Replica {
     this.#touched.add(place);
   }
 
+  /** Shows the content of a piece at its present place, and at no other. */
   #refresh(piece: Piece, trace: Trace | undefined): void {
     if (piece.moved) return; // A place is no element.
     const place = this.placeOf(piece);

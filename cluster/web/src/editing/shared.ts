@@ -1,3 +1,7 @@
+// The base of SharedText (text.ts) and SharedList (list.ts). These are "handles": each `openText` or `openList` returns a new one,
+// with its own callbacks and its own `close`. The state is in the Document (document.ts), which all handles of one variable in one
+// client share. A closed handle keeps listening until the document's edits are saved, so that it can still report a refusal.
+
 import { type Client, socketKey } from "../client.js";
 import type { Json } from "../codec.js";
 import { MartinelliError } from "../errors.js";
@@ -40,7 +44,7 @@ export type Cursor = string;
 
 const documents = /* @__PURE__ */ new WeakMap<Client, Map<string, Document>>();
 
-/** All handles of a client share one document for each variable. */
+/** Returns the client's document of a variable, and creates it if there is none. */
 export function documentOf(client: Client, target: Target, isText: boolean): Document {
   const all = documents.get(client) ?? new Map<string, Document>();
   documents.set(client, all);

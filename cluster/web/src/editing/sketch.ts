@@ -1,4 +1,8 @@
-// Tells a silo what a page has of a text. The Go side is in cluster/internal/front/text.go, and doc.go beside it has the format.
+// Lets a page resume a text on a new connection without downloading it again. feed.ts sends the silo a "sketch" of what the page has,
+// and the silo answers with what is missing. The Go side is cluster/internal/front/text.go, and doc.go beside it has the format.
+//
+// The state is written as "facts": short strings, each about the places, the characters or the deletion of consecutive ids. The sketch
+// is an invertible Bloom lookup table of their hashes, from which the silo can decode a small difference to its own facts.
 import { type Delta, type Id, parseId } from "./delta.js";
 
 /** The cells in a row of the first sketch. That is enough for about fifty edits in different places. */
@@ -9,6 +13,7 @@ const rows = 3;
 /** No fact has characters on both sides of a multiple of this. */
 const factLength = 64;
 
+/** The counters from `from` up to `end` of one writer. A span of places also has the parent and the side of its first id. */
 interface Span {
   from: number;
   end: number;
@@ -16,10 +21,11 @@ interface Span {
   isLeft?: boolean;
 }
 
+/** What is known of the ids of one writer. */
 interface Writer {
   places: Span[];
   deleted: Span[];
-  /** By the counter divided by `factLength`, and by the rest. */
+  /** The key is the counter divided by `factLength`, and the index is the remainder. */
   characters: Map<number, string[]>;
 }
 
@@ -129,7 +135,7 @@ export class Facts {
   }
 }
 
-/** Sorts spans, and joins those that overlap or go on. */
+/** Sorts spans, and joins those that overlap. It joins adjacent spans if `goesOn` accepts the second. */
 function joined(spans: Span[], goesOn: (span: Span) => boolean): Span[] {
   const all: Span[] = [];
   for (const span of spans.sort((a, b) => a.from - b.from)) {

@@ -1,3 +1,6 @@
+// The handle of an open text. It checks positions, and makes each edit through `Shared.change` (shared.ts). The state is in the
+// Document (document.ts), which all handles of the variable share.
+
 import type { Client } from "../client.js";
 import type { Json } from "../codec.js";
 import type { Splice, TextRef } from "../sequences.js";

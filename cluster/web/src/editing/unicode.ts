@@ -1,6 +1,7 @@
-// Ids count code points, and pages count UTF-16 units.
+// Conversions between code points and UTF-16 units. A text has one id for each code point, but JavaScript's positions count units.
 import type { Splice } from "../sequences.js";
 
+/** Says whether a position is between the two halves of a surrogate pair. */
 export function splitsPair(text: string, at: number): boolean {
   return (text.codePointAt(at - 1) ?? 0) > 0xffff;
 }
@@ -11,14 +12,14 @@ export function countPoints(text: string): number {
   return points;
 }
 
-/** Returns the units of the first code points. */
+/** Returns how many units the first `points` code points of a text take. */
 export function unitsOf(text: string, points: number): number {
   let at = 0;
   for (let n = 0; n < points; n++) at += splitsPair(text, at + 1) ? 2 : 1;
   return at;
 }
 
-/** Replaces halves of pairs. The length stays. */
+/** Replaces each lone surrogate by U+FFFD. The length stays. */
 export function wellFormed(text: string): string {
   return text.replace(/\p{Surrogate}/gu, "\ufffd");
 }

@@ -1,4 +1,6 @@
-// Files go by HTTP, also with a client that has a socket. Nothing here is tried again: a file may be large.
+// The entry point `@martinelli/client/files`: upload, download and removal of the files that silos store. They go by HTTP, also with a
+// client that has a socket. Nothing here is tried again, because a file may be large. After a failure of the connection the next
+// request takes the client's next address. An error's "fate" says whether the request took effect: see errors.ts.
 import { type HttpClient, settingsKey } from "../calls.js";
 import { badResponse, disconnected, type Fate, MartinelliError } from "../errors.js";
 import { addressesOf, errorOf, type HttpOptions, isRelative, noHost, tokenOf } from "../http.js";

@@ -1,3 +1,5 @@
+// Uploads with progress, for files/index.ts.
+
 import { notify } from "../errors.js";
 import { onAbort } from "../retry.js";
 
@@ -7,7 +9,7 @@ export interface Progress {
   readonly total: number;
 }
 
-/** Makes a PUT as `fetch` would, which reports no progress. */
+/** Makes a PUT, and returns a Response as `fetch` would. It uses XMLHttpRequest, because `fetch` reports no progress. */
 export async function sendWithProgress(
   url: string,
   headers: Headers,

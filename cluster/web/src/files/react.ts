@@ -1,3 +1,6 @@
+// The entry point `@martinelli/client/files/react`. A download needs the client's token, which `<img src>` cannot send. So the hook
+// downloads the file, and returns the address of a blob.
+
 "use client";
 
 import { useEffect, useState } from "react";

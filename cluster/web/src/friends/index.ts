@@ -1,3 +1,7 @@
+// The entry point `@martinelli/client/friends`. Friends are other users whose browsers exchange changes with this one directly, by
+// WebRTC. Two browsers connect in a "meeting": one makes an invitation, and the users pass its text, and the reply, to each other. The
+// edge node in the browser does the work. These functions only send it requests through the offline store (offline/tab.ts).
+
 import { ownPrefix } from "../offline/messages.js";
 import { Tab } from "../offline/tab.js";
 import type { OfflineStore } from "../offline/types.js";

@@ -1,7 +1,13 @@
+// The tab's half of WebRTC for the offline node. The node runs in a worker, where there is no RTCPeerConnection. So it uses a stand-in
+// (offline/rtc.ts), which sends orders through a MessagePort. This code carries them out, and reports results and events.
+
 import type { Order, Relay, Report } from "../offline/rtc.js";
 import { onAbort } from "../retry.js";
 
-/** The node has up to 2 MiB under way. More piles up only if the other side confirms what it has not read. */
+/**
+ * The limit of bytes that wait to be sent. The node has up to 2 MiB unconfirmed, so more piles up only if the other side confirms what
+ * it has not read.
+ */
 const mostBuffered = 8 << 20;
 
 /** Runs one connection of WebRTC for a worker, which has none itself. The Vite plugin passes this to `offline`. */

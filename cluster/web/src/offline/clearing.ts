@@ -1,11 +1,19 @@
+// A browser may delete ("clear") the offline database while the node runs. That node then has its pending changes only in memory, and
+// stays until the silos have them, if it can (host.ts). The next node begins with a new database. Each Tab (tab.ts) passes all
+// statuses of the node to a Clearing, which counts the changes that were lost in this way.
+
 import { MartinelliError } from "../errors.js";
 import { sleep } from "../retry.js";
 import { cleared, type NodeStatus } from "./messages.js";
 
-/** What a tab knows of deletions of its database. It goes by the statuses, since a host may end without a word. */
+/**
+ * What a tab knows of deletions of its database. It goes by the statuses, because the worker that runs the node may end without
+ * notice.
+ */
 export class Clearing {
   /** The last status, if its node has no database. */
   #status: NodeStatus | undefined;
+  /** How often a node with a database has followed one without. */
   #recoveries = 0;
   #lost = 0;
   /** The loss with which a flush has failed. */
@@ -17,14 +25,14 @@ export class Clearing {
     const last = this.#status;
     this.#status = status.storage?.name === cleared ? status : undefined;
     if (!last || this.#status) return;
-    this.#recoveries++; // No node gets its database back, so this is the next.
+    this.#recoveries++; // A node never gets its database back, so this status is from a new node.
     if (last.pending === 0) return;
     this.#lost += last.pending;
     const message = `The browser has deleted the database, and the silos have not confirmed ${this.#lost} of its changes. Make again what is missing`;
     this.loss = new MartinelliError({ code: "Lost", message, fate: "unknown", data: { changes: this.#lost } });
   }
 
-  /** Sleeps, and begins again if there was no database for some of the time. */
+  /** Like `sleep`, but it starts over if there was no database for some of the time. So a write does not time out for lack of one. */
   readonly sleep: typeof sleep = async (time, signal) => {
     let before;
     do {
@@ -33,7 +41,7 @@ export class Clearing {
     } while (!signal.aborted && (this.#status || this.#recoveries !== before));
   };
 
-  /** Waits for a flush, and fails if there is a loss that none had reported when it began. */
+  /** Waits for a flush. It then throws the loss, unless an earlier flush had reported that loss before this one began. */
   async check(flush: Promise<void>): Promise<void> {
     const reported = this.#reported;
     await flush;

@@ -1,3 +1,5 @@
+// Tells `offline()` (index.ts) where the files of the node are: the WebAssembly program of the edge node, and Go's loader.
+
 import type { Relay } from "./rtc.js";
 
 /** The addresses of what `wasmc -worker` has written. */
@@ -12,5 +14,5 @@ export interface NodeFiles {
   relay?: Relay | undefined;
 }
 
-/** The Vite plugin replaces this module. */
+/** The default of the option `node`. The Vite plugin (vite/index.ts) replaces this module by one that names the files it has built. */
 export const built = undefined as NodeFiles | undefined;

@@ -1,9 +1,17 @@
+// The "host" is the one worker, among those of all tabs of a user, that has the database open and runs the node (the edge node in
+// WebAssembly, see program.ts). worker.ts elects it, creates a Host, and passes it the tabs' requests (messages.ts). Each request
+// becomes a Task. For a watch, the node signals each change, and the host then reads the value and sends it to the tabs.
+//
+// When a host ends, the tabs repeat their open requests at the next one. The node stores a "receipt" for each tab, the number of its
+// last write, so a repeated write is not made twice. A host is "spent" when it should close and make way for the next.
+
 import type { Json } from "../codec.js";
 import { queryMethod, type Target } from "../protocol.js";
 import { either, sleep } from "../retry.js";
 import { type Ask, cleared, type FromHost, idOf, type NodeStatus, ownPrefix, type ToHost } from "./messages.js";
 import { type EdgeNode, problemOf } from "./program.js";
 
+/** An open request of a tab. */
 interface Task {
   id: string;
   tab: string;
@@ -14,18 +22,22 @@ interface Task {
   page?: string | undefined;
 }
 
-/** The codes after which a watch waits for a silo. */
-const passing = new Set(["NotHeld", "Offline", "Unavailable", "Overloaded", "OverQuota", "Unknown"]);
+/** The error codes that do not end a watch. It waits for a silo instead. */
+const temporaryCodes = new Set(["NotHeld", "Offline", "Unavailable", "Overloaded", "OverQuota", "Unknown"]);
 
-/** The milliseconds for which a request may wait for a silo while it has the turn. */
-const turnTime = 5000;
+/** The milliseconds for which a write or a read in `#queue` may wait for a silo. It holds up all tabs meanwhile. */
+const queuedTaskTime = 5000;
 /** The same for taking from a bounded counter, which holds up only its own tab. */
 const takeTime = 30_000;
 const retryTime = 1000;
-/** For how many milliseconds a node without a database waits for a silo that answers, and takes no change. The tabs then report a loss. */
+/**
+ * For how many milliseconds a node without a database waits for a silo that answers, but accepts none of its changes. The tabs then
+ * report a loss.
+ */
 const rescueTime = 20_000;
 
-function named({ kind, name, key, page, local, query }: Target): Record<string, Json> {
+/** Returns the fields by which a request to the node names a target. */
+function requestFields({ kind, name, key, page, local, query }: Target): Record<string, Json> {
   const source = key === undefined ? { name } : { name, [kind === "variable" ? "key" : "group"]: key };
   const fields = query ? { ...source, method: queryMethod, body: query } : source;
   return local ? { ...fields, local, size: page?.limit ?? null, after: page?.after ?? null } : fields;
@@ -34,7 +46,7 @@ function named({ kind, name, key, page, local, query }: Target): Record<string, 
 /**
  * Serves an open node to all tabs.
  *
- * Writes and the sending of values take turns. So the order of messages tells a tab whether a value contains its write.
+ * Writes and the sending of values run one at a time. So the order of messages tells a tab whether a value contains its write.
  */
 export class Host {
   readonly #node: EdgeNode;
@@ -43,12 +55,13 @@ export class Host {
   readonly #life = new AbortController();
   readonly #tabs = new Set<string>();
   readonly #tasks = new Map<string, Task>();
-  /** The watches of which the node has a copy, and those of them that are due a value. */
+  /** The watches whose target the node has a copy of. `#due` has those of them that must be sent a new value. */
   readonly #watches = new Map<Task, Target>();
   readonly #due = new Map<Task, Target>();
   /** They wake the watches that wait for a copy. */
   readonly #sleepers = new Set<() => void>();
-  #turn: Promise<unknown> = Promise.resolve();
+  /** The end of the chain of promises in which writes and the sending of values run. */
+  #queue: Promise<unknown> = Promise.resolve();
   #isPublishing = false;
   #isConnecting = true;
   #openWrites = 0;
@@ -66,7 +79,7 @@ export class Host {
   }
 
   async start(): Promise<void> {
-    for (const tab of JSON.parse(await this.#node({ op: "tabs" })) as string[]) this.#meet(tab);
+    for (const tab of JSON.parse(await this.#node({ op: "tabs" })) as string[]) this.#trackTab(tab);
     const changed = () => queueMicrotask(() => void this.#tellStatus());
     this.#node({ op: "follow", name: `${ownPrefix}status` }, this.#life.signal, changed).catch(() => undefined);
     void this.#node({ op: "connect" }).then(() => {
@@ -85,7 +98,7 @@ export class Host {
     this.#life.abort();
     clearTimeout(this.#rescue);
     for (const task of this.#tasks.values()) this.#drop(task);
-    await this.#turn;
+    await this.#queue;
     await this.#node({ op: "close" });
   }
 
@@ -97,18 +110,19 @@ export class Host {
     }
     const task = { id: message.id, tab: message.tab, life: new AbortController() };
     this.#tasks.set(task.id, task);
-    this.#meet(task.tab);
+    this.#trackTab(task.tab);
     this.#serve(task, message.ask).catch((error: unknown) => this.#end(task, { problem: problemOf(error) }));
   }
 
-  #meet(tab: string): void {
+  /** Arranges that the tasks and the receipt of a tab are deleted when the tab ends. */
+  #trackTab(tab: string): void {
     if (this.#tabs.has(tab)) return;
     this.#tabs.add(tab);
     this.#onGone(tab, () => {
       this.#tabs.delete(tab);
       for (const task of this.#tasks.values()) if (task.tab === tab) this.#drop(task);
       // If this fails, the next host deletes the tab's receipt.
-      this.#inTurn(() => this.#node({ op: "forget", once: tab })).catch(() => undefined);
+      this.#enqueue(() => this.#node({ op: "forget", once: tab })).catch(() => undefined);
     });
   }
 
@@ -129,9 +143,9 @@ export class Host {
     if (outcome.problem?.name !== cleared) this.#post({ type: "end", id: task.id, ...outcome });
   }
 
-  #inTurn<T>(act: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(act);
-    this.#turn = result.catch(() => undefined);
+  #enqueue<T>(act: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(act);
+    this.#queue = result.catch(() => undefined);
     return result;
   }
 
@@ -139,19 +153,19 @@ export class Host {
     const { signal } = task.life;
     if (ask.op === "watch") return this.#watch(task, ask.target, ask.overtake);
     if (ask.op === "write") {
-      // A take waits for a silo. Tabs do not predict it, so it needs no turn.
+      // A take waits for a silo. Tabs do not predict it, so it can run outside the queue.
       const isTake = ask.edits.every(({ change }) => change.take !== undefined);
       this.#openWrites++;
-      return (isTake ? this.#write(task, ask, takeTime) : this.#inTurn(() => this.#write(task, ask, turnTime))).finally(() => {
+      return (isTake ? this.#write(task, ask, takeTime) : this.#enqueue(() => this.#write(task, ask, queuedTaskTime))).finally(() => {
         this.#openWrites--;
         this.#checkSpent();
       });
     }
     let json;
     if (ask.op === "read") {
-      json = await this.#node({ op: "read", ...named(ask.target) }, signal);
+      json = await this.#node({ op: "read", ...requestFields(ask.target) }, signal);
     } else {
-      const body = "targets" in ask ? ask.targets.map(named) : "refusals" in ask ? ask.refusals : undefined;
+      const body = "targets" in ask ? ask.targets.map(requestFields) : "refusals" in ask ? ask.refusals : undefined;
       json = await this.#node({ op: ask.op, body, key: "key" in ask ? ask.key : undefined }, signal);
       this.#refresh(({ name }) => name.startsWith(ownPrefix));
       this.#wake();
@@ -162,7 +176,7 @@ export class Host {
   }
 
   async #write(task: Task, { number, edits }: Ask & { op: "write" }, time: number): Promise<void> {
-    const body = edits.map(({ target, change }) => ({ ...named(target), body: change }));
+    const body = edits.map(({ target, change }) => ({ ...requestFields(target), body: change }));
     const outcome = await this.#node({ op: "write", once: task.tab, id: number, body }, AbortSignal.timeout(time)).then(
       () => ({ stored: edits }),
       (error: unknown) => ({ problem: problemOf(error) }),
@@ -174,6 +188,10 @@ export class Host {
     this.#refresh((target) => written.has(idOf(target)));
   }
 
+  /**
+   * Follows a target until the task ends. While the node has no copy, it tells the tab so, and tries again. With `overtake`, the node
+   * first fetches all that the silos have now.
+   */
   async #watch(task: Task, target: Target, overtake: boolean): Promise<void> {
     const { signal } = task.life;
     const changed = (page?: string) => {
@@ -187,12 +205,12 @@ export class Host {
       let wake!: () => void;
       const woken = new Promise<void>((resolve) => this.#sleepers.add((wake = resolve)));
       try {
-        if (overtake) await this.#node({ op: "overtake", ...named(target) }, signal);
+        if (overtake) await this.#node({ op: "overtake", ...requestFields(target) }, signal);
         overtake = false;
-        await this.#node({ op: "follow", ...named(target) }, signal, changed);
+        await this.#node({ op: "follow", ...requestFields(target) }, signal, changed);
       } catch (error) {
         const problem = problemOf(error);
-        if (!passing.has(problem.name) || !this.#tasks.has(task.id)) throw error;
+        if (!temporaryCodes.has(problem.name) || !this.#tasks.has(task.id)) throw error;
         this.#unwatch(task);
         this.#post({ type: "missing", id: task.id, problem });
         await either(this.status.offline ? woken : Promise.race([woken, sleep(retryTime, signal)]), signal);
@@ -229,6 +247,7 @@ export class Host {
     this.#rescue = setTimeout(() => this.#openWrites > 0 || this.onSpent?.(), pending > 0 ? rescueTime : 0);
   }
 
+  /** Sends the chosen watches a value, even if the node has signalled no change. */
   #refresh(isMeant: (target: Target) => boolean): void {
     for (const [task, target] of this.#watches) if (isMeant(target)) this.#due.set(task, target);
     void this.#publish();
@@ -238,7 +257,7 @@ export class Host {
   async #publish(): Promise<void> {
     if (this.#isPublishing) return;
     this.#isPublishing = true;
-    while (this.#due.size > 0) await sleep(await this.#inTurn(() => this.#sendValues()), this.#life.signal);
+    while (this.#due.size > 0) await sleep(await this.#enqueue(() => this.#sendValues()), this.#life.signal);
     this.#isPublishing = false;
   }
 
@@ -254,7 +273,7 @@ export class Host {
         continue;
       }
       const [id, deltas] = target.deltas ? [task.id, { method: "deltas", after: task.after }] : [idOf(target)];
-      const read = () => this.#node({ op: "read", ...named(target), ...deltas }, AbortSignal.timeout(turnTime));
+      const read = () => this.#node({ op: "read", ...requestFields(target), ...deltas }, AbortSignal.timeout(queuedTaskTime));
       try {
         const value = values.get(id) ?? { ids: [], json: await read() };
         value.ids.push(task.id);
@@ -262,10 +281,10 @@ export class Host {
         if (deltas) task.after = /"at":"(.*?)"/.exec(value.json)?.[1];
       } catch (error) {
         const problem = problemOf(error);
-        if (!passing.has(problem.name)) this.#end(task, { problem });
+        if (!temporaryCodes.has(problem.name)) this.#end(task, { problem });
       }
     }
-    // The next host begins with the store, and must not show less.
+    // Store the values before the tabs see them. The next host begins with the database, and must not show older ones.
     await this.#node({ op: "persist" });
     this.#post({ type: "values", values: [...values.values()] });
     return performance.now() - began;

@@ -1,3 +1,10 @@
+// The entry point `@martinelli/client/offline`. It puts a "node" between the client and the silos: the application's edge node,
+// compiled to WebAssembly. The node keeps copies and pending changes in IndexedDB. A "store" is the database of one user.
+//
+// Each tab starts a worker (line.ts, worker.ts). One of the workers, the "host", holds the Web Lock named "office", runs the node, and
+// serves all tabs over a BroadcastChannel (host.ts, messages.ts). In each tab a Tab (tab.ts) is the client's Store. It falls back on
+// the thin store (../thin.ts), which asks the silos, while the node loads or if the node cannot run.
+
 import type { Offline } from "../client.js";
 import { addressesOf, tokenOf } from "../http.js";
 import { built, type NodeFiles } from "./files.js";
@@ -64,13 +71,16 @@ export function offline(options: OfflineOptions): Offline<OfflineStore> {
     const { relay } = node;
     const connect: Connect | undefined = relay && ((port, life) => relay(port, iceServers, life));
     const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install, connect), client.timeout, user);
-    guard(tab);
+    protectUnsentChanges(tab);
     return tab;
   };
 }
 
-/** Has the browser keep what only it has. */
-function guard(tab: Tab): void {
+/**
+ * Has the browser warn before the user leaves a page with changes that are only in memory. It also asks for persistent storage once
+ * changes wait offline.
+ */
+function protectUnsentChanges(tab: Tab): void {
   if (typeof document === "undefined") return;
   const confirmLeaving = (event: Event) => event.preventDefault();
   let hasAsked = false;

@@ -1,3 +1,8 @@
+// A "line" connects a Tab (tab.ts) with the "host": the one worker, among those of all tabs, that runs the edge node on the user's
+// database (the "store"). The line says "hello" on the store's BroadcastChannel, takes a host that announces itself, and seeks another
+// when that host's Web Lock is released (locks.ts). It also starts this tab's own worker (worker.ts), which may become the host,
+// restarts it after a failure, and supplies it with tokens and with connections of WebRTC.
+
 import { fromProblem, MartinelliError, type Problem } from "../errors.js";
 import { onAbort } from "../retry.js";
 import { hold, lockName, onReleased } from "./locks.js";
@@ -38,8 +43,9 @@ export class BrowserLine implements Line {
   #channel: BroadcastChannel | undefined;
   #host: string | undefined;
   /**
-   * Its last answers may come after the release of its lock. They count, because a new database would know no repetition.
-   * So does its last status, which says whether changes have ended with it.
+   * The present host, or the one that has just ended. Its last answers may come after the release of its lock. They count, because a
+   * next host with a new database would not recognize a repeated write. Its last status counts too: it says whether changes were lost
+   * with that host.
    */
   #lastHost: string | undefined;
   /** Aborting it ends the worker and its connections. */
@@ -99,6 +105,7 @@ export class BrowserLine implements Line {
     else if (message.host === (["end", "status"].includes(message.type) ? this.#lastHost : this.#host)) this.#listener.message(message);
   }
 
+  /** Takes an announced host, unless this tab has one, or the host is of another build whose tabs are all older than this tab. */
   #consider(announcement: Announcement & { host: string }): void {
     const { store, build, opened } = this.#settings;
     // Such a host may lack this build's variables. It resigns when this tab's worker has loaded.
@@ -107,12 +114,13 @@ export class BrowserLine implements Line {
     this.#host = this.#lastHost = announcement.host;
     onReleased(lockName(store, "host", this.#host), this.#life, () => {
       this.#host = undefined;
-      this.#seek();
+      this.#seekHost();
     });
     this.#listener.message(announcement);
   }
 
-  #seek(): void {
+  /** Without a host, it tells the listener so, and asks for an announcement. */
+  #seekHost(): void {
     if (this.#host) return;
     this.#listener.down(this.#error);
     this.#post({ type: "hello" });
@@ -154,6 +162,7 @@ export class BrowserLine implements Line {
     this.#worker = undefined;
   }
 
+  /** Handles a failure of this tab's worker. A crashed node restarts at once, a few times. A download is tried again after a pause. */
   #failed(stage: Stage, problem: Problem): void {
     this.#stopWorker();
     const failures = ++this.#failures[stage];
@@ -163,6 +172,6 @@ export class BrowserLine implements Line {
     }
     if (stage === "download") this.#restart = setTimeout(() => this.#startWorker(), Math.min(250 * 2 ** failures, longestPause));
     this.#error = fromProblem({ ...problem, fate: "not-run" });
-    this.#seek();
+    this.#seekHost();
   }
 }

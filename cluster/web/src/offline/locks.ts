@@ -1,6 +1,15 @@
-// Web Locks say who is alive: the browser releases a lock when its tab or worker ends, also by a crash. No timer is involved.
+// The Web Locks by which the tabs and workers of one offline database (the "store") coordinate. Locks say who is alive: the browser
+// releases a lock when its tab or worker ends, also by a crash. No timer is involved.
 import { onAbort } from "../retry.js";
 
+/**
+ * Names a lock of a store. Tabs of different builds must agree on these names. The roles:
+ *
+ * - "office": held by the one worker that may open the database, the host (worker.ts), and by `erase`.
+ * - "host": held by a host while it serves, so that tabs notice its end.
+ * - "tab": held by each tab, so that the host notices its end.
+ * - "candidate": held by each worker that has downloaded its program, and so could become the host.
+ */
 export function lockName(store: string, role: "office" | "host" | "tab" | "candidate", id = ""): string {
   return `${store} ${role} ${id}`;
 }

@@ -1,4 +1,6 @@
-// What tabs and workers say to each other. Tabs of several builds share a channel, so a field never changes its meaning.
+// The messages of the offline store. The "host" is the one worker that runs the "node" (the edge node) on the user's database (the
+// "store"). All tabs talk with it over a BroadcastChannel: ToHost and FromHost. Each tab also talks with its own worker, host or not:
+// ToWorker and FromWorker. Tabs of several builds share a channel, so a field never changes its meaning.
 import type { Json } from "../codec.js";
 import type { Problem } from "../errors.js";
 import { computedOf } from "../local.js";
@@ -22,6 +24,7 @@ export type Ask =
   | { op: "redo" | "dismiss"; refusals: string[] }
   | { op: "flush" | "handBack" | "startOver" };
 
+/** What the node reports about itself. A tab makes its OfflineStatus (types.ts) of it. */
 export interface NodeStatus {
   offline?: Problem;
   /** The first attempt to reach a silo has not ended. */
@@ -34,7 +37,7 @@ export interface NodeStatus {
   refused: number;
 }
 
-/** `since` is when the newest tab of the host's build was opened. */
+/** A host's offer to serve the tabs. `since` is when the newest tab of the host's build was opened. */
 export interface Announcement {
   type: "host";
   build: string;
@@ -72,6 +75,7 @@ export interface Settings {
 export type ToWorker =
   { type: "start"; settings: Settings; hasRelay: boolean } | { type: "token"; id: number; token: string; failure: string };
 
+/** How far a worker has come: it downloads the program, opens the database, or runs the node. */
 export type Stage = "download" | "open" | "run";
 
 export type FromWorker =
@@ -86,6 +90,7 @@ export const cleared = "Cleared";
 /** Begins the names of what only the node has, such as its refusals. */
 export const ownPrefix = "offline:";
 
+/** Returns a text that identifies a target, as a key for maps. */
 export function idOf({ name, key, page, local, query }: Target): string {
   if (query) return JSON.stringify([name, key ?? null, local === true, query]);
   return JSON.stringify(local ? [name, key ?? null, page ?? null] : [name, key ?? ""]);

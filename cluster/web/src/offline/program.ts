@@ -1,10 +1,15 @@
-// The Go side of this is package cluster/edge/worker.
+// Downloads and runs the "program": the application's edge node, which `wasmc -worker` has compiled to WebAssembly. worker.ts calls
+// this, and gives the resulting EdgeNode to its Host. The Go side is package cluster/edge/worker. It exports functions with callbacks
+// and JSON texts, and this file wraps them in promises.
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, type Problem } from "../errors.js";
 import { onAbort } from "../retry.js";
 import type { Settings } from "./messages.js";
 
-/** An open edge node. It answers a request with JSON. `changed` hears the changes that the request follows, and gets the pages of a query. */
+/**
+ * Sends a request to an open edge node, and returns its answer as JSON. For a "follow" request, `changed` is called after each change,
+ * and gets the new page if the target is a query.
+ */
 export type EdgeNode = (
   request: Record<string, Json | undefined>,
   signal?: AbortSignal,

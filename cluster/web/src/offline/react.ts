@@ -1,3 +1,5 @@
+// The React hooks of the offline store (index.ts). Applications import them from `@martinelli/client/react`.
+
 import { useCallback, useSyncExternalStore } from "react";
 
 import { useClient } from "../context.js";

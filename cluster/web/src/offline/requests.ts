@@ -1,9 +1,14 @@
+// A tab's requests to the "host", the worker that runs the edge node for all tabs (host.ts). They go over the tab's Line (line.ts).
+// The host may change at any time, so a request stays open here until it ends. Tab (tab.ts) owns the Requests, and its topics and open
+// texts use them too.
+
 import type { Json } from "../codec.js";
 import { type Fate, fromProblem, MartinelliError } from "../errors.js";
 import { type CallOptions, defaultTimeout, onAbort, sleep } from "../retry.js";
 import type { Line } from "./line.js";
 import type { Ask, FromHost } from "./messages.js";
 
+/** Gets the answers to one request. Only a watch gets `value`, and `missing` when the node has no copy. */
 export interface Handler {
   end(error: MartinelliError | undefined, json: string | undefined): void;
   value?(json: string): void;
@@ -20,7 +25,7 @@ export class Requests {
     this.#line = line;
   }
 
-  /** Returns what gives the request up. */
+  /** Sends a request, and returns a function that cancels it. */
   begin(ask: Ask, handler: Handler): () => void {
     const id = `${this.#line.tab}/${++this.#last}`;
     this.#open.set(id, { ask, handler });
@@ -44,7 +49,7 @@ export class Requests {
     }
   }
 
-  /** Fails all requests but watches. A host may have got them. */
+  /** Fails all requests but watches. Their fate is unknown, because a host may have got them. */
   abandon({ code, message }: MartinelliError): void {
     for (const [id, { ask }] of [...this.#open]) {
       if (ask.op !== "watch") this.#end(id, new MartinelliError({ code, message, fate: "unknown" }));
@@ -58,10 +63,10 @@ export class Requests {
   }
 }
 
-/** Begins some work, and returns what ends it. That says what has become of work that is not finished. */
+/** Begins some work, and returns a function that stops it. That function says whether unfinished work may have taken effect. */
 export type Work = (resolve: (result: Json) => void, reject: (error: unknown) => void) => () => Fate;
 
-/** Waits for work, within the signal and the timeout of a call. `wait` lets the timeout pass. */
+/** Waits for work, within the signal and the timeout of a call. `wait` is the sleep that measures the timeout. */
 export async function bounded({ signal, timeout = defaultTimeout }: CallOptions, work: Work, wait = sleep): Promise<Json> {
   const over = new AbortController();
   let end: (() => Fate) | undefined;

@@ -1,5 +1,6 @@
-// Workers have no WebRTC. So the node gets a stand-in, and the worker's tab runs the real connection: see friends/relay.ts.
-// The stand-in has what package cluster/edge/internal/peer uses.
+// WebRTC for the edge node, which runs in a worker. Workers have no RTCPeerConnection. So worker.ts installs StandIn under that name,
+// and the worker's tab runs the real connection (friends/relay.ts). The two exchange Orders and Reports through a MessagePort. The
+// stand-in has only what the Go package cluster/edge/internal/peer uses.
 
 type Method = "setLocalDescription" | "setRemoteDescription" | "addIceCandidate";
 
@@ -42,7 +43,7 @@ export class StandIn extends EventTarget {
   createDataChannel(label: string, options: RTCDataChannelInit) {
     this.#tell({ type: "open", label, options });
     return Object.assign(this.#channel, {
-      bufferedAmount: 0, // The node's window of frames holds it back.
+      bufferedAmount: 0, // The node limits its unconfirmed frames itself.
       send: (data: string | Uint8Array) => this.#tell({ type: "send", data }),
       close: () => this.#tell({ type: "shut" }),
     });

@@ -1,3 +1,10 @@
+// `client.offline`, which is also the client's Store. It sends reads, watches and writes to the "node", the edge node in the browser.
+// That runs in the "host", one worker for all tabs, which the Line (line.ts) finds. The "thin store" (../thin.ts) asks the silos
+// directly. It serves while the node loads, if the node cannot run, and for what the node cannot show.
+//
+// Each watched target has a Topic (topic.ts). Writes show at once, queue in `#writes`, and go to the host one at a time. A value or an
+// edit is "ahead" if it may rest on data that the node's copy lacks. The node then "overtakes" first: it fetches what the silos have.
+
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
 import { sourceOf, type Target } from "../protocol.js";
@@ -45,15 +52,16 @@ export class Tab implements OfflineStore {
   readonly #life = new AbortController();
   readonly #topics = new Map<string, Topic>();
   readonly #listeners = new Set<(status: OfflineStatus) => void>();
-  /** Only the first is under way. So one number in the store tells the next host which writes were made. */
+  /** Only the first write is sent at a time. So one number in the database tells the next host which writes were made. */
   readonly #writes = new Writes();
-  /** What this tab has asked the node to keep. A new database is asked again, when it has a silo. */
+  /** What this tab has asked the node to hold or share. A node with a new database is asked again, when it has reached a silo. */
   readonly #kept = { hold: new Map<string, Target>(), share: new Map<string, Target>() };
   readonly #clearing = new Clearing();
+  /** The database is new, and `#kept` has not been sent again yet. */
   #lacksKept = false;
   #lastWrite = 0;
   #isCatchingUp = false;
-  /** How many writes the thin store makes for lack of a node. A node that comes after all waits for them. */
+  /** How many writes are under way in the thin store for lack of a node. If a node comes up after all, its writes wait for them. */
   #thinWrites = 0;
   /** The status of the last host. */
   #node: NodeStatus | undefined;
@@ -213,7 +221,7 @@ export class Tab implements OfflineStore {
     return answer;
   }
 
-  /** It asks for each target alone, because the silos may refuse one by now. A read of that one says so. */
+  /** Sends `#kept` again. It asks for each target alone, because the silos may refuse one by now. A read of that target reports that. */
   #keepAgain(): void {
     this.#lacksKept = false;
     for (const op of ["hold", "share"] as const) {
@@ -268,7 +276,7 @@ export class Tab implements OfflineStore {
     const queue: Work = (resolve, reject) => {
       const write: Write = { edits, options, state: "queued", resolve, reject };
       this.#writes.add(write);
-      this.#moved(write);
+      this.#queueChanged(write);
       return () => {
         if (write.state !== "queued") return "unknown";
         this.#remove(write);
@@ -279,6 +287,7 @@ export class Tab implements OfflineStore {
     await bounded(this.#limits(options), queue, options.timeout === undefined && edits.length > 0 ? this.#clearing.sleep : sleep);
   }
 
+  /** Makes the edit for a change, and decides whether the node must catch up with the silos before it gets the edit. */
   #editOf(source: Source, change: Change): Edit {
     const id = idOf(source.target);
     const wasShown = !counts(change) && this.#topics.get(id)?.changesOver;
@@ -332,6 +341,7 @@ export class Tab implements OfflineStore {
     if (this.#state() === "offline") missing();
   }
 
+  /** Makes a write through the thin store, for lack of a node. Only a single edit can go that way: a group or a flush fails. */
   async #writeThin({ edits: [edit, second], options }: Pick<Write, "edits" | "options">, failure: MartinelliError): Promise<void> {
     if (!edit || second || this.#life.signal.aborted) throw failure;
     this.#thinWrites++;
@@ -344,15 +354,16 @@ export class Tab implements OfflineStore {
   }
 
   #remove(write: Write): void {
-    if (this.#writes.remove(write)) this.#moved(write);
+    if (this.#writes.remove(write)) this.#queueChanged(write);
   }
 
-  #moved({ edits }: Write): void {
+  #queueChanged({ edits }: Write): void {
     this.#sendWrite();
     for (const { id } of edits) this.#topics.get(id)?.show();
     this.#tellStatus();
   }
 
+  /** Sends the first write to the host, if it can go now. */
   #sendWrite(): void {
     const write = this.#writes.first;
     if (write?.state !== "queued" || !this.#hasHost || this.#thinWrites > 0) return;
@@ -376,6 +387,7 @@ export class Tab implements OfflineStore {
     this.requests.begin({ op: "write", number: ++this.#lastWrite, edits }, { end });
   }
 
+  /** Handles a message of the host. All tabs hear all answers, so the end of another tab's write can update this tab's topics. */
   #receive(message: FromHost): void {
     if (message.type === "end" && !this.requests.has(message.id)) {
       for (const { target, change } of message.stored ?? []) this.#topics.get(idOf(target))?.overheard(change);
@@ -394,13 +406,14 @@ export class Tab implements OfflineStore {
     this.#tellStatus();
   }
 
-  /** Gives the node what it can take now. */
+  /** Switches variables from the thin store to the node if that is online, and sends the next write. */
   #advance(): void {
     const isOnline = this.#hasHost && !this.#node?.offline;
     if (isOnline && this.#thinWrites === 0) for (const topic of this.#topics.values()) topic.freeze();
     this.#sendWrite();
   }
 
+  /** Notes that the host has ended. With `failure` no other is to be expected, and writes and watches go to the thin store. */
   #down(failure?: MartinelliError): void {
     this.#hasHost = false;
     this.#failure ??= failure;

@@ -1,3 +1,8 @@
+// A Tab (tab.ts) has one Topic for each target that it watches. The value has two possible sources. The "node" is the edge node in the
+// browser, which one worker, the "host", runs for all tabs. The "thin store" (../thin.ts) asks a silo, and serves while the node loads
+// or cannot run. A topic is "ahead" while its value is the thin store's. The node "overtakes" the silos by fetching all that they have
+// at that moment. Watchers get the value with the tab's unconfirmed writes on top, as layers (../optimistic.ts).
+
 import { Pacer } from "../bursts.js";
 import type { Json } from "../codec.js";
 import { type MartinelliError, typed } from "../errors.js";
@@ -17,7 +22,7 @@ export interface Watcher {
 }
 
 /** What a topic needs of its tab. */
-export interface Surroundings {
+export interface TabAccess {
   thin: Store;
   requests: Requests;
   /** The writes that no host has confirmed. */
@@ -34,11 +39,12 @@ export interface Surroundings {
  *
  * The node's copy may be older than what the thin store has shown. So a variable keeps the thin store's last value, with the
  * writes of all tabs on top, until the node has overtaken the silos. A view stays with the thin store until both show the same.
- * A local view need never be the same, so it changes over at once. A query is a view in this, and that of a variable is a local one.
+ * A local view (one that the node computes) may always differ from the silos', so it changes over at once. A query is treated as a
+ * view, and a query of a variable as a local view.
  */
 export class Topic {
   readonly #source: Source;
-  readonly #tab: Surroundings;
+  readonly #tab: TabAccess;
   readonly #value: Value;
   readonly #watchers = new Set<Watcher>();
   readonly #pacer = new Pacer(() => this.#tell());
@@ -47,14 +53,14 @@ export class Topic {
   #shown: Json | undefined;
   #stopThin: (() => void) | undefined;
   #stopNode: (() => void) | undefined;
-  /** The node's value of a view that has not changed over. */
+  /** The node's latest value of a view that still shows the thin store's, because the two differ. */
   #offered: Json | undefined;
   /** The node cannot show this at all. */
   #isThinOnly = false;
   /** The value is the thin store's. */
   isAhead = false;
 
-  constructor(source: Source, tab: Surroundings) {
+  constructor(source: Source, tab: TabAccess) {
     this.#source = source;
     this.#tab = tab;
     this.#value = new Value(source);
@@ -79,7 +85,10 @@ export class Topic {
     );
   }
 
-  /** Takes no more thin values of a variable: the node has a silo, or a write that those values might contain. */
+  /**
+   * Stops taking a variable's values from the thin store, and watches the node. The tab calls it when the node has a silo, or gets a
+   * write that the thin store's values might contain too.
+   */
   freeze(): void {
     if (!this.isVariable || this.#isThinOnly) return;
     this.#leaveThin();
@@ -99,13 +108,14 @@ export class Topic {
     this.#pacer.request(this.#stored.length);
   }
 
-  /** Says whether the node's copy is known to have all that a write undoes. */
+  /** Says whether the node's copy is known to have all that a write undoes: the elements that it removes, or the flag's opposite value. */
   holds({ change, patch }: Layer): boolean {
     if (this.isAhead) return false;
     const isFlag = change.set !== undefined && !this.#source.identify;
     return isFlag ? this.#value.is(!change.set) : [...patch.keys()].every((identity) => this.#value.has(identity));
   }
 
+  /** Gives the watchers the value again, now or soon, if it has changed. It does nothing before the first value. */
   show(): void {
     if (this.#shown !== undefined) this.#pacer.request(this.#tab.unsaved().size);
   }
@@ -141,7 +151,7 @@ export class Topic {
     if (error) for (const watcher of watchers) watcher.onError(error);
   }
 
-  /** Fails those who only wait for one value. */
+  /** Fails the watchers that stand for a single read. Only those have `onMissing`. */
   failReaders(error: MartinelliError): void {
     for (const watcher of this.#watchers) watcher.onMissing?.(error);
   }
@@ -178,7 +188,10 @@ export class Topic {
     if (this.#offered !== undefined) this.#fromNode(this.#offered);
   }
 
-  /** The silos answer what a host of an earlier release does not know. The request stays open for the next host. */
+  /**
+   * Takes a value from the host. If a host of an earlier release has ignored the query or the option `local`, the thin store serves
+   * instead. The request stays open for the next host.
+   */
   #fromHost(answer: Json): void {
     const { target } = this.#source;
     this.#isThinOnly = isIgnored(target, answer);
@@ -205,7 +218,7 @@ export class Topic {
     else this.show();
   }
 
-  /** The node may still have what Silo.API does not serve. */
+  /** Ends the topic, unless the node may still serve it: the node can have what Silo.API does not serve. */
   #thinFailed(error: MartinelliError): void {
     this.#leaveThin();
     const isFinal = this.isAhead || this.#isThinOnly || this.#tab.isAlone() || error.code === "Denied";

@@ -1,3 +1,7 @@
+// The public types of the offline store, which Tab (tab.ts) implements. The "node" is the edge node in the browser: it keeps copies of
+// variables, and the changes that wait for the silos, in a database. `Pending`, `Refusals` and `keysOf` look like references to
+// variables, but their names begin with `ownPrefix`, and the node answers them itself.
+
 import type { Json } from "../codec.js";
 import { fromProblem, type MartinelliError, type Problem } from "../errors.js";
 import type { CallOptions } from "../retry.js";

@@ -1,3 +1,6 @@
+// The value of a Topic (topic.ts). The offline node always sends whole values. This file compares each with the one before, and passes
+// only the difference to an OptimisticValue (../optimistic.ts). A "layer" is an unconfirmed write that shows on top.
+
 import type { Json } from "../codec.js";
 import { type Layer, OptimisticValue, patchOf } from "../optimistic.js";
 import type { Change, Source } from "../store.js";
@@ -14,13 +17,13 @@ function lacking(all: Map<string, Json>, other: Map<string, Json>): Json[] {
   return [...all].filter(([text]) => !other.has(text)).map(([, element]) => element);
 }
 
-/** Leaves out the text of a page's `next`: a silo may encrypt it, and a node does not. */
+/** Returns a page as a text to compare. It leaves out the text of `next`: a silo may encrypt that, and a node does not. */
 function rowsOf(page: Json): string {
   const { items, total, next } = page as { items: Json; total: Json; next?: string };
   return JSON.stringify([items, total, Boolean(next)]);
 }
 
-/** A value that is replaced as a whole. Elements that stay keep their places and their objects, so React can skip their rows. */
+/** A value that is replaced as a whole. Elements that stay keep their positions and their objects, so React can skip their rows. */
 export class Value {
   readonly #isCollection: boolean;
   readonly #isPage: boolean;

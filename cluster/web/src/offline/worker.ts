@@ -1,21 +1,25 @@
-// Each tab runs this in a worker. The worker that holds the lock "office" is the host: it opens the store and serves all tabs.
-// The office belongs to the build of the tab that was opened last. That build knows the variables and fields of the others.
+// The script of the worker that each tab starts (line.ts). The workers of one user elect a "host", which opens the database (the
+// "store"), runs the edge node (program.ts) and serves all tabs (host.ts). The host is whichever worker holds the Web Lock "office".
+//
+// Tabs may be of different builds of the application. Only workers of the build of the tab that was opened last ask for that lock,
+// because that build knows the variables and fields of the others. A host of another build resigns at the next "hello".
 import { Host } from "./host.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { FromHost, FromWorker, Message, Settings, Stage, ToWorker } from "./messages.js";
 import { download, type EdgeNode, problemOf, run, type TokenSource } from "./program.js";
 import { StandIn } from "./rtc.js";
 
-/** A worker that has its program. The name of its lock has its build, and when its tab was opened. */
+/** A worker that has downloaded its program. It holds a lock whose name has its build, and the time when its tab was opened. */
 interface Candidate {
   lock: string;
   build: string;
   opened: number;
 }
 
-/** How often a host tries a store that the one before has not let go of yet. Each try takes a second. */
+/** How often a new host tries to open a store that the last host has not closed yet. Each try takes a second. */
 const openTries = 30;
 
+/** The node's requests for a token that the tab has not answered yet. */
 const tokens = new Map<number, Parameters<TokenSource>[0]>();
 let lastToken = 0;
 let stage: Stage = "download";
@@ -80,7 +84,8 @@ async function whenFree(open: () => Promise<EdgeNode>): Promise<EdgeNode> {
   }
 }
 
-async function stand(settings: Settings): Promise<never> {
+/** Downloads the program, and then loops: it waits until this build is the newest, takes the lock "office", and serves as the host. */
+async function competeForHost(settings: Settings): Promise<never> {
   const { store, build, opened } = settings;
   const program = await download(settings);
   stage = "open";
@@ -112,7 +117,7 @@ onmessage = ({ data }: MessageEvent<ToWorker>) => {
   if (data.type === "start") {
     if (data.hasRelay)
       Object.assign(globalThis, { RTCPeerConnection: StandIn.bind(null, (port) => tell({ type: "connect", port }, port)) });
-    stand(data.settings).catch(fail);
+    competeForHost(data.settings).catch(fail);
   } else {
     tokens.get(data.id)?.(data.token, data.failure);
     tokens.delete(data.id);

@@ -1,3 +1,6 @@
+// The queue of writes of a Tab (tab.ts). A write stays here until the "host", the worker that runs the edge node, has answered it.
+// Meanwhile its edits show as layers (../optimistic.ts) on top of the values that the tab watches.
+
 import type { Layer } from "../optimistic.js";
 import type { CallOptions } from "../retry.js";
 import type { Change, Source } from "../store.js";
@@ -6,20 +9,24 @@ import type { Change, Source } from "../store.js";
 export interface Edit extends Layer {
   id: string;
   source: Source;
-  /** It may have been made on a value that the node's copy lacks. */
+  /** The edit may have been made on a value that the node's copy lacks. The node must catch up with the silos first. */
   isAhead: boolean;
 }
 
+/** One change, or a group. A write without edits marks the position of a flush in the queue. */
 export interface Write {
   edits: Edit[];
   options: CallOptions;
-  /** "repeated": its first host has ended. */
+  /** "repeated": the host that it was sent to has ended, and the next host gets it again. */
   state: "queued" | "sent" | "repeated";
   resolve: (result: null) => void;
   reject: (error: unknown) => void;
 }
 
-/** Says whether a change only undoes what the copy has on which it is made. That holds for removals and flags. */
+/**
+ * Says whether a change affects only what the copy already has, and so would miss something in an older copy. That is so for removals
+ * and flags.
+ */
 export function undoes(change: Change): boolean {
   return change.remove !== undefined || change.delete !== undefined || typeof change.set === "boolean";
 }

@@ -1,11 +1,13 @@
-// Under `martinelli dev`, that command watches the Go files. It tells this plugin of each build by a file.
+// The part of the Vite plugin (index.ts) for `martinelli dev`. That command watches the Go files and builds the server. It writes the
+// result of each build into a status file, which Follower watches. After a good build, Follower compiles the "node" (the edge node in
+// WebAssembly) again if it must, and reloads the open pages. After a bad one it shows the problem in them.
 
 import { readFileSync, watch } from "node:fs";
 import path from "node:path";
 
 /** As codegen/martinelli writes it. */
 export interface Status {
-  /** Counts the builds that have started. */
+  /** Counts the builds whose server has started. */
   build: number;
   /** Changes when the node must be built again. */
   shared: string;
@@ -33,7 +35,10 @@ export class Follower {
   #hasNode: (() => void) | undefined;
   readonly #firstNode = new Promise<void>((resolve) => (this.#hasNode = resolve));
 
-  /** `compile` returns the directory of a node. It has two slots, so that a failure leaves the last good node as it is. */
+  /**
+   * `compile` builds a node, and returns its directory. `slot` chooses one of two directories, so that a failure leaves the last good
+   * node as it is.
+   */
   constructor(compile: (slot: number) => Promise<string>, viewers: Viewers) {
     this.#compile = compile;
     this.#viewers = viewers;

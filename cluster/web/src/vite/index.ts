@@ -1,3 +1,8 @@
+// The entry point `@martinelli/client/vite`. The plugin runs `go tool wasmc` to compile the "node": the application's edge node in
+// WebAssembly, which the offline store runs. It replaces offline/files.ts by a virtual module with the addresses of the result. A
+// production build also gets a service worker (service-worker.ts) with the list of its files. The development server compiles again
+// when a Go file changes, or under `martinelli dev` when that command reports a build (dev.ts).
+
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { readdir, readFile, stat, writeFile } from "node:fs/promises";
@@ -29,7 +34,10 @@ export type PluginOptions = NodeSource & {
   friends?: boolean;
 };
 
-/** It names the node. It is no file of this package, because the development server lets browsers keep those for good. */
+/**
+ * The module that has the addresses of the node's files. It is virtual, because the development server lets browsers cache the files
+ * of this package for good.
+ */
 const nodeModule = "virtual:martinelli-node";
 
 const serviceWorkerFile = "martinelli-sw.js";

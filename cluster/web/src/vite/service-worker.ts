@@ -1,4 +1,6 @@
-// Keeps the files of a build, so that its pages load without a network. It imports nothing: it runs as a classic script.
+// The service worker that the Vite plugin (index.ts) adds to a production build. It keeps the files of each build in a cache of their
+// own, so that pages load without a network. Pages come from the network first, and other files from the cache first. It imports
+// nothing, because it runs as a classic script.
 
 /** The plugin puts this before the script. The paths are relative to the scope. */
 declare const martinelliBuild: { version: string; files: string[] };
@@ -50,7 +52,7 @@ async function install(): Promise<void> {
   await self.skipWaiting();
 }
 
-/** Keeps the build before this one, whose tabs may still be open. */
+/** Deletes the caches of older builds. It keeps that of the build before this one, whose tabs may still be open. */
 async function activate(): Promise<void> {
   const others = (await caches.keys()).filter((name) => name.startsWith(prefix) && name !== cacheName);
   await Promise.all(others.slice(0, -1).map((name) => caches.delete(name)));

@@ -1,3 +1,7 @@
+// Carries the awareness of Yjs (each user's caret, name and the like) through a room (../presence.ts). YjsProvider (index.ts) makes a
+// Bridge if it is given a room. Yjs keys states by client ids, which each member chooses, so one user could claim another's. An id
+// therefore belongs to the first principal who alone claims it, and other claims show under "substitute" ids.
+
 import type { Awareness } from "y-protocols/awareness";
 
 import type { Peer, Presence } from "../presence.js";
@@ -19,9 +23,9 @@ function stateOf({ value }: Peer<AwarenessValue>): object | null {
   }
 }
 
-/** The client ids of Yjs are below this. */
+/** Substitute ids are above this, and the client ids of Yjs below. */
 const firstSubstitute = 2 ** 32;
-/** How many ids stay with one principal. A room has no more values. */
+/** How many ids stay reserved for one principal. A room holds no more values than that. */
 const mostIds = 256;
 
 /** Keeps an awareness equal to a room. The room orders and expires states, so the clocks of the awareness protocol are not used. */
@@ -29,7 +33,7 @@ export class Bridge {
   /** By the client ids of Yjs. */
   peers = new Map<number, Peer<AwarenessValue>>();
   readonly #awareness: Awareness;
-  /** Who has shown under each client id. Members choose their ids, so one can claim another's. */
+  /** The principal that each client id belongs to. */
   readonly #owners = new Map<number, string>();
   #lastSubstitute = firstSubstitute;
 
@@ -56,6 +60,7 @@ export class Bridge {
     }
   }
 
+  /** Writes the room's peers into the awareness, and emits the events that Yjs would. */
   #take(others: readonly Peer<AwarenessValue>[]): void {
     const { states, meta, clientID } = this.#awareness;
     const before = this.peers;

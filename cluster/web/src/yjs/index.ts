@@ -1,3 +1,8 @@
+// The entry point `@martinelli/client/yjs`. It stores a Yjs document in a variable that is a set of strings. Each element, a "piece",
+// is one Yjs update (pieces.ts). The provider watches the set, and applies new pieces to the document (`#take`). It writes local edits
+// as new pieces (`#drain`), and merges small ones. When a write may have been lost, it compares the document with the pieces, and
+// writes what they lack. awareness.ts carries the carets.
+
 import { Awareness } from "y-protocols/awareness";
 import * as Y from "yjs";
 
@@ -67,13 +72,16 @@ export class YjsProvider {
   readonly #sameUser = new AbortController();
   readonly #stops: (() => void)[] = [];
   readonly #unsaved: Uint8Array[] = [];
-  /** The last value. What it has beyond `#pieces` is no update, and is left alone. */
+  /** The variable's last value. An element that `#pieces` lacks is no valid update, and is left alone. */
   #elements: ReadonlySet<string> | undefined;
-  /** The variable may lack something of the document that is not in `#unsaved`. Later edits show nowhere without that. */
+  /** The variable may lack a part of the document that is not in `#unsaved` either. Others cannot apply later edits without that part. */
   #inDoubt: boolean;
   #hasWritten = false;
-  /** The next replica may lack what the last has confirmed. That is mended without an edit, once for each connection. */
-  #hasMoved = false;
+  /**
+   * The connection has changed after a write, and the next replica may lack what the last has confirmed. If pieces then vanish, the
+   * provider saves without waiting for an edit, once for each connection.
+   */
+  #hasReconnected = false;
   #mayMerge = true;
   #saving: Promise<void> | undefined;
 
@@ -137,7 +145,10 @@ export class YjsProvider {
     });
   }
 
-  /** A write that has succeeded can still go: with its silo, by a restore, or if the offline node's is refused later. */
+  /**
+   * Sets `#inDoubt` whenever a successful write may have been lost: with its silo, by a restore, or because the silos refuse what the
+   * offline node had stored. It also ends the provider when the user or the cluster changes.
+   */
   #noticeLosses(client: Client): void {
     const socket = client[socketKey] as Socket;
     const { login } = socket;
@@ -145,7 +156,7 @@ export class YjsProvider {
     this.#stops.push(
       client.onConnection(({ status }) => {
         this.#inDoubt ||= this.#elements !== undefined;
-        this.#hasMoved = this.#hasWritten;
+        this.#hasReconnected = this.#hasWritten;
         if (login === socket.login) session ??= socket.session;
         if (status === "closed") this.destroy();
         if (status !== "online" || session === socket.session) return;
@@ -172,10 +183,10 @@ export class YjsProvider {
     const fresh = [...elements].filter((piece) => !this.#elements?.has(piece));
     const gone = [...all.keys()].filter((piece) => !elements.has(piece));
     for (const piece of gone) all.delete(piece);
-    this.#inDoubt ||= gone.length > 0 && fresh.length === 0; // That was no merge.
+    this.#inDoubt ||= gone.length > 0 && fresh.length === 0; // A merge would have added a piece.
     this.#elements = elements;
-    if (this.#hasMoved && gone.length > 0) {
-      this.#hasMoved = false;
+    if (this.#hasReconnected && gone.length > 0) {
+      this.#hasReconnected = false;
       this.#inDoubt = true;
       void this.#save();
     }
@@ -197,7 +208,7 @@ export class YjsProvider {
   readonly #edited = (update: Uint8Array, origin: unknown, _: Y.Doc, { local }: Y.Transaction): void => {
     if (origin === this) return;
     if (!local && !this.#elements) {
-      this.#inDoubt = true; // A cache mostly brings what the variable has.
+      this.#inDoubt = true; // The update is from a cache or the like, and the variable probably has it. Compare later.
       return;
     }
     this.#unsaved.push(update);
@@ -223,7 +234,7 @@ export class YjsProvider {
         }
         if (this.#unsaved.length === 0) return;
         const some = fitting(this.#unsaved, this.#maxBytes / 8);
-        await this.#insist(Y.mergeUpdates(some));
+        await this.#writeWithRetries(Y.mergeUpdates(some));
         this.#unsaved.splice(0, some.length);
         this.#hasWritten = true;
         await this.#merge();
@@ -240,7 +251,7 @@ export class YjsProvider {
   }
 
   /** Repeats a write until it succeeds or is refused. Yjs ignores what comes twice. */
-  async #insist(update: Uint8Array): Promise<void> {
+  async #writeWithRetries(update: Uint8Array): Promise<void> {
     for (let failures = 0; ; failures++) {
       const isLast = this.#life.signal.aborted;
       const error = await this.#write({ add: [newPiece(update)] }).then(() => undefined, typed);

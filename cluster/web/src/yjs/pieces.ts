@@ -1,4 +1,5 @@
-// A document is the sum of its pieces. Each is an element of a set: 12 random bytes and an update of Yjs, in base64.
+// How YjsProvider (index.ts) stores a document in a set, and when it merges elements. A document is the sum of its "pieces". Each is
+// an element of the set: 12 random bytes and an update of Yjs, in base64. To "purge" an update is to drop its deleted content.
 //
 // A piece is only removed by the write that adds a new one which contains it, and no element is added twice. So whoever merges
 // at the same time, and whichever of those writes are refused or lost, each edit stays in some piece. A map would make removals
@@ -9,8 +10,8 @@ import { bytes } from "../codec.js";
 
 const nameBytes = 12;
 
-/** So many pieces are merged. */
-const crowd = 32;
+/** A merge is due when there are this many small pieces. */
+const mergeThreshold = 32;
 
 /** Bounds the updates in one merge. The time of Y.mergeUpdates grows with the square of their number. */
 const mostUpdates = 256;
@@ -68,7 +69,7 @@ export class Pieces {
   /** Returns a merge if one is due. Its write carries the old pieces and the new one, so large pieces stay as they are. */
   merge(maxBytes: number): { add: string[]; remove: string[] } | undefined {
     const small = this.#mergeable(maxBytes / 4);
-    if (small.length < crowd) return undefined;
+    if (small.length < mergeThreshold) return undefined;
     const ascending = small.sort(([, a], [, b]) => a.length - b.length).map(([, update]) => update);
     const some = worthMerging(fitting(ascending, maxBytes / 2));
     if (some.length === 0) return undefined;

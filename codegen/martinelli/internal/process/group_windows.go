@@ -35,7 +35,7 @@ func (*Group) add(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
 }
 
-// Close leaves the group to the end of this program, which closing the job would kill too.
+// Close does nothing, because closing the job would kill this program too. The members die when this program ends.
 func (*Group) Close() {}
 
 // Lock locks a file until it is closed, or this program ends. It fails if another program has the lock.

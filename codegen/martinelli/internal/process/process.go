@@ -1,4 +1,3 @@
-// Package process starts programs that do not outlive this one, even if it is killed.
 package process
 
 import (
@@ -50,7 +49,8 @@ func (p *Process) Stop(patience time.Duration) {
 	}
 }
 
-// WhenGoEnds calls f if "go tool" or "go run" has started this program, and ends before it. Those cannot pass SIGKILL on.
+// WhenGoEnds calls f when the "go tool" or "go run" that has started this program ends first. The go command cannot pass
+// SIGKILL on to its child. WhenGoEnds does nothing if the program was started in another way.
 func WhenGoEnds(f func()) {
 	// The go command runs a program from its cache, or from a temporary directory.
 	self, _ := os.Executable()

@@ -16,6 +16,11 @@ import (
 	"time"
 )
 
+// This file is the HTTP server at dev's public address. The application's server and Vite listen on private ports behind it,
+// so the browser sees one origin, also across restarts. A request goes to the server first. The server answers 421
+// (Misdirected Request) for a path that belongs to the page, and the request then goes to Vite. Handlers run on the
+// goroutines of net/http.
+
 // The paths that dev answers itself.
 const (
 	ownPath    = "/_dev"
@@ -24,8 +29,8 @@ const (
 	tokenPath  = ownPath + "/token"
 )
 
-// front is the one address of dev. It passes requests on to the server, and to Vite those that the server calls the page's.
-type front struct {
+// proxy is the one public address of dev. It passes requests on to the server and to Vite.
+type proxy struct {
 	url string
 	// The addresses behind it. The silo also uses the port after its own.
 	http, monitor, silo, vite string
@@ -34,7 +39,7 @@ type front struct {
 	restart   sync.RWMutex // is locked while the server is replaced
 }
 
-func openFront(addr string, p project) (_ *front, err error) {
+func openProxy(addr string, proj project) (_ *proxy, err error) {
 	if host, _, err := net.SplitHostPort(addr); err != nil || !isLoopback(host) {
 		return nil, fmt.Errorf("--http: %q is no loopback address with a port, and anybody can sign in to dev. Write it like 127.0.0.1:8080", addr)
 	}
@@ -42,26 +47,26 @@ func openFront(addr string, p project) (_ *front, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w. Stop the program that has this port, or choose another with --http", err)
 	}
-	f := &front{url: "http://" + l.Addr().String()}
-	if err := f.choosePorts(); err != nil {
+	p := &proxy{url: "http://" + l.Addr().String()}
+	if err := p.choosePorts(); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	mux := http.NewServeMux()
-	if err := mountLogin(mux, f.url, p); err != nil {
+	if err := mountLogin(mux, p.url, proj); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	mux.Handle(livePath, f.afterRestart(http.StripPrefix(ownPath, proxyTo(f.monitor, "the server"))))
-	mux.Handle("/", f.afterRestart(f.application(p.hasPage())))
-	f.listening = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(p.out, "martinelli: ", 0)}
-	go f.listening.Serve(l) // until close
-	return f, nil
+	mux.Handle(livePath, p.afterRestart(http.StripPrefix(ownPath, proxyTo(p.monitor, "the server"))))
+	mux.Handle("/", p.afterRestart(p.application(proj.hasPage())))
+	p.listening = &http.Server{Handler: onlyLocal(mux), ReadHeaderTimeout: 10 * time.Second, ErrorLog: log.New(proj.out, "martinelli: ", 0)}
+	go p.listening.Serve(l) // until close
+	return p, nil
 }
 
-func (f *front) close() { _ = f.listening.Close() }
+func (p *proxy) close() { _ = p.listening.Close() }
 
-// choosePorts finds five free ports in a row. They lie below those that systems give to connections, which could take one
-// during a restart.
-func (f *front) choosePorts() (err error) {
+// choosePorts finds five free ports in a row. They lie below the ephemeral range, where an outgoing connection could take
+// one while the server restarts.
+func (p *proxy) choosePorts() (err error) {
 	const lowest, highest, count = 20000, 32000, 5
 	for range 100 {
 		var addrs []string
@@ -75,40 +80,43 @@ func (f *front) choosePorts() (err error) {
 			_ = l.Close()
 		}
 		if err == nil {
-			f.http, f.monitor, f.vite, f.silo = addrs[0], addrs[1], addrs[2], addrs[3]
+			p.http, p.monitor, p.vite, p.silo = addrs[0], addrs[1], addrs[2], addrs[3]
 			return nil
 		}
 	}
 	return fmt.Errorf("find free ports: %w", err)
 }
 
-// serverSettings is the environment of app.Main. The empty ones keep settings for a deployed server away from this one.
-func (f *front) serverSettings(data string) []string {
+// serverSettings returns the environment variables for the server's app.Main. The empty ones override settings that the user
+// may have for a deployed server.
+func (p *proxy) serverSettings(data string) []string {
 	return []string{
-		"HTTP=" + f.http, "MONITOR=" + f.monitor, "LISTEN=" + f.silo, "DATA=" + data, "LIVE_VALUES=true", "PAGE_ELSEWHERE=true",
-		"OIDC_ISSUER=" + f.url + issuerPath, "OIDC_AUDIENCE=" + audience, "OIDC_ROLES_CLAIM=", "OIDC_SCOPE=", "API_TOKEN=",
+		"HTTP=" + p.http, "MONITOR=" + p.monitor, "LISTEN=" + p.silo, "DATA=" + data, "LIVE_VALUES=true", "PAGE_ELSEWHERE=true",
+		"OIDC_ISSUER=" + p.url + issuerPath, "OIDC_AUDIENCE=" + audience, "OIDC_ROLES_CLAIM=", "OIDC_SCOPE=", "API_TOKEN=",
 		"JOIN=", "EXPECT=", "ZONE=", "DISTANT_ZONES=", "CERTS=", "MARTINELLI_SECRET=", "BACKUPS=", "BACKUP_EVERY=", "BACKUP_KEEP=",
 	}
 }
 
 // pause makes requests wait until resume is called.
-func (f *front) pause() (resume func()) {
-	f.restart.Lock()
-	return f.restart.Unlock
+func (p *proxy) pause() (resume func()) {
+	p.restart.Lock()
+	return p.restart.Unlock
 }
 
-func (f *front) afterRestart(h http.Handler) http.Handler {
+// afterRestart returns a handler that waits while the server is being replaced, and then calls h.
+func (p *proxy) afterRestart(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		f.restart.RLock()
+		p.restart.RLock()
 		//lint:ignore SA2001 A WebSocket that kept the lock would hold up the next restart.
-		f.restart.RUnlock()
+		p.restart.RUnlock()
 		h.ServeHTTP(w, r)
 	})
 }
 
-// application asks the server first, since only that knows its routes.
-func (f *front) application(hasPage bool) http.Handler {
-	server, vite := proxyTo(f.http, "the server"), proxyTo(f.vite, "Vite")
+// application returns the handler for all paths but dev's own. It asks the server first, since only the server knows its
+// routes.
+func (p *proxy) application(hasPage bool) http.Handler {
+	server, vite := proxyTo(p.http, "the server"), proxyTo(p.vite, "Vite")
 	if !hasPage {
 		return server
 	}
@@ -145,7 +153,8 @@ func proxyTo(addr, name string) *httputil.ReverseProxy {
 	}
 }
 
-// onlyLocal keeps out a foreign site that has made its own name resolve to this machine.
+// onlyLocal refuses requests for other host names. That keeps out a site whose name resolves to this machine (DNS
+// rebinding).
 func onlyLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLoopback((&url.URL{Host: r.Host}).Hostname()) {
