@@ -151,7 +151,7 @@ func newBuild(kinds []grains.Kind) (build, error) {
 	return b, nil
 }
 
-// fits says why this build would misread a kind that was written with another schema.
+// fits returns an error if this build would misread a kind that was written with the schema other.
 func (b build) fits(kind string, other []byte) error {
 	ours, described := schema.Of(b.kinds[kind])
 	if !described || len(other) == 0 {

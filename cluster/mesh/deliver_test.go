@@ -160,11 +160,11 @@ func TestDrainSucceedsOnlyWhenOthersHaveEverything(t *testing.T) {
 		require.ErrorContains(t, w.drain(ctx, w.Node(2)), "lacks the stored variable shown/wine")
 
 		w.restart(2, nil)
-		heir := w.Add(1)
+		receiver := w.Add(1)
 		require.NoError(t, w.drain(ctx, w.Node(2)))
 		w.sim.Crash(2)
-		w.restart(heir, nil)
-		counts(t, w.Node(heir), "wine", 2)
+		w.restart(receiver, nil)
+		counts(t, w.Node(receiver), "wine", 2)
 	})
 }
 

@@ -98,3 +98,26 @@
 //
 // It does not use package replica, which numbers and acknowledges each delta, and must know who shares a variable.
 package mesh
+
+// For maintainers.
+//
+// A Node (node.go) wraps one spread.Machine, which has the variables in memory and does no I/O. Each input takes Node.mu, calls
+// the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the trails, the
+// views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
+//
+// # Terms
+//
+//   - A period is Config.Period, and a tick is the call that the node gets once a period.
+//   - The world is the network, the clock and the randomness of a node: network.go, or package meshtest.
+//   - A kind is a declared variable, family, view or process, known by its name. A scope is a set of variables.
+//   - A novelty is the new part of a delta: what a state did not have before the join.
+//   - A dormant variable is in the store, but outside the interest or unknown to this build.
+//   - A receipt confirms a delivery. A stranded variable is a forwarded one that is stored because no receipt has come.
+//   - A barrier is a number that the machine passes when the node has caught up with its neighbours.
+//   - The width of a node is the number of kinds that it holds wholly.
+//   - The journal tracks what the store has, and buffers what it lacks. It is not the journal of a grain.
+//   - A trail is the recent novelties of one variable, for watches and views.
+//   - A job is a process for one key. A run is one call of the process's function for that key, and a turn is the engine that
+//     the run is given.
+//   - A crossing is an invariant reaching its threshold. The node stores an opaque record of it for each invariant and key.
+//   - A trouble is an error that lasts, which Status reports.

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file lets a node leave without losing writes: Drain for any node, and leave for a node without a store, which Close
+// calls. Both have the machine deliver its variables (see package spread), and wait for the receipts.
+
 // Drain prepares the node to leave for good. It drops the whole interest. Then it waits until nodes that want them have stored
 // all variables that this one has held or forwarded so far. A node without a store confirms from memory.
 //
@@ -23,7 +26,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for err == nil && n.machine.Undelivered() > 0 {
-		next := n.passing.next()
+		next := n.progress.next()
 		n.mu.Unlock()
 		err = n.wait(ctx, next)
 		n.mu.Lock()
@@ -31,7 +34,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	return errors.Join(err, n.undrained())
 }
 
-// undrained says what may be lost with this node. The caller holds mu.
+// undrained returns an error if a write may be lost when this node leaves for good. The caller holds mu.
 func (n *Node) undrained() error {
 	if err := n.undelivered("connect a node that wants it, or give it up with Prune"); err != nil {
 		return err
@@ -47,7 +50,7 @@ func (n *Node) undrained() error {
 	return nil
 }
 
-// undelivered names a variable that waits for a receipt. The caller holds mu.
+// undelivered returns ErrUndelivered, with the advice, if a variable still waits for a receipt. The caller holds mu.
 func (n *Node) undelivered(advice string) error {
 	id, waits := n.machine.OldestUndelivered()
 	if !waits {
@@ -59,8 +62,8 @@ func (n *Node) undelivered(advice string) error {
 // leaveTime is how long a node without a store waits for receipts in Close.
 const leaveTime = 20 * time.Second
 
-// leave delivers what would be lost with a node that has no store. It waits only while the node is still joining, or a connected
-// node wants some of that.
+// leave delivers the variables that would be lost with a node that has no store. It waits only while the node is still
+// joining, or a connected node wants one of those variables.
 func (n *Node) leave() error {
 	n.mu.Lock()
 	n.machine.HandOver()

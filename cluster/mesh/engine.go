@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is how handles and views reach a node's variables. Handles call engine, on the application's goroutines or in a
+// run of a process (turn.go). A write goes to the machine under Node.mu, and then waits for the store. The host of the
+// views, a derive.Host, reads their input through sources.
+
 // engine is the node as handles see it.
 type engine struct {
 	n *Node
@@ -21,9 +25,10 @@ type engine struct {
 var (
 	errNoSilos = fmt.Errorf("%w: a mesh has no grains, atomic blocks or moves. Use silos for them", wire.ErrUnsupported)
 	errNoLevel = fmt.Errorf("%w: a mesh has no levels or sessions, because nobody knows all replicas. See Node.Sync", wire.ErrUnsupported)
-	errNoRight = fmt.Errorf("%w: rights to a bounded counter would end with each run of a node. Use a GCounter and an Invariant", wire.ErrUnsupported)
+	errNoRight = fmt.Errorf("%w: rights to a bounded counter would end with each restart of a node. Use a GCounter and an Invariant", wire.ErrUnsupported)
 )
 
+// named adds the variable's name to an error, if there is one.
 func named(id wire.ID, err error) error {
 	if err == nil {
 		return nil
@@ -31,7 +36,7 @@ func named(id wire.ID, err error) error {
 	return fmt.Errorf("variable %.300v: %w", id, err)
 }
 
-// admit says why a kind cannot be used with a context.
+// admit returns an error if the kind is no variable of this build, or if ctx asks for something that needs silos.
 func (e engine) admit(ctx context.Context, kind string) error {
 	how := wire.ConsistencyOf(ctx)
 	switch {
@@ -78,15 +83,16 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	}
 	var stored *commit
 	err := n.step(func() error {
+		// A write that may be repeated is made at its first try only. A later try just waits for the store.
 		if once == nil || once.Silo == "" {
 			if err := e.write(id, op); err != nil {
 				return err
 			}
-		} else if once.Silo != n.run {
+		} else if once.Silo != n.incarnationID {
 			return fmt.Errorf("%w: the first try was made at another node, or before a restart", wire.ErrUnknown)
 		}
 		if once != nil {
-			once.Silo = n.run
+			once.Silo = n.incarnationID
 		}
 		stored = n.journal.nextCommit()
 		return nil
@@ -118,7 +124,7 @@ func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
 	return e.admit(ctx, id.Kind())
 }
 
-// write is called under mu.
+// write applies an operation in memory. The caller holds mu.
 func (e engine) write(id wire.ID, op []byte) error {
 	n, now := e.n, e.n.ticked
 	switch {
@@ -154,7 +160,7 @@ func (e engine) Keys(ctx context.Context, family string) (keys []string, err err
 	return keys, named(wire.NewID(family, ""), err)
 }
 
-// interestIn is called under mu.
+// interestIn returns the part of the interest that concerns one kind. The caller holds mu.
 func (n *Node) interestIn(kind string) (s spread.Scope) {
 	for _, r := range n.machine.Interest() {
 		if r.Kind == kind {
@@ -178,7 +184,7 @@ func (e engine) Hosted(name string) (wire.Kind, bool) {
 	return k, ok
 }
 
-// Only the action of an invariant and a move can reach these.
+// A mesh has no grains. Only the action of an invariant, and a move, get as far as calling these three methods.
 
 func (engine) Call(context.Context, wire.ID, wire.Invocation) error        { return errNoSilos }
 func (engine) Atomic(context.Context, wire.Closure) error                  { return errNoSilos }

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the interest: which variables a node holds. To change it, setScope first reads from the store the dormant
+// variables that are wanted again. Then, under Node.mu, applyInterest gives the new scope to the machine, and updates the
+// views and the processes. Open ends with applyInterest too.
+
 // Interest names variables that a node holds. [Variable], [Family], [Key] and [Prefix] make one.
 type Interest struct{ region spread.Region }
 
@@ -36,6 +40,7 @@ func Key[K comparable, H any](f variable.Family[K, H], key K) Interest {
 	return Interest{spread.Region{Kind: f.Name, Key: keys.Text(key), Exact: true}}
 }
 
+// scopeOf checks interests and returns their union. No interests stand for all variables of the build.
 func (b build) scopeOf(interests []Interest) (spread.Scope, error) {
 	if len(interests) > MaxInterests {
 		return nil, &ConfigError{"Interest", fmt.Sprintf("has %d entries, and the limit is %d: use a Prefix", len(interests), MaxInterests)}
@@ -76,17 +81,17 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 			return err
 		}
 		return n.step(func() error {
-			if err := ctx.Err(); err != nil { // the caller may have gone on
+			if err := ctx.Err(); err != nil { // changeStore may have returned to its caller already
 				return err
 			}
 			if n.machine.Leaving() {
 				return ErrClosed
 			}
 			before := n.machine.Interest()
-			err := n.hold(scope, stored)
+			err := n.applyInterest(scope, stored)
 			n.scheduler.catchUp()
 			for _, id := range n.machine.IDs(scope) {
-				if !before.Has(id) { // it may have been here for others, and so not in the store
+				if !before.Has(id) { // the node may only have forwarded it so far, and then the store lacks it
 					n.journal.rewrite(id, n.machine.State(id))
 				}
 			}
@@ -95,8 +100,9 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 	})
 }
 
-// hold sets the interest, and takes over stored states. The caller holds mu.
-func (n *Node) hold(scope spread.Scope, stored []storedVariable) (err error) {
+// applyInterest sets the interest. It gives the machine the states that were read from the store: to keep if they are in the
+// scope, and otherwise to deliver. The caller holds mu.
+func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err error) {
 	err = n.machine.SetInterest(scope)
 	for id := range n.journal.delivered {
 		if scope.Has(id) {
@@ -120,6 +126,6 @@ func (n *Node) hold(scope spread.Scope, stored []storedVariable) (err error) {
 	}
 	n.trails.keep(scope)
 	n.views.HoldingChanged()
-	n.scheduler.hold()
+	n.scheduler.interestChanged()
 	return err
 }

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the layout of a node's store, and the buffer of what is still to be written. A variable is stored as
+// numbered records: a whole state, and then deltas. Node.applyEffects adds each change to the journal, and Node.flush
+// (store.go) takes all of them as one batch. The journal itself neither reads nor writes the store.
+
 // The keys of the store. A name is its length in one byte, and its text.
 const (
 	headKey         = "!mesh" // storeFormat, then Config.Name. It sorts first
@@ -52,30 +56,30 @@ const (
 	recordCost = 64
 	// stallTime is after how long a write of the store counts as a trouble.
 	stallTime = 10 * time.Second
-	// maxReceipts bounds those that wait for a stalled store. The senders of the others ask again.
+	// maxReceipts bounds the receipts that wait for a stalled store. Further ones are dropped, and those deliveries are repeated.
 	maxReceipts = 1 << 16
 )
 
-// journal knows what the store has, and what it lacks. Node.mu guards it.
+// journal tracks which records the store has, and buffers those that it lacks. Node.mu guards it.
 type journal struct {
-	store     store.Store // nil: nothing is stored
-	logs      map[wire.ID]extent
-	crossings map[wire.ID][]byte // by invariant and key
-	delivered map[wire.ID]bool
+	store     store.Store        // nil: nothing is stored
+	logs      map[wire.ID]extent // has an entry for each stored variable
+	crossings map[wire.ID][]byte // the records of invariants, by invariant and key
+	delivered map[wire.ID]bool   // the dormant variables that other nodes have stored
 
 	dirty    map[wire.ID]*unstored
-	records  []store.Record   // go first: those of a write that has failed, and those that are no deltas
-	receipts []spread.Receipt // wait for the next write
-	next     *commit          // nil while nobody waits
+	records  []store.Record   // written before dirty: the records of a failed write, and those that are no deltas
+	receipts []spread.Receipt // are confirmed after the next write
+	next     *commit          // the next write; nil while nobody waits for it
 	busy     bool             // a writer runs
-	began    time.Time        // the write that is under way
+	began    time.Time        // when the present write began; zero if there is none
 	failure  error            // of the last write
 }
 
-// extent is the records of a variable: a state, and deltas after it.
+// extent counts the records of a variable: a state, and deltas after it.
 type extent struct {
 	records     uint32
-	first, rest int // bytes
+	first, rest int // the bytes of the state, and of the deltas with their recordCost
 }
 
 // unstored is what the store lacks of a variable. Without deltas the state replaces all its records.
@@ -90,7 +94,8 @@ type commit struct {
 	err  error
 }
 
-// add notes a novelty. When the deltas outweigh the state, that is written anew. So the store has at most twice the last state.
+// add buffers a novelty. When the deltas outweigh the stored state, the whole state is written instead. So the records take
+// at most twice the size of the state that was written last.
 func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 	if j.store == nil {
 		return
@@ -104,11 +109,12 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 		j.dirty[id] = &unstored{state, [][]byte{novelty}}
 	case u.deltas != nil:
 		u.deltas = append(u.deltas, novelty)
-	default: // the rewrite may be that of a stranded copy
+	default: // a rewrite is due already, but its state may be an older, stranded copy
 		u.state = state
 	}
 }
 
+// rewrite has the next write replace all records of a variable by its state.
 func (j *journal) rewrite(id wire.ID, state wire.Object) {
 	if j.store != nil {
 		j.dirty[id] = &unstored{state: state}
@@ -128,7 +134,7 @@ func (j *journal) setCrossing(id wire.ID, record []byte) {
 	}
 }
 
-// setDelivered notes whether a later run can leave a dormant variable in the store.
+// setDelivered records whether other nodes have stored a dormant variable. If they have, Open need not load and deliver it.
 func (j *journal) setDelivered(id wire.ID, delivered bool) {
 	if j.store == nil || j.delivered[id] == delivered {
 		return
@@ -142,8 +148,8 @@ func (j *journal) setDelivered(id wire.ID, delivered bool) {
 	j.records = append(j.records, r)
 }
 
-// cut deletes the records of a variable from a number on.
-func (j *journal) cut(id wire.ID, from uint32) {
+// deleteRecords deletes the records of a variable from a number on.
+func (j *journal) deleteRecords(id wire.ID, from uint32) {
 	for number := from; number < j.logs[id].records; number++ {
 		j.records = append(j.records, store.Record{Key: deltaKey(id, number)})
 	}
@@ -157,6 +163,7 @@ func (j *journal) nextCommit() *commit {
 	return j.next
 }
 
+// lacks says whether flush has anything to do.
 func (j *journal) lacks() bool {
 	return len(j.dirty) > 0 || len(j.records) > 0 || len(j.receipts) > 0 || j.next != nil
 }
@@ -166,7 +173,7 @@ func (j *journal) take() []store.Record {
 	for id, u := range j.dirty {
 		e := j.logs[id]
 		if u.deltas == nil {
-			j.cut(id, 1)
+			j.deleteRecords(id, 1)
 			u.deltas = [][]byte{u.state.State()}
 			e = extent{first: len(u.deltas[0])}
 		}
@@ -184,6 +191,7 @@ func (j *journal) take() []store.Record {
 	return slices.SortedFunc(maps.Values(last), func(a, b store.Record) int { return strings.Compare(a.Key, b.Key) })
 }
 
+// outside returns the stored variables that are not in a scope.
 func (j *journal) outside(s spread.Scope) (ids []wire.ID) {
 	for id := range j.logs {
 		if !s.Has(id) {

@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay/host"
 )
 
+// This file connects a node to the real network; Open uses it, and the simulator does not. Start opens an overlay node over
+// TCP, and starts the goroutine that ticks. If Config.Join names a source of discovery, further goroutines watch that
+// source, choose contacts among its addresses, and announce this node. Stop ends them all.
+
 const (
 	// A node joins the first few addresses of its source, which all nodes have in common, and a few at random. It draws those
 	// again every redrawTime while it is alone.
@@ -24,7 +28,7 @@ const (
 	withdrawTime                   = 2 * time.Second
 )
 
-// network is the real world of a node: TCP, discovery and the clock.
+// network is the seam.World of a real node: TCP, discovery and the clock.
 type network struct {
 	config  Config
 	node    *host.Node
@@ -32,8 +36,8 @@ type network struct {
 	running sync.WaitGroup
 
 	mu                           sync.Mutex
-	seeds, contacts              []string
-	finding, joining, announcing error
+	seeds, contacts              []string // the source's addresses without this node's; the addresses that the node joins
+	finding, joining, announcing error    // the last errors of watch, join and announce
 }
 
 func (*network) Now() time.Time  { return time.Now() }
@@ -86,7 +90,7 @@ func (w *network) Stop() {
 
 func (w *network) alone() bool { return len(w.node.Neighbours(overlay.Everybody)) == 0 }
 
-// note keeps the last error of a chore, and logs the first. The caller holds mu.
+// note stores err in last, and logs it if the try before had succeeded. The caller holds mu.
 func (w *network) note(last *error, err error) {
 	if err != nil && *last == nil {
 		w.config.Logger.Warn("mesh: discovery fails, and is tried again", "error", err)
@@ -109,6 +113,7 @@ func (w *network) watch(ctx context.Context, source discovery.Source) {
 	}
 }
 
+// redraw picks new random contacts while the node has no neighbour.
 func (w *network) redraw(ctx context.Context) {
 	for backoff.Sleep(ctx, redrawTime) {
 		if w.alone() {
@@ -119,7 +124,8 @@ func (w *network) redraw(ctx context.Context) {
 	}
 }
 
-// join chooses the contacts among the seeds, and prefers some. The caller holds mu.
+// join chooses the contacts among the seeds, joins them, and forgets the other contacts. Addresses in preferred go before
+// random ones. The caller holds mu.
 func (w *network) join(preferred []string) {
 	chosen := slices.Clone(w.seeds)
 	if len(chosen) > commonContacts+randomContacts && w.config.Overlay.Membership != overlay.Static {
@@ -146,6 +152,7 @@ func (w *network) join(preferred []string) {
 	w.note(&w.joining, err)
 }
 
+// announce publishes the node's address, with retries, and withdraws it when ctx ends.
 func (w *network) announce(ctx context.Context, to discovery.Announcer) {
 	for pause := time.Second; ctx.Err() == nil; pause = backoff.Next(pause, longestPause) {
 		withdraw, err := to.Announce(ctx, w.node.Self().Addr)
@@ -170,7 +177,7 @@ func (w *network) Troubles() []error {
 	defer w.mu.Unlock()
 	all := []error{w.finding, w.joining, w.announcing}
 	if w.config.Join != "" {
-		over, cancel := context.WithTimeout(context.Background(), 0)
+		over, cancel := context.WithTimeout(context.Background(), 0) // so that Joined does not wait
 		defer cancel()
 		if err := w.node.Joined(over); err != nil {
 			all = append(all, fmt.Errorf("the node's writes reach nobody: %w", err))

@@ -15,26 +15,32 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has a node's life from Open to Close, and drives its spread.Machine. The world calls handle with the overlay's
+// events, and tick once a period. These two and the application's calls use the machine under mu. applyEffects then sends
+// the machine's frames, and passes its changes to the journal, the trails, the views and the scheduler. The store is
+// written, and processes run, outside mu.
+
 type place = wire.AtPlace
 
 // Node is one node of a mesh. It is a variable.Place. Its methods may be called from any goroutine.
 type Node struct {
 	place
 	build
-	config  Config
-	world   seam.World
-	overlay overlay.Overlay
-	views   *derive.Host
-	run     string // names this run in a variable.Once
+	config        Config
+	world         seam.World
+	overlay       overlay.Overlay
+	views         *derive.Host
+	incarnationID string // random; tells this start of the node from others, in a variable.Once and in the IDs of crossings
 
 	life    context.Context
 	end     context.CancelFunc
 	running sync.WaitGroup
 	close   func() error
 
-	peers overlay.Group // of the nodes that hold as much; only tick uses it
+	widthGroup overlay.Group // the overlay group of the nodes that hold as many kinds wholly; only tick uses it
 
-	// storing has a value while somebody uses the store. It is taken before mu, and so are the locks of views.
+	// storing is the store's lock: it holds a value while somebody uses the store. Lock order: storing and the locks of
+	// views come before mu.
 	storing chan struct{}
 
 	mu        sync.Mutex
@@ -44,17 +50,17 @@ type Node struct {
 	trails    trails
 	scheduler scheduler
 	interests uint64                 // how often the interest was set
-	whole     map[string]uint64      // the kinds that are held wholly, and since which of those times
-	links     map[machine.NodeID]int // in how many groups of the overlay each neighbour is one
+	whole     map[string]uint64      // the kinds that are held wholly, each with the value of interests since which it is
+	links     map[machine.NodeID]int // for each neighbour, in how many overlay groups it is linked to this node
 	joined    bool                   // it has had a neighbour
 	ticked    time.Time
-	passed    uint64 // the last barrier
-	passing   signal // a barrier is passed, a neighbour is gone, or deliveries may have ended
-	figures   Status
-	logged    map[string]bool // the present troubles
+	passed    uint64 // the last barrier that the machine has passed
+	progress  signal // raised when a barrier is passed or a neighbour is gone, and at each tick
+	stats     Status
+	logged    map[string]bool // the texts of the troubles at the last tick, so that each is logged once
 }
 
-// signal wakes those who wait for it. A lock guards it.
+// signal is a condition variable that works with select: raise closes the channel that next has returned. Node.mu guards it.
 type signal struct{ c chan struct{} }
 
 func (s *signal) next() <-chan struct{} {
@@ -82,8 +88,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 // OpenIn is for package meshtest. Applications call [Open].
 func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 	n := &Node{config: c.withDefaults(), world: w, storing: make(chan struct{}, 1), whole: map[string]uint64{}, ticked: w.Now()}
-	n.place, n.run, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
-	n.trails.last, n.figures.LastNews = w.Random()>>1, map[string]time.Time{}
+	n.place, n.incarnationID, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
+	n.trails.last, n.stats.LastNews = w.Random()>>1, map[string]time.Time{}
 	if err := n.config.check(); err != nil {
 		return nil, err
 	}
@@ -110,31 +116,32 @@ func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 func (n *Node) start(scope spread.Scope, stored []storedVariable) error {
 	n.mu.Lock() // events wait for the machine
 	defer n.mu.Unlock()
-	o, run, err := n.world.Start(n.config.Period, n.handle, n.tick)
+	o, incarnation, err := n.world.Start(n.config.Period, n.handle, n.tick)
 	if err != nil {
 		return err
 	}
 	n.overlay, n.links = o, map[machine.NodeID]int{}
 	n.machine = spread.New(spread.Config{
-		Self: o.Self().ID, Incarnation: run, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
+		Self: o.Self().ID, Incarnation: incarnation, Kinds: n.variables, Mode: n.config.Mode, Random: n.world.Random, Fits: n.fits,
 		Entries: n.config.Entries,
 	})
 	n.scheduler.open(n, n.config.Join == "" && len(stored) == 0)
-	return n.hold(scope, stored) // cannot fail: the machine is empty
+	return n.applyInterest(scope, stored) // cannot fail: the machine is empty
 }
 
-// locked calls f under mu unless the node is closed, and does what the machine asks for.
+// locked calls f under mu, and then applies the machine's effects. A closed node returns ErrClosed instead.
 func (n *Node) locked(f func() error) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
 		return ErrClosed
 	}
-	defer n.act()
+	defer n.applyPending()
 	return f()
 }
 
-// step is locked for callers who may change variables.
+// step is locked, and then starts the processes that f's changes have made due. The simulator starts them only in handle and
+// tick.
 func (n *Node) step(f func() error) error {
 	err := n.locked(f)
 	if !n.world.Simulated() {
@@ -143,16 +150,17 @@ func (n *Node) step(f func() error) error {
 	return err
 }
 
-func (n *Node) act() { n.carryOut(n.machine.Take()) }
+func (n *Node) applyPending() { n.applyEffects(n.machine.Take()) }
 
-func (n *Node) carryOut(e spread.Effects) {
+// applyEffects does what the machine has asked for. The caller holds mu.
+func (n *Node) applyEffects(e spread.Effects) {
 	for _, s := range e.Sends {
-		n.figures.Sent += int64(len(s.Frame))
-		n.figures.Entries += int64(s.Entries)
+		n.stats.Sent += int64(len(s.Frame))
+		n.stats.Entries += int64(s.Entries)
 		_ = n.overlay.Send(overlay.Peer{ID: s.To}, s.Frame) // a link that has just ended loses it
 	}
 	for _, c := range e.Changes {
-		n.figures.Changes++
+		n.stats.Changes++
 		n.journal.add(c.ID, n.machine.State(c.ID), c.Novelty)
 		n.trails.add(c.ID, c.Novelty)
 		n.views.VariableChanged(c.ID)
@@ -177,7 +185,7 @@ func (n *Node) carryOut(e spread.Effects) {
 	}
 	if passed := n.machine.Passed(); passed != n.passed {
 		n.passed = passed
-		n.passing.raise()
+		n.progress.raise()
 	}
 }
 
@@ -192,16 +200,16 @@ func (n *Node) handle(e overlay.Event) {
 			if n.links[e.Peer.ID]--; n.links[e.Peer.ID] == 0 {
 				delete(n.links, e.Peer.ID)
 				n.machine.Down(e.Peer.ID)
-				n.passing.raise()
+				n.progress.raise()
 			}
 		case overlay.Received:
-			n.figures.Received += int64(len(e.Payload))
+			n.stats.Received += int64(len(e.Payload))
 			n.machine.Receive(e.From.ID, e.Payload)
 			effects := n.machine.Take()
 			for _, c := range effects.Changes {
-				n.figures.LastNews[c.ID.Kind()] = n.world.Now()
+				n.stats.LastNews[c.ID.Kind()] = n.world.Now()
 			}
-			n.carryOut(effects)
+			n.applyEffects(effects)
 		}
 		return nil
 	})
@@ -212,7 +220,7 @@ func (n *Node) tick() {
 	_ = n.locked(func() error {
 		n.ticked = n.world.Now()
 		n.machine.Tick()
-		n.passing.raise()
+		n.progress.raise()
 		n.trails.expire(n.ticked)
 		n.scheduler.tick()
 		n.logTroubles()
@@ -220,22 +228,23 @@ func (n *Node) tick() {
 	})
 	n.scheduler.dispatch()
 	n.storeSoon()
-	n.seekPeers()
+	n.joinWidthGroup()
 }
 
-// seekPeers links the node to others that hold as much, once it has met one that holds less. Random links alone would have
-// such nodes forward everything between them.
-func (n *Node) seekPeers() {
+// joinWidthGroup subscribes to the overlay group of the nodes that hold as many kinds wholly as this one. It begins to do so
+// once a neighbour holds fewer. With random links alone, nodes that hold little would forward everything between those that
+// hold much.
+func (n *Node) joinWidthGroup() {
 	if n.config.Overlay.Membership != overlay.HyParView {
 		return
 	}
 	n.mu.Lock()
 	width, narrower := n.machine.Width()
 	n.mu.Unlock()
-	if group := overlay.Group(width); group != n.peers && (narrower || n.peers != overlay.Everybody) {
+	if group := overlay.Group(width); group != n.widthGroup && (narrower || n.widthGroup != overlay.Everybody) {
 		// Neither has an effect on Everybody, and both fail only after Close.
-		_, _ = n.overlay.Unsubscribe(n.peers), n.overlay.Subscribe(group)
-		n.peers = group
+		_, _ = n.overlay.Unsubscribe(n.widthGroup), n.overlay.Subscribe(group)
+		n.widthGroup = group
 	}
 }
 
@@ -271,7 +280,7 @@ func (n *Node) Sync(ctx context.Context) error { return n.sync(ctx, func() bool 
 
 func (n *Node) alone() bool { return len(n.links) == 0 }
 
-// sync also ends when needless says so, which it calls under mu.
+// sync is Sync, but also returns nil as soon as needless is true. It calls needless under mu.
 func (n *Node) sync(ctx context.Context, needless func() bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
@@ -283,7 +292,7 @@ func (n *Node) sync(ctx context.Context, needless func() bool) error {
 	for err == nil {
 		n.mu.Lock()
 		synced := n.passed >= barrier && !n.machine.Delivering()
-		done, next := synced || needless(), n.passing.next()
+		done, next := synced || needless(), n.progress.next()
 		n.mu.Unlock()
 		if done {
 			return nil
@@ -303,13 +312,15 @@ const handOverTime, closeTime = 2 * time.Second, 30 * time.Second
 // to take the last changes. It returns an error if a process or the store hangs for 30 seconds.
 //
 // If Close returns nil, no write that the node has made, forwarded or taken over is lost with it. A store keeps all that others may
-// lack, for the next run: call [Node.Drain] if there will be none. A node without a store waits up to 20 seconds until nodes that
+// lack, for the next Open: call [Node.Drain] if there will be none. A node without a store waits up to 20 seconds until nodes that
 // want those writes have confirmed them. Otherwise the error is [ErrUndelivered], and the node is closed all the same.
 //
 // That wait lasts only while the node is still joining, or a connected node wants the variables. So the last node of a
 // mesh without stores gets ErrUndelivered if it has such a write. What a node has only received ends with it.
 func (n *Node) Close() error { return n.close() }
 
+// shutDown is Close, and runs once. It gives the last changes to the neighbours, stops the machine and the goroutines, and
+// then writes and closes the store.
 func (n *Node) shutDown() error {
 	if !n.world.Simulated() {
 		n.mu.Lock()
@@ -325,7 +336,7 @@ func (n *Node) shutDown() error {
 	}
 	n.mu.Lock()
 	n.machine.Stop()
-	n.act()
+	n.applyPending()
 	n.closed = true
 	n.mu.Unlock()
 	n.end()

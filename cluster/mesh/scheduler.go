@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file decides when the node's processes and invariants run. Each key of a process is a job, and a run is one call of
+// the process's function for that key (turn.go). A run records what it reads. When one of those variables changes, want
+// queues the job again, or delays it until a later tick. After the node has released mu, dispatch starts workers, which take
+// jobs from the queue. dispatch, startWorker and finish are called without Node.mu, and the other methods with it.
+
 const (
 	// runTime bounds the context of a run.
 	runTime = time.Minute
@@ -30,17 +35,18 @@ const (
 // scheduler runs the processes of a node. It counts time in ticks, so it does the same in the simulator. Node.mu guards it.
 type scheduler struct {
 	n            *Node
-	processes    []*process    // fixed after open
-	barrier      uint64        // that the node must pass first
-	waitingSince time.Duration // for that
-	now          time.Duration
-	serial       uint64
-	readers      map[dependency]jobs
-	resting      jobs
+	processes    []*process          // fixed after open
+	barrier      uint64              // no run begins before the node has passed it
+	waitingSince time.Duration       // when that barrier was set
+	now          time.Duration       // the ticks so far, times the period
+	serial       uint64              // of the last job that was made
+	readers      map[dependency]jobs // the jobs to run again when something changes
+	delayed      jobs                // wanted, but not allowed to run yet
 	versions     map[string]uint64   // counts the changes of each kind
-	sources      map[string][]string // of views
+	sources      map[string][]string // caches build.sourcesOf, by view
 }
 
+// process is the jobs of one declared process or invariant.
 type process struct {
 	name    string
 	kind    *wire.ProcessKind
@@ -49,7 +55,7 @@ type process struct {
 	workers int // runs that have begun since the last tick, and go on
 	shared  map[string]*shared
 
-	running, failing, lacking jobs
+	running, failing, lacking jobs // lacking: the last run used something outside the interest
 }
 
 // job is one key of a process.
@@ -59,18 +65,18 @@ type job struct {
 	serial uint64
 	reads  []dependency
 
-	queued, wanted bool
-	due            time.Duration // of the run that is wanted
-	began          time.Duration // the last run
-	runs           int           // that began then
+	queued, wanted bool          // it is in p.queue; another run has been asked for
+	due            time.Duration // the earliest time for the run that is wanted
+	began          time.Duration // when the last run began
+	runs           int           // how many runs began in that tick
 	failures       int           // in a row
-	retry          time.Duration // no run begins before
+	retry          time.Duration // after a failure, no run begins before this time
 	err            error
 }
 
 type jobs map[*job]struct{}
 
-// sorted gives runs an order that a seed decides.
+// sorted returns the jobs in the order of their creation, so that a simulation does not depend on the order of a map.
 func (js jobs) sorted() []*job {
 	if len(js) == 0 {
 		return nil
@@ -86,9 +92,10 @@ type dependency struct {
 
 func onKind(kind string) dependency { return dependency{wire.NewID(kind, ""), true} }
 
-// open takes the node's processes. A founder has nobody to catch up with.
+// open finds the processes in the node's configuration. A founder is a node without Config.Join and without stored
+// variables: it has nobody to catch up with.
 func (s *scheduler) open(n *Node, founder bool) {
-	*s = scheduler{n: n, readers: map[dependency]jobs{}, resting: jobs{}, versions: map[string]uint64{}, sources: map[string][]string{}}
+	*s = scheduler{n: n, readers: map[dependency]jobs{}, delayed: jobs{}, versions: map[string]uint64{}, sources: map[string][]string{}}
 	for _, k := range n.config.Grains {
 		if kind := k.Process(); kind != nil {
 			s.processes = append(s.processes, &process{name: k.Name(), kind: kind, jobs: map[string]*job{}, running: jobs{}, failing: jobs{}, lacking: jobs{}})
@@ -99,8 +106,8 @@ func (s *scheduler) open(n *Node, founder bool) {
 	}
 }
 
-// hold follows a change of the interest.
-func (s *scheduler) hold() {
+// interestChanged drops the jobs whose keys have left the interest, and asks for a run for each key within it.
+func (s *scheduler) interestChanged() {
 	for _, p := range s.processes {
 		p.shared = map[string]*shared{}
 		for _, key := range slices.Sorted(maps.Keys(p.jobs)) {
@@ -127,10 +134,11 @@ func (s *scheduler) dropUnwanted(j *job) bool {
 	delete(p.jobs, j.key)
 	delete(p.failing, j)
 	delete(p.lacking, j)
-	delete(s.resting, j)
+	delete(s.delayed, j)
 	return true
 }
 
+// runFor asks for a run for a key, and makes its job if there is none.
 func (s *scheduler) runFor(p *process, key string) {
 	if p.jobs[key] == nil {
 		s.serial++
@@ -139,6 +147,8 @@ func (s *scheduler) runFor(p *process, key string) {
 	s.want(p.jobs[key], s.now)
 }
 
+// changed asks for the runs that a change of a variable calls for. A job that has read a whole kind waits until the
+// process's Round has passed since its last run began.
 func (s *scheduler) changed(id wire.ID) {
 	s.versions[id.Kind()]++
 	for _, p := range s.processes {
@@ -163,14 +173,15 @@ func (s *scheduler) want(j *job, at time.Duration) {
 	if _, runs := j.p.running[j]; runs || j.queued {
 		return
 	}
-	if restless := j.began == s.now && j.runs >= runsPerTick; restless || max(j.due, j.retry) > s.now {
-		s.resting[j] = struct{}{}
+	if tooOften := j.began == s.now && j.runs >= runsPerTick; tooOften || max(j.due, j.retry) > s.now {
+		s.delayed[j] = struct{}{}
 		return
 	}
-	delete(s.resting, j)
+	delete(s.delayed, j)
 	j.queued, j.p.queue = true, append(j.p.queue, j)
 }
 
+// tick advances the time, gives up a barrier that takes too long, and queues the delayed jobs that are due.
 func (s *scheduler) tick() {
 	period := s.n.config.Period
 	s.now += period
@@ -182,7 +193,7 @@ func (s *scheduler) tick() {
 	for _, p := range s.processes {
 		p.workers = 0
 	}
-	for _, j := range s.resting.sorted() {
+	for _, j := range s.delayed.sorted() {
 		s.want(j, j.due)
 	}
 }
@@ -216,7 +227,7 @@ func (s *scheduler) forgetReads(j *job) {
 func (s *scheduler) dispatch() {
 	for _, p := range s.processes {
 		for {
-			first := s.hire(p)
+			first := s.startWorker(p)
 			if first == nil {
 				break
 			}
@@ -229,8 +240,8 @@ func (s *scheduler) dispatch() {
 	}
 }
 
-// hire returns the first turn of a new worker, or nil.
-func (s *scheduler) hire(p *process) (t *turn) {
+// startWorker returns the first turn of a new worker, or nil.
+func (s *scheduler) startWorker(p *process) (t *turn) {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
 	if p.workers < maxWorkers {
@@ -242,6 +253,7 @@ func (s *scheduler) hire(p *process) (t *turn) {
 	return t
 }
 
+// begin takes the next job from the queue and marks it as running. It returns nil if no run may begin.
 func (s *scheduler) begin(p *process) *turn {
 	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passed >= s.barrier {
 		j := p.queue[0]
@@ -256,7 +268,7 @@ func (s *scheduler) begin(p *process) *turn {
 		j.queued, j.wanted, p.running[j] = false, false, struct{}{}
 		s.forgetReads(j)
 		delete(p.lacking, j)
-		if p.kind.Stays { // such a run never ends well
+		if p.kind.Stays { // such a run goes on while all is well, so finish would never clear the failure
 			delete(p.failing, j)
 		}
 		return &turn{engine: engine{n: s.n, inProcess: true, detached: p.kind.Stays}, job: j}
@@ -264,7 +276,7 @@ func (s *scheduler) begin(p *process) *turn {
 	return nil
 }
 
-// finish takes what became of a run, and returns its worker's next turn, or nil.
+// finish records the result of a run, and plans a retry if it has failed. It returns the worker's next turn, or nil.
 func (s *scheduler) finish(t *turn, err error) *turn {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()

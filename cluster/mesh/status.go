@@ -38,7 +38,7 @@ type Status struct {
 func (n *Node) Status() Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	s := n.figures
+	s := n.stats
 	s.LastNews = maps.Clone(s.LastNews)
 	s.Self, s.Neighbours, s.Overlay = n.overlay.Self(), n.overlay.Neighbours(overlay.Everybody), n.overlay.Stats()
 	s.Held, s.Forwarded = n.machine.Count()
@@ -51,11 +51,13 @@ func (n *Node) Status() Status {
 	return s
 }
 
-// troubles leaves out those of the world, which logs its own. The caller holds mu.
+// troubles returns the lasting errors of the store, the links and the processes. The world logs its own. The caller holds
+// mu.
 func (n *Node) troubles() []error {
 	return slices.Concat(n.journal.troubles(n.ticked), n.machine.Troubles(), n.scheduler.troubles())
 }
 
+// logTroubles logs the troubles that are new since the last tick. The caller holds mu.
 func (n *Node) logTroubles() {
 	before := n.logged
 	n.logged = map[string]bool{}

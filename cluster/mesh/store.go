@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file does the I/O of a node's store; journal.go has its layout and the buffer of unwritten records. Open reads the
+// store with openStore, and SetInterest with loadDormant. Each tick and each waiting write call storeSoon, which starts one
+// writer that flushes the buffer as a batch. After Open, whoever uses the store holds Node.storing. Node.mu is never held
+// during I/O, so a stalled disk does not stop reads or forwarding.
+
 type storedVariable struct {
 	id    wire.ID
 	state wire.Object
@@ -20,7 +25,7 @@ type storedVariable struct {
 
 // contents is what was read of a store.
 type contents struct {
-	headed    bool
+	headed    bool // the first record, which must be the head, has been read
 	schemas   map[string][]byte
 	fitting   map[string]bool // the kinds whose schemas were checked
 	crossings map[wire.ID][]byte
@@ -75,6 +80,8 @@ func (n *Node) checkHead(key, head string) error {
 	return nil
 }
 
+// addDelta counts a record of a variable, and joins it into the variable's state if that is wanted. At the first record of a
+// kind it checks the kind's schema.
 func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) error {
 	e := c.logs[id]
 	if e.records++; e.records == 1 {
@@ -102,7 +109,8 @@ func (c *contents) addDelta(b build, id wire.ID, delta []byte, wanted bool) erro
 	return nil
 }
 
-// openStore returns the stored variables of a scope and the undelivered ones, and records this build.
+// openStore opens the store, and writes its head and this build's schemas. It returns the stored variables that are in the
+// scope, and those that are still to be delivered.
 func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVariable, err error) {
 	j := &n.journal
 	j.store, j.crossings = n.config.Store, map[wire.ID][]byte{}
@@ -133,7 +141,7 @@ func (n *Node) openStore(ctx context.Context, scope spread.Scope) (_ []storedVar
 	return c.variables, n.flush()
 }
 
-// loadDormant returns the stored variables that a scope has beyond the interest. The caller holds storing.
+// loadDormant reads the stored variables that are in a scope, but not in the present interest. The caller holds storing.
 func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVariable, error) {
 	n.mu.Lock()
 	held := n.machine.Interest()
@@ -149,7 +157,7 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 	return c.variables, err
 }
 
-// withStore calls f while nobody else uses the store, and then writes what that lacks.
+// withStore takes storing, calls f, and flushes the journal.
 func (n *Node) withStore(ctx context.Context, f func() error) error {
 	select {
 	case n.storing <- struct{}{}:
@@ -165,7 +173,8 @@ func (n *Node) withStore(ctx context.Context, f func() error) error {
 	return n.flush()
 }
 
-// changeStore is withStore for a caller who must not wait beyond ctx. A write cannot be called off, so it goes on alone.
+// changeStore is withStore for a caller who must not wait beyond ctx. A write of the store cannot be cancelled, so the work
+// has a goroutine of its own, and may outlast the call.
 func (n *Node) changeStore(ctx context.Context, f func() error) error {
 	if err := n.locked(func() error { n.running.Add(1); return nil }); err != nil {
 		return err
@@ -181,7 +190,8 @@ func (n *Node) changeStore(ctx context.Context, f func() error) error {
 	return c.err
 }
 
-// flush writes what the store lacks. The caller holds storing.
+// flush writes the journal's records as one batch. It then confirms the deliveries and wakes the writers that waited for
+// them. After a failure the records stay for the next try. The caller holds storing.
 func (n *Node) flush() (err error) {
 	j := &n.journal
 	n.mu.Lock()
@@ -207,7 +217,7 @@ func (n *Node) flush() (err error) {
 	return err
 }
 
-// storeSoon starts a writer unless one runs. All who come during one write share the next.
+// storeSoon starts a writer unless one runs. All changes that come during one write share the next write.
 func (n *Node) storeSoon() {
 	j := &n.journal
 	n.mu.Lock()
@@ -249,13 +259,13 @@ func (n *Node) await(ctx context.Context, c *commit) error {
 func (n *Node) Prune(ctx context.Context) error {
 	return n.changeStore(ctx, func() error {
 		return n.locked(func() error {
-			if err := ctx.Err(); err != nil { // the caller may have gone on
+			if err := ctx.Err(); err != nil { // changeStore may have returned to its caller already
 				return err
 			}
 			n.machine.Abandon()
 			j, held := &n.journal, n.machine.Interest()
 			for _, id := range j.outside(held) {
-				j.cut(id, 0)
+				j.deleteRecords(id, 0)
 				j.setDelivered(id, false)
 				delete(j.logs, id)
 				delete(j.dirty, id)

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// Watches and views follow a variable by its changes, so that they need not read its whole state each time. A trail keeps
+// the recent novelties (new parts of deltas) of one variable, numbered. A reader's position is a wire.Tail: a trail's name
+// and a number. The first pull makes the trail, Node.applyEffects adds to it, and each tick calls expire.
+
 // A reader that is further behind than this gets the whole state.
 const (
 	trailBytes = 1 << 20
@@ -23,7 +27,7 @@ type trails struct {
 
 type trail struct {
 	name       uint64
-	first, end uint64 // the numbers of the novelties
+	first, end uint64 // novelties holds the numbers first to end-1
 	old        uint64 // end at the last sweep
 	novelties  [][]byte
 	bytes      int
@@ -31,7 +35,8 @@ type trail struct {
 	changed    signal
 }
 
-// pull advances a position. It returns false if the reader needs the whole state.
+// pull puts the novelties since a reader's position into at, and moves at to the trail's end. It returns false if the trail
+// does not have that position: the reader then needs the whole state.
 func (ts *trails) pull(id wire.ID, at *wire.Tail) (known bool) {
 	t := ts.byID[id]
 	if t == nil {

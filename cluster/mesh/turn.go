@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is what a process sees of its node during one run. A worker of the scheduler calls turn.run, without Node.mu.
+// Each read first records a dependency, so that the scheduler runs the job again when that variable changes. A turn also
+// loads and saves the record of an invariant, and caches the values that the runs of a process share.
+
 // turn is the engine of one run of a process: it notes what the run reads. It is a wire.Fenced and a wire.Sharer.
 //
 // It is no wire.Recorder. Many nodes run a process at once, and any may leave, so only the set itself can say what Assign has
@@ -126,8 +130,9 @@ func (t *turn) Finish(ctx context.Context, record []byte) error { return t.Save(
 // Caller implements wire.Fenced.
 func (t *turn) Caller() wire.Engine { return t.engine }
 
-// CrossingSuffix ends the ID of a crossing. Nodes count their crossings apart, so one number may stand for different ones.
-func (t *turn) CrossingSuffix() string { return "@" + t.n.run }
+// CrossingSuffix makes the ID of a crossing unique. Each node numbers the crossings of a threshold by itself, so one number
+// may stand for different crossings.
+func (t *turn) CrossingSuffix() string { return "@" + t.n.incarnationID }
 
 // shared is a value that the runs of a process share.
 type shared struct {
@@ -136,6 +141,7 @@ type shared struct {
 	versions map[string]uint64 // of the kinds that it was computed from; guarded by Node.mu
 }
 
+// outdated says whether a kind has changed since v was computed from it.
 func (s *scheduler) outdated(v *shared) bool {
 	for kind, version := range v.versions {
 		if s.versions[kind] != version {
@@ -145,7 +151,8 @@ func (s *scheduler) outdated(v *shared) bool {
 	return false
 }
 
-// Shared implements wire.Sharer.
+// Shared implements wire.Sharer. An outdated value is computed again only when it is as old as the process's Round. A job
+// that gets an outdated value is run again at that time.
 func (t *turn) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
 	p := t.job.p
 	var v *shared
@@ -177,7 +184,8 @@ func (t *turn) Shared(ctx context.Context, name string, compute func(context.Con
 	return value, err
 }
 
-// sharedTurn is the engine of what makes a shared value.
+// sharedTurn is the engine of the function that computes a shared value. It allows only views, and notes the versions of
+// their sources.
 type sharedTurn struct {
 	engine
 	of *shared

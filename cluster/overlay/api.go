@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file has the package's two interfaces. Applications call an Overlay, and get its Events. A host (package host or
+// overlaytest) turns those calls, arriving packets and timers into Inputs of Machine.Step, and carries out the Effects.
+
 // Peer names a node and says where it is. The simulator needs no address.
 type Peer struct {
 	ID   machine.NodeID `json:"id,string"`
@@ -35,7 +38,7 @@ func GroupNamed(name string) Group {
 	return Group(max(h.Sum64(), 1))
 }
 
-// Sender is one run of a node that broadcasts.
+// Sender is one incarnation of a node that broadcasts.
 type Sender struct {
 	Node machine.NodeID
 	Run  machine.Incarnation
@@ -80,7 +83,7 @@ type Overlay interface {
 	Unsubscribe(g Group) error
 	// SetHook adds or replaces the hook of a name. A nil hook removes it.
 	SetHook(name string, h Hook) error
-	// Partition drops all messages from and to the nodes. It replaces the partition before it, so no nodes heal it.
+	// Partition drops all messages from and to the nodes. It replaces the partition before it, so a call without nodes heals it.
 	Partition(nodes ...machine.NodeID) error
 	// ReportTo has this node report its links to a monitor, and follow its orders.
 	ReportTo(monitor Peer) error
@@ -189,7 +192,7 @@ type Event interface {
 }
 
 type (
-	// Transmit is a packet for a node: what one step has for it. [Decode] shows its messages.
+	// Transmit is a packet with the messages that one step has for a node. [Decode] shows its messages.
 	Transmit struct {
 		To     Peer
 		Packet []byte

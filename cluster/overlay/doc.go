@@ -69,3 +69,24 @@
 // The times in this comment hold for the default [Config.Heartbeat]. Silos and devices run no overlay: they keep their
 // own connections, and have broadcast trees of their own.
 package overlay
+
+// For maintainers.
+//
+// Machine.Step (machine.go) takes one input, and passes each message to its group (group.go). A group makes and keeps links
+// (link.go) to the nodes that its membership chooses (hyparview.go, mesh.go). It pushes broadcasts over these links
+// (plumtree.go), keeps them for a while (log.go), and fetches those that it has missed (repair.go).
+//
+// # Terms
+//
+//   - A peer is any other node, a neighbour is one with a link, and a contact is one that the application told the node to join.
+//   - A group is a Group of subscribers. The base group is Everybody.
+//   - A beat is one Config.Heartbeat. Constants that end in Beats count them.
+//   - A forced request asks for a link even if the other node has no room.
+//   - A spare is a node of HyParView's passive view. A walk is a message that is passed on to random neighbours.
+//   - The leader is the lowest id that a node has heard of. It only tells separate components apart, and sends adverts.
+//   - A stream is what a node knows of the broadcasts of one sender in one group.
+//   - A broadcast has a number, which its sender gives it, and a position in the log of each node.
+//   - To graft a link makes it eager, so that it carries payloads. To prune it makes it lazy, so that it only announces them.
+//   - A hint is an announcement that is sent at once and not acknowledged. A want is a range of announced broadcasts that have
+//     not arrived.
+//   - Sender.Run is the incarnation of a sender.

@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// This file has the groups that a node takes part in: Everybody, those that it subscribes to, and at a server those that it
+// carries for its clients. It makes and drops them, and has the adverts by which the subscribers of a group find each other.
+// The methods of a group for links are in link.go, and those for broadcasts in plumtree.go and repair.go.
+
 // group is a node's part in one group: its links, and its ends of the trees over them.
 type group struct {
 	m          *Machine
@@ -13,19 +17,19 @@ type group struct {
 	subscribed bool // false at a server that carries it for clients
 
 	membership          membership
-	links               []*link   // by id
-	pending             []pending // by time
-	lost                []lostPeer
+	links               []*link    // by id
+	pending             []pending  // by time
+	lost                []lostPeer // failed neighbours, which retryLost asks again
 	retries             int
 	retryIn, retryPause int           // heartbeats
 	heard               time.Duration // when a link was last known to work; 0: never
 
 	streams    map[Sender]*stream
 	log        log
-	waiting    []*stream // those with wants
-	wants      int
-	graftAt    time.Duration
-	announceAt time.Duration
+	waiting    []*stream     // those with wants
+	wants      int           // of all streams together
+	graftAt    time.Duration // when graftOverdue is due
+	announceAt time.Duration // when announceAll is due
 }
 
 func (m *Machine) group(id Group) *group {
@@ -69,7 +73,8 @@ func (m *Machine) subscribe(id Group) error {
 	return nil
 }
 
-// relay takes a message of a group that this node does not carry. A server begins to carry it if a client asks.
+// relay takes a message of a group that this node does not carry. If a client asks a server for a link, the server begins to
+// carry the group, and relay returns it. Otherwise it returns nil, and ends the link that the sender asks for or assumes.
 func (m *Machine) relay(from Peer, msg *Message) *group {
 	if msg.Kind == KindRequest && msg.Client && m.cfg.Membership == ClientServer && !m.cfg.Client && len(m.groups) <= MaxGroups {
 		return m.addGroup(msg.Group)
@@ -86,12 +91,12 @@ func (m *Machine) dropIfUnused(g *group) {
 	}
 	g.leave()
 	m.groups = slices.DeleteFunc(m.groups, func(other *group) bool { return other == g })
-	m.former.keep(g)
+	m.formerGroups.keep(g)
 }
 
-// former remembers what had arrived in the groups that the node has left lately. A node that subscribes again
+// formerGroups remembers what had arrived in the groups that the node has left lately. A node that subscribes again
 // fetches those broadcasts for its neighbours, but does not deliver them twice.
-type former []formerGroup
+type formerGroups []formerGroup
 
 type formerGroup struct {
 	id    Group
@@ -99,7 +104,7 @@ type formerGroup struct {
 	until time.Duration
 }
 
-func (f *former) keep(g *group) {
+func (f *formerGroups) keep(g *group) {
 	if len(g.streams) == 0 {
 		return
 	}
@@ -110,11 +115,11 @@ func (f *former) keep(g *group) {
 	*f = append((*f)[max(0, len(*f)+1-MaxGroups):], formerGroup{g.id, seen, g.m.now + streamRetains*g.m.cfg.Retain})
 }
 
-func (f former) has(id Group, sender Sender, number uint64) bool {
+func (f formerGroups) has(id Group, sender Sender, number uint64) bool {
 	return slices.ContainsFunc(f, func(g formerGroup) bool { return g.id == id && g.seen[sender].has(number) })
 }
 
-func (f *former) expire(now time.Duration) {
+func (f *formerGroups) expire(now time.Duration) {
 	*f = slices.DeleteFunc(*f, func(g formerGroup) bool { return g.until < now })
 }
 
@@ -136,9 +141,11 @@ func (h *hyParView) advertise(alone bool) {
 	}
 	h.advertPause = min(max(2, 2*h.advertPause), maxAdvertBeats)
 	h.advertIn = h.advertPause
-	m.base.originate(KindAdvert, Encode(m.run, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
+	m.base.originate(KindAdvert, Encode(m.incarnation, Message{Kind: KindForwardJoin, Group: h.g.id, Peer: m.self, Force: alone}))
 }
 
+// onAdvert links two components of a group. Only a leader answers: it joins the advertiser if it is alone itself, admits an
+// advertiser that is alone, and otherwise forces a link.
 func (m *Machine) onAdvert(payload []byte, age time.Duration) {
 	_, messages, err := Decode(payload)
 	if err != nil || len(messages) != 1 || age > m.inBeats(staleAdvertBeats) {

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file injects faults: hooks and partitions. The machine passes each message that it sends or receives through filter.
+// A delayed message waits in faults.held until a tick calls release.
+
 // Direction says whether a hook sees a message that leaves or one that arrives.
 type Direction uint8
 
@@ -52,7 +55,7 @@ type held struct {
 
 type faults struct {
 	hooks     []namedHook
-	cut       []machine.NodeID // sorted
+	cut       []machine.NodeID // the nodes of the partition, sorted
 	held      []held           // by time
 	heldBytes int
 }
@@ -74,8 +77,8 @@ func (f *faults) isCut(id machine.NodeID) bool {
 	return is
 }
 
-// filter applies the partition and the hooks to a message of the given run, and returns how many copies pass now.
-func (m *Machine) filter(d Direction, peer Peer, run machine.Incarnation, msg *Message) (copies int) {
+// filter applies the partition and the hooks to a message of the given incarnation, and returns how many copies pass now.
+func (m *Machine) filter(d Direction, peer Peer, incarnation machine.Incarnation, msg *Message) (copies int) {
 	f := &m.faults
 	if f.isCut(peer.ID) {
 		return 0
@@ -88,7 +91,7 @@ func (m *Machine) filter(d Direction, peer Peer, run machine.Incarnation, msg *M
 			return 0
 		}
 		if fault.Rewrite != nil {
-			_, rewritten, err := Decode(Encode(run, *fault.Rewrite))
+			_, rewritten, err := Decode(Encode(incarnation, *fault.Rewrite))
 			if err != nil {
 				return 0
 			}
@@ -100,7 +103,7 @@ func (m *Machine) filter(d Direction, peer Peer, run machine.Incarnation, msg *M
 	if delay == 0 {
 		return copies
 	}
-	h := held{m.now + delay, d, peer, Encode(run, *msg)}
+	h := held{m.now + delay, d, peer, Encode(incarnation, *msg)}
 	for range copies {
 		if size := len(h.packet) + heldOverhead; f.heldBytes+size <= maxHeldBytes {
 			f.heldBytes += size
@@ -117,13 +120,13 @@ func (m *Machine) release() {
 		h := f.held[0]
 		f.held[0], f.held = held{}, f.held[1:]
 		f.heldBytes -= len(h.packet) + heldOverhead
-		run, messages, err := Decode(bytes.Clone(h.packet))
+		incarnation, messages, err := Decode(bytes.Clone(h.packet))
 		switch {
 		case err != nil || f.isCut(h.peer.ID):
 		case h.direction == Outgoing:
 			m.enqueue(h.peer, &messages[0])
 		default:
-			m.handle(h.peer, run, &messages[0])
+			m.handle(h.peer, incarnation, &messages[0])
 		}
 	}
 }

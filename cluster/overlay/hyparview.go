@@ -7,6 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file is the membership HyParView: it chooses a few random neighbours for a group. The group (link.go) calls it at
+// each heartbeat, with messages, and when links begin or end. A newcomer asks a contact, which starts random walks (admit).
+// The node where a walk ends sends an offer, and the newcomer requests a link. Shuffles keep the spares fresh, which the
+// paper calls the passive view, and fill replaces lost links from the spares.
+
 const (
 	joinWalk    = 6 // hops of a forward-join
 	shuffleWalk = 4
@@ -14,8 +19,8 @@ const (
 	shuffleActive, shufflePassive = 3, 4
 
 	shuffleBeats   = 10
-	fillBeats      = 5  // between requests for the last free place
-	leaderBeats    = 20 // the age at which news of a leader ends
+	fillBeats      = 5  // between requests for the last missing link
+	leaderBeats    = 20 // a leader that was not heard of for so long is given up
 	settledBeats   = 6  // how long a node must have had its leader before it takes another for a sign of a partition
 	minProbeBeats  = 4
 	maxProbeBeats  = 32
@@ -27,7 +32,7 @@ const (
 // A node that lacks two links forces one. The node that makes room sends the neighbour that it drops to the
 // newcomer. So one link becomes two, the overlay stays connected, and nearly all nodes have all their links.
 //
-// A contact admits half as many newcomers again as it did a moment ago, and the others ask again. If a thousand
+// In each quarter of a heartbeat, a contact admits 1.5 times as many newcomers as in the last. The others ask again. If a thousand
 // joined at once, all walks would end at the first few nodes, and the overlay would be long and thin.
 //
 // Heartbeats name the leader: the lowest id that is heard of. Nodes with different leaders are in different
@@ -36,12 +41,12 @@ type hyParView struct {
 	g          *group
 	passive    []Peer
 	beats      int
-	hurryUntil int // after a loss, the last free place is asked for at each heartbeat up to this one
+	hurryUntil int // after a loss, the last missing link is asked for at each heartbeat up to this one
 
 	joining Peer // the contact that has not answered yet
 
 	window          time.Duration // when the present count of joins ends
-	admitted, quota int
+	admitted, quota int           // the newcomers admitted in this window, and their limit
 
 	leader       machine.NodeID
 	leaderHeard  time.Duration // when the leader said so
@@ -58,7 +63,7 @@ func newHyParView(g *group) *hyParView {
 	return &hyParView{g: g, leader: g.m.self.ID, leaderSince: g.m.now, probeIn: minProbeBeats, probePause: minProbeBeats}
 }
 
-// free counts the places that neither a link nor a request takes. Clients take none.
+// free returns how many more links the node may have. Pending requests count as links, and links to clients do not.
 func (h *hyParView) free() int {
 	n := h.g.m.cfg.Active - len(h.g.pending)
 	for _, l := range h.g.links {
@@ -69,7 +74,7 @@ func (h *hyParView) free() int {
 	return n
 }
 
-// lacking is free without the links that forced requests bring with them.
+// lacking is free, less one for each pending forced request: such a request may bring a second link.
 func (h *hyParView) lacking() int {
 	n := h.free()
 	for _, p := range h.g.pending {
@@ -113,6 +118,7 @@ func (h *hyParView) spare(p Peer) {
 	}
 }
 
+// linked drops a random neighbour if the new link is one too many, and sends that neighbour to the newcomer.
 func (h *hyParView) linked(l *link) {
 	g := h.g
 	h.passive = without(h.passive, l.ID)
@@ -198,6 +204,7 @@ func (h *hyParView) follow(leader machine.NodeID, heard time.Duration) {
 	h.leaderHeard = heard
 }
 
+// settled says whether the node has had its leader for settledBeats.
 func (h *hyParView) settled() bool { return h.g.m.now-h.leaderSince >= h.g.m.inBeats(settledBeats) }
 
 // known is a sample of the nodes that this one knows.

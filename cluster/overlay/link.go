@@ -8,16 +8,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file makes, keeps and ends the links of a group, in the same way for all memberships. One node sends a request, the
+// other an accept, and the first a heartbeat. Each end reports Up when it knows that the other has the link too (confirm).
+// Machine.handle calls the on… methods with the messages. Machine.beat calls beat, which drops the silent links.
+
 // link is this node's end of a link in one group. It is up once both ends have heard each other.
 type link struct {
 	Peer
-	run    machine.Incarnation
-	client bool
-	up     bool
-	heard  time.Duration
+	incarnation machine.Incarnation
+	client      bool
+	up          bool
+	heard       time.Duration // when the peer last showed that it has the link
 
 	since          uint64        // the end of this node's log when the link was made
-	told, acked    uint64        // positions in this node's log
+	told, acked    uint64        // up to which position this node's log was announced to the peer, and acknowledged
 	toldAt         time.Duration // since when told is ahead of acked without progress
 	ackFrom, ackTo uint64        // positions in the peer's log that are still to be acknowledged
 }
@@ -71,7 +75,7 @@ func (g *group) link(id machine.NodeID) *link {
 	return nil
 }
 
-// peers lists the neighbours that are no clients, without one.
+// peers lists the neighbours that are not clients, apart from except, which may be 0.
 func (g *group) peers(except machine.NodeID) []Peer {
 	var peers []Peer
 	for _, l := range g.links {
@@ -107,8 +111,8 @@ func (g *group) request(p Peer, force bool) {
 	g.send(p, Message{Kind: KindRequest, Force: force, Client: g.m.cfg.Client})
 }
 
-func (g *group) add(p Peer, run machine.Incarnation, client bool) *link {
-	l := &link{Peer: p, run: run, client: client, heard: g.m.now, since: g.log.end()}
+func (g *group) add(p Peer, incarnation machine.Incarnation, client bool) *link {
+	l := &link{Peer: p, incarnation: incarnation, client: client, heard: g.m.now, since: g.log.end()}
 	i, _ := g.find(p.ID)
 	g.links = slices.Insert(g.links, i, l)
 	return l
@@ -118,13 +122,13 @@ func (g *group) mayLink(from Peer, msg *Message) bool {
 	return len(g.links) < MaxLinks && !(msg.Client && g.m.cfg.Client) && g.membership.admits(from, msg)
 }
 
-func (g *group) onRequest(from Peer, run machine.Incarnation, l *link, msg *Message) {
+func (g *group) onRequest(from Peer, incarnation machine.Incarnation, l *link, msg *Message) {
 	if l == nil && !g.mayLink(from, msg) {
 		g.send(from, Message{Kind: KindDisconnect, Peers: g.membership.introduce(from, msg)})
 		return
 	}
 	if l == nil {
-		l = g.add(from, run, msg.Client)
+		l = g.add(from, incarnation, msg.Client)
 	}
 	g.answered(from.ID)
 	l.heard = g.m.now
@@ -132,13 +136,13 @@ func (g *group) onRequest(from Peer, run machine.Incarnation, l *link, msg *Mess
 	g.send(from, Message{Kind: KindAccept, Client: g.m.cfg.Client, Peers: g.membership.introduce(from, msg)})
 }
 
-func (g *group) onAccept(from Peer, run machine.Incarnation, l *link, msg *Message) {
+func (g *group) onAccept(from Peer, incarnation machine.Incarnation, l *link, msg *Message) {
 	if l == nil && !g.mayLink(from, msg) {
 		g.send(from, Message{Kind: KindDisconnect})
 		return
 	}
 	if l == nil {
-		l = g.add(from, run, msg.Client)
+		l = g.add(from, incarnation, msg.Client)
 	}
 	g.answered(from.ID)
 	g.send(from, Message{Kind: KindHeartbeat})
@@ -159,7 +163,8 @@ func (g *group) onHeartbeat(from Peer, l *link, msg *Message) {
 	}
 }
 
-// confirm notes that the peer has the link too.
+// confirm notes that the peer has the link too, and reports Up the first time. If the node had no working link for about
+// Config.Retain, it reports that it may have missed broadcasts.
 func (g *group) confirm(l *link) {
 	if cfg := &g.m.cfg; g.heard != 0 && g.m.now-g.heard > cfg.Retain-cfg.Timeout { // catching up takes time too
 		g.missed(Span{})
@@ -211,7 +216,7 @@ func (g *group) drop(l *link, why Reason) {
 	g.membership.unlinked(l.Peer, why)
 }
 
-// leave ends all links. Each neighbour is given another, so that the gap closes.
+// leave ends all links. It names another of its neighbours to each neighbour, so that they can link to each other.
 func (g *group) leave() {
 	peers := g.peers(0)
 	for _, l := range g.links {

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file has two data structures of broadcasting. The log keeps a group's recent payloads: repair.go announces its
+// entries to each neighbour, and plumtree.go answers grafts from it. The type numbers records which broadcasts of a sender
+// have arrived, so that none is delivered twice.
+
 // log keeps the broadcasts of a group in the order of their arrival, for neighbours that lack them.
 // Positions count from the first that ever arrived.
 type log struct {
@@ -16,10 +20,11 @@ type log struct {
 	bytes   int
 }
 
+// entry is one broadcast in the log.
 type entry struct {
 	stream  *stream
 	number  uint64
-	born    time.Duration // by this node's clock
+	born    time.Duration // when its sender broadcast it, by this node's clock
 	from    machine.NodeID
 	payload []byte
 	back    uint32 // how many positions before it the previous entry of its stream is; 0: none
@@ -31,6 +36,7 @@ const entryOverhead = 64
 
 func (l *log) end() uint64 { return l.first + uint64(len(l.entries)) }
 
+// add appends an entry, chains it to the last one of its stream, and drops the oldest entries beyond limit bytes.
 func (l *log) add(e entry, limit int) {
 	if after := e.stream.after; after > l.first {
 		e.back = uint32(l.end() + 1 - after)

@@ -12,25 +12,29 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file is the core of a node. The host calls Step with one input at a time; the machine has no I/O, lock or goroutine.
+// Step passes each arriving message to its group (handle), or does the work that is due (tick). The messages that this
+// produces are queued. At the end of the step, flush packs them into packets, and Step asks for the next tick.
+
 const never = time.Duration(math.MaxInt64)
 
 // Machine is one node of an overlay. Its host gives it a [Tick] first, and then one for each [Wake].
 type Machine struct {
-	cfg  Config
-	self Peer
-	run  machine.Incarnation
-	rand *rand.Rand
+	cfg         Config
+	self        Peer
+	incarnation machine.Incarnation
+	rand        *rand.Rand
 
-	base     *group
-	groups   []*group         // base first
-	numbers  map[Group]uint64 // of this node's last broadcasts; they outlive subscriptions
-	former   former
-	contacts []Peer
-	left     bool
-	monitors []Peer
-	monitor  *monitor
-	faults   faults
-	stats    Stats
+	base         *group           // the group Everybody
+	groups       []*group         // base first
+	numbers      map[Group]uint64 // of this node's last broadcasts; they outlive subscriptions
+	formerGroups formerGroups
+	contacts     []Peer
+	left         bool
+	monitors     []Peer   // that this node reports to
+	monitor      *monitor // nil unless this node is one
+	faults       faults
+	stats        Stats
 
 	started  bool
 	beats    int           // heartbeats so far
@@ -53,16 +57,16 @@ type queued struct {
 
 var _ machine.Machine[Input, Effect] = (*Machine)(nil)
 
-// New returns a node that is alone, and that others can join. Each run of a node must have a greater
+// New returns a node that is alone, and that others can join. Each start of a node must have a greater
 // incarnation than the one before. The error is a [*ConfigError].
-func New(self Peer, run machine.Incarnation, cfg Config, random *rand.Rand) (*Machine, error) {
+func New(self Peer, incarnation machine.Incarnation, cfg Config, random *rand.Rand) (*Machine, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
-	if !self.valid() || run == 0 || random == nil {
+	if !self.valid() || incarnation == 0 || random == nil {
 		return nil, &ConfigError{"New", "needs an id, an address of at most 255 bytes, an incarnation and a source of randomness"}
 	}
-	m := &Machine{cfg: cfg.WithDefaults(), self: self, run: run, rand: random, wake: never}
+	m := &Machine{cfg: cfg.WithDefaults(), self: self, incarnation: incarnation, rand: random, wake: never}
 	m.base = m.addGroup(Everybody)
 	m.base.subscribed = true
 	if cfg.Monitor != nil {
@@ -220,7 +224,7 @@ func (m *Machine) beat() {
 		}
 	}
 	m.beats++
-	m.former.expire(m.now)
+	m.formerGroups.expire(m.now)
 	m.nextBeat = m.now + m.cfg.Heartbeat
 	for _, g := range slices.Clone(m.groups) {
 		g.expire()
@@ -246,20 +250,20 @@ func (m *Machine) deadline() time.Duration {
 }
 
 func (m *Machine) receive(in Receive) {
-	run, messages, err := decode(in.Packet, m.decoded[:0])
+	incarnation, messages, err := decode(in.Packet, m.decoded[:0])
 	defer clear(m.decoded[:])
 	if err != nil || !in.From.valid() || in.From.ID == m.self.ID {
 		m.stats.Malformed++
 		return
 	}
 	for i := range messages {
-		for range m.filter(Incoming, in.From, run, &messages[i]) {
-			m.handle(in.From, run, &messages[i])
+		for range m.filter(Incoming, in.From, incarnation, &messages[i]) {
+			m.handle(in.From, incarnation, &messages[i])
 		}
 	}
 }
 
-func (m *Machine) handle(from Peer, run machine.Incarnation, msg *Message) {
+func (m *Machine) handle(from Peer, incarnation machine.Incarnation, msg *Message) {
 	if m.left {
 		return
 	}
@@ -270,18 +274,18 @@ func (m *Machine) handle(from Peer, run machine.Incarnation, msg *Message) {
 		}
 	}
 	l := g.link(from.ID)
-	if l != nil && run < l.run {
+	if l != nil && incarnation < l.incarnation {
 		return
 	}
-	if l != nil && run > l.run {
+	if l != nil && incarnation > l.incarnation {
 		g.drop(l, Restarted)
 		l = nil
 	}
 	switch msg.Kind {
 	case KindRequest:
-		g.onRequest(from, run, l, msg)
+		g.onRequest(from, incarnation, l, msg)
 	case KindAccept:
-		g.onAccept(from, run, l, msg)
+		g.onAccept(from, incarnation, l, msg)
 	case KindDisconnect:
 		g.onDisconnect(from, l, msg)
 	case KindHeartbeat:
@@ -310,7 +314,7 @@ func (m *Machine) handle(from Peer, run machine.Incarnation, msg *Message) {
 func (m *Machine) emit(e Effect) { m.out = append(m.out, e) }
 
 func (m *Machine) send(to Peer, msg Message) {
-	for range m.filter(Outgoing, to, m.run, &msg) {
+	for range m.filter(Outgoing, to, m.incarnation, &msg) {
 		m.enqueue(to, &msg)
 	}
 }
@@ -333,7 +337,7 @@ func (m *Machine) flush() {
 		for ; n < min(len(rest), maxMessages) && rest[n].to.ID == to.ID && size+rest[n].end-rest[n].start <= full; n++ {
 			size += rest[n].end - rest[n].start
 		}
-		packet := binary.AppendUvarint(make([]byte, 0, size+binary.MaxVarintLen64), uint64(m.run))
+		packet := binary.AppendUvarint(make([]byte, 0, size+binary.MaxVarintLen64), uint64(m.incarnation))
 		for _, q := range rest[:n] {
 			packet = append(packet, m.encoded[q.start:q.end]...)
 		}

@@ -21,7 +21,7 @@ var (
 
 var memberships = []overlay.Membership{overlay.HyParView, overlay.FullMesh, overlay.ClientServer, overlay.Static}
 
-// world is a cluster that notes its events. A broadcast that a run of a node gets twice fails the test.
+// world is a cluster that notes its events. A broadcast that an incarnation of a node gets twice fails the test.
 type world struct {
 	*overlaytest.Cluster
 	t      *testing.T
@@ -101,7 +101,7 @@ func (w *world) broadcast(from *overlaytest.Node, g overlay.Group) string {
 	return text
 }
 
-// lacking lists the nodes whose present run has not got a broadcast.
+// lacking lists the nodes whose present incarnation has not got a broadcast.
 func (w *world) lacking(text string, nodes []*overlaytest.Node) (lacking []machine.NodeID) {
 	for _, n := range nodes {
 		if w.got[text][n.ID()] != n.Env.Incarnation() {

@@ -1,5 +1,9 @@
 package overlay
 
+// This file has the simple implementations of membership (link.go): static for Static, mesh for FullMesh and ClientServer,
+// and viaServer for a client in a group other than Everybody. group.newMembership chooses among them and hyParView. The type
+// mesh has nothing to do with package mesh.
+
 // static links a node to its contacts, and to whoever asks.
 type static struct{ g *group }
 

@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
+// This file watches the links of an overlay. Every reportBeats heartbeats, each node sends its links to its monitors
+// (report), and a node that is a monitor makes a round. A round builds a Snapshot of the latest reports, and analyses it
+// (snapshot.go). It raises an Alert for each problem that has lasted, orders links that repair it, and keeps the snapshot if
+// it is new.
+
 const (
 	reportBeats  = 3       // between reports, and between the monitor's rounds
 	silentRounds = 4       // without a report, before a node counts as silent
@@ -22,11 +27,12 @@ type monitor struct {
 	m         *Machine
 	cfg       MonitorConfig
 	nodes     map[machine.NodeID]*watched
-	size      int // of nodes
-	open      []finding
+	size      int       // the nodes and links in all reports
+	open      []finding // the problems of the last round
 	snapshots []Snapshot
 }
 
+// watched is a node's last report, and when it arrived.
 type watched struct {
 	Report
 	at time.Duration
@@ -134,7 +140,8 @@ func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	return lasting
 }
 
-// fresh says whether a node has reported since about the last round, or is nobody.
+// fresh says whether a node has reported since about the last round. It is also true of an unknown node, such as the zero
+// Peer.
 func (o *monitor) fresh(p Peer) bool {
 	w := o.nodes[p.ID]
 	return w == nil || o.m.now-w.at <= o.m.inBeats(reportBeats+1)

@@ -9,7 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// stream is what a node knows of one sender in one group: its place in the sender's tree, and what has arrived.
+// This file is the fast path of a broadcast: pushing it down its sender's tree. A node's own broadcasts (originate) and
+// those of others (onGossip) both go to spread. A neighbour that pushes a payload without being the parent is pruned. A
+// neighbour that sends a graft becomes a child. repair.go announces broadcasts to all neighbours, and decides when to graft.
+
+// stream is what a node knows of one sender in one group: its position in the sender's tree, and what has arrived.
 type stream struct {
 	Sender
 	parent   machine.NodeID   // the neighbour that pushes to this node
@@ -37,7 +41,7 @@ const (
 func (g *group) stream(sender Sender) *stream {
 	s := g.streams[sender]
 	if s == nil {
-		if len(g.streams) >= maxStreams && sender != (Sender{g.m.self.ID, g.m.run}) {
+		if len(g.streams) >= maxStreams && sender != (Sender{g.m.self.ID, g.m.incarnation}) {
 			return nil
 		}
 		if g.streams == nil {
@@ -81,8 +85,8 @@ func (g *group) expire() {
 	}
 }
 
-// reportGaps names what is lacking before a broadcast that expires. That is older still, so nobody keeps it. What
-// precedes the first broadcast that arrived is no gap: the node may have joined later.
+// reportGaps reports as Missed the broadcasts that are lacking before one that expires. They are older still, so nobody
+// keeps them. Numbers before the first broadcast that arrived are no gap: the node may have joined later.
 func (g *group) reportGaps(e *entry) {
 	s := e.stream
 	if e.number <= s.checked {
@@ -123,7 +127,7 @@ func (g *group) originate(kind Kind, payload []byte) {
 	if m.numbers == nil {
 		m.numbers = map[Group]uint64{}
 	}
-	s := g.stream(Sender{m.self.ID, m.run})
+	s := g.stream(Sender{m.self.ID, m.incarnation})
 	for m.numbers[g.id]++; s.seen.has(m.numbers[g.id]); {
 		m.numbers[g.id]++
 	}
@@ -172,7 +176,7 @@ func (g *group) spread(e entry) {
 	g.log.add(e, m.cfg.RetainBytes)
 	if e.kind == KindAdvert {
 		m.onAdvert(e.payload, m.now-e.born)
-	} else if g.subscribed && !m.former.has(g.id, s.Sender, e.number) {
+	} else if g.subscribed && !m.formerGroups.has(g.id, s.Sender, e.number) {
 		m.stats.Delivered++
 		m.emit(Delivered{g.id, s.Sender, e.number, int(e.hops), e.payload})
 	}

@@ -9,9 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// Each link is told the ids of all entries of the log, in order, and acknowledges their positions. What is not
-// acknowledged is told again, and a new link is told all that is kept. So no broadcast depends on a later one
-// to be noticed, and a node that was cut off catches up with its next neighbour.
+// This file makes broadcast reliable. Each neighbour is told the ids of all entries of the log, in order, and acknowledges
+// their positions. What is not acknowledged is told again, and a new neighbour is told all that is kept. So no broadcast
+// depends on a later one to be noticed, and a node that was cut off catches up with its next neighbour. An announced
+// broadcast that has not arrived becomes a want. If no push brings it within Config.Graft, a tick asks a neighbour for it
+// (graftOverdue).
 
 const (
 	retellBeats = 2 // acknowledgements travel with heartbeats
@@ -23,19 +25,19 @@ const (
 type want struct {
 	numberRange
 	holders    [4]machine.NodeID // the last neighbours that announced it
-	shortest   way
+	shortest   route
 	tries      int
 	since, due time.Duration
 }
 
-// way says after how many hops a neighbour had a broadcast.
-type way struct {
+// route says after how many hops a neighbour had a broadcast.
+type route struct {
 	neighbour machine.NodeID
 	number    uint64
 	hops      int
 }
 
-func (w *want) hold(id machine.NodeID) {
+func (w *want) addHolder(id machine.NodeID) {
 	if slices.Contains(w.holders[:], id) {
 		return
 	}
@@ -71,8 +73,8 @@ func (g *group) announce(l *link) bool {
 	var spans []Span
 	for i := l.told; i < end; i++ {
 		e := &g.log.entries[i-g.log.first]
-		// What came over an earlier link may have come from an earlier run.
-		if has := e.from == l.ID && i >= l.since || e.stream.Sender == (Sender{l.ID, l.run}); !has && !g.old(e) {
+		// What came over an earlier link may have come from an earlier incarnation of the peer.
+		if has := e.from == l.ID && i >= l.since || e.stream.Sender == (Sender{l.ID, l.incarnation}); !has && !g.old(e) {
 			spans = append(spans, e.span())
 		}
 	}
@@ -130,7 +132,8 @@ func (g *group) onAnnounce(l *link, msg *Message) {
 	l.ackFrom, l.ackTo = msg.From, msg.To
 }
 
-// announced notes that a neighbour has a span, and says whether there was room for that.
+// announced notes that a neighbour has a span, and makes wants of the parts that this node lacks. It returns false if there
+// is no room for them.
 func (g *group) announced(l *link, span Span, hint bool) bool {
 	m, s := g.m, g.stream(span.Sender)
 	if s == nil {
@@ -138,7 +141,7 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 	}
 	gaps := s.seen.lacks(numberRange{span.First, span.Last})
 	if len(gaps) == 0 {
-		g.shorten(s, way{l.ID, span.Last, span.Hops})
+		g.shorten(s, route{l.ID, span.Last, span.Hops})
 		return true
 	}
 	for _, gap := range gaps {
@@ -154,9 +157,9 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 				g.addWant(s, i, w)
 			}
 			w := &s.wants[i]
-			w.hold(l.ID)
+			w.addHolder(l.ID)
 			if w.last == span.Last && (w.shortest.number != w.last || span.Hops < w.shortest.hops) {
-				w.shortest = way{l.ID, span.Last, span.Hops}
+				w.shortest = route{l.ID, span.Last, span.Hops}
 			}
 			// Without a parent nothing will be pushed. A parent hints only what it has not pushed.
 			if g.link(s.parent) == nil || hint && l.ID == s.parent && w.tries == 0 {
@@ -170,7 +173,7 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 }
 
 // shorten is the paper's optimisation of trees: a lazy link that is a shorter way becomes the eager one.
-func (g *group) shorten(s *stream, w way) {
+func (g *group) shorten(s *stream, w route) {
 	if w.number != s.latest() || w.hops+1 >= int(s.hops) || w.neighbour == s.parent {
 		return
 	}
@@ -217,6 +220,7 @@ func (g *group) supplied(s *stream, n uint64) {
 	}
 }
 
+// ask grafts a link to fetch a want, and sets the time of the next try.
 func (g *group) ask(s *stream, w *want, l *link) {
 	m := g.m
 	w.tries++

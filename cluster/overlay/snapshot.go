@@ -84,13 +84,13 @@ func (s Snapshot) analyse() (problems []Problem, components [][]Report) {
 			parts.join(r.ID, l.ID)
 		}
 	}
-	place := map[machine.NodeID]int{}
+	indexOf := map[machine.NodeID]int{}
 	for _, r := range s.Nodes {
 		root := parts.root(r.ID)
-		if _, ok := place[root]; !ok {
-			place[root], components = len(components), append(components, nil)
+		if _, ok := indexOf[root]; !ok {
+			indexOf[root], components = len(components), append(components, nil)
 		}
-		components[place[root]] = append(components[place[root]], r)
+		components[indexOf[root]] = append(components[indexOf[root]], r)
 	}
 	slices.SortStableFunc(components, func(a, b []Report) int { return cmp.Compare(len(b), len(a)) })
 	for i, c := range components {

@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// A packet is the run of its sender, and then messages. A message is one byte with its kind and flags, its group
+// A packet is its sender's incarnation, and then messages. A message is one byte with its kind and flags, its group
 // unless that is Everybody, and the fields of its kind in the order of their bits. Numbers are varints.
 // The senders of a list of spans are coded as differences from the one before.
 const (
@@ -29,9 +29,9 @@ const (
 // ErrMalformed is the error of a packet that [Decode] cannot read.
 var ErrMalformed = errors.New("malformed packet")
 
-// Encode makes a packet of messages, as the given run of a node would send it.
-func Encode(run machine.Incarnation, messages ...Message) []byte {
-	b := binary.AppendUvarint(nil, uint64(run))
+// Encode makes a packet of messages, as the given incarnation of a node would send it.
+func Encode(incarnation machine.Incarnation, messages ...Message) []byte {
+	b := binary.AppendUvarint(nil, uint64(incarnation))
 	for i := range messages {
 		b = appendMessage(b, &messages[i])
 	}
@@ -104,7 +104,7 @@ func appendSpan(b []byte, s Span, before Sender) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.Hops)<<1|1), s.Last-s.First)
 }
 
-// Decode returns the run that has sent a packet, and its messages. Their payloads refer to the packet.
+// Decode returns the incarnation that has sent a packet, and its messages. Their payloads refer to the packet.
 // The error is [ErrMalformed].
 func Decode(packet []byte) (machine.Incarnation, []Message, error) { return decode(packet, nil) }
 
@@ -114,7 +114,7 @@ func decode(packet []byte, messages []Message) (machine.Incarnation, []Message, 
 		return 0, nil, fmt.Errorf("%w: it has %d bytes, and the limit is %d", ErrMalformed, len(packet), MaxPacket)
 	}
 	r := reader{rest: packet}
-	run := machine.Incarnation(r.number(math.MaxUint64))
+	incarnation := machine.Incarnation(r.number(math.MaxUint64))
 	for len(r.rest) > 0 {
 		if len(messages) == maxMessages {
 			r.fail("it has too many messages")
@@ -126,7 +126,7 @@ func decode(packet []byte, messages []Message) (machine.Incarnation, []Message, 
 	if r.err != nil {
 		return 0, nil, r.err
 	}
-	return run, messages, nil
+	return incarnation, messages, nil
 }
 
 // reader keeps its first error, and returns zeros after it.

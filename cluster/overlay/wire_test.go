@@ -39,9 +39,9 @@ func TestEachKindSurvivesTheWire(t *testing.T) {
 		m := sampleOf(k)
 		m.Group = Group(k % 2 * 100)
 		packet := Encode(7, m)
-		run, got, err := Decode(packet)
+		incarnation, got, err := Decode(packet)
 		require.NoError(t, err)
-		require.Equal(t, machine.Incarnation(7), run)
+		require.Equal(t, machine.Incarnation(7), incarnation)
 		require.Equal(t, []Message{m}, got)
 		require.Equal(t, k, FirstKind(packet))
 		for n := 2; n < len(packet); n++ {
@@ -72,8 +72,8 @@ func FuzzPacket(f *testing.F) {
 	f.Add(Encode(1, all[KindHeartbeat:]...))
 	f.Add(Encode(1, Message{Kind: KindHint, Span: Span{Sender{1, 1}, 1, maxNumber, 0}}, Message{Kind: KindGossip, Span: Span{Sender{1, 1}, 2, 2, 0}}))
 	f.Fuzz(func(t *testing.T, packet []byte) {
-		if run, messages, err := Decode(packet); err == nil {
-			_, again, err := Decode(Encode(run, messages...))
+		if incarnation, messages, err := Decode(packet); err == nil {
+			_, again, err := Decode(Encode(incarnation, messages...))
 			require.NoError(t, err)
 			require.Equal(t, messages, again)
 		}

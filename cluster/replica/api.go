@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the contract between a Machine and its host. The host supplies the states (Object, Config), gives each Input
+// to Machine.Step, and carries out the Effects that Step returns.
+
 // Object is the state of one variable. The machine calls it during Step only, so whoever else reads or
 // changes it holds what guards Step. No method may keep or change its argument, and what they return is
 // not changed afterwards.
@@ -27,7 +30,7 @@ type Object interface {
 	State() []byte
 }
 
-// Config says whose variables these are and how much of everything there may be. Self, Incarnation and
+// Config names the node, connects the machine to the host's variables, and sets its limits. Self, Incarnation and
 // Open must be set.
 type Config struct {
 	Self        machine.NodeID
@@ -132,8 +135,8 @@ type (
 		Incarnation machine.Incarnation
 		Message     []byte
 	}
-	// PeerUp says that a neighbour can be reached, and which run of it. A run that is older than one
-	// known before is ignored.
+	// PeerUp says that a neighbour can be reached, and names its incarnation. An incarnation that is older than one known
+	// before is ignored.
 	PeerUp struct {
 		ID          machine.NodeID
 		Incarnation machine.Incarnation
@@ -142,8 +145,8 @@ type (
 	PeerDown struct{ ID machine.NodeID }
 	// PeerRemoved says that a neighbour left the cluster: nothing is kept for it.
 	PeerRemoved struct{ ID machine.NodeID }
-	// Replaced says that Shares answers differently now for Peer, or, when that is zero, for all; and about variables
-	// of one Kind, or, when that is "", of all. These alone are compared anew.
+	// Replaced says that Config.Shares may answer differently now. Peer names the neighbour concerned, or is zero for all.
+	// Kind names the kind concerned, or is "" for all. Only these are compared anew.
 	Replaced struct {
 		Peer machine.NodeID
 		Kind string
@@ -152,7 +155,8 @@ type (
 	Evicted struct{ Key wire.ID }
 	// Logged says that the novelties of all Log effects up to and including this ticket are durable.
 	Logged struct{ Ticket uint64 }
-	// Brought answers Large: what the neighbour lacked then is durable there. What it lacks by now is looked for.
+	// Brought answers Large: the host has sent the variable, and the neighbour has made it durable. The machine then repairs
+	// what the neighbour has missed since.
 	Brought struct {
 		Key  wire.ID
 		Peer machine.NodeID

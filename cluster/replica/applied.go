@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// All nodes apply the deltas of one common log, so these usually need not be sent. The host reports them by Applied. They
+// wait in a queue here, while the neighbours say in their acknowledgements how far they are in that log. At each Tick,
+// tendApplied drops the deltas that all neighbours have. After half of Config.Retry it sends the others to the neighbours
+// that lack them.
+
 // Delta is what the log that all nodes apply does to a variable at a position.
 type Delta struct {
 	Pos   uint64
@@ -16,7 +21,8 @@ type Delta struct {
 	Bytes []byte
 }
 
-// reach is how far a node is in that log. It has taken every delta up to pos, except for those of a kind up to its omission.
+// reach is how far a node is in the common log. The node has every delta up to pos, except that it may lack the deltas of an
+// omitted kind up to that omission's position.
 type reach struct {
 	pos     uint64
 	omitted []omission // one for each kind at most
@@ -40,17 +46,19 @@ func (r *reach) has(d Delta) bool {
 	return d.Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return d.Pos <= o.pos && o.kind == d.Key.Kind() })
 }
 
-// hasAll is has of some deltas in their order. It may be false although the node has them.
+// hasAll says whether the node has all of some deltas, which are in the order of the log. It may be false although the node
+// has them.
 func (r *reach) hasAll(all []Delta) bool {
 	return all[len(all)-1].Pos <= r.pos && !slices.ContainsFunc(r.omitted, func(o omission) bool { return all[0].Pos <= o.pos })
 }
 
-// appliedLately is the deltas that wait for the neighbours to reach them, oldest first.
-type appliedLately struct {
+// appliedQueue is the deltas that wait for the neighbours to reach them, oldest first.
+type appliedQueue struct {
 	fifo[applied]
 	bytes int
 }
 
+// applied is the deltas of one Applied input.
 type applied struct {
 	deltas []Delta
 	bytes  int
@@ -89,7 +97,7 @@ func (m *Machine) reachedByAll(deltas []Delta) bool {
 	return !slices.ContainsFunc(m.order, func(p *peer) bool { return !p.reach.hasAll(deltas) })
 }
 
-// releaseApplied ends the wait of the oldest deltas. They are spare novelties for those who lack them.
+// releaseApplied ends the wait of the oldest deltas. It spreads them as spare novelties to the neighbours that lack them.
 func (m *Machine) releaseApplied() {
 	a := m.applied.pop()
 	m.applied.bytes -= a.bytes

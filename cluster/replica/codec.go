@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the handwritten half of the messages' encoding. The pb tags in message.go generate format_gen.go, which
+// calls most of the functions here. A message lists the names of its kinds once, before its body, and each key names its
+// kind by an index into that list. The type kinds is that list while one message is encoded or decoded.
+
 var (
 	errKind  = errors.New("a key names a kind that the message does not list")
 	errBody  = errors.New("not exactly one body")
@@ -50,6 +54,7 @@ func decode(b []byte) (*message, error) {
 	return m, nil
 }
 
+// oneBody returns an error unless the encoded message b has exactly one body.
 func oneBody(_ *message, b []byte) error {
 	bodies := 0
 	err := wire.EachField(b, func(f wire.Field) error {
@@ -97,7 +102,7 @@ func (k *kinds) add(_ *message, f wire.Field) error {
 	return nil
 }
 
-// first gives v the first kind before it is decoded, because the position 0 is left out.
+// first presets v's kind to the first of the list before v is decoded, because the encoding leaves out an index of 0.
 func (k *kinds) first(v any, _ []byte) error {
 	if len(k.list) == 0 {
 		return errKind
@@ -120,7 +125,7 @@ func (k *kinds) first(v any, _ []byte) error {
 	return nil
 }
 
-// name returns the kind whose position a field has, counted from first.
+// name returns the kind whose index is in a field. Indexes count from first.
 func (k *kinds) name(f wire.Field, first uint64) (string, error) {
 	n, _ := f.Raw()
 	if n-first >= uint64(len(k.list)) {

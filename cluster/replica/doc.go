@@ -2,10 +2,12 @@
 // and finds and repairs what differs. One Machine serves all variables that the node replicates.
 // It is an engine, and not for applications: see docs/stability.md.
 //
-// A variable is an Object: opaque state of which the machine knows how to join a delta, which returns the
-// novelty (the new part of that delta), how to hash it and how to say what it lacks. Only what was new travels on, and never back to where
-// it came from. What arrives is joined at once, but it is acknowledged, forwarded and shown to watchers
-// only after the host has logged it.
+// Its host on a silo is package grains/variable/host. The host calls Machine.Step with one input at a time, carries the
+// messages, and makes novelties durable. The machine has no I/O, clock or goroutine.
+//
+// A variable is an Object: opaque state that can join a delta, hash itself, and say what another replica lacks. A join
+// returns the novelty, the new part of that delta. Only novelties travel on, and never back to where they came from. What
+// arrives is joined at once, but it is acknowledged, forwarded and shown to watchers only after the host has logged it.
 //
 // # Streams
 //
@@ -55,13 +57,26 @@
 // answers each with the delta that it has more and with its own digest, and what that lacks goes into the stream.
 // A delta that is larger than a message is left to the host, which brings it in pieces (Large).
 // A repair leaves out what is in flight. States' hashes decide, not versions or contexts, so removals are found, too.
-// All of this is driven by one side, which repeats a
-// question until it is answered; the other keeps nothing in mind.
+// One side drives all of this, and repeats each question until it is answered. The other side keeps no state for it.
 //
-// An unknown incarnation begins with a pass. So does a change of what is shared (Replaced), for one kind if only that
-// has changed. A slow pass
-// every Config.AntiEntropy is the safety net.
+// A pass begins when a neighbour has a new incarnation, and when what is shared changes (Replaced). If only one kind has
+// changed, the pass covers only that kind. A slow pass every Config.AntiEntropy is the safety net.
 //
 // Both ends make a pass when they meet: the one with the lower id at once, the other when the first says
 // that it is done, and so usually finds nothing.
+//
+// # Terms
+//
+//   - A peer is a neighbour. The sharers of a variable are the neighbours that hold it too.
+//   - A kind is a declared variable or family. An entry is the machine's record of one variable.
+//   - The position of a variable is the hash of its kind and key. Passes go through variables in that order (index.go).
+//   - A frame is one numbered item of a stream: a novelty, an announcement or a mark. A mark is an empty frame, which says
+//     that the sender's pass or repair has ended. The window is the frames that are not acknowledged (stream.go).
+//   - A ticket numbers a Log effect. A tag is a hash of a node's id and incarnation.
+//   - News is a delta that travels along a tree. A note is a message that grafts, prunes or settles (spread.go, graft.go).
+//   - A spare novelty is one that the neighbours usually get another way too, so it may wait.
+//   - A node's reach is how far it is in the common log (applied.go).
+//   - A dirty variable may differ from a neighbour's, and waits for a question: a message with its digest (repair.go).
+//   - A node's standing is where it is in its two streams with a neighbour (underway.go).
+//   - A variable rests while its object is out of memory, and the machine keeps only its key and hash (rest.go).
 package replica

@@ -4,7 +4,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 )
 
-// This file is the receiver's side of trees: what was seen, what is missing, and the notes that change links.
+// This file is the receiver's side of broadcast trees; spread.go is the sender's. A neighbour sends either a payload or only
+// its id, an announcement. notePayload remembers the ids of payloads, and prunes a link that brings a duplicate. await holds
+// back the stream's acknowledgement until an announced payload has come, from any neighbour. If none comes, a Tick grafts:
+// it asks an announcer for the payload (tendTrees). Grafts and prunes travel in notes, outside the stream.
 
 const (
 	// maxSeen is the number of ids in each of the two generations that are remembered. An id that is forgotten too soon
@@ -14,7 +17,7 @@ const (
 	seenTime = 8
 	// maxAwaited bounds the announcements of one neighbour that wait for their payloads, and the payloads that are missing.
 	maxAwaited = 1 << 16
-	// graftPart is the part of Config.Retry between an announcement and its graft, and regraftPart that between two grafts.
+	// The first graft comes Config.Retry/graftPart after an announcement, and the next Config.Retry/regraftPart later.
 	graftPart, regraftPart = 10, 5
 )
 
@@ -29,9 +32,9 @@ func (m *Machine) sawNews(id uint64) *news {
 	return nil
 }
 
-// hear notes a payload that is about to be joined. It returns the news to pass on, nil if the payload is a duplicate or came
+// notePayload notes a payload that is about to be joined. It returns the news to pass on, nil if the payload is a duplicate or came
 // along no tree.
-func (m *Machine) hear(p *peer, e *entry, f frame, supplied bool) *news {
+func (m *Machine) notePayload(p *peer, e *entry, f frame, supplied bool) *news {
 	if f.news == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
 		return nil
 	}
@@ -61,7 +64,8 @@ func (m *Machine) hear(p *peer, e *entry, f frame, supplied bool) *news {
 	return f.news
 }
 
-// await takes the announcement that the stream of p is at. It is false if there is no room: the frame then counts as lost.
+// await takes the announcement that is next in the stream from p. It returns false if there is no room: the frame then
+// counts as lost.
 func (m *Machine) await(p *peer, id uint64) bool {
 	if m.sawNews(id) != nil {
 		return true

@@ -8,6 +8,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// This file holds the machine's variables. Each has an entry, which is found by its key, or by its position: a hash of its
+// kind and key. An index sorts entries into buckets by position, so that a pass (pass.go) can compare the same range on two
+// nodes. Each kind has an index, and the machine has one of all kinds.
+
 // entry is one variable.
 type entry struct {
 	key      wire.ID
@@ -21,18 +25,18 @@ type entry struct {
 	sharers    []*peer // by id
 	generation uint64  // of sharers; see kind.generation
 
-	spare   uint64 // the hash of its last spare novelty, which the neighbours will send, too; 0: none
+	spare   uint64 // the hash of its last spare novelty, so that a neighbour's copy of it is not joined; 0: none
 	hash    uint64 // of the object, as it was when it was asked for last
-	hashed  bool   // it has not changed since
+	hashed  bool   // hash is up to date
 	counted bool   // hash is in the sums of its kind, if generation is the kind's
-	listed  bool   // it is in the changed of its kind
-	busy    uint32 // the beat until which news of it counts as under way; see postponed
+	listed  bool   // it is in of.changed
+	busy    uint32 // the retryPeriod until which its news counts as under way; see postponed
 }
 
 // Key implements keymap.Keyed.
 func (e *entry) Key() wire.ID { return e.key }
 
-// position is the place of a key in the order of a pass. It is the same on every node.
+// position says where a key comes in the order of a pass. It is the same on every node.
 func position(key wire.ID) uint64 {
 	return xxh3.HashStringSeed(key.Key(), xxh3.HashString(key.Kind()))
 }
@@ -51,9 +55,9 @@ type index struct {
 // bucket is the variables in one range of positions.
 type bucket struct {
 	entries []*entry
-	resting rested // see rest.go
-	counted uint64 // the generation of the kind in whose sums those are
-	double  bool   // what belongs into the next bucket is here, too: see at
+	resting restingList // see rest.go
+	counted uint64      // the resting variables are in the kind's sums if this is the kind's generation
+	double  bool        // it also holds the variables of the next bucket, until at divides it
 }
 
 func (b bucket) len() int { return len(b.entries) + b.resting.len() }
@@ -64,7 +68,8 @@ func (x *index) shift() uint8 { return 64 - x.bits }
 
 func (x *index) bucket(position uint64) *bucket { return x.at(position >> x.shift()) }
 
-// at returns a bucket. When the index has grown, each is divided when it is asked for: nobody waits for all.
+// at returns bucket i. After the index has grown, it divides each bucket at its first use, so that no call pays for all
+// buckets.
 func (x *index) at(i uint64) *bucket {
 	if lower := &x.buckets[i&^1]; lower.double {
 		higher := &x.buckets[i|1]
@@ -86,8 +91,8 @@ func (x *index) add(e *entry) {
 	b.entries = append(b.entries, e)
 }
 
-// grow doubles the buckets. All writers wait for it: so it looks at no variable, but for those of the few buckets that
-// nobody has asked for since the last time.
+// grow doubles the buckets. All writers wait for it, so it leaves the dividing to at. It only finishes dividing the few
+// buckets that nobody has used since it last grew.
 func (x *index) grow() {
 	for i := 0; i < len(x.buckets); i += 2 {
 		x.at(uint64(i))
@@ -124,8 +129,8 @@ func (x *index) remove(e *entry) {
 // count is the number of buckets that [lo, last] touches.
 func (x *index) count(lo, last uint64) uint64 { return last>>x.shift() - lo>>x.shift() + 1 }
 
-// walk calls f with each bucket that [lo, last] touches, in order: what of it is inside, and its
-// last position inside. f returns false to stop.
+// walk calls f for each bucket that the positions [lo, last] touch, in order. f gets the bucket's last position within that
+// range, and its variables within the range. f returns false to stop.
 func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 	end := last >> x.shift()
 	for i := lo >> x.shift(); ; i++ {
@@ -147,7 +152,7 @@ func (x *index) walk(lo, last uint64, f func(last uint64, inside bucket) bool) {
 	}
 }
 
-// mix makes one summand of a range's sum out of a variable's place and its state.
+// mix makes one summand of a range's sum out of a variable's position and its state.
 func mix(position, hash uint64) uint64 {
 	z := position*0x9e3779b97f4a7c15 ^ hash
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
@@ -155,15 +160,15 @@ func mix(position, hash uint64) uint64 {
 	return z ^ z>>31
 }
 
-// entry returns the variable, opening it if need be; on whose account says for whom a failure is reported.
-// It is nil when the variable was refused.
-func (m *Machine) entry(key wire.ID, account machine.NodeID) *entry {
+// entry returns a variable, and opens it if need be. If Config.Open refuses it, entry reports a failure for the node
+// onBehalfOf, and returns nil.
+func (m *Machine) entry(key wire.ID, onBehalfOf machine.NodeID) *entry {
 	if e := m.byKey.Get(key); e != nil {
 		return e
 	}
 	object, err := m.cfg.Open(key)
 	if err != nil {
-		m.failed(key, account, &ObjectError{Key: key, Peer: account, Op: "open", Err: err})
+		m.failed(key, onBehalfOf, &ObjectError{Key: key, Peer: onBehalfOf, Op: "open", Err: err})
 		return nil
 	}
 	return m.add(key, object)
@@ -187,7 +192,7 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 		k = newKind(key.Kind())
 		m.kinds[key.Kind()] = k
 	}
-	m.rise(k, key)
+	m.dropResting(k, key)
 	e := &entry{key: key, of: k, position: position(key), object: object}
 	m.byKey.Put(e)
 	m.index.add(e)

@@ -8,9 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What two nodes share of a kind is equal if the sums over its variables' states are. A node keeps these sums up to
-// date, for each kind and neighbour: a change costs one hash when it is asked for the next time. So nodes that nothing
-// happens to compare all with one small message, however many variables they have.
+// This file is the first step of a pass: finding the kinds that differ between two nodes. For each kind and neighbour, a
+// node keeps the sum of the state hashes of the variables that the two share. A change takes its variable out of the sums
+// (uncount). The next comparison hashes it, and adds it again (count). One side sends its sums (askTotals), and the other
+// names the kinds that differ (onTotals). So idle nodes compare everything with one small message, however many variables
+// they have.
 
 // kind is the variables of one kind.
 type kind struct {
@@ -21,12 +23,12 @@ type kind struct {
 
 	sums      map[*peer]uint64 // over the counted variables that are shared with each neighbour
 	uncounted int              // variables that are not in sums as they are now
-	changed   []*entry         // among them those that have changed since they were; see maxChanged
-	evicted   int              // of changed
+	changed   []*entry         // uncounted variables that total counts again; not all of them if there are many, see maxChanged
+	evicted   int              // how many of changed are evicted
 }
 
-// maxChanged is how many variables are counted again before a comparison, or a 32nd of all. If more have changed, it goes
-// through all of them.
+// maxChanged bounds kind.changed, unless a 32nd of the kind's variables is more. If more variables have changed, the kind's
+// sums are unknown, and a pass goes through all its variables.
 const maxChanged = 1 << 10
 
 func newKind(name string) *kind {
@@ -37,8 +39,8 @@ func newKind(name string) *kind {
 
 func (k *kind) id(r resting) wire.ID { return wire.NewID(k.name, string(r.key)) }
 
-// shared notes that Shares may answer otherwise now for this kind. It costs nothing for each variable.
-func (k *kind) shared() {
+// sharingChanged notes that Shares may answer otherwise now for this kind. It costs nothing for each variable.
+func (k *kind) sharingChanged() {
 	k.generation++
 	clear(k.sums)
 	k.uncounted = k.index.len
@@ -102,7 +104,7 @@ func (m *Machine) hash(e *entry) uint64 {
 	return e.hash
 }
 
-// count has a variable's state in the sums.
+// count adds a variable's state to the sums of its kind, unless it is in them.
 func (m *Machine) count(e *entry) {
 	m.hash(e)
 	sharers := m.sharersOf(e)
@@ -116,9 +118,10 @@ func (m *Machine) count(e *entry) {
 	}
 }
 
-// total returns the sum over all that is shared of a kind with p; false where too much has changed to tell.
+// total returns the sum over the variables of a kind that are shared with p. known is false if too many have changed to
+// tell.
 func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
-	// Where the list is not complete a pass counts all. It is emptied then too, for what changes during that pass.
+	// If changed lacks some uncounted variables, a pass counts all. The list is emptied then too, to take that pass's changes.
 	complete := k.uncounted <= len(k.changed)
 	for i, e := range k.changed {
 		e.listed = false
@@ -206,7 +209,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 	m.send(p, message{unequal: answer})
 }
 
-// onUnequal goes on with what may differ, kind by kind.
+// onUnequal takes the answer to askTotals. The pass goes on with the kinds that may differ, one after the other.
 func (m *Machine) onUnequal(p *peer, u *unequal) {
 	ps := &p.pass
 	if ps.request == 0 || u.id != ps.request || ps.told {

@@ -14,7 +14,7 @@ type Lag struct {
 	Silent    time.Duration // since when it has acknowledged nothing, though there are Changes
 }
 
-// Lag costs nothing that grows with the number of variables.
+// Lag returns how far a neighbour is behind. Its cost does not grow with the number of variables.
 func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	p := m.peers[id]
 	if p == nil {
@@ -25,7 +25,7 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 		l.Variables += len(q.about)
 	}
 	if l.Changes > 0 {
-		l.Silent = max(0, now-p.lags)
+		l.Silent = max(0, now-p.lagSince)
 	}
 	return l
 }

@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the machine's state and its entry point, Step. A local write goes straight to spread (spread.go). A
+// neighbour's delta is joined at once (join), and its novelty goes to the host as a Log effect. Only when the host answers
+// Logged is the novelty shown, spread and acknowledged (onLogged). Handlers touch the neighbours that may have something to
+// send, and Step ends by calling pump (stream.go) for each of them.
+
 // Machine synchronises the variables of one node with its neighbours. See the package's documentation for
 // what it does and package machine for how it is driven.
 type Machine struct {
@@ -25,7 +30,7 @@ type Machine struct {
 	byKey keymap.Map[wire.ID, *entry]
 	index index // of all, for neighbours whose builds do not compare by kind
 	kinds map[string]*kind
-	none  index
+	none  index // stays empty; stands for a kind that this node does not have
 
 	peers    map[machine.NodeID]*peer
 	order    []*peer // by id
@@ -33,18 +38,18 @@ type Machine struct {
 	streams  uint64  // streams begun so far
 	requests uint64  // questions asked so far
 
-	ticket, logged uint64
+	ticket, logged uint64        // the ticket of the last Log effect; the last ticket that is durable
 	logging        fifo[logging] // novelties that wait for Logged
 
-	tag       uint64 // of this run
+	tag       uint64 // of this incarnation
 	trees     *tree.Forest[uint64, machine.NodeID]
-	held      holding
+	held      announcementQueue
 	seen      tree.Recent[uint64, *news] // by id
 	seenUntil time.Duration              // when its generation ends
 	missing   tree.Missing[uint64, machine.NodeID]
 
 	reach   reach // of this node
-	applied appliedLately
+	applied appliedQueue
 
 	hooks hooks
 }
@@ -57,9 +62,9 @@ type logging struct {
 	entry   *entry
 	novelty []byte
 	from    machine.NodeID
-	also    []machine.NodeID // have sent the same meanwhile
+	also    []machine.NodeID // other neighbours that have it, and so are not sent it
 	news    *news            // nil: it came along no tree
-	whole   []byte           // the delta of news
+	whole   []byte           // the delta as it arrived: news is passed on whole
 }
 
 // hooks switch safety off, so that tests can show that it is what keeps them green.
@@ -108,8 +113,8 @@ func (m *Machine) Add(key wire.ID, object Object) {
 	m.add(key, object)
 }
 
-// Count hashes a variable now, for a host that has just fetched it. The next pass would have to, and would find a million
-// of them all over the memory.
+// Count hashes a variable now, for a host that has just fetched it. Otherwise the next pass would have to, when the
+// variables may be millions and scattered over the memory.
 func (m *Machine) Count(key wire.ID) {
 	if e := m.byKey.Get(key); e != nil {
 		m.count(e)
@@ -165,12 +170,12 @@ func (m *Machine) Step(now time.Duration, in Input, out []Effect) []Effect {
 		if e := m.byKey.Get(in.Key); e != nil {
 			m.evict(e)
 		} else if k := m.kinds[in.Key.Kind()]; k != nil {
-			m.rise(k, in.Key)
+			m.dropResting(k, in.Key)
 		}
 	case Brought:
 		if p, e := m.peers[in.Peer], m.known(in.Key, in.Peer); p != nil && e != nil {
 			delete(p.bringing, in.Key)
-			m.mark(p, e)
+			m.markDirty(p, e)
 		}
 	case Tick:
 		m.tendApplied()
@@ -205,7 +210,7 @@ func (m *Machine) local(in Local) {
 
 // join merges what a neighbour sent, has the novelty logged, and returns it. supplied says that it answers a graft.
 func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
-	delta, news := f.delta, m.hear(p, e, f, supplied)
+	delta, news := f.delta, m.notePayload(p, e, f, supplied)
 	if e.spare != 0 && e.spare == xxh3.Hash(delta) || m.sentTwice(p, e, delta) {
 		return nil
 	}
@@ -229,7 +234,7 @@ func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
 	return novelty
 }
 
-// onLogged lets go what has waited for the log.
+// onLogged shows and spreads the novelties that are durable now, and acknowledges them.
 func (m *Machine) onLogged(ticket uint64) {
 	m.logged = max(m.logged, min(ticket, m.ticket))
 	for m.logging.len() > 0 && m.logging.first().ticket <= m.logged {
@@ -249,7 +254,7 @@ func (m *Machine) onLogged(ticket uint64) {
 func (m *Machine) receive(in Received) {
 	p := m.peers[in.From]
 	if p == nil || in.Incarnation < p.incarnation {
-		return // not a neighbour yet, or the voice of the dead
+		return // not a neighbour yet, or an earlier incarnation of one
 	}
 	msg, err := decode(in.Message)
 	if err != nil {
@@ -296,14 +301,14 @@ func (m *Machine) peerUp(in PeerUp) {
 		m.peers[in.ID] = p
 		at, _ := slices.BinarySearchFunc(m.order, in.ID, func(q *peer, id machine.NodeID) int { return cmp.Compare(q.id, id) })
 		m.order = slices.Insert(m.order, at, p)
-		m.shared("")
+		m.sharingChanged("")
 	}
 	switch {
 	case in.Incarnation > p.incarnation:
 		m.begin(p, in.Incarnation)
 	case in.Incarnation == p.incarnation && !p.up:
 		p.up = true
-		m.again(p)
+		m.resendAll(p)
 	}
 	m.touch(p)
 }
@@ -318,20 +323,20 @@ func (m *Machine) peerRemoved(id machine.NodeID) {
 	m.trees.Forget(id)
 	delete(m.peers, id)
 	m.order = slices.DeleteFunc(m.order, func(q *peer) bool { return q == p })
-	m.shared("")
+	m.sharingChanged("")
 }
 
-// shared notes that Shares may answer otherwise now, for a kind or for all.
-func (m *Machine) shared(kind string) {
+// sharingChanged notes that Shares may answer otherwise now, for a kind or for all.
+func (m *Machine) sharingChanged(kind string) {
 	for name, k := range m.kinds {
 		if kind == "" || kind == name {
-			k.shared()
+			k.sharingChanged()
 		}
 	}
 }
 
 func (m *Machine) replaced(in Replaced) {
-	m.shared(in.Kind)
+	m.sharingChanged(in.Kind)
 	for _, p := range m.order {
 		if in.Peer == 0 || p.id == in.Peer {
 			m.compareAnew(p, in.Kind)
@@ -373,6 +378,7 @@ func (m *Machine) send(p *peer, msg message) {
 	}
 }
 
+// touch has Step call pump for p before it returns.
 func (m *Machine) touch(p *peer) {
 	if !p.touched {
 		p.touched = true

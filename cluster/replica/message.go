@@ -5,6 +5,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file declares the messages between two machines. The pb tags generate format_gen.go, and codec.go has the handwritten
+// parts. A stream uses batch and ack, and trees add note. A pass asks three questions, each with its answer: totals and
+// unequal for kinds, sums and pages for ranges of variables, and digests and answers for single variables.
+
 //pb:package with=*kinds loose cast
 
 // batch carries novelties of a stream: frames with the numbers first, first+1, …. The sender has nothing
@@ -62,8 +66,8 @@ func (f frame) size() int {
 	return size
 }
 
-// ack says that everything below next is durable at the receiver of the stream. If missing is not zero it
-// has received something from until on and waits for what is before.
+// ack says that all frames below next are durable at the receiver of the stream. If missing is not zero, the receiver lacks
+// the frames from missing to until-1, and has later ones.
 type ack struct {
 	stream  uint64                 `pb:"1"`
 	next    uint64                 `pb:"2"`
@@ -72,8 +76,8 @@ type ack struct {
 	reach   `pb:"5=pos 6=omitted"` // older builds skip it
 }
 
-// totals asks which kinds differ: those whose sums are others, and, unless it is about only these, those that the other
-// side shares and that are not among them.
+// totals asks which kinds differ. A listed kind differs if the receiver has another sum. Unless only is set, so does each
+// kind that is not listed and of which the receiver shares variables.
 type totals struct {
 	id    uint64    `pb:"1"`
 	only  bool      `pb:"2"`
@@ -119,7 +123,7 @@ type pages struct {
 	id       uint64    `pb:"1"`
 	last     uint64    `pb:"2,fixed"`
 	segments []segment `pb:"3"`
-	stalled  bool      `pb:"4"` // the sender's stream is; older builds do not say it
+	stalled  bool      `pb:"4"` // the sender's stream has timed out; older builds do not say it
 }
 
 // segment lists all that the sender holds of the positions lo to last.
@@ -160,8 +164,8 @@ type answers struct {
 	items []answer `pb:"2"`
 }
 
-// answer is what the asker lacks, and the answerer's own digest. refused says that there will be none, coming that the
-// answerer's host brings what the asker lacks, and tooLarge, by nodes that cannot do that, that it takes so many bytes.
+// answer has the delta that the asker lacks, and the answerer's own digest. refused says that no delta will come. coming says
+// that the answerer's host sends the delta in pieces. A build that cannot do that sets tooLarge to the delta's size instead.
 //
 //pb:options before=c.first
 type answer struct {
@@ -178,7 +182,7 @@ type answer struct {
 //pb:options before=oneBody 2=kinds,write=-,read=c.add,type=[]string
 type message struct {
 	to      machine.Incarnation `pb:"1"`
-	trees   bool                `pb:"11"` // older builds skip it. Only who has sent it is sent notes and announcements
+	trees   bool                `pb:"11"` // the sender knows trees, and so takes notes and announcements; older builds skip it
 	note    *note               `pb:"12"`
 	batch   *batch              `pb:"3"`
 	ack     *ack                `pb:"4"`

@@ -9,9 +9,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// A pass finds the variables that differ between this node and one neighbour. pump calls pumpPass, which asks one question
+// at a time. The first finds the kinds that differ (kinds.go). For each of those, compare sends sums of hashes over ranges
+// of positions. The neighbour lists its keys and hashes in the ranges that differ (onSums). onPages marks the variables that
+// differ as dirty. repair.go repairs them, and then calls finishPass.
+
 const (
-	// passRanges and passEntries bound one comparison, in ranges and in variables. Whoever else waits for the host's
-	// lock waits for one.
+	// passRanges and passEntries bound one comparison, in ranges and in variables. The host holds its lock during a
+	// comparison, so they also bound how long others wait for that lock.
 	passRanges  = 64
 	passEntries = bucketSize * passRanges
 	// passGrace is how long, in Config.Retry, the node with the higher id waits for the pass of the other.
@@ -20,20 +25,20 @@ const (
 
 // pass is this side's progress through the space of positions.
 type pass struct {
-	wanted   bool          // one is to begin at the time at
+	wanted   bool          // a pass is to begin at the time at
 	at       time.Duration // also: when the next comparison may be made
-	complete bool          // one has been completed in this session, since Replaced
-	slow     bool          // the one under way is for safety only and takes its time
+	complete bool          // a pass has ended with this incarnation of the neighbour, and since the last Replaced
+	slow     bool          // this pass is only the safety net, and spreads its work over Config.AntiEntropy
 	routine  bool          // it is slow, and nothing was known to differ when it began
 	differed bool          // it has found that a busy variable differs
 
 	only    []string // the kinds that it is about; nil: all
 	running bool
-	told    bool     // the neighbour has said which kinds differ, or its build cannot
-	unknown []string // those of which this side cannot tell
+	told    bool     // the neighbour has said which kinds differ
+	unknown []string // the kinds whose sums this side does not know
 	todo    []string // kinds that are not compared yet; the first is under way. "" stands for all together
 	listed  bool     // all is compared, and repairs are under way
-	cursor  uint64   // everything below has been compared, of the first of todo
+	cursor  uint64   // the positions below it have been compared, in the first kind of todo
 	request uint64   // the comparison without its answer; 0: none
 	last    uint64   // the last position that it speaks of
 	sentAt  time.Duration
@@ -78,7 +83,7 @@ func (m *Machine) pumpPass(p *peer) {
 	}
 }
 
-// compareAnew begins a pass over one kind, or over all, because others are shared now.
+// compareAnew begins a pass over one kind, or over all for "", because what is shared has changed.
 func (m *Machine) compareAnew(p *peer, kind string) {
 	ps := &p.pass
 	if kind == "" || !ps.complete && len(ps.only) == 0 {
@@ -136,7 +141,8 @@ func (m *Machine) serving(p *peer) {
 	}
 }
 
-// onMark hears that the neighbour's pass is complete and all that it brought has arrived.
+// onMark takes a mark: the neighbour's pass or repair has ended, and all its frames have arrived. The node with the higher
+// id then begins its first pass, or puts off its slow one.
 func (m *Machine) onMark(p *peer) {
 	switch ps := &p.pass; {
 	case !ps.wanted || ps.running || m.cfg.Self < p.id:
@@ -238,17 +244,17 @@ func (m *Machine) onPages(p *peer, pg *pages) {
 	}
 }
 
-// differing marks what is not the same on both sides of a segment.
+// differing marks as dirty the variables of a segment whose hashes differ between the two sides.
 func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 	theirs := make(map[wire.ID]uint64, len(s.entries))
 	for _, kh := range s.entries {
 		theirs[kh.key] = kh.hash
 	}
-	var others []wire.ID // which rest here, and not there in the same state
+	var others []wire.ID // resting variables of which the neighbour has another state
 	x.walk(s.lo, s.last, func(_ uint64, b bucket) bool {
 		for _, e := range b.entries {
 			if m.shares(e, p) && theirs[e.key] != m.hash(e) && !m.postponed(p, e, stalled) {
-				m.mark(p, e)
+				m.markDirty(p, e)
 			}
 			delete(theirs, e.key)
 		}
@@ -263,7 +269,7 @@ func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 	})
 	for _, id := range others {
 		if e := m.entry(id, p.id); e != nil {
-			m.mark(p, e)
+			m.markDirty(p, e)
 		}
 	}
 	for _, kh := range s.entries { // what this side does not know yet
@@ -272,20 +278,20 @@ func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 		}
 		delete(theirs, kh.key)
 		if e := m.entry(kh.key, p.id); e != nil {
-			m.mark(p, e)
+			m.markDirty(p, e)
 		}
 	}
 }
 
-// beat is the time in Config.Retry.
-func (m *Machine) beat() uint32 { return uint32(m.now / m.cfg.Retry) }
+// retryPeriod returns the present time, in units of Config.Retry.
+func (m *Machine) retryPeriod() uint32 { return uint32(m.now / m.cfg.Retry) }
 
 // postponed says whether a routine pass leaves a variable that differs to a later one. A busy variable often differs only by
 // what is under way, and its repair may send much that the other side has. So it is repaired only if the pass before found
 // a difference too, and if neither stream is stalled. And neighbours take turns, so that a node repairs it with about two of
 // them in each Config.AntiEntropy.
 func (m *Machine) postponed(p *peer, e *entry, stalled bool) bool {
-	if !p.pass.routine || m.beat() >= e.busy {
+	if !p.pass.routine || m.retryPeriod() >= e.busy {
 		return false
 	}
 	p.pass.differed = true

@@ -8,22 +8,26 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file repairs single variables that may differ from a neighbour's. A pass or an overflowing window marks them as
+// dirty. pump calls pumpRepair, which sends their digests in a question. The neighbour answers each with the delta that this
+// node lacks, and with its own digest (onDigests). This node joins that delta, and puts what the neighbour lacks into its
+// stream (onAnswer). A delta that is too large for a message is left to the host: see Large.
+
 const (
-	// maxDirty is the number of variables that are known to differ from a neighbour's, or may, before
-	// knowing them by name is given up for a pass over everything.
+	// maxDirty bounds the dirty variables of a neighbour. Beyond it the set is dropped, and a pass over everything begins.
 	maxDirty = 1 << 16
-	// passPause is the number of them at which a pass waits until they are repaired.
+	// passPause is the number of dirty variables beyond which a pass waits for their repair.
 	passPause = 1 << 12
 )
 
-// repair is what this side has found to differ and asks about.
+// repair is the state of the repairs with one neighbour.
 type repair struct {
 	dirty dirtySet
 	asked []*question      // at most maxFlight
-	stuck map[wire.ID]bool // what cannot be brought over, or is yet to come
+	stuck map[wire.ID]bool // variables that cannot be repaired, or that the neighbour's host has yet to send
 
-	bringing map[wire.ID]bool // what is Large and not Brought
-	coming   fifo[late]       // what the neighbour's host brings
+	bringing map[wire.ID]bool // variables that this node's host is sending: after Large, and before Brought
+	coming   fifo[recheck]    // variables that the neighbour's host is sending
 
 	collapsed bool // a window was given up, and its repair is under way
 
@@ -34,13 +38,13 @@ func newRepair() repair {
 	return repair{dirty: dirtySet{in: map[*entry]bool{}}, stuck: map[wire.ID]bool{}, bringing: map[wire.ID]bool{}}
 }
 
-// late is a variable that is looked at again at a time.
-type late struct {
+// recheck is a variable that is looked at again at a time.
+type recheck struct {
 	entry *entry
 	at    time.Duration
 }
 
-// dirtySet is a queue without doublets.
+// dirtySet is a queue without duplicates.
 type dirtySet struct {
 	queue fifo[*entry]
 	in    map[*entry]bool
@@ -65,8 +69,8 @@ type question struct {
 	wait   time.Duration
 }
 
-// mark notes that a variable differs from the neighbour's, or may.
-func (m *Machine) mark(p *peer, e *entry) {
+// markDirty notes that a variable differs from the neighbour's, or may.
+func (m *Machine) markDirty(p *peer, e *entry) {
 	m.touch(p)
 	if p.dirty.len() >= maxDirty && !p.dirty.has(e) {
 		p.dirty.clear()
@@ -80,7 +84,7 @@ func (m *Machine) mark(p *peer, e *entry) {
 // room for what the answers will put into it.
 func (m *Machine) pumpRepair(p *peer) {
 	for p.coming.len() > 0 && p.coming.first().at <= m.now {
-		m.mark(p, p.coming.pop().entry)
+		m.markDirty(p, p.coming.pop().entry)
 	}
 	p.asked = slices.DeleteFunc(p.asked, func(q *question) bool {
 		if m.now-q.sentAt >= q.wait {
@@ -106,8 +110,8 @@ func (m *Machine) pumpRepair(p *peer) {
 	m.finishPass(p)
 }
 
-// ask sends a question: about what it was about, or else about the first of what is dirty. Afterwards it
-// is about what could be asked.
+// ask sends a question. A repeated question names its variables again, and a new one takes dirty variables. Those that
+// cannot be asked about are left out of q.about.
 func (m *Machine) ask(p *peer, q *question) {
 	d := &digests{id: q.id, at: p.standing()}
 	size := 0
@@ -155,6 +159,7 @@ func (m *Machine) onDigests(p *peer, d *digests) {
 	m.send(p, message{answers: a})
 }
 
+// answer returns the answer to one digest, and about its size in bytes.
 func (m *Machine) answer(p *peer, item keyDigest, u underWay) (answer, int) {
 	one := answer{key: item.key}
 	size := len(item.key.Key()) + 16
@@ -220,7 +225,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	p.asked = slices.Delete(p.asked, at, at+1)
 	for _, e := range q.about {
 		if open[e.key] != nil {
-			m.mark(p, e)
+			m.markDirty(p, e)
 		}
 	}
 }
@@ -233,7 +238,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 	}
 	if item.coming {
 		p.stuck[e.key] = true
-		p.coming.push(late{e, m.now + maxBackoff*m.cfg.Retry})
+		p.coming.push(recheck{e, m.now + maxBackoff*m.cfg.Retry})
 	}
 	if item.refused {
 		return
@@ -255,7 +260,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 	}
 	f := frame{key: e.key, delta: lacking}
 	if p.bytes > 0 && p.bytes+f.size() > m.cfg.Window {
-		m.mark(p, e) // asked again when the window has drained
+		m.markDirty(p, e) // asked again when the window has drained
 		return
 	}
 	m.append(p, f)

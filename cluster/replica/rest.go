@@ -19,35 +19,35 @@ type resting struct {
 	key      []byte // valid until its bucket changes
 }
 
-// rested is the variables that rest in a bucket, one after the other: position, hash, the length of the key, and the key. A
-// million keys of their own would keep the pages of the heap in use that their variables have left.
-type rested []byte
+// restingList is the variables that rest in a bucket, one after the other: position, hash, the length of the key, and the key. A
+// million keys that were allocated one by one would pin the pages of the heap that their variables have freed.
+type restingList []byte
 
-// restedHead is the size of a record without its key.
-const restedHead = 8 + 8 + 4
+// restingHead is the size of a record without its key.
+const restingHead = 8 + 8 + 4
 
-func (r resting) append(b rested) rested {
+func (r resting) append(b restingList) restingList {
 	if b == nil { // growing would leave holes in the heap
-		b = make(rested, 0, (bucketSize+2)*(restedHead+min(len(r.key), 64)))
+		b = make(restingList, 0, (bucketSize+2)*(restingHead+min(len(r.key), 64)))
 	}
 	b = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, r.position), r.hash)
 	return append(binary.LittleEndian.AppendUint32(b, uint32(len(r.key))), r.key...)
 }
 
-func (s rested) first() resting {
-	return resting{binary.LittleEndian.Uint64(s), binary.LittleEndian.Uint64(s[8:]), s[restedHead:][:binary.LittleEndian.Uint32(s[16:])]}
+func (s restingList) first() resting {
+	return resting{binary.LittleEndian.Uint64(s), binary.LittleEndian.Uint64(s[8:]), s[restingHead:][:binary.LittleEndian.Uint32(s[16:])]}
 }
 
-func (s rested) all(yield func(resting) bool) {
+func (s restingList) all(yield func(resting) bool) {
 	for len(s) > 0 {
 		r := s.first()
-		if s = s[restedHead+len(r.key):]; !yield(r) {
+		if s = s[restingHead+len(r.key):]; !yield(r) {
 			return
 		}
 	}
 }
 
-func (s rested) len() (n int) {
+func (s restingList) len() (n int) {
 	for range s.all {
 		n++
 	}
@@ -55,7 +55,7 @@ func (s rested) len() (n int) {
 }
 
 // where appends some variables to b, which may be s[:0].
-func (s rested) where(b rested, keep func(resting) bool) rested {
+func (s restingList) where(b restingList, keep func(resting) bool) restingList {
 	for r := range s.all {
 		if keep(r) {
 			b = r.append(b)
@@ -64,7 +64,7 @@ func (s rested) where(b rested, keep func(resting) bool) rested {
 	return b
 }
 
-func (s rested) find(key string) (resting, bool) {
+func (s restingList) find(key string) (resting, bool) {
 	for r := range s.all {
 		if string(r.key) == key {
 			return r, true
@@ -73,9 +73,9 @@ func (s rested) find(key string) (resting, bool) {
 	return resting{}, false
 }
 
-// Rest forgets the object of a variable that the host has put away, or will before the next Step. Open gives it back when
-// a neighbour has another state of it, and Add says that the host has changed it. It is false, and nothing is forgotten,
-// while the variable is being logged, announced, compared or repaired, and while the build of a neighbour does not compare by kind.
+// Rest forgets the object of a variable that the host has put away, or will before the next Step. Open gives it back when a
+// neighbour has another state of it, and Add says that the host has changed it. Rest returns false, and forgets nothing,
+// while the variable is being logged, announced, compared or repaired.
 func (m *Machine) Rest(key wire.ID) bool {
 	e := m.byKey.Get(key)
 	if e == nil {
@@ -123,15 +123,15 @@ func (m *Machine) rests(key wire.ID) (found bool) {
 }
 
 // known returns a variable that this node has, nil if there is none. One that rests is opened.
-func (m *Machine) known(key wire.ID, account machine.NodeID) *entry {
+func (m *Machine) known(key wire.ID, onBehalfOf machine.NodeID) *entry {
 	if e := m.byKey.Get(key); e != nil || !m.rests(key) {
 		return e
 	}
-	return m.entry(key, account)
+	return m.entry(key, onBehalfOf)
 }
 
-// rise forgets that a variable rests, if it does.
-func (m *Machine) rise(k *kind, key wire.ID) {
+// dropResting forgets that a variable rests, if it does.
+func (m *Machine) dropResting(k *kind, key wire.ID) {
 	b := k.index.bucket(position(key))
 	r, found := b.resting.find(key.Key())
 	if !found {
@@ -146,7 +146,7 @@ func (m *Machine) rise(k *kind, key wire.ID) {
 	k.index.len--
 }
 
-// countResting has the states of all that rest in a bucket in the sums of their kind.
+// countResting adds the resting variables of a bucket to the sums of their kind, unless they are in them.
 func (m *Machine) countResting(k *kind, b *bucket) {
 	if b.counted == k.generation {
 		return
@@ -158,7 +158,7 @@ func (m *Machine) countResting(k *kind, b *bucket) {
 	}
 }
 
-// addResting adds to the sums of all that share a variable.
+// addResting adds n to the kind's sum for each neighbour that shares a resting variable.
 func (m *Machine) addResting(k *kind, r resting, n uint64) {
 	for _, p := range m.order {
 		if m.cfg.Shares(k.id(r), p.id) {

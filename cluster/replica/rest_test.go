@@ -109,7 +109,7 @@ func TestWhatRestsIsComparedAsBefore(t *testing.T) {
 			for _, other := range x.m.order {
 				sum, known := x.m.total(k, other)
 				require.True(t, known)
-				k.shared()
+				k.sharingChanged()
 				k.index.walk(0, 1<<64-1, func(_ uint64, b bucket) bool { x.m.sum(other, &k.index, b); return true })
 				require.Equal(t, sum, k.sums[other])
 			}

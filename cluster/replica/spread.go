@@ -10,14 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay/tree"
 )
 
-// This file is the sender's side of trees: who is sent a novelty, and who only hears of it. graft.go is the receiver's.
+// This file is the sender's side of broadcast trees; graft.go is the receiver's. spread gets each durable novelty, local or
+// received. It pushes the payload into the streams of some sharers. The others are to get only its id, an announcement,
+// which first waits in Machine.held. The announcement is dropped if the root settles the novelty meanwhile, and has the same
+// sharers as this node. Otherwise a Tick sends it (releaseDue), and supply answers a neighbour that asks for the payload.
 
 const (
 	// maxFlooded is the number of sharers up to which a node begins no tree. Among three nodes a tree would save two
 	// frames, cost two notes, and make the way round a broken link slower.
 	maxFlooded = 2
-	// holdPart is the part of Config.Retry for which an announcement waits. Meanwhile the tree brings the payload, or the
-	// root settles it.
+	// An announcement waits for Config.Retry/holdPart. Meanwhile the tree brings the payload, or the root settles it.
 	holdPart = 2
 	// maxRoots is the number of roots whose trees are kept, at least.
 	maxRoots = 1 << 12
@@ -29,7 +31,7 @@ const (
 type news struct {
 	id     uint64 // see newsID
 	root   uint64 // the tag of the node where it began
-	circle uint64 // of the root, which has sent it to all in there
+	circle uint64 // names the root and its sharers, to all of whom the root has sent it
 
 	entry   *entry
 	settled bool // the root has said that its whole circle has logged it
@@ -41,7 +43,7 @@ type news struct {
 // newsID names a delta by its content. So a write, its copy from an older build and a repair that equals it have one id.
 func newsID(position uint64, delta []byte) uint64 { return mix(position, xxh3.Hash(delta)) }
 
-// tag names one run of a node.
+// tag names one incarnation of a node.
 func tag(id machine.NodeID, incarnation machine.Incarnation) uint64 {
 	return max(mix(uint64(id), uint64(incarnation)), rootless+1)
 }
@@ -55,19 +57,22 @@ func (m *Machine) circle(sharers []*peer) uint64 {
 	return sum
 }
 
-// held is news that waits to be announced.
-type held struct {
+// pendingAnnouncement is news that waits to be announced.
+type pendingAnnouncement struct {
 	frame
 	to      []*peer
 	since   time.Duration
 	covered bool // the root's circle is this node's
 }
 
-func (h *held) needless() bool { return h.covered && h.news.settled || h.news.entry.gone }
+// needless says whether all sharers are known to have the news, or its variable is gone.
+func (h *pendingAnnouncement) needless() bool {
+	return h.covered && h.news.settled || h.news.entry.gone
+}
 
-// holding is all that waits to be announced, numbered in its order.
-type holding struct {
-	fifo[held]
+// announcementQueue is all that waits to be announced, numbered in its order.
+type announcementQueue struct {
+	fifo[pendingAnnouncement]
 	first uint64 // the number of the oldest
 	bytes int
 }
@@ -85,9 +90,9 @@ func (m *Machine) spread(l logging, spare bool) {
 		f.news = m.originate(e, f.delta, spare)
 	}
 	if f.news != nil {
-		e.busy = m.beat() + 2
+		e.busy = m.retryPeriod() + 2
 	}
-	h := held{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
+	h := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
 	for _, p := range sharers {
 		switch {
 		case p.id == l.from || slices.Contains(l.also, p.id) || f.news != nil && p.tag == f.news.root:
@@ -105,8 +110,9 @@ func (m *Machine) spread(l logging, spare bool) {
 	}
 }
 
-// lazy says whether a neighbour only hears of it. t is nil at the root, which sends to all.
-func (h *held) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
+// lazy says whether a neighbour gets an announcement in place of the payload. t is nil at the root, which sends the payload
+// to all.
+func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	switch {
 	case h.news == nil:
 		return false
@@ -145,7 +151,7 @@ func (m *Machine) acknowledged(n *news) {
 	}
 }
 
-func (m *Machine) hold(h held) {
+func (m *Machine) hold(h pendingAnnouncement) {
 	h.news.entry.held++
 	m.held.push(h)
 	for m.held.bytes += h.size(); m.held.bytes > m.cfg.Window; {
@@ -199,7 +205,8 @@ func (m *Machine) announce(p *peer, f frame) {
 	}
 }
 
-// supply answers grafts. It goes past the stream, whose acknowledgements wait for just these payloads.
+// supply answers grafts with payloads from the window. It sends them in notes, outside the stream, because the stream's
+// acknowledgements wait for these very payloads.
 func (m *Machine) supply(p *peer, ids []uint64) {
 	wanted := make(map[uint64]bool, len(ids))
 	for _, id := range ids {

@@ -11,30 +11,35 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
+// This file is the reliable stream of novelties to and from each neighbour, over messages that may be lost or reordered. The
+// sender numbers its frames and keeps them in a window (push), sends and repeats them (pump), and drops them when they are
+// acknowledged (onAck). The receiver joins frames in order (onBatch), and acknowledges them only when the host has logged
+// them (releaseAcks). A window that overflows is dropped, and its variables are repaired instead (collapse).
+
 // maxFlight is the number of messages of a stream, and of questions, that may be without an answer. While
 // a stream has so many, novelties gather and go out together: this is what makes batches under load.
 const maxFlight = 4
 
-// reorderPart is the part of Config.Retry after which a message that was overtaken counts as lost.
+// A message that was overtaken counts as lost after Config.Retry/reorderPart.
 const reorderPart = 20
 
-// maxBackoff is by how much waiting for a silent neighbour grows.
+// maxBackoff is the longest wait for a silent neighbour, in units of Config.Retry.
 const maxBackoff = 16
 
-// peer is a neighbour. All but id, up and touched is the session with one incarnation of it.
+// peer is a neighbour. All fields but id, up and touched belong to one incarnation of it, and begin resets them.
 type peer struct {
 	id          machine.NodeID
 	incarnation machine.Incarnation
 	up          bool
 	touched     bool
 
-	tag       uint64 // of its run
+	tag       uint64 // of its incarnation
 	trees     bool   // its build knows trees, as its messages say
 	note      note   // what the next Tick sends it
-	announced uint64 // what is held under a lower number is in its stream already
+	announced uint64 // the announcements of Machine.held below this number are in its stream already
 
-	reach reach  // how far it has said that it is in the log
-	told  uint64 // how far this node has said that it is
+	reach reach  // how far it has said that it is in the common log
+	told  uint64 // the position in that log that this node has last told it
 
 	// The stream to it: window holds the frames base to next-1, of which those below sent have been sent.
 	stream           uint64
@@ -42,35 +47,35 @@ type peer struct {
 	base, sent, next uint64
 	bytes            int
 	urgent           uint64        // frames below this are sent at once
-	gathers          time.Duration // until when the others wait
+	gathers          time.Duration // until when the other frames, which are spare, wait
 	flight           fifo[uint64]  // the end of each message that was sent and not acknowledged
 	waitingSince     time.Duration // when it last acknowledged something, or was first sent something
 	wait             time.Duration // before sending again
-	given            lately        // what it has acknowledged
-	hurried          uint64        // the last number that was sent again because it was missing
-	lags             time.Duration // since when the first of window waits, or that it acknowledged something after that
+	given            recentFrames  // the last frames that it has acknowledged
+	lastResent       uint64        // the last number that was sent again because it was missing
+	lagSince         time.Duration // when the window ceased to be empty, or the last acknowledgement after that
 
 	// The stream from it: everything below expected has been joined.
 	inStream, expected uint64
-	gaps               []early       // what came too early
+	gaps               []earlyBatch  // what came too early
 	gapSince           time.Duration // when expected was first overtaken
-	gapTold            bool
-	taken              lately
-	owed               point // its repairs may have left out the frames before this
+	gapTold            bool          // an acknowledgement has named the missing frames
+	taken              recentFrames  // the last frames that were joined
+	owed               point         // its answers have left out the frames before this point, so Synced waits for them
 	gapBytes           int
 	awaited            fifo[awaited]
 	acks               fifo[ackWait]
-	durable            uint64 // what an acknowledgement may say
+	durable            uint64 // the frames below it are logged here, and may be acknowledged
 	ackDue             bool
 
 	repair
 	pass     pass
-	passes   uint64 // begun so far
-	differed bool   // a busy variable did, in the last complete pass
+	passes   uint64 // passes begun so far
+	differed bool   // a busy variable differed in the last complete pass; see postponed
 }
 
-// early is a message that arrived before one that precedes it.
-type early struct {
+// earlyBatch is a message that arrived before one that precedes it.
+type earlyBatch struct {
 	*batch
 	size int // of the message, which its frames alias
 }
@@ -101,8 +106,8 @@ func (m *Machine) begin(p *peer, incarnation machine.Incarnation) {
 	}
 }
 
-// again repeats at once all that has no answer, since the neighbour can be reached again.
-func (m *Machine) again(p *peer) {
+// resendAll repeats at once all that has no answer, since the neighbour can be reached again.
+func (m *Machine) resendAll(p *peer) {
 	p.sent, p.wait = p.base, m.cfg.Retry
 	p.flight.clear()
 	for _, q := range p.asked {
@@ -127,7 +132,7 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	if p.bytes+f.size() > m.cfg.Window && !m.hooks.noCollapse.On() {
 		m.collapse(p)
 		if !m.hooks.forget.On() {
-			m.mark(p, e)
+			m.markDirty(p, e)
 		}
 		return
 	}
@@ -138,7 +143,8 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 	}
 }
 
-// fits says whether that many bytes of a variable may go into a message, and has the host bring them when not.
+// fits says whether a delta of that size may go into a message. If not, it asks the host to send the variable in pieces
+// (Large).
 func (m *Machine) fits(p *peer, key wire.ID, size int) bool {
 	if size <= m.cfg.MaxDeltaTo(p.id) {
 		return true
@@ -152,7 +158,7 @@ func (m *Machine) fits(p *peer, key wire.ID, size int) bool {
 
 func (m *Machine) append(p *peer, f frame) {
 	if p.window.len() == 0 {
-		p.lags = m.now
+		p.lagSince = m.now
 	}
 	p.window.push(f)
 	p.bytes += f.size()
@@ -161,14 +167,13 @@ func (m *Machine) append(p *peer, f frame) {
 	m.touch(p)
 }
 
-// collapse gives up the window: its variables are repaired instead. The receiver learns from the base of
-// the next message, which is the mark at the end of the repair if nothing comes before, that it need not
-// wait for the numbers that are left out.
+// collapse drops the window, and has its variables repaired instead. The base of the next message tells the receiver not to
+// wait for the dropped numbers. If nothing else is sent, that message is the mark at the end of the repair.
 func (m *Machine) collapse(p *peer) {
 	for p.window.len() > 0 {
 		f := p.window.pop()
 		if e := m.known(f.key, p.id); e != nil && !m.hooks.forget.On() {
-			m.mark(p, e)
+			m.markDirty(p, e)
 		}
 	}
 	p.window.clear()
@@ -178,7 +183,7 @@ func (m *Machine) collapse(p *peer) {
 	m.touch(p)
 }
 
-// pump sends what may be sent to p now.
+// pump sends p all that is due: an acknowledgement, repetitions, new frames, and the questions of passes and repairs.
 func (m *Machine) pump(p *peer) {
 	if !p.up {
 		return
@@ -201,7 +206,7 @@ func (m *Machine) pump(p *peer) {
 		p.ackDue = false
 	}
 	if p.flight.len() > 0 && m.now-p.waitingSince >= p.wait {
-		if p.hurried, p.waitingSince = 0, m.now; p.wait <= 4*m.cfg.Retry {
+		if p.lastResent, p.waitingSince = 0, m.now; p.wait <= 4*m.cfg.Retry {
 			// Perhaps only the acknowledgement was lost. A message without frames has the neighbour say what it lacks.
 			m.sendFrames(p, p.sent, p.sent)
 		} else {
@@ -264,7 +269,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 			if f.news != nil {
 				m.acknowledged(f.news)
 			}
-			p.given.add(arrived{frame: f, at: point{p.stream, p.base}, when: m.now})
+			p.given.add(recentFrame{frame: f, at: point{p.stream, p.base}, when: m.now})
 			p.bytes -= f.size()
 			p.base++
 		}
@@ -272,10 +277,10 @@ func (m *Machine) onAck(p *peer, a *ack) {
 		for p.flight.len() > 0 && *p.flight.first() <= p.base {
 			p.flight.pop()
 		}
-		p.waitingSince, p.wait, p.lags = m.now, m.cfg.Retry, m.now
+		p.waitingSince, p.wait, p.lagSince = m.now, m.cfg.Retry, m.now
 	}
-	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.hurried {
-		p.hurried = n
+	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.lastResent {
+		p.lastResent = n
 		m.emptyCrossed(p, n, min(a.until, p.sent))
 		m.sendFrames(p, n, min(a.until, p.sent))
 	}
@@ -303,9 +308,9 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 		if len(p.gaps) == 0 {
 			p.gapSince, p.gapTold = m.now, false
 		}
-		known := slices.ContainsFunc(p.gaps, func(g early) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
+		known := slices.ContainsFunc(p.gaps, func(g earlyBatch) bool { return g.first == b.first && len(g.frames) >= len(b.frames) })
 		if !known && p.gapBytes+size <= m.cfg.Window {
-			p.gaps = append(p.gaps, early{b, size})
+			p.gaps = append(p.gaps, earlyBatch{b, size})
 			p.gapBytes += size
 		}
 		return
@@ -331,7 +336,8 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	m.releaseAcks(p)
 }
 
-// queueAck has all that is joined of a stream acknowledged once it is durable.
+// queueAck plans to acknowledge the frames that are joined, once they are durable. It stops before an announcement whose
+// payload has not come.
 func (m *Machine) queueAck(p *peer) {
 	a := ackWait{p.expected, m.ticket} // whatever of these frames was not new may still be on its way to the log
 	if p.awaited.len() > 0 {
@@ -364,7 +370,7 @@ func (m *Machine) take(p *peer, b *batch) bool {
 		before := m.ticket
 		if e := m.sharedEntry(f.key, p); e != nil {
 			novelty := m.join(p, e, f, false)
-			p.taken.add(arrived{frame{key: e.key, delta: novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
+			p.taken.add(recentFrame{frame{key: e.key, delta: novelty}, point{p.inStream, p.expected}, m.now, xxh3.Hash(f.delta)})
 		}
 		if m.hooks.noopsStall.On() && m.ticket == before {
 			return true

@@ -8,14 +8,16 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A digest is old when it arrives: novelties have travelled in both directions since it was made. So each digest says where
-// its maker stood in both streams, and a repair leaves out the frames after that.
+// This file keeps repairs from sending what the streams carry anyway. A digest is old when it arrives: novelties have
+// travelled in both directions since it was made. So each digest comes with its maker's standing, its position in both
+// streams. repair.go calls underWay to collect the frames after that standing, and lacking to leave them out of a delta.
+// sentTwice and emptyCrossed likewise avoid sending a neighbour a delta that it has sent here.
 
 const (
-	// maxLately is how many frames are remembered of each direction, for Config.Retry at the longest.
-	maxLately = 32
-	// maxLatelyBytes is the size of the largest such frame.
-	maxLatelyBytes = 4 << 10
+	// maxRecent is how many frames are remembered of each direction, for Config.Retry at the longest.
+	maxRecent = 32
+	// maxRecentBytes is the size of the largest such frame.
+	maxRecentBytes = 4 << 10
 	// maxUnderWay is how many frames of a window, and how many novelties that wait for the log, a repair looks at.
 	maxUnderWay = 256
 )
@@ -38,26 +40,26 @@ func (p *peer) holds(before point) bool {
 	return before.number <= 1 || p.inStream > before.stream || p.inStream == before.stream && p.durable >= before.number
 }
 
-// lately is the last frames of a stream that have arrived.
-type lately struct{ fifo[arrived] }
+// recentFrames is the last frames of a stream that have arrived.
+type recentFrames struct{ fifo[recentFrame] }
 
-type arrived struct {
+type recentFrame struct {
 	frame
 	at   point
 	when time.Duration
 	hash uint64 // of the delta that the neighbour sent, of which frame has the novelty
 }
 
-func (l *lately) add(a arrived) {
-	if len(a.delta) > maxLatelyBytes {
+func (l *recentFrames) add(a recentFrame) {
+	if len(a.delta) > maxRecentBytes {
 		a.delta = nil
 	}
-	if l.push(a); l.len() > maxLately {
+	if l.push(a); l.len() > maxRecent {
 		l.pop()
 	}
 }
 
-func (l *lately) expire(before time.Duration) {
+func (l *recentFrames) expire(before time.Duration) {
 	for l.len() > 0 && l.first().when < before {
 		l.pop()
 	}
@@ -73,7 +75,7 @@ func (u underWay) add(f frame) {
 }
 
 // from adds the frames from a point on. The stream 0 stands for the neighbour's first, of which it has taken nothing.
-func (u underWay) from(l *lately, first point) {
+func (u underWay) from(l *recentFrames, first point) {
 	for i := range l.len() {
 		if a := l.at(i); first.stream < a.at.stream || first.stream == a.at.stream && first.number <= a.at.number {
 			u.add(a.frame)
@@ -81,7 +83,8 @@ func (u underWay) from(l *lately, first point) {
 	}
 }
 
-// underWay returns what digests lack that a neighbour made at that standing, and that it needs no repair for.
+// underWay returns the deltas that a neighbour has or will get without a repair, but that its digests at the standing then
+// do not show.
 func (m *Machine) underWay(p *peer, then standing) underWay {
 	if m.cfg.Empty == nil || then.gives.stream == 0 {
 		return nil
@@ -90,7 +93,7 @@ func (m *Machine) underWay(p *peer, then standing) underWay {
 	u.from(&p.given, then.takes)
 	u.from(&p.taken, then.gives)
 	for i := range min(p.window.len(), maxUnderWay) {
-		// It may have dropped an earlier frame, because it did not share the variable then.
+		// Earlier frames do not count: the neighbour may have dropped one, because it did not share the variable then.
 		if then.takes.stream < p.stream || then.takes.number <= p.base+uint64(i) {
 			u.add(*p.window.at(i))
 		}
@@ -119,7 +122,7 @@ func (m *Machine) lacking(e *entry, digest []byte, u underWay) ([]byte, error) {
 
 // sentTwice says whether a delta equals a novelty that waits for the log. Its second sender is then not sent it either.
 func (m *Machine) sentTwice(p *peer, e *entry, delta []byte) bool {
-	for i, n := 0, m.logging.len(); e.logging > 0 && i < min(n, maxLately); i++ {
+	for i, n := 0, m.logging.len(); e.logging > 0 && i < min(n, maxRecent); i++ {
 		if l := m.logging.at(n - 1 - i); l.entry == e && bytes.Equal(l.novelty, delta) {
 			l.also = append(l.also, p.id)
 			return true
@@ -128,7 +131,8 @@ func (m *Machine) sentTwice(p *peer, e *entry, delta []byte) bool {
 	return false
 }
 
-// emptyCrossed empties the frames from first to before end whose deltas the neighbour has sent here, too.
+// emptyCrossed empties those of the frames first to end-1 whose deltas the neighbour has itself sent to this node. onAck
+// calls it before it sends these frames again.
 func (m *Machine) emptyCrossed(p *peer, first, end uint64) {
 	for n := first; m.cfg.Empty != nil && n < min(end, first+maxUnderWay); n++ {
 		f := p.window.at(int(n - p.base))

@@ -6,6 +6,11 @@ import (
 	"slices"
 )
 
+// This file lets CountBy, SumBy and AverageBy count equal elements separately. All only marks a copy of its input's Spec.
+// When a fold is declared over a marked input, it traces the Maps, FlatMaps, Filters and Unions back to the nodes where they
+// begin. Those nodes become the fold's ports. At run time, bagFold applies the traced functions to each element itself, and
+// counts every result.
+
 // All has a CountBy, SumBy or AverageBy count every contribution to in, also if several are equal:
 //
 //	var Paid = flow.SumBy("paid", flow.All(amounts), payer, cents)
@@ -32,6 +37,7 @@ func All[E any](in Node[E]) Node[E] { return Node[E]{allOf(in.spec)} }
 // and wrap their input in Once to end the warning of grainc.
 func Once[E any](in Node[E]) Node[E] { return in }
 
+// allOf returns a copy of in whose field all is set.
 func allOf(in *Spec) *Spec {
 	if in == nil || in.all != nil {
 		return in
@@ -52,8 +58,8 @@ func allOf(in *Spec) *Spec {
 			}
 		})
 		s.Inputs[0], s.param = in, "all"
-		return buildDuo(func(inputs []codec) pairing {
-			t := &tally{fold: fold(), from: s.ports, paths: paths}
+		return buildPairing(func(inputs []codec) pairing {
+			t := &bagFold{fold: fold(), from: s.ports, paths: paths}
 			for _, c := range inputs {
 				t.held = append(t.held, weights{codec: c})
 			}
@@ -68,7 +74,7 @@ func buildTotal(s *Spec, fold func() *groupFold) builder {
 	if in := s.Inputs[0]; in != nil && in.all != nil {
 		return in.all(s, fold)
 	}
-	return buildStage(func(in, _ codec) core {
+	return buildCore(func(in, _ codec) core {
 		f := fold()
 		f.seen.codec = in
 		return f
@@ -89,7 +95,8 @@ func isSequence(handle any) bool {
 // path calls each with all that some operators in a row make of e.
 type path func(e any, each func(any))
 
-// trace calls found for each way by which elements come to s: with the node where it begins, and the way from there through then.
+// trace calls found for each way by which elements come to s. found gets the node where the way begins, and a path that
+// applies the way's operators and finally then.
 func (s *Spec) trace(then path, found func(from *Spec, p path)) {
 	if !s.merges() {
 		found(s, then)
@@ -116,19 +123,20 @@ func (s *Spec) merges() bool {
 	return first.yields != nil && first.keep == nil
 }
 
-// tally is a fold over contributions. Each port is a node where ways begin.
-type tally struct {
-	fold  *groupFold // without its distinct
+// bagFold is the pairing of a fold over All. from, paths and held have one element for each port.
+type bagFold struct {
+	fold  *groupFold // used without its field seen, so that equal elements all count
 	from  []*Spec
 	paths []path
 	held  []weights // the elements that contribute
 }
 
-func (t *tally) apply(port int, in []item, steps *int64) ([]item, error) {
+func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 	held := &t.held[port]
 	if err := held.admit(in); err != nil {
 		return nil, err
 	}
+	// An element counts once, unless its weight says how often a list or a text has it.
 	most := int64(1)
 	if t.from[port].unfiltered().repeats {
 		most = maxHeld
@@ -153,19 +161,19 @@ func (t *tally) apply(port int, in []item, steps *int64) ([]item, error) {
 	return t.fold.replaced(nil, touched.all, steps), nil
 }
 
-func (t *tally) quiet(bool) {} // a change of the output is no larger than the groups that it touches
+func (t *bagFold) quiet(bool) {} // a change of the output is no larger than the groups that it touches
 
-func (t *tally) has(entry any) bool {
+func (t *bagFold) has(entry any) bool {
 	key, value := t.fold.entry.split(entry)
 	g, ok := t.fold.groups[key]
 	return ok && g.value() == value
 }
 
-func (t *tally) kept(port int) iter.Seq[item] { return t.held[port].all() }
-func (t *tally) all() iter.Seq[item]          { return t.fold.all() }
-func (t *tally) len() int                     { return t.fold.len() }
+func (t *bagFold) kept(port int) iter.Seq[item] { return t.held[port].all() }
+func (t *bagFold) all() iter.Seq[item]          { return t.fold.all() }
+func (t *bagFold) len() int                     { return t.fold.len() }
 
-func (t *tally) entries() int {
+func (t *bagFold) entries() int {
 	n := t.fold.len()
 	for i := range t.held {
 		n += len(t.held[i].of)

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file encodes and decodes batches: the changes of weighted elements that feeds and operators exchange. A batch has
+// only one valid encoding, and the decoder refuses all others. Each change of each operator passes through here, so items
+// with short lengths have fast paths, and an operator reuses its buffers.
+
 // Weighted is an element with a change of its weight. The weight of an element in a collection is the number of its
 // live supports. An element is in the collection while its weight is positive.
 type Weighted[E any] struct {
@@ -58,7 +62,7 @@ func (e *BatchError) Unwrap() error { return e.Err }
 // elements, and leaves out sums of zero. If nothing is left, it appends nothing. It costs O(n log n) comparisons of
 // bytes, and does not change items.
 func AppendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E]) []byte {
-	b, _ = appendBatch(b, items, c, &room{})
+	b, _ = appendBatch(b, items, c, &batchBuffer{})
 	return b
 }
 
@@ -68,27 +72,27 @@ type span struct {
 	weight   int64
 }
 
-// room is where a batch is put together. An operator keeps it from change to change, as most are small.
-type room struct {
+// batchBuffer is where a batch is put together. An operator keeps it from change to change, as most are small.
+type batchBuffer struct {
 	arena []byte
 	spans []span
 }
 
-// roomKept bounds what is kept after a large change, in bytes and in items.
-const roomKept = 4 << 10
+// maxBufferKept bounds what is kept after a large change, in bytes and in items.
+const maxBufferKept = 4 << 10
 
 // tidy lets go of what a large change has needed.
-func (r *room) tidy() {
-	if cap(r.arena) > roomKept {
+func (r *batchBuffer) tidy() {
+	if cap(r.arena) > maxBufferKept {
 		r.arena = nil
 	}
-	if cap(r.spans) > roomKept {
+	if cap(r.spans) > maxBufferKept {
 		r.spans = nil
 	}
 }
 
 // appendBatch is AppendBatch; it also returns how many items it wrote. What it appends does not alias r.
-func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *room) ([]byte, int) {
+func appendBatch[E any](b []byte, items []Weighted[E], c crdt.Codec[E], r *batchBuffer) ([]byte, int) {
 	if len(items) == 0 {
 		return b, 0
 	}
@@ -203,13 +207,14 @@ func decodeBatch[E any](items []Weighted[E], b []byte, c crdt.Codec[E]) ([]Weigh
 	return items, nil
 }
 
-// decodeInput is decodeBatch for those who must find the elements again.
+// decodeInput is decodeBatch for callers that put the elements into maps. It also refuses an element that does not equal
+// itself.
 func decodeInput(items []item, b []byte, c codec) ([]item, error) {
 	in, err := decodeBatch(items, b, c)
 	if err != nil {
 		return nil, err
 	}
-	if i, ok := itself(in, c); !ok {
+	if i, ok := equalThemselves(in, c); !ok {
 		at := 0
 		for range i {
 			_, _, at, _ = readItem(b, at)

@@ -5,13 +5,18 @@ import (
 	"iter"
 )
 
-// pairing is what an operator with inputs of different types is, without bytes. Its output is a function of the
-// inputs as they are now, so it does not matter which of them a change came from first.
+// This file is the engine of the operators that tell their ports apart: Join, Product, Intersection, DifferenceNonMonotone,
+// and folds over All. An Operator (operator.go) calls pairingEngine with encoded batches. That decodes them, gives them to
+// the operator's logic, a pairing, and encodes the result. The state of a pairing is its inputs. So replace and restore feed
+// a new pairing, and keep it only if all went well.
+
+// pairing is the logic of an operator that tells its ports apart, on decoded elements. Its output depends only on the
+// present inputs, and not on the order in which their changes came.
 type pairing interface {
 	// apply takes a change of an input, of which it keeps nothing but elements, and returns the change of the output;
 	// equal elements may repeat in it. After an error, a *WeightError, nothing has changed.
 	apply(port int, in []item, steps *int64) ([]item, error)
-	// quiet says whether changes are only held: apply then returns nothing, and looks at no pair.
+	// quiet(true) says that the caller ignores what apply returns. A join then only stores its inputs, and makes no pairs.
 	quiet(bool)
 	// has says whether c is in the output; the weight of what is there is 1.
 	has(c any) bool
@@ -22,29 +27,29 @@ type pairing interface {
 	entries() int
 }
 
-// duo is a pairing between codecs: the engine of operators whose ports carry different elements. All but a tally have two.
-type duo struct {
-	in     []codec
-	out    codec
-	fresh  func() pairing
-	core   pairing
-	done   Work
-	broken bool
-	items  []item // what a change was decoded into, empty between changes
-	room   room
+// pairingEngine is the engine around a pairing. It has two ports, except that a bagFold may have any number.
+type pairingEngine struct {
+	in          []codec
+	out         codec
+	fresh       func() pairing
+	core        pairing
+	done        Work
+	broken      bool
+	items       []item // what a change was decoded into, empty between changes
+	batchBuffer batchBuffer
 }
 
-// buildDuo returns the builder of an operator with several types of input. fresh gets the codecs of the inputs.
-func buildDuo(fresh func(inputs []codec) pairing) builder {
+// buildPairing returns the builder of an operator with several types of input. fresh gets the codecs of the inputs.
+func buildPairing(fresh func(inputs []codec) pairing) builder {
 	return func(inputs []codec, output codec) engine {
-		return &duo{in: inputs, out: output, fresh: func() pairing { return fresh(inputs) }, core: fresh(inputs)}
+		return &pairingEngine{in: inputs, out: output, fresh: func() pairing { return fresh(inputs) }, core: fresh(inputs)}
 	}
 }
 
-func (d *duo) ports() int { return len(d.in) }
+func (d *pairingEngine) ports() int { return len(d.in) }
 
 // feed decodes a change of one input and gives it to core; after an error core is what it was.
-func (d *duo) feed(core pairing, port int, batch []byte, done *Work) ([]item, error) {
+func (d *pairingEngine) feed(core pairing, port int, batch []byte, done *Work) ([]item, error) {
 	in, err := decodeInput(d.items, batch, d.in[port])
 	if err != nil {
 		return nil, err
@@ -57,12 +62,12 @@ func (d *duo) feed(core pairing, port int, batch []byte, done *Work) ([]item, er
 	return out, err
 }
 
-func (d *duo) check(port int, batch []byte) error {
+func (d *pairingEngine) check(port int, batch []byte) error {
 	_, err := decodeInput(nil, batch, d.in[port])
 	return err
 }
 
-func (d *duo) apply(port int, batch []byte) ([]byte, error) {
+func (d *pairingEngine) apply(port int, batch []byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -72,12 +77,12 @@ func (d *duo) apply(port int, batch []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	encoded, n := appendBatch(nil, out, d.out, &d.room)
+	encoded, n := appendBatch(nil, out, d.out, &d.batchBuffer)
 	d.done.Out += int64(n)
 	return encoded, nil
 }
 
-func (d *duo) replace(inputs [][][]byte) ([]byte, error) {
+func (d *pairingEngine) replace(inputs [][][]byte) ([]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -102,13 +107,13 @@ func (d *duo) replace(inputs [][][]byte) ([]byte, error) {
 			diff = append(diff, item{it.Elem, -1})
 		}
 	}
-	encoded, n := appendBatch(nil, diff, d.out, &d.room)
+	encoded, n := appendBatch(nil, diff, d.out, &d.batchBuffer)
 	done.Out += int64(n)
 	d.core, d.done = next, done
 	return encoded, nil
 }
 
-func (d *duo) trial() trial {
+func (d *pairingEngine) trial() trial {
 	core, steps := d.fresh(), int64(0)
 	core.quiet(true)
 	return func(port int, batch []byte, each func(elem any, take func())) {
@@ -117,9 +122,9 @@ func (d *duo) trial() trial {
 	}
 }
 
-func (d *duo) snapshot() []byte { return encodeAll(d.core.all(), d.out) }
+func (d *pairingEngine) snapshot() []byte { return encodeAll(d.core.all(), d.out) }
 
-func (d *duo) state() ([][]byte, error) {
+func (d *pairingEngine) state() ([][]byte, error) {
 	if d.broken {
 		return nil, ErrBroken
 	}
@@ -130,7 +135,7 @@ func (d *duo) state() ([][]byte, error) {
 	return state, nil
 }
 
-func (d *duo) restore(state [][]byte) error {
+func (d *pairingEngine) restore(state [][]byte) error {
 	if len(state) != len(d.in) {
 		ports := "two"
 		if len(d.in) != 2 {
@@ -151,9 +156,9 @@ func (d *duo) restore(state [][]byte) error {
 	return nil
 }
 
-func (d *duo) len() int { return d.core.len() }
+func (d *pairingEngine) len() int { return d.core.len() }
 
-func (d *duo) work() Work {
+func (d *pairingEngine) work() Work {
 	w := d.done
 	w.Entries = d.core.entries()
 	return w

@@ -45,15 +45,15 @@ func boxedOrder[E any](cmp func(a, b E) int) func(a, b any) int {
 	return func(a, b any) int { return cmp(as[E](a), as[E](b)) }
 }
 
-// halves makes and splits boxed elements that have two parts: entries or pairs.
-type halves struct {
+// twoParts makes and splits boxed elements that have two parts: entries or pairs.
+type twoParts struct {
 	of    func(first, second any) any
 	split func(whole any) (first, second any)
 }
 
 //go:noinline
-func entries[K, V any]() halves {
-	return halves{
+func entries[K, V any]() twoParts {
+	return twoParts{
 		of: func(k, v any) any { return Entry[K, V]{as[K](k), as[V](v)} },
 		split: func(whole any) (k, v any) {
 			e := as[Entry[K, V]](whole)
@@ -63,8 +63,8 @@ func entries[K, V any]() halves {
 }
 
 //go:noinline
-func pairs[A, B any]() halves {
-	return halves{
+func pairs[A, B any]() twoParts {
+	return twoParts{
 		of: func(a, b any) any { return Pair[A, B]{as[A](a), as[B](b)} },
 		split: func(whole any) (a, b any) {
 			p := as[Pair[A, B]](whole)

@@ -14,7 +14,7 @@ func CountBy[K comparable, E any](name string, in Node[E], by func(E) K) Node[En
 }
 
 //go:noinline
-func buildCount(s *Spec, by func(any) any, entry halves) builder {
+func buildCount(s *Spec, by func(any) any, entry twoParts) builder {
 	return buildTotal(s, func() *groupFold {
 		return &groupFold{op: "CountBy", by: by, fresh: func() group { return new(count) }, entry: entry, groups: make(map[any]group)}
 	})

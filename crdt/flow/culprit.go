@@ -1,11 +1,15 @@
 package flow
 
-// trial gives a batch of an input to a new instance of an operator, which is empty at first: whole where each is nil,
-// else one element after the other, each when take is called.
+// When a function of an operator panics, this file finds the element that caused it, for Panicked.Element.
+// Operator.wrapPanic calls culprit. That replays the input on a new, empty instance of the operator: first batch by batch,
+// and then element by element within the batch that panics. The operator that has panicked is not touched.
+
+// trial feeds a batch to a scratch instance of an operator, which is empty at first. If each is nil, it applies the whole
+// batch. Otherwise it calls each for every element, and take applies that element.
 type trial func(port int, batch []byte, each func(elem any, take func()))
 
-// try does what a trial does with what it has decoded. Every element comes in once: functions are pure, and what
-// leaves has been given to them before.
+// try is the part of a trial after decoding; take applies items. It sets all weights to 1, so that an element that leaves is
+// also given to the functions. Those are pure, so they do the same as when it entered.
 func try(in []item, each func(elem any, take func()), take func([]item)) {
 	for i := range in {
 		in[i].Weight = 1

@@ -11,7 +11,7 @@
 //		func(e flow.Entry[UserID, WineID]) WineID { return e.Value })
 //
 // Declaring a node has no effect and never panics. Compile reports everything that is wrong with a graph, with the
-// places of the declarations. Functions given to operators must be pure: they return the same result for the same
+// positions of the declarations. Functions given to operators must be pure: they return the same result for the same
 // arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
 //
 // Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats.
@@ -157,3 +157,25 @@
 //	an index keeps elements that are gone     history, sameAs: "history leaves nothing behind"
 //	views made by different code are mixed    TestFingerprintCoversWhatComesBefore
 package flow
+
+// For maintainers.
+//
+// A function such as Map or Join makes a Spec (node.go), with a builder. Compile (graph.go) checks the Specs, and Graph.New calls
+// a builder to make an Operator. An Operator has three layers:
+//
+//	Operator           checks ports, and names the node in errors and panics     operator.go
+//	engine             decodes and encodes batches, saves and restores states    operator.go, binary.go
+//	core or pairing    the operator's own logic, on decoded elements             linear.go, group.go, join.go, sets.go, top.go, …
+//
+// # Terms
+//
+//   - A host is the code that runs operators and moves their batches. A port is one input of an operator, counted from 0.
+//   - A support is one reason for an element to be in a collection. It is born with a weight of +1, and dies with -1.
+//   - An element crosses when its weight becomes positive or ceases to be: it enters or leaves the collection.
+//   - A group is the elements with one key, as in SQL's GROUP BY.
+//   - A boxed element is held as an interface value (boxed.go). An item is a boxed element with a weight.
+//   - A record is an element that == cannot compare as its encoding would, so maps hold it encoded (record.go).
+//   - A core is the logic of an operator whose inputs have one type and are treated alike. A pairing is the logic of an operator
+//     that tells its ports apart.
+//   - The parameter steps counts accesses to indexes, for Work.Steps.
+//   - A fingerprint is a hash of the code of a node. Spec.Place is the file and line of its declaration.

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file has the two composite elements, Pair and Entry, and their codecs. Both are encoded as two protobuf fields of
+// bytes, and the decoder accepts only the shortest form.
+
 // Pair is an element of two parts.
 type Pair[A, B any] struct {
 	A A

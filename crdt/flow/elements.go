@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file says, for each type of package crdt, which collection a state holds and how a delta changes it. A feed (feed.go)
+// uses that to turn deltas into batches. Lists and texts are in sequences.go.
+
 // Elements says which collection of E the states of a lattice L hold, and how a delta changes it. NewFeed and
 // NewFeedBy make feeds from it. It is immutable and safe for concurrent use.
 //
@@ -13,9 +16,9 @@ import (
 type Elements[L crdt.Lattice[L], E comparable] struct {
 	states crdt.Codec[L]
 	elem   crdt.Codec[E]
-	join   func(state, delta L, tell func(e E, weight int64))
-	each   func(state L, tell func(e E, weight int64))
-	hash   func(state L) uint64 // nil where it would cost O(n)
+	join   func(state, delta L, tell func(e E, weight int64)) // joins delta into state, and tells each change of a weight
+	each   func(state L, tell func(e E, weight int64))        // tells all elements of state
+	hash   func(state L) uint64                               // nil where it would cost O(n)
 }
 
 // Codec returns the codec of the elements. Bind the source with it.
@@ -149,8 +152,8 @@ func entriesOf[K, S, V any](list func(S) iter.Seq[V]) func(K, S, func(Entry[K, V
 	}
 }
 
-// mapElements is for maps whose joins name the keys that they are about to touch: what the value of such a
-// key made before dies, and what it makes after is born, which cancels where nothing changed.
+// mapElements is for maps whose join names each key before it changes the key's value. It tells the elements of the old
+// value with -1, and those of the new value with +1. Elements that have not changed cancel out.
 func mapElements[M crdt.Lattice[M], K, E comparable, S any](states crdt.Codec[M], elem crdt.Codec[E],
 	all func(M) iter.Seq2[K, S], get func(M, K) (S, bool), join func(m, delta M, touched func(K)) M, of func(K, S, func(E)),
 ) Elements[M, E] {

@@ -1,14 +1,16 @@
 package flow
 
 // CountEverySupport switches off the distinct of a fold.
-func CountEverySupport(o *Operator) { o.e.(*stage).core.(interface{ everySupport() }).everySupport() }
+func CountEverySupport(o *Operator) {
+	o.e.(*coreEngine).core.(interface{ everySupport() }).everySupport()
+}
 
 func (t *topBy) everySupport()     { t.seen.everySupport = true }
 func (t *together) everySupport()  { t.seen.everySupport = true }
 func (f *groupFold) everySupport() { f.seen.everySupport = true }
 
 // NeedBoth makes a join forget an element that meets nobody.
-func NeedBoth(o *Operator) { o.e.(*duo).core.(*join).needBoth = true }
+func NeedBoth(o *Operator) { o.e.(*pairingEngine).core.(*join).needBoth = true }
 
 // Eager makes every gate fire as soon as anything arrives.
 func (n *Network) Eager() {

@@ -53,25 +53,27 @@ func NewFeedBy[K, E comparable, L crdt.Lattice[L]](keys crdt.Codec[K], of Elemen
 	})
 }
 
+// feed keeps a replica of each variable, to find out what a delta changes. E is a variable's element, and Out the source's:
+// E itself, or in a family an Entry with the key.
 type feed[L crdt.Lattice[L], E, Out comparable] struct {
 	of    Elements[L, E]
 	out   crdt.Codec[Out]
-	under func(key string) (func(E) Out, error)
-	held  map[string]*fed[L, E, Out]
+	under func(key string) (func(E) Out, error) // returns the function that makes an Out of an element of that key's variable
+	held  map[string]*feedVariable[L, E, Out]
 
-	hashed bool
+	hashed bool // Hash has been called, so hash is kept up to date
 	hash   uint64
 }
 
-// fed is one variable.
-type fed[L crdt.Lattice[L], E, Out comparable] struct {
+// feedVariable is one variable.
+type feedVariable[L crdt.Lattice[L], E, Out comparable] struct {
 	state L
 	put   func(E) Out
 	hash  uint64 // its part of the feed's
 }
 
 func newFeed[L crdt.Lattice[L], E, Out comparable](of Elements[L, E], out crdt.Codec[Out], under func(string) (func(E) Out, error)) *feed[L, E, Out] {
-	return &feed[L, E, Out]{of: of, out: out, under: under, held: make(map[string]*fed[L, E, Out])}
+	return &feed[L, E, Out]{of: of, out: out, under: under, held: make(map[string]*feedVariable[L, E, Out])}
 }
 
 // Join implements Feed.
@@ -96,7 +98,7 @@ func (f *feed[L, E, Out]) take(key string, delta []byte, replace bool) ([]byte, 
 		if err != nil {
 			return nil, err
 		}
-		at = &fed[L, E, Out]{state: crdt.EmptyState(f.of.states), put: put}
+		at = &feedVariable[L, E, Out]{state: crdt.EmptyState(f.of.states), put: put}
 		f.held[key] = at
 	}
 	var items []Weighted[Out]
@@ -149,6 +151,6 @@ func (f *feed[L, E, Out]) Snapshot(limit int) iter.Seq[[]byte] {
 	return SplitBatch(AppendBatch(nil, items, f.out), limit)
 }
 
-func (at *fed[L, E, Out]) weigh(items *[]Weighted[Out]) func(E, int64) {
+func (at *feedVariable[L, E, Out]) weigh(items *[]Weighted[Out]) func(E, int64) {
 	return func(e E, weight int64) { *items = append(*items, Weighted[Out]{at.put(e), weight}) }
 }

@@ -34,9 +34,9 @@ func FoldBy[K comparable, E any, V comparable](name string, in Node[E], by func(
 }
 
 //go:noinline
-func buildFold(by, of func(any) any, join func(a, b any) any, entry halves) builder {
-	return buildStage(func(in, out codec) core {
-		fresh := func() group { return &folded{of: of, join: join, codec: in} }
+func buildFold(by, of func(any) any, join func(a, b any) any, entry twoParts) builder {
+	return buildCore(func(in, out codec) core {
+		fresh := func() group { return &foldTrie{of: of, join: join, codec: in} }
 		return &groupFold{
 			op: "FoldBy", by: by, fresh: fresh, entry: entry, indexed: true, records: holdsRecords(out),
 			seen: weights{codec: in}, groups: make(map[any]group),
@@ -44,33 +44,34 @@ func buildFold(by, of func(any) any, join func(a, b any) any, entry halves) buil
 	})
 }
 
-// folded is a group as a binary trie over hashes, without nodes that have one child.
-type folded struct {
+// foldTrie is one group of a FoldBy: a binary trie over the hashes of its elements, without nodes that have one child.
+// groupFold (group.go) calls enter and leave, which recompute the values on the path to the root.
+type foldTrie struct {
 	of    func(any) any
 	join  func(a, b any) any
 	codec codec
-	root  *knot
+	root  *trieNode
 	buf   []byte
 
-	hash func([]byte) uint64 // in tests, so that hashes meet; nil for the real one
+	hash func([]byte) uint64 // in tests, so that hashes collide; nil for the real one
 }
 
 // leafBit is the bit of a leaf: one beyond the last of a hash.
 const leafBit = 64
 
-// knot is a node of the trie. Below an inner one the hashes agree in the bits before bit, counted from
+// trieNode is a node of the trie. Below an inner one the hashes agree in the bits before bit, counted from
 // the highest; those with a 0 there are to the left. A leaf holds one element; further ones of the same
 // hash follow in next, by ascending encoding.
-type knot struct {
-	hash        uint64 // of a leaf; of an inner knot, one that agrees with all below in the bits before bit
+type trieNode struct {
+	hash        uint64 // of a leaf; of an inner node, one that agrees with all below in the bits before bit
 	bit         int
-	left, right *knot
-	next        *knot
+	left, right *trieNode
+	next        *trieNode
 	elem        any
 	value       any
 }
 
-func (f *folded) hashOf(e any) uint64 {
+func (f *foldTrie) hashOf(e any) uint64 {
 	f.buf = f.codec.Append(f.buf[:0], e)
 	if f.hash != nil {
 		return f.hash(f.buf)
@@ -78,27 +79,27 @@ func (f *folded) hashOf(e any) uint64 {
 	return xxh3.Hash(f.buf)
 }
 
-func (f *folded) empty() bool { return f.root == nil }
-func (f *folded) value() any  { return f.root.value }
+func (f *foldTrie) empty() bool { return f.root == nil }
+func (f *foldTrie) value() any  { return f.root.value }
 
-func (f *folded) enter(e any, steps *int64) {
-	f.root = f.insert(f.root, &knot{hash: f.hashOf(e), bit: leafBit, elem: e, value: f.of(e)}, steps)
+func (f *foldTrie) enter(e any, steps *int64) {
+	f.root = f.insert(f.root, &trieNode{hash: f.hashOf(e), bit: leafBit, elem: e, value: f.of(e)}, steps)
 }
 
-func (f *folded) leave(e any, steps *int64) bool {
+func (f *foldTrie) leave(e any, steps *int64) bool {
 	root, found := f.remove(f.root, f.hashOf(e), e, steps)
 	f.root = root
 	return found
 }
 
-func (f *folded) insert(at, leaf *knot, steps *int64) *knot {
+func (f *foldTrie) insert(at, leaf *trieNode, steps *int64) *trieNode {
 	*steps++
 	if at == nil {
 		return leaf
 	}
 	differ := bits.LeadingZeros64(at.hash ^ leaf.hash)
 	if differ < at.bit {
-		up := &knot{hash: leaf.hash, bit: differ, left: leaf, right: at}
+		up := &trieNode{hash: leaf.hash, bit: differ, left: leaf, right: at}
 		if right(leaf.hash, differ) {
 			up.left, up.right = at, leaf
 		}
@@ -113,7 +114,7 @@ func (f *folded) insert(at, leaf *knot, steps *int64) *knot {
 }
 
 // chain puts leaf among those of its hash.
-func (f *folded) chain(at, leaf *knot, steps *int64) *knot {
+func (f *foldTrie) chain(at, leaf *trieNode, steps *int64) *trieNode {
 	*steps++
 	if at != nil && bytes.Compare(f.codec.Append(nil, at.elem), f.codec.Append(nil, leaf.elem)) < 0 {
 		at.next = f.chain(at.next, leaf, steps)
@@ -123,7 +124,7 @@ func (f *folded) chain(at, leaf *knot, steps *int64) *knot {
 	return f.chained(leaf)
 }
 
-func (f *folded) remove(at *knot, hash uint64, e any, steps *int64) (*knot, bool) {
+func (f *foldTrie) remove(at *trieNode, hash uint64, e any, steps *int64) (*trieNode, bool) {
 	*steps++
 	switch {
 	case at == nil:
@@ -147,7 +148,7 @@ func (f *folded) remove(at *knot, hash uint64, e any, steps *int64) (*knot, bool
 	}
 }
 
-func (f *folded) unchain(at *knot, e any, steps *int64) (*knot, bool) {
+func (f *foldTrie) unchain(at *trieNode, e any, steps *int64) (*trieNode, bool) {
 	*steps++
 	switch {
 	case at == nil:
@@ -163,14 +164,14 @@ func (f *folded) unchain(at *knot, e any, steps *int64) (*knot, bool) {
 	return f.chained(at), true
 }
 
-// joined gives an inner knot its value.
-func (f *folded) joined(at *knot) *knot {
+// joined gives an inner node its value.
+func (f *foldTrie) joined(at *trieNode) *trieNode {
 	at.value = f.join(at.left.value, at.right.value)
 	return at
 }
 
 // chained gives a leaf the value of it and of all that follow.
-func (f *folded) chained(at *knot) *knot {
+func (f *foldTrie) chained(at *trieNode) *trieNode {
 	at.value = f.of(at.elem)
 	if at.next != nil {
 		at.value = f.join(at.value, at.next.value)
@@ -178,12 +179,12 @@ func (f *folded) chained(at *knot) *knot {
 	return at
 }
 
-func (k *knot) child(hash uint64) **knot {
+func (k *trieNode) child(hash uint64) **trieNode {
 	if right(hash, k.bit) {
 		return &k.right
 	}
 	return &k.left
 }
 
-// right says on which side of a knot at bit a hash belongs.
+// right says on which side of a node at bit a hash belongs.
 func right(hash uint64, bit int) bool { return hash>>(63-bit)&1 == 1 }

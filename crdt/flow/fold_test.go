@@ -23,25 +23,25 @@ var intCodec = crdt.Codec[int]{
 }
 
 // list joins to the elements from left to right, so that it shows the shape's order.
-func newFolded(hash func([]byte) uint64) *folded {
+func newFoldTrie(hash func([]byte) uint64) *foldTrie {
 	f := foldOf(func(n int) []int { return []int{n} }, func(a, b []int) []int { return append(slices.Clone(a), b...) })
 	f.hash = hash
 	return f
 }
 
-func foldOf[V any](of func(int) V, join func(a, b V) V) *folded {
-	return &folded{of: boxedFunc(of), join: func(a, b any) any { return join(a.(V), b.(V)) }, codec: boxedCodec(intCodec)}
+func foldOf[V any](of func(int) V, join func(a, b V) V) *foldTrie {
+	return &foldTrie{of: boxedFunc(of), join: func(a, b any) any { return join(a.(V), b.(V)) }, codec: boxedCodec(intCodec)}
 }
 
 // shape is the tree without the order of what happened to it.
-func (k *knot) shape() []any {
+func (k *trieNode) shape() []any {
 	if k == nil {
 		return nil
 	}
 	return []any{k.bit, k.elem, k.value, k.next.shape(), k.left.shape(), k.right.shape()}
 }
 
-func (k *knot) depth() int {
+func (k *trieNode) depth() int {
 	if k == nil {
 		return 0
 	}
@@ -61,7 +61,7 @@ func TestFoldsTreeDependsOnItsElementsAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			rapid.Check(t, func(t *rapid.T) {
-				f := newFolded(hash)
+				f := newFoldTrie(hash)
 				has := map[int]bool{}
 				var steps int64
 				for range rapid.IntRange(1, 60).Draw(t, "operations") {
@@ -75,7 +75,7 @@ func TestFoldsTreeDependsOnItsElementsAlone(t *testing.T) {
 						has[e] = true
 					}
 				}
-				other := newFolded(hash)
+				other := newFoldTrie(hash)
 				elems := make([]int, 0, len(has))
 				for e := range has {
 					elems = append(elems, e)
@@ -133,7 +133,7 @@ func TestFoldOfFloatsDependsOnTheElementsAlone(t *testing.T) {
 	require.Len(t, folds, 1)
 }
 
-func (w wide) big() *big.Int {
+func (w int128) big() *big.Int {
 	n := new(big.Int).Lsh(big.NewInt(int64(w.hi)), 64)
 	return n.Add(n, new(big.Int).SetUint64(w.lo))
 }

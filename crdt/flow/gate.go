@@ -24,6 +24,7 @@ type Gate struct {
 	eager faults.Switch // in tests: fire without waiting
 }
 
+// port is one input of a gate.
 type port struct {
 	held    Frontier // applied
 	waiting []Change // taken and not applied, each from where the one before leads to
@@ -185,10 +186,12 @@ func (g *Gate) fire() (out Change, fired bool, err error) {
 	return out, true, nil
 }
 
-// common returns how many of the waiting changes to take from each port, so that all ports agree on the
-// number of every source that they share, and as many as can be. Such choices are closed under maximum,
-// port by port, because frontiers only grow; so there is a greatest one, and it is found by giving way
-// until nobody is ahead. Taking none is always possible: the ports agree on what they hold.
+// common returns how many waiting changes to take from each port: as many as possible, such that all ports then agree on the
+// number of every source that they share. It begins with all changes, and gives up the last one of a port that is ahead,
+// until none is.
+//
+// There is one greatest choice: frontiers only grow, so the maximum of two valid choices, port by port, is valid too. Taking
+// none is always valid, because the ports agree on what they have applied.
 func (g *Gate) common() []int {
 	take := make([]int, len(g.ports))
 	for i := range take {

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// This file turns declared nodes into a Graph. Generated code binds each node to its codec (Bind). Compile then visits the
+// nodes depth first, collects every problem, puts each node after its inputs, and computes the fingerprints. A host makes
+// running operators from the result with Graph.New.
+
 // Bound is a node with its codec and its fingerprint, which only generated code knows.
 type Bound struct {
 	spec        *Spec
@@ -89,6 +93,7 @@ type Graph struct {
 	named map[string]*vertex
 }
 
+// vertex is a checked node, with the codecs of its ports.
 type vertex struct {
 	info   NodeInfo
 	spec   *Spec
@@ -181,7 +186,7 @@ func (c *compiler) bind(b Bound) {
 	}
 }
 
-// visit places s after its inputs; nil when that is impossible, which has then been reported.
+// visit checks s, and adds it to the graph after its inputs. It returns nil if it has reported a problem with s or an input.
 func (c *compiler) visit(s *Spec) *vertex {
 	s = c.canonical(s)
 	if v, ok := c.done[s]; ok {
@@ -235,7 +240,7 @@ func (c *compiler) visit(s *Spec) *vertex {
 	if !whole {
 		return nil
 	}
-	if s.ports != nil { // they come before its input, whose fingerprint covers them
+	if s.ports != nil { // a fold over All reads these nodes. They precede its input, whose fingerprint covers them
 		v.inputs, v.info.Inputs = nil, nil
 		for _, from := range s.ports {
 			u := c.visit(from)

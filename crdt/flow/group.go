@@ -2,6 +2,11 @@ package flow
 
 import "iter"
 
+// This file is the logic that CountBy, SumBy, AverageBy and FoldBy share. A group is the elements with one key. For each
+// batch, groupFold lets elements enter or leave their groups, and remembers each touched group's old value. At the end it
+// puts out the old entry with weight -1 and the new entry with +1. The implementations of group compute the values:
+// count.go, sum.go and fold.go.
+
 // group is what a fold holds of one group of elements, and its value.
 type group interface {
 	enter(e any, steps *int64)
@@ -16,11 +21,11 @@ type groupFold struct {
 	op      string // for messages
 	by      func(any) any
 	fresh   func() group
-	entry   halves
+	entry   twoParts
 	indexed bool // groups hold each of their elements
 	records bool // the entries are records, so only the encoding of a batch tells whether a value has changed
 
-	seen   weights // distinct
+	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group
 }
 

@@ -13,11 +13,11 @@ import (
 )
 
 // balancedSize checks the heights and returns how many nodes there are.
-func (w *twig) balancedSize(t require.TestingT) int {
+func (w *treeNode) balancedSize(t require.TestingT) int {
 	if w == nil {
 		return 0
 	}
-	require.LessOrEqual(t, max(w.lean(), -w.lean()), 1)
+	require.LessOrEqual(t, max(w.balanceFactor(), -w.balanceFactor()), 1)
 	require.Equal(t, 1+max(w.left.h(), w.right.h()), w.height)
 	return w.left.balancedSize(t) + 1 + w.right.balancedSize(t)
 }
@@ -90,7 +90,7 @@ func TestTogetherGivesNumbersAgain(t *testing.T) {
 	type fact = Entry[string, string]
 	type counted = Entry[Pair[string, string], int64]
 	build := CountTogether("together", Input[fact]("facts"), func(f fact) string { return f.Key }, func(f fact) string { return f.Value }, strings.Compare).spec.build
-	op := build([]codec{{}}, codec{}).(*stage).core.(*together)
+	op := build([]codec{{}}, codec{}).(*coreEngine).core.(*together)
 	var steps int64
 	put := func(weight int64, items ...string) []item {
 		var in []item

@@ -32,17 +32,19 @@ func Product[A, B any](name string, a Node[A], b Node[B]) Node[Pair[A, B]] {
 func sharedKey(any) any { return nil }
 
 //go:noinline
-func buildJoin(op string, ka, kb func(any) any, pair halves) builder {
-	return buildDuo(func(in []codec) pairing {
+func buildJoin(op string, ka, kb func(any) any, pair twoParts) builder {
+	return buildPairing(func(in []codec) pairing {
 		return &join{sides: [2]*side{newSide(op, ka, in[0]), newSide(op, kb, in[1])}, pair: pair}
 	})
 }
 
+// join is the pairing of Join and Product. When an element enters or leaves one side, it is paired with each element of the
+// other side that has the same key.
 type join struct {
 	sides [2]*side
-	pair  halves
-	pairs int
-	held  bool // quiet
+	pair  twoParts
+	pairs int  // the size of the output
+	held  bool // set by quiet: apply returns no pairs
 
 	needBoth faults.Switch // in tests: an element that meets nobody is forgotten
 }
@@ -111,21 +113,21 @@ type side struct {
 	op     string // for messages
 	by     func(any) any
 	codec  codec
-	held   map[any]seat  // by keyOf
-	groups map[any][]any // present elements, in no order; none is empty
-	n      int           // present elements
+	held   map[any]sideEntry // by keyOf
+	groups map[any][]any     // present elements, in no order; none is empty
+	n      int               // present elements
 
-	changed changes
+	changed weightBound
 }
 
-// seat is an element's weight and, while that is positive, its place in its group.
-type seat struct {
+// sideEntry is an element's weight and, while that is positive, its index in its group.
+type sideEntry struct {
 	weight int64
 	at     int
 }
 
 func newSide(op string, by func(any) any, c codec) *side {
-	return &side{op: op, by: by, codec: c, held: make(map[any]seat), groups: make(map[any][]any)}
+	return &side{op: op, by: by, codec: c, held: make(map[any]sideEntry), groups: make(map[any][]any)}
 }
 
 // admit is weights.admit.
@@ -141,7 +143,7 @@ func (s *side) cross(it item, steps *int64) (k any, d int) {
 	*steps++
 	e := keyOf(s.codec, it.Elem)
 	was := s.held[e]
-	is := seat{was.weight + it.Weight, was.at}
+	is := sideEntry{was.weight + it.Weight, was.at}
 	switch {
 	case was.weight <= 0 && is.weight > 0:
 		*steps++
@@ -175,7 +177,7 @@ func (s *side) vacate(k any, e any, at int) {
 	if at != last {
 		g[at] = g[last]
 		moved := keyOf(s.codec, g[at])
-		s.held[moved] = seat{s.held[moved].weight, at}
+		s.held[moved] = sideEntry{s.held[moved].weight, at}
 	}
 	g[last] = nil
 	switch g = g[:last]; {
@@ -200,8 +202,8 @@ func (s *side) all() iter.Seq[item] {
 
 func (s *side) entries() int { return len(s.held) + s.n + len(s.groups) }
 
-// notPure is what operators panic with when they cannot find what they put away: carrying on would let
-// the view drift away in silence.
+// notPure returns what an operator panics with when it cannot find an element that it has stored. If it went on, the view
+// would be wrong and nobody would know.
 func notPure(op string) string {
 	return "flow: a function given to " + op + " is not pure: an element that entered a group is looked for in another"
 }

@@ -5,6 +5,10 @@ import (
 	"reflect"
 )
 
+// This file has two checks that keep an operator's state usable. admit refuses a change that would take a weight out of
+// range; operators call it before they change anything. The other functions catch an element or a key that does not equal
+// itself, such as a NaN, which a Go map would never find again.
+
 // maxHeld bounds the weight of an element that is held. It is half of what an item of a batch may carry, so
 // the difference between any two states of an operator is a batch, and a state is one, too.
 const maxHeld = maxWeight / 2
@@ -24,15 +28,16 @@ func (e *WeightError) Error() string {
 		e.Elem, e.Weight, int64(maxHeld))
 }
 
-// changes is the sum of the sizes of all changes so far: no weight is larger than that.
-type changes int64
+// weightBound is the sum of the absolute weights of the changes that admit has let pass without a search.
+type weightBound int64
 
-// admit says whether the weights of in, in which elements may repeat, can be added to those that weight
-// tells. While all that ever changed is in range it costs an addition for each item, and else a search.
-func admit(sofar *changes, in []item, c codec, weight func(any) int64) error {
+// admit returns a *WeightError unless the weights of in can be added to the present ones, which weight returns. Elements may
+// repeat in in. While sofar and these weights together stay in range, it costs one addition for each item. Otherwise it
+// looks up each element.
+func admit(sofar *weightBound, in []item, c codec, weight func(any) int64) error {
 	total := *sofar
 	for i := range in {
-		if total += changes(max(in[i].Weight, -in[i].Weight)); total > maxHeld {
+		if total += weightBound(max(in[i].Weight, -in[i].Weight)); total > maxHeld {
 			return admitExactly(in, c, weight)
 		}
 	}
@@ -62,9 +67,9 @@ func admitExactly(in []item, c codec, weight func(any) int64) error {
 	return nil
 }
 
-// itself says whether each element equals itself, and else which is the first that does not, which no index
-// finds again: a NaN, or what holds one.
-func itself(items []item, c codec) (at int, ok bool) {
+// equalThemselves says whether each element equals itself. If not, it returns the index of the first that does not: a NaN,
+// or a value that holds one.
+func equalThemselves(items []item, c codec) (at int, ok bool) {
 	for i := range items {
 		e, same := items[i].Elem, items[i].Elem
 		if holdsRecords(c) && e != nil && !reflect.TypeOf(e).Comparable() {
@@ -77,9 +82,9 @@ func itself(items []item, c codec) (at int, ok bool) {
 	return 0, true
 }
 
-// readable panics if a function has made an element that readers would refuse. Generated codecs refuse a record with a NaN.
-func readable(made []item, c codec) {
-	if _, ok := itself(made, c); !ok {
+// mustBeReadable panics if a function has made an element that readers would refuse. Generated codecs refuse a record with a NaN.
+func mustBeReadable(made []item, c codec) {
+	if _, ok := equalThemselves(made, c); !ok {
 		panic(notItself("the operator"))
 	}
 	if !holdsRecords(c) {

@@ -52,7 +52,7 @@ func Union[E any](name string, ins ...Node[E]) Node[E] {
 }
 
 func buildLinear(f func(any) (any, bool)) builder {
-	return buildStage(func(_, out codec) core { return &linear{f: f, view: weights{codec: out}} })
+	return buildCore(func(_, out codec) core { return &linear{f: f, view: weights{codec: out}} })
 }
 
 //go:noinline
@@ -74,7 +74,7 @@ func buildFilter(s *Spec, keep func(any) bool) builder {
 //go:noinline
 func buildFlat(s *Spec, f path) builder {
 	s.yields = f
-	return buildStage(func(_, out codec) core { return &flat{linear{view: weights{codec: out}}, f} })
+	return buildCore(func(_, out codec) core { return &flat{linear{view: weights{codec: out}}, f} })
 }
 
 func unchanged(e any, each func(any)) { each(e) }
@@ -83,8 +83,8 @@ func buildUnion(inputs []codec, output codec) engine {
 	return buildLinear(func(e any) (any, bool) { return e, true })(inputs, output)
 }
 
-// linear passes weights on element by element. Its only state is its output, which cannot be enumerated
-// from anything else.
+// linear is the core of Map, Filter, Union and sources. It passes weights on element by element. It stores only its output,
+// which it needs for snapshots.
 type linear struct {
 	f    func(any) (any, bool)
 	view weights
@@ -116,7 +116,7 @@ func (l *linear) all() iter.Seq[item] { return l.view.all() }
 func (l *linear) len() int            { return l.view.positive }
 func (l *linear) entries() int        { return len(l.view.of) }
 
-// flat is linear with any number of elements for one.
+// flat is the core of FlatMap: a linear whose function yields any number of elements.
 type flat struct {
 	linear // the view; its f is not used
 	f      func(e any, each func(any))

@@ -78,7 +78,7 @@ func (n *Network) Node(name string) *Gate {
 // wrapped *WeightError if weights are out of range; nothing has changed then. A broken network returns ErrBroken,
 // wrapped (see Run).
 func (n *Network) Push(source string, number uint64, batch []byte) error {
-	if err := n.sound(); err != nil {
+	if err := n.checkIntact(); err != nil {
 		return err
 	}
 	node, ok := n.named[source]
@@ -91,8 +91,8 @@ func (n *Network) Push(source string, number uint64, batch []byte) error {
 	return n.take(node, 0, Change{Frontier{source: number - 1}, Frontier{source: number}, batch})
 }
 
-// sound returns ErrBroken, wrapped, when a change was lost.
-func (n *Network) sound() error {
+// checkIntact returns ErrBroken, wrapped, when a change was lost.
+func (n *Network) checkIntact() error {
 	if n.broken == "" {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (n *Network) Pending() int {
 // Step delivers the oldest change of the i-th pending edge. It returns which nodes fired since the last Step or Run,
 // in order. It returns an error if there is no edge i. Other errors and panics are those of Run.
 func (n *Network) Step(i int) ([]Fired, error) {
-	if err := n.sound(); err != nil {
+	if err := n.checkIntact(); err != nil {
 		return n.handOut(), err
 	}
 	for _, e := range n.edges {
@@ -161,7 +161,7 @@ func (n *Network) Step(i int) ([]Fired, error) {
 // function of a node panics (Run then panics with a *Panicked). Its contents are then in doubt, and every method
 // except Restore returns ErrBroken, wrapped. Make a new network and push everything again, or Restore a state.
 func (n *Network) Run() ([]Fired, error) {
-	if err := n.sound(); err != nil {
+	if err := n.checkIntact(); err != nil {
 		return n.handOut(), err
 	}
 	// Edges are in the order of the nodes that they lead to, so one pass is enough.
@@ -190,7 +190,7 @@ func (n *Network) handOut() []Fired {
 // AppendState appends the state of every node to b. Equal states give equal bytes. Errors: ErrUnsettled while changes
 // are on their way, and ErrBroken, wrapped, after a change was lost.
 func (n *Network) AppendState(b []byte) ([]byte, error) {
-	if err := n.sound(); err != nil {
+	if err := n.checkIntact(); err != nil {
 		return b, err
 	}
 	if n.Pending() > 0 {

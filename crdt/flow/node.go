@@ -7,6 +7,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file has what all declarations share, and declares the sources. A function such as Map calls declare to make a Spec,
+// notes mistakes with refuse, and ends with node, which attaches the builder. Nothing runs until Compile (graph.go). Of,
+// Declared and Family are embedded by the types of variables, so that From and Each can infer the type of the elements.
+
 // Node is the output of an operator: a collection of E that changes. It has no mutators. Declare nodes once, in
 // package-level variables. A declaration only describes the node, and Compile reports what is wrong with it.
 type Node[E any] struct{ spec *Spec }
@@ -35,7 +39,7 @@ type Spec struct {
 	yields  path    // of a Map, FlatMap, Filter or Union: what it makes of an element
 	repeats bool    // of a source: a weight says how often a list or a text has the element
 	ports   []*Spec // of an operator over All: what it reads in place of Inputs
-	// all is set in what All returns. It completes the declaration s, whose input that is.
+	// all is set only in the Spec that All returns. It completes the declaration s of a fold over that Spec.
 	all func(s *Spec, fold func() *groupFold) builder
 }
 
@@ -48,7 +52,7 @@ func node[E any](s *Spec, build builder) Node[E] {
 	return Node[E]{s}
 }
 
-// declare describes a node on behalf of an exported function, whose caller is the place.
+// declare makes the Spec of a node. An exported function must call it directly: that function's caller becomes Spec.Place.
 func declare(op, name string, inputs ...*Spec) *Spec {
 	s := &Spec{Name: name, Op: op, Inputs: inputs, Place: "unknown place"}
 	if _, file, line, ok := runtime.Caller(2); ok {
@@ -61,6 +65,7 @@ func declare(op, name string, inputs ...*Spec) *Spec {
 	return s
 }
 
+// refuse notes a problem, for Compile to report, if wrong is true.
 func (s *Spec) refuse(wrong bool, problem string) {
 	if wrong {
 		s.problems = append(s.problems, problem)

@@ -6,6 +6,11 @@ import (
 	"iter"
 )
 
+// This file has Operator, by which a host runs one node, and the layers below it. An engine decodes and encodes batches, and
+// a core has the operator's own logic. coreEngine is the engine of the operators that treat all ports alike; binary.go has
+// that of the others. An engine sets broken while the application's functions run, so a panic leaves it set, and later
+// changes are refused.
+
 // ErrBroken says that an operator, a gate or a network stopped in the middle of a change, so its contents are in
 // doubt. A function panicked (Panicked), or a node in the middle of the graph refused its input. Make a new one and
 // give it its inputs again, or Restore a state.
@@ -82,7 +87,7 @@ func (o *Operator) Apply(port int, batch []byte) ([]byte, error) {
 	if port < 0 || port >= o.e.ports() {
 		return nil, noPort(o.node.Name, port, o.e.ports())
 	}
-	defer o.named(func() [][][]byte {
+	defer o.wrapPanic(func() [][][]byte {
 		inputs := make([][][]byte, o.e.ports())
 		inputs[port] = [][]byte{batch}
 		return inputs
@@ -103,7 +108,7 @@ func (o *Operator) Replace(inputs [][][]byte) ([]byte, error) {
 	if len(inputs) != o.e.ports() {
 		return nil, fmt.Errorf("flow: node %q has %d ports, %d inputs are given", o.node.Name, o.e.ports(), len(inputs))
 	}
-	defer o.named(func() [][][]byte { return inputs })
+	defer o.wrapPanic(func() [][][]byte { return inputs })
 	out, err := o.e.replace(inputs)
 	if err != nil {
 		return nil, fmt.Errorf("flow: node %q, replacing inputs: %w", o.node.Name, err)
@@ -111,8 +116,9 @@ func (o *Operator) Replace(inputs [][][]byte) ([]byte, error) {
 	return out, nil
 }
 
-// named gives a panic the name of the node, and the element of the inputs that it came of.
-func (o *Operator) named(inputs func() [][][]byte) {
+// wrapPanic, when deferred, turns a panic into a *Panicked, which names the node and the element of the inputs that caused
+// it.
+func (o *Operator) wrapPanic(inputs func() [][][]byte) {
 	if p := recover(); p != nil {
 		panic(&Panicked{o.node.Name, o.node.Place, p, culprit(o.e.trial, inputs())})
 	}
@@ -144,8 +150,8 @@ func (o *Operator) Snapshot(limit int) iter.Seq[[]byte] {
 // Work returns the counters.
 func (o *Operator) Work() Work { return o.e.work() }
 
-// core is what an operator is, without bytes. All of its ports carry one type. Its state is either its input,
-// which it then yields (kept), or its view, which it then takes (load).
+// core is the logic of an operator whose ports all carry one type, on decoded elements. Its saved state is its input if it
+// has a method kept. Otherwise the state is its output, which it takes back by a method load.
 type core interface {
 	// apply takes a change, of which it keeps nothing but elements, and returns the change of the output, which
 	// may take the place of in. Equal elements may repeat in it.
@@ -156,22 +162,22 @@ type core interface {
 	entries() int
 }
 
-// stage is a core between codecs.
-type stage struct {
-	in     []codec
-	out    codec
-	fresh  func() core
-	core   core
-	done   Work
-	broken bool
-	items  []item // what a change was decoded into, empty between changes
-	room   room
+// coreEngine is the engine around a core.
+type coreEngine struct {
+	in          []codec
+	out         codec
+	fresh       func() core
+	core        core
+	done        Work
+	broken      bool
+	items       []item // what a change was decoded into, empty between changes
+	batchBuffer batchBuffer
 }
 
-// buildStage returns the builder of an operator with one type of input. fresh gets the codecs of that input and of the output.
-func buildStage(fresh func(in, out codec) core) builder {
+// buildCore returns the builder of an operator with one type of input. fresh gets the codecs of that input and of the output.
+func buildCore(fresh func(in, out codec) core) builder {
 	return func(inputs []codec, output codec) engine {
-		s := &stage{in: inputs, out: output, fresh: func() core { return fresh(inputs[0], output) }}
+		s := &coreEngine{in: inputs, out: output, fresh: func() core { return fresh(inputs[0], output) }}
 		s.core = s.fresh()
 		return s
 	}
@@ -180,9 +186,9 @@ func buildStage(fresh func(in, out codec) core) builder {
 // buildSource is the builder of a source, whose only port carries its own elements.
 func buildSource(_ []codec, output codec) engine { return buildUnion([]codec{output}, output) }
 
-func (s *stage) ports() int { return len(s.in) }
+func (s *coreEngine) ports() int { return len(s.in) }
 
-func (s *stage) apply(port int, batch []byte) ([]byte, error) {
+func (s *coreEngine) apply(port int, batch []byte) ([]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
@@ -192,12 +198,12 @@ func (s *stage) apply(port int, batch []byte) ([]byte, error) {
 	}
 	s.broken = true
 	out, err := s.core.apply(in, &s.done.Steps)
-	readable(out, s.out)
+	mustBeReadable(out, s.out)
 	s.broken = false
 	if err != nil {
 		return nil, err
 	}
-	encoded, n := appendBatch(nil, out, s.out, &s.room)
+	encoded, n := appendBatch(nil, out, s.out, &s.batchBuffer)
 	s.done.In += int64(len(in))
 	s.done.Out += int64(n)
 	clear(out) // it may reach beyond in, within its capacity
@@ -207,14 +213,14 @@ func (s *stage) apply(port int, batch []byte) ([]byte, error) {
 
 // emptied returns items for the next change, holding none of them; nothing when they were many.
 func emptied(items []item) []item {
-	if cap(items) > roomKept {
+	if cap(items) > maxBufferKept {
 		return nil
 	}
 	clear(items)
 	return items[:0]
 }
 
-func (s *stage) replace(inputs [][][]byte) ([]byte, error) {
+func (s *coreEngine) replace(inputs [][][]byte) ([]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
@@ -226,7 +232,7 @@ func (s *stage) replace(inputs [][][]byte) ([]byte, error) {
 			if err == nil {
 				var out []item
 				out, err = next.apply(in, &done.Steps)
-				readable(out, s.out)
+				mustBeReadable(out, s.out)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("port %d, batch %d: %w", port, i, err)
@@ -241,31 +247,31 @@ func (s *stage) replace(inputs [][][]byte) ([]byte, error) {
 	for it := range s.core.all() {
 		diff = append(diff, item{it.Elem, -it.Weight})
 	}
-	encoded, n := appendBatch(nil, diff, s.out, &s.room)
+	encoded, n := appendBatch(nil, diff, s.out, &s.batchBuffer)
 	done.Out += int64(n)
 	s.core, s.done = next, done
 	return encoded, nil
 }
 
-func (s *stage) trial() trial {
+func (s *coreEngine) trial() trial {
 	core, steps := s.fresh(), int64(0)
 	return func(port int, batch []byte, each func(elem any, take func())) {
 		in, _ := decodeInput(nil, batch, s.in[port])
 		try(in, each, func(in []item) {
 			out, _ := core.apply(in, &steps)
-			readable(out, s.out)
+			mustBeReadable(out, s.out)
 		})
 	}
 }
 
-func (s *stage) snapshot() []byte { return encodeAll(s.core.all(), s.out) }
+func (s *coreEngine) snapshot() []byte { return encodeAll(s.core.all(), s.out) }
 
-func (s *stage) check(port int, batch []byte) error {
+func (s *coreEngine) check(port int, batch []byte) error {
 	_, err := decodeInput(nil, batch, s.in[port])
 	return err
 }
 
-func (s *stage) state() ([][]byte, error) {
+func (s *coreEngine) state() ([][]byte, error) {
 	if s.broken {
 		return nil, ErrBroken
 	}
@@ -275,7 +281,7 @@ func (s *stage) state() ([][]byte, error) {
 	return [][]byte{s.snapshot()}, nil
 }
 
-func (s *stage) restore(state [][]byte) error {
+func (s *coreEngine) restore(state [][]byte) error {
 	if len(state) != 1 {
 		return fmt.Errorf("%d collections are held, not one", len(state))
 	}
@@ -301,9 +307,9 @@ func (s *stage) restore(state [][]byte) error {
 	return nil
 }
 
-func (s *stage) len() int { return s.core.len() }
+func (s *coreEngine) len() int { return s.core.len() }
 
-func (s *stage) work() Work {
+func (s *coreEngine) work() Work {
 	w := s.done
 	w.Entries = s.core.entries()
 	return w

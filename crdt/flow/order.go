@@ -33,10 +33,10 @@ func (o *Operator) Page(from []byte, after bool, each func(entry []byte) bool) (
 			err = &Panicked{Node: o.node.Name, Place: o.node.Place, Value: v}
 		}
 	}()
-	return o.e.(*stage).page(from, after, each)
+	return o.e.(*coreEngine).page(from, after, each)
 }
 
-func (s *stage) page(from []byte, after bool, each func([]byte) bool) (int, error) {
+func (s *coreEngine) page(from []byte, after bool, each func([]byte) bool) (int, error) {
 	if s.broken {
 		return 0, ErrBroken
 	}

@@ -64,6 +64,8 @@ func weighLines(text string, weight int64, tell func(string, int64)) {
 	}
 }
 
+// joinLines joins a delta into a text, and tells how its lines change. It finds the passage that has all changes, and widens
+// it to whole lines. It tells the old lines of that passage with -1, and the new ones with +1.
 func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
 	length := t.Len()
 	if length == 0 {

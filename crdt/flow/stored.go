@@ -40,7 +40,7 @@ func StoreBy[K, E comparable, R int64 | string](name string, in Node[E], by func
 }
 
 // store completes the Spec of a StoreBy, and returns its builder.
-func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry halves) builder {
+func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry twoParts) builder {
 	source, filters := s.Inputs[0], []func(any) bool(nil)
 	for ; source != nil && source.keep != nil; source = source.Inputs[0] {
 		filters = append(filters, source.keep)
@@ -79,12 +79,13 @@ func (g *Graph) Stored(name string) Stored {
 	return nil
 }
 
+// stored implements Stored. It holds no rows: it only tells a host under which bytes to keep each of them.
 type stored struct {
 	source  string
 	filters []func(any) bool
 	by      func(any) any
 	rank    func(any) any
-	entry   halves
+	entry   twoParts
 	rows    codec
 	entries codec
 }

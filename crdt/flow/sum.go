@@ -60,16 +60,16 @@ func AverageBy[K comparable, E any, N Integer](name string, in Node[E], by func(
 }
 
 //go:noinline
-func widened[E any, N Integer](of func(E) N) func(any) wide {
-	return func(e any) wide { return widen(of(as[E](e))) }
+func widened[E any, N Integer](of func(E) N) func(any) int128 {
+	return func(e any) int128 { return widen(of(as[E](e))) }
 }
 
-func total[N Integer](sum wide, _ int64) any { return narrow[N](sum) }
+func total[N Integer](sum int128, _ int64) any { return narrow[N](sum) }
 
-func mean(sum wide, count int64) any { return Average{narrow[int64](sum), count} }
+func mean(sum int128, count int64) any { return Average{narrow[int64](sum), count} }
 
 //go:noinline
-func buildSum(s *Spec, op string, by func(any) any, of func(any) wide, show func(sum wide, count int64) any, entry halves) builder {
+func buildSum(s *Spec, op string, by func(any) any, of func(any) int128, show func(sum int128, count int64) any, entry twoParts) builder {
 	fresh := func() group { return &sum{of: of, show: show} }
 	return buildTotal(s, func() *groupFold {
 		return &groupFold{op: op, by: by, fresh: fresh, entry: entry, groups: make(map[any]group)}
@@ -78,9 +78,9 @@ func buildSum(s *Spec, op string, by func(any) any, of func(any) wide, show func
 
 // sum is a group that is added up.
 type sum struct {
-	of    func(any) wide
-	show  func(sum wide, count int64) any
-	total wide
+	of    func(any) int128
+	show  func(sum int128, count int64) any
+	total int128
 	n     int64
 }
 
@@ -98,30 +98,30 @@ func (s *sum) leave(e any, _ *int64) bool {
 func (s *sum) empty() bool { return s.n == 0 }
 func (s *sum) value() any  { return s.show(s.total, s.n) }
 
-// wide is an integer of 128 bits in two's complement: no sum of fewer than 2⁶³ numbers leaves it.
-type wide struct{ hi, lo uint64 }
+// int128 is an integer of 128 bits in two's complement: no sum of fewer than 2⁶³ numbers leaves it.
+type int128 struct{ hi, lo uint64 }
 
-func (w wide) plus(v wide) wide {
+func (w int128) plus(v int128) int128 {
 	lo, carry := bits.Add64(w.lo, v.lo, 0)
 	hi, _ := bits.Add64(w.hi, v.hi, carry)
-	return wide{hi, lo}
+	return int128{hi, lo}
 }
 
-func (w wide) minus(v wide) wide {
+func (w int128) minus(v int128) int128 {
 	lo, borrow := bits.Sub64(w.lo, v.lo, 0)
 	hi, _ := bits.Sub64(w.hi, v.hi, borrow)
-	return wide{hi, lo}
+	return int128{hi, lo}
 }
 
-func widen[N Integer](n N) wide {
+func widen[N Integer](n N) int128 {
 	if n < 0 {
-		return wide{math.MaxUint64, uint64(n)}
+		return int128{math.MaxUint64, uint64(n)}
 	}
-	return wide{0, uint64(n)}
+	return int128{0, uint64(n)}
 }
 
 // narrow returns w if N holds it, else the end of N's range that is nearest.
-func narrow[N Integer](w wide) N {
+func narrow[N Integer](w int128) N {
 	if n := N(w.lo); widen(n) == w {
 		return n
 	}

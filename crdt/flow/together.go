@@ -25,7 +25,7 @@ func CountTogether[G, I comparable, E any](name string, in Node[E], group func(E
 
 //go:noinline
 func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
-	return buildStage(func(in, out codec) core {
+	return buildCore(func(in, out codec) core {
 		return &together{
 			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in},
 			numbers: make(map[any]uint32), groups: make(map[any][]member), counts: make(map[uint64]int64),
@@ -33,7 +33,8 @@ func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func
 	})
 }
 
-// together numbers the items, so that what there is most of, the pairs, is a map between plain numbers.
+// together is the core of CountTogether. Pairs take most of its memory, so it gives each item a number, and keeps the counts
+// in a map of plain integers. Here an item is what the application's function returns, not the type item.
 type together struct {
 	group func(any) any
 	item  func(any) any

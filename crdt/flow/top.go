@@ -46,18 +46,20 @@ func reversed(cmp func(a, b any) int) func(a, b any) int {
 }
 
 //go:noinline
-func buildTop(op string, by func(any) any, n int, cmp func(a, b any) int, entry halves) builder {
-	return buildStage(func(in, _ codec) core {
+func buildTop(op string, by func(any) any, n int, cmp func(a, b any) int, entry twoParts) builder {
+	return buildCore(func(in, _ codec) core {
 		return &topBy{op: op, by: by, n: n, cmp: cmp, entry: entry, codec: in, seen: weights{codec: in}, groups: make(map[any]*ranked)}
 	})
 }
 
+// topBy is the core of TopBy, MaxBy and MinBy, and with an unlimited n of OrderBy and StoreBy. Its output is the top of each
+// group.
 type topBy struct {
 	op     string // for messages
 	by     func(any) any
 	n      int
 	cmp    func(a, b any) int
-	entry  halves
+	entry  twoParts
 	codec  codec
 	seen   weights // distinct
 	groups map[any]*ranked
@@ -66,7 +68,7 @@ type topBy struct {
 	a, b []byte // encodings of elements that cmp does not tell apart
 }
 
-// ranked is a group: every element of top precedes every one of rest, which is empty unless top is full.
+// ranked is one group. top has its n greatest elements, and rest has the others.
 type ranked struct{ top, rest tree }
 
 // order is total: cmp, then the lesser encoding is the greater element.

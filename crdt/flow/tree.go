@@ -3,13 +3,13 @@ package flow
 // tree is an ordered set: an AVL tree, so that every operation visits O(log n) nodes whatever the order
 // of the insertions. Its order is given with each call and must always be the same.
 type tree struct {
-	root *twig
+	root *treeNode
 	n    int
 }
 
-type twig struct {
+type treeNode struct {
 	elem        any
-	left, right *twig
+	left, right *treeNode
 	height      int
 }
 
@@ -50,22 +50,22 @@ func (t *tree) max(steps *int64) any {
 // each yields the elements in ascending order until yield returns false.
 func (t *tree) each(yield func(any) bool) bool { return t.root.each(yield) }
 
-func (w *twig) each(yield func(any) bool) bool {
+func (w *treeNode) each(yield func(any) bool) bool {
 	return w == nil || w.left.each(yield) && yield(w.elem) && w.right.each(yield)
 }
 
 // from is each without the first elements, for which skips is true.
-func (w *twig) from(skips, yield func(any) bool) bool {
+func (w *treeNode) from(skips, yield func(any) bool) bool {
 	for w != nil && skips(w.elem) {
 		w = w.right
 	}
 	return w == nil || w.left.from(skips, yield) && yield(w.elem) && w.right.each(yield)
 }
 
-func (w *twig) insert(e any, order func(a, b any) int, steps *int64) *twig {
+func (w *treeNode) insert(e any, order func(a, b any) int, steps *int64) *treeNode {
 	*steps++
 	if w == nil {
-		return &twig{elem: e, height: 1}
+		return &treeNode{elem: e, height: 1}
 	}
 	if order(e, w.elem) < 0 {
 		w.left = w.left.insert(e, order, steps)
@@ -75,7 +75,7 @@ func (w *twig) insert(e any, order func(a, b any) int, steps *int64) *twig {
 	return w.balanced()
 }
 
-func (w *twig) remove(e any, order func(a, b any) int, steps *int64) (*twig, bool) {
+func (w *treeNode) remove(e any, order func(a, b any) int, steps *int64) (*treeNode, bool) {
 	*steps++
 	if w == nil {
 		return nil, false
@@ -100,7 +100,7 @@ func (w *twig) remove(e any, order func(a, b any) int, steps *int64) (*twig, boo
 	return w.balanced(), true
 }
 
-func (w *twig) takeMin(steps *int64) (*twig, any) {
+func (w *treeNode) takeMin(steps *int64) (*treeNode, any) {
 	*steps++
 	if w.left == nil {
 		return w.right, w.elem
@@ -110,45 +110,45 @@ func (w *twig) takeMin(steps *int64) (*twig, any) {
 	return w.balanced(), e
 }
 
-func (w *twig) h() int {
+func (w *treeNode) h() int {
 	if w == nil {
 		return 0
 	}
 	return w.height
 }
 
-func (w *twig) lean() int { return w.left.h() - w.right.h() }
+func (w *treeNode) balanceFactor() int { return w.left.h() - w.right.h() }
 
-func (w *twig) measured() *twig {
+func (w *treeNode) measured() *treeNode {
 	w.height = 1 + max(w.left.h(), w.right.h())
 	return w
 }
 
-func (w *twig) balanced() *twig {
-	switch w.lean() {
+func (w *treeNode) balanced() *treeNode {
+	switch w.balanceFactor() {
 	case 2:
-		if w.left.lean() < 0 {
-			w.left = w.left.turnLeft()
+		if w.left.balanceFactor() < 0 {
+			w.left = w.left.rotateLeft()
 		}
-		return w.turnRight()
+		return w.rotateRight()
 	case -2:
-		if w.right.lean() > 0 {
-			w.right = w.right.turnRight()
+		if w.right.balanceFactor() > 0 {
+			w.right = w.right.rotateRight()
 		}
-		return w.turnLeft()
+		return w.rotateLeft()
 	default:
 		return w.measured()
 	}
 }
 
-func (w *twig) turnRight() *twig {
+func (w *treeNode) rotateRight() *treeNode {
 	up := w.left
 	w.left, up.right = up.right, w
 	w.measured()
 	return up.measured()
 }
 
-func (w *twig) turnLeft() *twig {
+func (w *treeNode) rotateLeft() *treeNode {
 	up := w.right
 	w.right, up.left = up.left, w
 	w.measured()

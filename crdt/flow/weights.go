@@ -12,12 +12,12 @@ type weights struct {
 	codec    codec
 	of       map[any]int64 // by keyOf
 	positive int           // elements that are in the collection
-	changed  changes
+	changed  weightBound
 
 	everySupport faults.Switch // in tests: cross tells of every change, as if there were no distinct
 }
 
-// admit is whether changes of weight may be made; after an error, a *WeightError, they must not be.
+// admit returns a *WeightError if the changes would take a weight out of range. The caller must not make them then.
 func (s *weights) admit(in []item) error {
 	return admit(&s.changed, in, s.codec, s.weight)
 }
@@ -53,8 +53,8 @@ func (s *weights) add(e any, change int64) (was, is int64) {
 	return was, is
 }
 
-// cross is add for those who count an element once however many supports it has: it returns +1 when e
-// enters the collection, -1 when it leaves, else 0.
+// cross is add for operators that count an element once, whatever its weight. It returns +1 when e enters the collection, -1
+// when e leaves it, and otherwise 0.
 func (s *weights) cross(e any, change int64) int {
 	was, is := s.add(e, change)
 	switch {

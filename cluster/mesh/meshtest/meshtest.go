@@ -8,7 +8,7 @@
 //	s.RunFor(10 * time.Second)
 //
 // These are the nodes of package mesh. Only the network, the clock and the disk are simulated. Write on the goroutine that runs
-// the simulator. Processes run there too, so a seed always gives the same run. Watch and Await block, and need goroutines of their
+// the simulator. Processes run there too, so a seed always gives the same result. Watch and Await block, and need goroutines of their
 // own. So does dataflow.Bind: use testing/synctest to wait for them.
 //
 // Sync needs a goroutine too, and Close does not wait for deliveries here.
@@ -37,7 +37,7 @@ type Mesh struct {
 	Disks bool
 
 	config mesh.Config
-	runs   map[machine.NodeID]*run
+	worlds map[machine.NodeID]*world
 }
 
 // New returns a mesh without nodes. By default they log nothing.
@@ -45,9 +45,9 @@ func New(s *sim.Sim[overlaytest.Packet], c mesh.Config) *Mesh {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	m := &Mesh{Overlay: overlaytest.New(s, c.Overlay), config: c, runs: map[machine.NodeID]*run{}}
+	m := &Mesh{Overlay: overlaytest.New(s, c.Overlay), config: c, worlds: map[machine.NodeID]*world{}}
 	m.Overlay.OnStart = m.start
-	m.Overlay.OnEvent = func(n *overlaytest.Node, e overlay.Event) { m.runs[n.ID()].event(e) }
+	m.Overlay.OnEvent = func(n *overlaytest.Node, e overlay.Event) { m.worlds[n.ID()].event(e) }
 	return m
 }
 
@@ -57,28 +57,30 @@ func (m *Mesh) Add(contacts ...machine.NodeID) machine.NodeID { return m.Overlay
 // Grow adds n nodes, as overlaytest.Cluster.Grow does.
 func (m *Mesh) Grow(n int) { m.Overlay.Grow(n) }
 
-// Node returns the present or last run of a node. Do not write to one that has crashed.
-func (m *Mesh) Node(id machine.NodeID) *mesh.Node { return m.runs[id].node }
+// Node returns the present or last incarnation of a node. Do not write to one that has crashed.
+func (m *Mesh) Node(id machine.NodeID) *mesh.Node { return m.worlds[id].node }
 
 // Disk returns the store of a node, or nil if it has none. To restart from an old Copy, set that as Config.Store in Configure.
-func (m *Mesh) Disk(id machine.NodeID) *store.Memory { return m.runs[id].disk }
+func (m *Mesh) Disk(id machine.NodeID) *store.Memory { return m.worlds[id].disk }
 
 // Now is the simulator's time, as the nodes see it.
 func (m *Mesh) Now() time.Time { return epoch.Add(m.Overlay.Sim.Now()) }
 
 // Close closes all nodes.
 func (m *Mesh) Close() {
-	for _, r := range m.runs {
+	for _, r := range m.worlds {
 		_ = r.node.Close() // nobody is left to take its writes, and a test may have filled its store
 	}
 }
 
+// start opens a mesh node each time the simulator starts an overlay node. A restarted node gets a copy of its store, unless
+// it has lost its disk.
 func (m *Mesh) start(n *overlaytest.Node) {
-	r, c := &run{overlay: n, diskNumber: n.Env.DiskNumber()}, m.config
+	r, c := &world{overlay: n, diskNumber: n.Env.DiskNumber()}, m.config
 	if m.Disks {
 		c.Store = store.NewMemory()
 	}
-	if before := m.runs[n.ID()]; before != nil {
+	if before := m.worlds[n.ID()]; before != nil {
 		if before.disk != nil && before.diskNumber == r.diskNumber {
 			c.Store = before.disk.Copy() // without what Close still writes
 		}
@@ -87,7 +89,7 @@ func (m *Mesh) start(n *overlaytest.Node) {
 	if m.Configure != nil {
 		m.Configure(n.ID(), &c)
 	}
-	if len(m.runs) > 0 {
+	if len(m.worlds) > 0 {
 		c.Join = "the simulator" // it is not the founder
 	}
 	r.disk, _ = c.Store.(*store.Memory)
@@ -95,13 +97,13 @@ func (m *Mesh) start(n *overlaytest.Node) {
 	if r.node, err = mesh.OpenIn(context.Background(), c, r); err != nil {
 		panic(err)
 	}
-	m.runs[n.ID()] = r
+	m.worlds[n.ID()] = r
 }
 
 var epoch = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// run is the world of one run of a node.
-type run struct {
+// world is the seam.World of one incarnation of a simulated node.
+type world struct {
 	overlay    *overlaytest.Node
 	node       *mesh.Node
 	event      func(overlay.Event)
@@ -109,7 +111,7 @@ type run struct {
 	diskNumber int
 }
 
-func (r *run) Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error) {
+func (r *world) Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error) {
 	env := r.overlay.Env
 	r.event = event
 	env.After(time.Duration(env.Rand().Int64N(int64(period))), func() { // nodes do not act in step
@@ -119,8 +121,8 @@ func (r *run) Start(period time.Duration, event func(overlay.Event), tick func()
 	return r.overlay, env.Incarnation(), nil
 }
 
-func (r *run) Stop()           { _ = r.overlay.Leave() } // fails after a crash
-func (r *run) Now() time.Time  { return epoch.Add(r.overlay.Env.Now()) }
-func (r *run) Random() uint64  { return r.overlay.Env.Rand().Uint64() }
-func (*run) Troubles() []error { return nil }
-func (*run) Simulated() bool   { return true }
+func (r *world) Stop()           { _ = r.overlay.Leave() } // fails after a crash
+func (r *world) Now() time.Time  { return epoch.Add(r.overlay.Env.Now()) }
+func (r *world) Random() uint64  { return r.overlay.Env.Rand().Uint64() }
+func (*world) Troubles() []error { return nil }
+func (*world) Simulated() bool   { return true }

@@ -30,3 +30,12 @@
 // A batch or a digest has at most [MaxRecord] bytes. A link that acknowledges nothing for 16 periods drops what waits
 // and begins again with digests. Neighbours are believed: one that lies about the tree can keep changes from nodes.
 package deltasync
+
+// For maintainers: package cluster/internal/spanning has the tree and the ordered channels, and machine.go the batches.
+//
+// # Terms
+//
+//   - A novelty is the new part of a delta: what the state did not have before the join.
+//   - A digest says what a state has, so that another node can send the rest.
+//   - A record is one message on a link's ordered channel. Frames carry the records.
+//   - A row is one replica's count in a grow-only counter.

@@ -32,7 +32,7 @@ const (
 // Config describes one node.
 type Config[L crdt.Lattice[L]] struct {
 	Self machine.NodeID
-	// Incarnation must be greater in each run of the node.
+	// Incarnation must be greater at each start of the node.
 	Incarnation machine.Incarnation
 	// State is the replica, which is not nil. The host may read and change it between steps, and reports each
 	// change by Changed.
@@ -176,6 +176,7 @@ func (m *Machine[L]) Step(_ time.Duration, in Input, out []Effect) []Effect {
 	return out
 }
 
+// apply takes one record from a neighbour. The spanning.Net calls it, in the order in which the records were written.
 func (m *Machine[L]) apply(l *link[L], kind byte, body []byte) (err error) {
 	switch kind {
 	case recordWant:

@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
+// This file has the TCP connections of a node. The first packet for a peer dials it (transmit), and accept takes the
+// connections of others. After the hellos (hello.go), serve starts a reader, which steps the machine with each packet, and a
+// writer, which sends what transmit has queued. When the connection that is in use for a peer breaks, the machine is told
+// that the peer is unreachable.
+
 // After the hellos a connection carries packets, each after its length as a varint. Packets that find no room
 // are dropped, as the machine expects of a network.
 const (
@@ -32,11 +37,11 @@ type conn struct {
 	work chan struct{} // capacity 1: wakes the writer
 
 	// Guarded by Node.mu.
-	socket   net.Conn // nil while it is dialled
-	run      machine.Incarnation
-	heard    time.Time // the peer, on any connection
-	out      []byte
-	finished bool // the writer sends what waits, and closes
+	socket      net.Conn // nil while it is dialled
+	incarnation machine.Incarnation
+	heard       time.Time // when the peer was last heard, on any connection
+	out         []byte
+	finished    bool // the writer sends what waits, and closes
 }
 
 func (c *conn) wake() {
@@ -128,7 +133,7 @@ func (n *Node) accept() {
 	}
 }
 
-// countGreeting takes or returns a place for a connection that has not said hello, and says whether it could.
+// countGreeting adds by to the count of connections that have not said hello. It returns false at the limit.
 func (n *Node) countGreeting(host string, by int) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -150,7 +155,7 @@ func (n *Node) adopt(socket net.Conn, other hello) {
 		socket.Close()
 		return
 	}
-	if old := n.routes[c.peer.ID]; old != nil && old.socket != nil && old.run != other.run {
+	if old := n.routes[c.peer.ID]; old != nil && old.socket != nil && old.incarnation != other.incarnation {
 		n.finish(old)
 	}
 	if n.routes[c.peer.ID] == nil {
@@ -161,7 +166,7 @@ func (n *Node) adopt(socket net.Conn, other hello) {
 
 // serve starts the reader and the writer of a connection. The caller holds mu.
 func (n *Node) serve(c *conn, socket net.Conn, other hello) {
-	c.socket, c.run, c.heard = socket, other.run, time.Now()
+	c.socket, c.incarnation, c.heard = socket, other.incarnation, time.Now()
 	if c.finished {
 		socket.SetDeadline(time.Now().Add(finishTime))
 	}

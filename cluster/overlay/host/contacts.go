@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
+// The application names contacts and monitors by address, and the machine needs their ids. So for each address a goroutine
+// dials until a node says hello (resolve), and then gives that node to the machine. Start, Join and ReportTo begin these
+// goroutines. Joined reports their errors.
+
 // contact is an address that the node was told to join. Who is there is known only when it answers.
 type contact struct {
 	cancel context.CancelFunc
@@ -67,8 +71,8 @@ func (n *Node) forgetContacts() {
 	clear(n.contacts)
 }
 
-// resolve dials until a node answers or ctx ends, and gives the machine an input about that node.
-// It keeps the last error in last, and logs the first of each sort.
+// resolve dials until a node answers or ctx ends, and gives the machine an input about that node. It keeps the last error in
+// last. It logs the first error, and each change between a refusal ([Foreign]) and another error.
 func (n *Node) resolve(ctx context.Context, addr string, last *error, input func(overlay.Peer) overlay.Input) {
 	for wait := n.cfg.Overlay.Heartbeat / 8; ; wait = backoff.Next(wait, 2*n.cfg.Overlay.Heartbeat) {
 		socket, other, err := n.dial(ctx, addr)

@@ -15,7 +15,7 @@ import (
 )
 
 // Both ends begin a connection with a hello, inside TLS if there is any: the magic, whose last byte is the
-// version of the protocol, the membership, id and run, the lengths of name and address, and those two.
+// version of the protocol, the membership, id and incarnation, the lengths of name and address, and those two.
 const (
 	magic     = "martinelli overlay\x01"
 	helloTime = 5 * time.Second
@@ -24,15 +24,15 @@ const (
 var errSelf = errors.New("the address is this node's own")
 
 type hello struct {
-	name       string
-	membership overlay.Membership
-	peer       overlay.Peer
-	run        machine.Incarnation
+	name        string
+	membership  overlay.Membership
+	peer        overlay.Peer
+	incarnation machine.Incarnation
 }
 
 func (h hello) encode() []byte {
 	b := append([]byte(magic), byte(h.membership))
-	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(h.peer.ID)), uint64(h.run))
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(h.peer.ID)), uint64(h.incarnation))
 	return append(append(append(b, byte(len(h.name)), byte(len(h.peer.Addr))), h.name...), h.peer.Addr...)
 }
 
@@ -54,8 +54,8 @@ func readHello(r io.Reader, addr string) (hello, error) {
 	}
 	return hello{
 		name: string(texts[:fixed[17]]), membership: overlay.Membership(fixed[0]),
-		peer: overlay.Peer{ID: machine.NodeID(binary.BigEndian.Uint64(fixed[1:])), Addr: string(texts[fixed[17]:])},
-		run:  machine.Incarnation(binary.BigEndian.Uint64(fixed[9:])),
+		peer:        overlay.Peer{ID: machine.NodeID(binary.BigEndian.Uint64(fixed[1:])), Addr: string(texts[fixed[17]:])},
+		incarnation: machine.Incarnation(binary.BigEndian.Uint64(fixed[9:])),
 	}, nil
 }
 
@@ -104,6 +104,7 @@ func explain(err error, addr string) error {
 	return &Foreign{Addr: addr, Reason: "TLS failed: give both nodes certificates of the same CA", Cause: err}
 }
 
+// meet returns an error unless other is the hello of another node of the same overlay.
 func (h hello) meet(other hello, addr string) error {
 	reason := ""
 	switch {

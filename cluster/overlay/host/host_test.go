@@ -259,7 +259,7 @@ func TestBadPackets(t *testing.T) {
 	socket, err := net.Dial("tcp", n.Self().Addr)
 	require.NoError(t, err)
 	defer socket.Close()
-	b := append(hello{peer: overlay.Peer{ID: 7}, run: 1}.encode(), 2, 1, 0xff)
+	b := append(hello{peer: overlay.Peer{ID: 7}, incarnation: 1}.encode(), 2, 1, 0xff)
 	_, err = socket.Write(binary.AppendUvarint(b, overlay.MaxPacket+1))
 	require.NoError(t, err)
 	socket.SetDeadline(time.Now().Add(patience))

@@ -1,12 +1,3 @@
-// Package host runs a node of package overlay over TCP.
-//
-// Two nodes share a connection for both directions, so a client of ClientServer needs no port. A connection
-// ends when its peer has been silent for twice the overlay's Timeout. So a node of HyParView keeps about ten,
-// however large the overlay is. Package actor is not used: it keeps a connection to every node that it
-// has met, and its libraries alone add 3 MB to a process.
-//
-// All nodes may have the same Config.Join, and start in any order. A node refuses those with another name, membership
-// or CA: see [Foreign].
 package host
 
 import (
@@ -23,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine"
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
+
+// This file runs an overlay.Machine in real time. The application's calls (do), the timer (keepTime) and the readers of the
+// connections (conn.go) all call step under Node.mu. step queues packets and events, and never waits. One goroutine,
+// handEvents, passes the events to Config.OnEvent outside the lock.
 
 // ErrStopped is the error of a node that has been stopped.
 var ErrStopped = errors.New("overlay: the node has stopped")
@@ -115,8 +110,8 @@ func (n *Node) open() (err error) {
 			self = PeerAt(cfg.Advertise)
 		}
 	}
-	n.hello = hello{name: cfg.Name, membership: cfg.Overlay.Membership, peer: self, run: nextRun(n.started)}
-	if n.machine, err = overlay.New(self, n.hello.run, cfg.Overlay, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
+	n.hello = hello{name: cfg.Name, membership: cfg.Overlay.Membership, peer: self, incarnation: nextIncarnation(n.started)}
+	if n.machine, err = overlay.New(self, n.hello.incarnation, cfg.Overlay, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))); err != nil {
 		return err
 	}
 	for _, g := range cfg.Groups {
@@ -129,8 +124,8 @@ func (n *Node) open() (err error) {
 	return nil
 }
 
-// nextRun is the time of a start in milliseconds. It waits for the next one, so that two runs on one port differ.
-func nextRun(start time.Time) machine.Incarnation {
+// nextIncarnation returns the time of a start in milliseconds. It sleeps for one, so that two starts on one port differ.
+func nextIncarnation(start time.Time) machine.Incarnation {
 	time.Sleep(time.Millisecond)
 	return machine.Incarnation(start.UnixMilli())
 }
@@ -153,7 +148,7 @@ func (n *Node) do(in overlay.Input) error {
 			return err
 		}
 		n.joinAddr(in.Contact.Addr)
-		return n.step(overlay.Join{Contact: n.hello.peer}) // it has not left any more
+		return n.step(overlay.Join{Contact: n.hello.peer}) // joining itself only undoes an earlier Leave
 	case overlay.ReportTo:
 		if err := n.cfg.checkAddr("Monitors", in.Monitor.Addr); err != nil {
 			return err

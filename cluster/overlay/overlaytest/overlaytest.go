@@ -46,7 +46,7 @@ func SimConfig() sim.Config[Packet] {
 	}
 }
 
-// Node is one run of an overlay node in the simulator.
+// Node is one incarnation of an overlay node in the simulator.
 type Node struct {
 	overlay.Driver
 	*overlay.Machine
@@ -84,12 +84,12 @@ func (n *Node) ID() machine.NodeID { return n.Env.ID() }
 
 // Receive implements [sim.Handler].
 func (n *Node) Receive(from machine.NodeID, p Packet) {
-	_ = n.step(overlay.Receive{From: overlay.Peer{ID: from}, Packet: p}) // nor is a packet
+	_ = n.step(overlay.Receive{From: overlay.Peer{ID: from}, Packet: p}) // a packet is never refused
 }
 
 func (n *Node) step(in overlay.Input) (err error) {
 	if !n.Env.Live() {
-		return fmt.Errorf("overlaytest: this run of %v has ended: ask the cluster for the node again", n.ID())
+		return fmt.Errorf("overlaytest: this incarnation of %v has ended: ask the cluster for the node again", n.ID())
 	}
 	n.effects = n.Step(n.Env.Now(), in, n.effects[:0])
 	for _, e := range n.effects {
@@ -198,7 +198,7 @@ func (c *Cluster) Grow(n int) {
 	}
 }
 
-// Node returns the present or last run of a node.
+// Node returns the present or last incarnation of a node.
 func (c *Cluster) Node(id machine.NodeID) *Node { return c.nodes[id] }
 
 // Nodes lists the nodes that are up, by id.

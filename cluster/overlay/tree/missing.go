@@ -27,6 +27,7 @@ type Missing[ID, N comparable] struct {
 	order []*lack[ID, N] // by first announcement; those without announcers are over
 }
 
+// lack is one payload that is waited for.
 type lack[ID, N comparable] struct {
 	id         ID
 	announcers []N

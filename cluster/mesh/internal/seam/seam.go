@@ -1,4 +1,5 @@
-// Package seam is what a node of a mesh needs of the world. TCP and the simulator each give it.
+// Package seam is the interface between a node of a mesh and its network, clock and randomness. Package mesh implements it
+// over TCP, and package meshtest in the simulator.
 package seam
 
 import (
@@ -8,7 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
-// World surrounds one run of a node.
+// World is the environment of one incarnation of a node.
 type World interface {
 	// Start returns the node's overlay. After it has returned, it calls event with the overlay's events, and tick once a period.
 	Start(period time.Duration, event func(overlay.Event), tick func()) (overlay.Overlay, machine.Incarnation, error)

@@ -1,9 +1,12 @@
 package spread
 
-// moveOdds is one in how many children of a crowded parent move at a tick. All at once would crowd the next one.
+// A child of a crowded parent moves with a chance of one in moveOdds at each tick. If all moved at once, they would crowd
+// the next parent.
 const moveOdds = 4
 
-// balance spreads children evenly over the nodes that have to forward for them.
+// balance evens out the children of the nodes that hold fewer kinds than the root, and so forward for others. Tick calls it.
+// It tells the neighbours this node's load, which is the number of its children if it is such a node, and otherwise 0. Then
+// it may prefer as its parent a neighbour that is as near to the root, and has a load that is less by two or more.
 func (m *Machine) balance() {
 	var load uint64
 	if m.net.Parent() != nil && m.toll(m.net.Root()) > 0 {

@@ -12,14 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file fetches what a node lacks when the scope of a link has grown. The node sends sums of hashes (compare). The
+// neighbour answers with the hashes of the variables in the buckets that differ (offer). The node sends digests of the
+// variables that differ (ask). The neighbour queues these as owed answers, and turns them into deltas when the link has room
+// (sendOwed). Machine.take calls offer and ask as the records arrive.
+
 const (
 	perBucket  = 8 // variables
 	maxBuckets = 1 << 20
 	sumSize    = 8
 )
 
-// debt is an answer that is made when its link has room: what a digest lacks of a variable, or an echo.
-type debt struct {
+// owedAnswer is an answer that is made only when its link has room. It is either the part of a variable that a digest lacks,
+// or an echo of a barrier, which must not overtake the answers before it.
+type owedAnswer struct {
 	id     wire.ID
 	digest []byte
 	pieces [][]byte // that are still to be sent; nil before the first
@@ -40,7 +46,7 @@ func sumsOf(variables []*variable, buckets int) []uint64 {
 	return sums
 }
 
-// compare begins to fetch what a neighbour has more.
+// compare sends the sums of this node's variables in a scope, and so begins to fetch what the neighbour has beyond them.
 func (m *Machine) compare(l *link, s Scope) {
 	variables, msg := m.inScope(s), message{Regions: s}
 	for _, sum := range sumsOf(variables, min(1+len(variables)/perBucket, maxBuckets)) {
@@ -49,6 +55,7 @@ func (m *Machine) compare(l *link, s Scope) {
 	write(l, recordSums, msg)
 }
 
+// offer answers a neighbour's sums.
 func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 	if len(sums) == 0 || len(sums)%sumSize != 0 {
 		return fmt.Errorf("%w: sums of %d bytes", spanning.ErrMalformed, len(sums))
@@ -59,7 +66,7 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 		switch bucket := bucketOf(v.id, len(ours)); binary.LittleEndian.Uint64(sums[bucket*sumSize:]) {
 		case ours[bucket]:
 		case 0: // the neighbour has nothing there
-			l.State.owed = append(l.State.owed, debt{id: v.id})
+			l.State.owed = append(l.State.owed, owedAnswer{id: v.id})
 		default:
 			offers.add(item{ID: v.id, Hash: v.state.Hash()})
 		}
@@ -68,6 +75,7 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 	return nil
 }
 
+// ask answers offers with a digest of each variable that differs. An empty digest asks for the whole state.
 func (m *Machine) ask(l *link, offers []item) {
 	digests := batch{link: l, kind: recordDigests}
 	for _, o := range offers {
@@ -86,8 +94,8 @@ func (m *Machine) ask(l *link, offers []item) {
 	digests.flush()
 }
 
-// pay sends what is owed, while little waits on the link.
-func (m *Machine) pay(l *link) {
+// sendOwed writes the owed answers in order, while less than pieceSize waits on the link.
+func (m *Machine) sendOwed(l *link) {
 	n, deltas := &l.State, batch{link: l, kind: recordDeltas}
 	for len(n.owed) > 0 && l.Backlog() < pieceSize {
 		d := &n.owed[0]
@@ -102,7 +110,7 @@ func (m *Machine) pay(l *link) {
 			d.pieces = d.pieces[1:]
 		}
 		if len(d.pieces) == 0 {
-			*d, n.owed = debt{}, n.owed[1:]
+			*d, n.owed = owedAnswer{}, n.owed[1:]
 		}
 	}
 	if deltas.flush(); len(n.owed) == 0 {
@@ -117,6 +125,7 @@ func (m *Machine) itemOf(n *neighbour, id wire.ID, delta []byte) item {
 	return item{ID: id, Data: delta}
 }
 
+// entries weighs a delta, for statistics.
 func (m *Machine) entries(id wire.ID, delta []byte) int {
 	switch {
 	case m.cfg.Kinds[id.Kind()].Counter:
@@ -127,6 +136,7 @@ func (m *Machine) entries(id wire.ID, delta []byte) int {
 	return 1
 }
 
+// lacking returns the pieces of a variable that a neighbour with that digest lacks.
 func (m *Machine) lacking(n *neighbour, id wire.ID, digest []byte) [][]byte {
 	v := m.find(id)
 	if v == nil || !n.scope.Has(id) {

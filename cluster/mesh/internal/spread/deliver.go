@@ -10,24 +10,30 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes sure that no write is lost when a node stops holding or forwarding a variable. The node keeps the state in
+// Machine.undelivered. At each tick, sendParts sends the parts that are due towards a node that wants the variable. That
+// node joins the part (takePart), and its host stores it and calls Confirm. The receipt returns along the part's path
+// (takeReceipt). The first part is empty, and only asks for a hash. If the hashes differ, the state follows piece by piece.
+
 const (
 	// A part without a receipt is sent again after a pause, which doubles between these numbers of ticks.
 	firstPause, longestPause = 32, 512
-	// No part enters a link on which so many bytes wait. Those that are under way have more room than new ones.
+	// No part is written to a link on which so many bytes wait. Parts that this node relays have more room than its own.
 	sendRoom, relayRoom = 2 * pieceSize, 4 * pieceSize
 	// strandTicks is after how long a forwarded variable without a receipt is stored.
 	strandTicks = 2 * firstPause
 )
 
-// parcel is a variable that the node no longer wants or forwards, and that may have writes that no interested node has.
-type parcel struct {
+// outgoing is a variable that is being delivered. The node no longer wants or forwards it, and it may have writes that no
+// interested node has.
+type outgoing struct {
 	id     wire.ID
 	state  wire.Object
 	pieces [][]byte // that have no receipt; nil while the node only asks for a hash
 
 	ticket     uint64 // of the part that is under way; 0 before it is sent
-	due, pause uint64 // ticks
-	strandAt   uint64 // the tick at which the host is to store it; 0 if it has
+	due, pause uint64 // the tick at which the part is sent again, and the present pause in ticks
+	strandAt   uint64 // the tick at which the host is to store it; 0 if that is done or not needed
 }
 
 // A Receipt says that this node has what another one has delivered. See [Machine.Confirm].
@@ -35,25 +41,26 @@ type Receipt struct{ answer delivery }
 
 // Deliver keeps the state of a variable outside the interest, until nodes that want it have stored all of it.
 func (m *Machine) Deliver(id wire.ID, state wire.Object) {
-	if m.parcels == nil {
-		m.parcels = map[wire.ID]*parcel{}
+	if m.undelivered == nil {
+		m.undelivered = map[wire.ID]*outgoing{}
 	}
-	m.parcels[id] = &parcel{id: id, state: state}
-	m.outbox = append(m.outbox, m.parcels[id])
+	m.undelivered[id] = &outgoing{id: id, state: state}
+	m.outbox = append(m.outbox, m.undelivered[id])
 }
 
-// handOver makes a parcel of a forwarded variable: its writers may have left. It says whether the variable may be dropped.
+// handOver begins to deliver a forwarded variable, because its writers may have left. It says whether the variable may be
+// dropped.
 func (m *Machine) handOver(v *variable) bool {
 	if !v.relayed || m.cfg.noHandingOver.On() {
 		return true
 	}
-	earlier := m.parcels[v.id]
+	earlier := m.undelivered[v.id]
 	if earlier != nil && earlier.state != v.state && absorb(v.state, earlier.state) != nil {
 		return false
 	}
 	m.Deliver(v.id, v.state)
 	v.relayed = false
-	switch p := m.parcels[v.id]; {
+	switch p := m.undelivered[v.id]; {
 	case earlier == nil:
 		p.strandAt = m.ticks + strandTicks
 	case earlier.strandAt != 0:
@@ -64,6 +71,7 @@ func (m *Machine) handOver(v *variable) bool {
 	return true
 }
 
+// absorb joins other into state.
 func absorb(state, other wire.Object) error {
 	return guarded(func() error {
 		pieces, err := piecesOf(other, nil)
@@ -74,7 +82,7 @@ func absorb(state, other wire.Object) error {
 	})
 }
 
-func (m *Machine) strand(p *parcel) {
+func (m *Machine) strand(p *outgoing) {
 	p.strandAt, m.out.Stranded = 0, append(m.out.Stranded, Stranded{p.id, p.state})
 }
 
@@ -87,7 +95,7 @@ func (m *Machine) HandOver() {
 	}
 }
 
-// Leave is for a node that is about to lose its state. It delivers the variables that were entrusted to it. It takes no parcel of
+// Leave is for a node that is about to lose its state. It delivers the variables that were entrusted to it. It takes no deliveries of
 // others any more, or two nodes that leave could confirm each other. The host must not write or set the interest afterwards.
 func (m *Machine) Leave() {
 	m.leaving, m.stale = true, true
@@ -101,7 +109,7 @@ func (m *Machine) Leave() {
 // Leaving says whether Leave was called.
 func (m *Machine) Leaving() bool { return m.leaving }
 
-// Stop ends a run. It strands the forwarded variables that have no receipt.
+// Stop prepares the node to stop. It strands the forwarded variables that have no receipt.
 func (m *Machine) Stop() {
 	m.HandOver()
 	for _, p := range m.waiting() {
@@ -112,9 +120,9 @@ func (m *Machine) Stop() {
 }
 
 // Undelivered counts the variables that wait for a receipt.
-func (m *Machine) Undelivered() int { return len(m.parcels) }
+func (m *Machine) Undelivered() int { return len(m.undelivered) }
 
-// OldestUndelivered names the one that has waited longest.
+// OldestUndelivered names the variable that has waited longest for a receipt.
 func (m *Machine) OldestUndelivered() (id wire.ID, waits bool) {
 	if all := m.waiting(); len(all) > 0 {
 		return all[0].id, true
@@ -122,28 +130,29 @@ func (m *Machine) OldestUndelivered() (id wire.ID, waits bool) {
 	return id, false
 }
 
-// Abandon drops them all.
-func (m *Machine) Abandon() { m.parcels, m.outbox = nil, nil }
+// Abandon gives up all deliveries.
+func (m *Machine) Abandon() { m.undelivered, m.outbox = nil, nil }
 
-// Delivering says whether one of them is wanted behind some link.
+// Delivering says whether an undelivered variable is wanted behind some link.
 func (m *Machine) Delivering() bool {
-	for _, p := range m.parcels {
+	for _, p := range m.undelivered {
 		// Without a tree, an interest lives on in a ring of links after its node has dropped it.
 		doubtful := m.cfg.Mode != deltasync.Tree && p.pause > firstPause
-		if !doubtful && len(m.ways(p.id, nil)) > 0 {
+		if !doubtful && len(m.linksWanting(p.id, nil)) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// repack follows a change of the interest: it takes back the parcels that are wanted again, and packs what was dropped.
-func (m *Machine) repack(dropped Scope) (err error) {
+// updateDeliveries follows a change of the interest. It takes back the undelivered variables that are wanted again, and
+// begins to deliver those that were dropped.
+func (m *Machine) updateDeliveries(dropped Scope) (err error) {
 	for _, p := range m.waiting() {
 		if !m.interest.Has(p.id) {
 			continue
 		}
-		delete(m.parcels, p.id)
+		delete(m.undelivered, p.id)
 		if v := m.find(p.id); v == nil || v.state.Hash() != p.state.Hash() {
 			err = errors.Join(err, m.Adopt(p.id, p.state))
 		}
@@ -157,18 +166,18 @@ func (m *Machine) repack(dropped Scope) (err error) {
 	return err
 }
 
-// waiting returns the parcels, oldest first.
-func (m *Machine) waiting() []*parcel {
-	if len(m.parcels) == 0 {
+// waiting returns the undelivered variables, oldest first.
+func (m *Machine) waiting() []*outgoing {
+	if len(m.undelivered) == 0 {
 		m.Abandon() // frees their room
-	} else if len(m.outbox) > len(m.parcels) {
-		m.outbox = slices.DeleteFunc(m.outbox, func(p *parcel) bool { return m.parcels[p.id] != p })
+	} else if len(m.outbox) > len(m.undelivered) {
+		m.outbox = slices.DeleteFunc(m.outbox, func(p *outgoing) bool { return m.undelivered[p.id] != p })
 	}
 	return m.outbox
 }
 
-// ways returns the links behind which a variable is wanted, without those to the nodes of a path.
-func (m *Machine) ways(id wire.ID, path []uint64) (ways []*link) {
+// linksWanting returns the links behind which a variable is wanted, without those to the nodes of a path.
+func (m *Machine) linksWanting(id wire.ID, path []uint64) (ways []*link) {
 	for _, l := range m.net.Links() {
 		if l.State.heard.Has(id) && l.State.common.Has(id) && !slices.Contains(path, uint64(l.Peer)) {
 			ways = append(ways, l)
@@ -177,9 +186,9 @@ func (m *Machine) ways(id wire.ID, path []uint64) (ways []*link) {
 	return ways
 }
 
-// post sends a part one hop further, and says whether it could. Chance picks the way, so a repetition can avoid a dead end.
-func (m *Machine) post(d delivery, room int) bool {
-	ways := slices.DeleteFunc(m.ways(d.ID, d.Path), func(l *link) bool { return l.Backlog() >= room })
+// routePart sends a part one hop further, and says whether it could. Chance picks the way, so a repetition can avoid a dead end.
+func (m *Machine) routePart(d delivery, room int) bool {
+	ways := slices.DeleteFunc(m.linksWanting(d.ID, d.Path), func(l *link) bool { return l.Backlog() >= room })
 	if len(ways) == 0 {
 		return false
 	}
@@ -203,13 +212,14 @@ func (m *Machine) sendParts() {
 		if p.pieces != nil {
 			part.Piece = p.pieces[0]
 		}
-		if m.post(part, sendRoom) {
+		if m.routePart(part, sendRoom) {
 			p.pause = min(max(firstPause, 2*p.pause), longestPause)
 			p.due = m.ticks + p.pause
 		}
 	}
 }
 
+// takeDelivery takes a part or a receipt. It passes on those that are meant for another node.
 func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 	switch d, err := decodeDelivery(body); {
 	case err != nil:
@@ -218,7 +228,7 @@ func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 	case kind == recordPart && m.interest.Has(d.ID) && !m.leaving:
 		m.takePart(l, d)
 	case kind == recordPart:
-		m.post(d, relayRoom)
+		m.routePart(d, relayRoom)
 	case len(d.Path) > 0:
 		m.Confirm(Receipt{d})
 	default:
@@ -251,8 +261,9 @@ func (m *Machine) Confirm(r Receipt) {
 	}
 }
 
+// takeReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last piece.
 func (m *Machine) takeReceipt(l *link, d delivery) {
-	p := m.parcels[d.ID]
+	p := m.undelivered[d.ID]
 	switch {
 	case p == nil || p.ticket == 0 || p.ticket != d.Ticket:
 		return
@@ -271,7 +282,7 @@ func (m *Machine) takeReceipt(l *link, d delivery) {
 	if len(p.pieces) > 0 {
 		return
 	}
-	if delete(m.parcels, p.id); p.strandAt == 0 {
+	if delete(m.undelivered, p.id); p.strandAt == 0 {
 		m.out.Delivered = append(m.out.Delivered, p.id)
 	}
 }

@@ -1,5 +1,8 @@
 // Package spread keeps the variables of a mesh equal. A [Machine] is one node. It has no I/O, clock or goroutine.
 //
+// Its host is mesh.Node. Under its lock, the host gives the machine writes, frames, changes of neighbours, and a tick each
+// period. After each call it takes the [Effects].
+//
 // # The tree
 //
 // Changes travel over one spanning tree of the overlay's links (package spanning), in one batch for each link and period. The
@@ -27,17 +30,28 @@
 //
 // # Delivering
 //
-// A variable that leaves the interest may have writes that nobody else has. The node keeps its state as a parcel, and sends
+// A variable that leaves the interest may have writes that nobody else has. The node keeps its state, and sends
 // parts of it towards a node that wants it, one at a time. That node returns a receipt with its hash when it has stored the
 // part. The first part is empty, and equal hashes end the delivery. Nodes on the way keep nothing: the sender repeats what is
 // lost. A receiver that drops the variable later delivers it in turn, so some node always answers for each write.
 //
 // A node that ceases to forward a variable delivers it likewise, because the writers may have left. If that takes long, or the
-// run ends, the parcel is stranded: the host stores it. A node without a store delivers what it has written or confirmed
+// node stops, the variable is stranded: the host stores it. A node without a store delivers what it has written or confirmed
 // before it stops.
 //
 // # Replica ids
 //
-// Each run writes under a new replica id. A node cannot know whether its store is an old copy, and a dot or a row that is used
+// Each incarnation writes under a new replica id. A node cannot know whether its store is an old copy, and a dot or a row used
 // twice loses data.
+//
+// # Terms
+//
+//   - A kind is a declared variable or family. A node's width is the number of kinds that it holds wholly.
+//   - A scope is a set of variables, made of regions: keys or prefixes of keys (scope.go).
+//   - A novelty is the new part of a delta. A digest says what a state has, so that another node can send the rest.
+//   - A row is one replica's count in a grow-only counter.
+//   - A record is one message on a link's ordered channel (message.go). Frames carry the records.
+//   - A toll is the extra hops that a narrow node adds to the ways through it. Its load is the number of its children.
+//   - A piece is a bounded share of a state, as a delta. A part is a record of a delivery, with at most one piece.
+//   - A barrier is a request to catch up with the neighbours. An echo is the record that goes to and fro for it (route.go).
 package spread

@@ -15,6 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the machine's state, its entry points, and the dispatch of arriving records (take). The links belong to a
+// spanning.Net, which calls back take for each record, and serve for each link at a tick. A new link first exchanges hashes
+// of the two builds, to agree on the kinds that may cross it. Each tick then sends the novelties (variables.go), the
+// interests and barriers (route.go), and the deliveries (deliver.go).
+
 // Kind is a variable or a family that the node's build has.
 type Kind struct {
 	Lattice wire.NamingLattice
@@ -23,10 +28,10 @@ type Kind struct {
 	Schema  []byte
 }
 
-// Config describes one run of a node.
+// Config describes one incarnation of a node.
 type Config struct {
 	Self machine.NodeID
-	// Incarnation must be greater in each run.
+	// Incarnation must be greater at each start.
 	Incarnation machine.Incarnation
 	Kinds       map[string]Kind
 	Mode        deltasync.Mode
@@ -36,6 +41,7 @@ type Config struct {
 	// Entries, which may be nil, weighs a delta for statistics. That of a counter weighs its rows.
 	Entries func(kind string, delta []byte) int
 
+	// These switch a mechanism off, so that tests can show that it is needed.
 	noComparing, noForwarding, noHandingOver, noDelivering faults.Switch
 }
 
@@ -48,7 +54,7 @@ type Effects struct {
 	// Delivered names variables outside the interest of which other nodes have stored all.
 	Delivered []wire.ID
 	// Stranded are forwarded variables that no interested node has taken. The host stores them, and gives them to
-	// [Machine.Deliver] in later runs until they are Delivered.
+	// [Machine.Deliver] after each restart until they are Delivered.
 	Stranded []Stranded
 	// Failures are faults of links, which have begun anew.
 	Failures []error
@@ -78,28 +84,28 @@ type link = spanning.Link[neighbour]
 
 // neighbour is the state of a link.
 type neighbour struct {
-	greeted, agreed bool
+	greeted, agreed bool             // this node has sent the hash of its build; common is known
 	common          Scope            // the kinds that both builds read alike
 	troubles        map[string]error // by kind
 
 	toldWidth, width int    // how many kinds this node, and the peer, holds wholly
 	toldLoad, load   uint64 // for how many children this node, and the peer, forwards
 
-	apart         int  // ticks for which the two ends have named different roots
-	used, serving bool // the link is in this node's tree; in the peer's
-	told, heard   Scope
+	apart         int   // ticks for which the two ends have named different roots
+	used, serving bool  // the link is in this node's tree; it is in the peer's tree
+	told, heard   Scope // what this side of the link wants; what the peer's side wants
 	scope         Scope // what both want
 
-	owed              []debt
+	owed              []owedAnswer
 	packer, unpacker  spanning.Packer
-	echoed, confirmed uint64 // barriers
+	echoed, confirmed uint64 // the last barrier whose echo was queued on the link; the last whose echo has ended
 }
 
 // Machine is one node. After each call, the host takes its [Effects]. It is not safe for concurrent use.
 type Machine struct {
 	cfg   Config
-	build uint64
-	known Scope // all kinds
+	build uint64 // a hash of the kinds and their schemas
+	known Scope  // all kinds
 	net   spanning.Net[neighbour]
 	ticks uint64
 	out   Effects
@@ -113,10 +119,10 @@ type Machine struct {
 	variables map[string]map[string]*variable // by kind and key
 	news      []*variable                     // those with novelties, oldest first
 
-	parcels map[wire.ID]*parcel
-	outbox  []*parcel // the same in order, and some that have ended
+	undelivered map[wire.ID]*outgoing
+	outbox      []*outgoing // the same, oldest first, and some deliveries that have ended
 
-	barrier, passed uint64
+	barrier, passed uint64 // the last barrier that was asked for; the last that is passed
 }
 
 // New returns a machine without neighbours, variables or interest.
@@ -189,9 +195,10 @@ func (m *Machine) advance() {
 	m.sendEchoes()
 }
 
+// push sends what waits for a link, without waiting for a tick.
 func (m *Machine) push(l *link) {
 	m.greet(l)
-	m.pay(l)
+	m.sendOwed(l)
 	m.net.Flush(l)
 }
 
@@ -211,15 +218,16 @@ func (m *Machine) serve(l *link) error {
 	if len(l.State.owed) == 0 {
 		m.oweStates(l)
 	}
-	m.pay(l)
+	m.sendOwed(l)
 	return nil
 }
 
-// oweStates takes the place of sendNews in the mode State.
+// oweStates queues the whole state of each variable in the link's scope. It does so only in the mode deltasync.State, where
+// sendNews sends nothing.
 func (m *Machine) oweStates(l *link) {
 	if m.cfg.Mode == deltasync.State {
 		for _, v := range m.inScope(l.State.scope) {
-			l.State.owed = append(l.State.owed, debt{id: v.id})
+			l.State.owed = append(l.State.owed, owedAnswer{id: v.id})
 		}
 	}
 }
@@ -257,7 +265,7 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 		m.ask(l, msg.Items)
 	case recordDigests:
 		for _, i := range msg.Items {
-			l.State.owed = append(l.State.owed, debt{id: i.ID, digest: i.Data})
+			l.State.owed = append(l.State.owed, owedAnswer{id: i.ID, digest: i.Data})
 		}
 	case recordDeltas:
 		return m.takeDeltas(l, msg.Items)

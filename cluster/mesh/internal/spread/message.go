@@ -5,6 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the records that two neighbours exchange over a link. The pb tags and directives generate format_gen.go.
+
 // The kinds of records. The body of each is a message, or a delivery. A node skips kinds that it does not know.
 const (
 	recordBuild    = spanning.RecordPosition + 1 + iota // Number: a hash of the sender's kinds and schemas
@@ -52,7 +54,7 @@ const pieceSize = 256 << 10
 
 func write(l *link, kind byte, m message) { l.Write(kind, m.append(nil), 0) }
 
-// batch writes items of one kind of record, many in each.
+// batch collects items for one link, and writes them in records of about pieceSize.
 type batch struct {
 	link    *link
 	kind    byte

@@ -8,11 +8,20 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay/deltasync"
 )
 
+// This file decides which variables cross which link. At each tick, route tells each neighbour in the tree what this side of
+// the link wants. What both sides want is the link's scope, and a scope that grows starts a comparison (compare.go).
+//
+// The second half has the barriers, by which the host waits until the node has caught up. An echo goes to and fro on each
+// link of the tree, queued behind the answers that are owed. So when it ends, a comparison that began before it has ended
+// too.
+
 const (
-	// apartTicks is after how long a link between two trees is used. A tree that has lost a node mends sooner.
+	// apartTicks is for how many ticks the ends of a link must name different roots before the link carries changes. A tree
+	// that has only lost a node is repaired sooner.
 	apartTicks = 8
 
-	// A node's name as a root is its id in idBits bits. The bits above are less the more kinds it holds wholly.
+	// The node with the least name becomes the root. The low idBits bits of a name are the node's id. The bits above are
+	// smaller the more kinds the node holds wholly.
 	idBits   = 48
 	maxWidth = math.MaxUint16 - 1
 	// A way through a node that holds fewer kinds than the root is longer by so many hops.
@@ -29,7 +38,7 @@ func (m *Machine) SetInterest(s Scope) error {
 	if m.cfg.Mode == deltasync.Tree {
 		m.net.Name = machine.NodeID(math.MaxUint16-m.width)<<idBits | m.cfg.Self&(1<<idBits-1)
 	}
-	return m.repack(dropped)
+	return m.updateDeliveries(dropped)
 }
 
 // Width returns how many kinds the node holds wholly, and whether a neighbour holds fewer.
@@ -37,8 +46,10 @@ func (m *Machine) Width() (kinds int, narrower bool) {
 	return m.width, slices.ContainsFunc(m.net.Links(), func(l *link) bool { return l.State.agreed && l.State.width < m.width })
 }
 
+// wholeKinds returns the width that is encoded in a node's name.
 func wholeKinds(name machine.NodeID) uint64 { return math.MaxUint16 - uint64(name>>idBits) }
 
+// toll returns how many hops this node adds to the ways through it: more, the fewer of the root's kinds it holds.
 func (m *Machine) toll(root machine.NodeID) uint64 {
 	own, most := wholeKinds(m.net.Name), wholeKinds(root)
 	if own >= most {
@@ -54,7 +65,8 @@ func (m *Machine) needed(l *link) bool {
 	return m.cfg.Mode != deltasync.Tree || m.net.InTree(l) || l.State.apart >= apartTicks
 }
 
-// route tells each neighbour what this side of the link wants, if that has changed.
+// route tells each neighbour what this side of the link wants, if that has changed. It then drops the variables that the node
+// neither wants nor forwards.
 func (m *Machine) route() {
 	var used []*link
 	for _, l := range m.net.Links() {
@@ -99,7 +111,8 @@ func (m *Machine) wantedBehind(l *link, used []*link) Scope {
 	return Union(wanted...).within(l.State.common)
 }
 
-// rescope follows each change of what a link was told or has heard. Deltas were missed even if a region was out for a moment.
+// rescope recomputes a link's scope, and compares the part that is new. It must follow each change of told or heard: a
+// region that was outside the scope only for a moment may have missed deltas.
 func (m *Machine) rescope(l *link) {
 	before := l.State.scope
 	l.State.scope = l.State.told.intersect(l.State.heard)
@@ -122,13 +135,13 @@ func (m *Machine) Barrier() uint64 {
 func (m *Machine) Passed() uint64 { return m.passed }
 
 func (m *Machine) sendEchoes() {
-	if m.pass(); m.passed == m.barrier {
+	if m.updatePassed(); m.passed == m.barrier {
 		return
 	}
 	for _, l := range m.net.Links() {
 		if n := &l.State; n.used && n.serving && n.echoed < m.barrier {
 			m.oweStates(l)
-			n.echoed, n.owed = m.barrier, append(n.owed, debt{echo: &message{Number: m.barrier, Left: echoes}})
+			n.echoed, n.owed = m.barrier, append(n.owed, owedAnswer{echo: &message{Number: m.barrier, Left: echoes}})
 		}
 	}
 }
@@ -140,16 +153,18 @@ func (m *Machine) takeEcho(l *link, echo message) {
 	}
 	switch n := &l.State; {
 	case echo.Left > 0:
-		n.owed = append(n.owed, debt{echo: &message{Number: echo.Number, Left: min(echo.Left, echoes) - 1}})
+		n.owed = append(n.owed, owedAnswer{echo: &message{Number: echo.Number, Left: min(echo.Left, echoes) - 1}})
 	case n.used && n.serving:
 		n.confirmed = min(echo.Number, n.echoed)
-		m.pass()
+		m.updatePassed()
 	default: // the link has left the tree meanwhile, and may come back
 		n.echoed = 0
 	}
 }
 
-func (m *Machine) pass() {
+// updatePassed advances passed to the barrier that all needed links have confirmed. Without such a link no barrier is
+// passed.
+func (m *Machine) updatePassed() {
 	least, linked := m.barrier, false
 	for _, l := range m.net.Links() {
 		if m.needed(l) {

@@ -74,10 +74,10 @@ func (w *world) boot(n *node, env *sim.Env[[]byte]) sim.Handler[[]byte] {
 		if n.interest.Has(c.ID) || n.delivered[c.ID] || cfg.noDelivering.On() {
 			continue
 		}
-		if n.parcels[c.ID] == nil {
+		if n.undelivered[c.ID] == nil {
 			n.Deliver(c.ID, kinds[c.ID.Kind()].Lattice.New())
 		}
-		_, err := n.parcels[c.ID].state.Join(c.Novelty)
+		_, err := n.undelivered[c.ID].state.Join(c.Novelty)
 		require.NoError(w.t, err)
 	}
 	for _, peer := range n.links {

@@ -12,15 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// variable is a replica whose state is not the least one.
+// This file has the replicas that a node keeps, for itself or to forward them. Local writes (Write) and the neighbours'
+// deltas (takeDeltas) both go through join. That queues the novelty, and reports it to the host if the variable is in the
+// interest. At the next tick, sendNews merges the queued novelties and writes them to each link whose scope has the
+// variable.
+
+// variable is this node's replica of one variable. The machine keeps it only once something has been joined into it.
 type variable struct {
 	id        wire.ID
 	state     wire.Object
 	novelties []novelty // that wait for the next tick
-	relayed   bool      // it has grown outside the interest, and no parcel has that
-	entrusted bool      // this node has written to it, or has taken over a parcel of it
+	relayed   bool      // it has grown outside the interest, and no delivery has that growth yet
+	entrusted bool      // this node has written to it, or has taken over a delivery of it
 
-	actor  crdt.Actor // 0 before the first write here
+	actor  crdt.Actor // the replica id of this node's writes; 0 before the first
 	own    []byte     // what actor keeps; see wire.Lattice
 	writes int
 }
@@ -41,7 +46,7 @@ func (m *Machine) newActor() { m.actor = crdt.Actor(m.cfg.Random())%(crdt.FirstO
 
 func (m *Machine) find(id wire.ID) *variable { return m.variables[id.Kind()][id.Key()] }
 
-// open returns a new variable if there is none. It is kept when something is joined.
+// open returns a variable, or an empty one that the machine keeps only when something is joined into it.
 func (m *Machine) open(id wire.ID) *variable {
 	if v := m.find(id); v != nil {
 		return v
@@ -78,6 +83,7 @@ func (m *Machine) Count() (held, forwarded int) {
 	return held, forwarded
 }
 
+// inScope returns the variables that the node has in a scope, sorted by kind and key.
 func (m *Machine) inScope(s Scope) (all []*variable) {
 	for i, r := range s {
 		if i > 0 && s[i-1].Kind == r.Kind {
@@ -94,6 +100,7 @@ func (m *Machine) inScope(s Scope) (all []*variable) {
 	return all
 }
 
+// dropOutside forgets the variables outside a scope, and begins to deliver those that were forwarded.
 func (m *Machine) dropOutside(s Scope) {
 	written := false
 	for _, v := range m.inScope(m.known.beyond(s)) {
@@ -102,7 +109,7 @@ func (m *Machine) dropOutside(s Scope) {
 			delete(m.variables[v.id.Kind()], v.id.Key())
 		}
 	}
-	if written { // its counters are gone
+	if written { // the replica id's counts went with the variable, so the id would repeat dots
 		m.newActor()
 	}
 }
@@ -144,7 +151,7 @@ func (m *Machine) Write(id wire.ID, now int64, op []byte) error {
 	})
 }
 
-// effect refuses an amount that the node's row of a counter cannot hold.
+// effect turns an operation into a delta. It refuses an amount that the node's row of a counter cannot hold.
 func (v *variable) effect(l wire.Lattice, op []byte) (delta, own []byte, err error) {
 	if exact, ok := l.(wire.ExactLattice); ok {
 		return exact.EffectExactly(v.actor, v.own, op, nil, nil)
@@ -179,6 +186,7 @@ func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
 	return nil
 }
 
+// join merges a delta from a neighbour, or from this node if from is 0, and queues the novelty.
 func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 	if len(delta) == 0 {
 		return nil
@@ -201,7 +209,7 @@ func (m *Machine) join(v *variable, delta []byte, from machine.NodeID) error {
 
 func (m *Machine) takeDeltas(l *link, items []item) (err error) {
 	for _, i := range items {
-		if len(i.Packed) > 0 { // also if it is not wanted any more: it may extend the table
+		if len(i.Packed) > 0 { // unpack even what is no longer wanted: it may add replica ids to the unpacker's table
 			if i.Data, err = l.State.unpacker.Unpack(i.Packed); err != nil {
 				return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
 			}
@@ -248,6 +256,7 @@ func (m *Machine) sendNews() {
 	m.news = nil
 }
 
+// sendRows sends the novelties of a counter as packed rows. No neighbour gets the rows that came from it.
 func (v *variable) sendRows(to []*batch) {
 	var lists [][]spanning.Row
 	for _, n := range v.novelties {
@@ -269,7 +278,7 @@ func (v *variable) sendRows(to []*batch) {
 }
 
 func (m *Machine) sendDeltas(v *variable, to []*batch, lattice wire.NamingLattice) {
-	var ofAll [][]byte // serves each neighbour that has sent none
+	var ofAll [][]byte // the sum of all novelties, for each neighbour from which none of them came
 	for _, b := range to {
 		var deltas [][]byte
 		for _, n := range v.novelties {

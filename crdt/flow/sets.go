@@ -12,7 +12,7 @@ func Distinct[E any](name string, in Node[E]) Node[E] {
 }
 
 func buildDistinct(inputs []codec, output codec) engine {
-	return buildStage(func(in, _ codec) core { return &distinct{weights{codec: in}} })(inputs, output)
+	return buildCore(func(in, _ codec) core { return &distinct{weights{codec: in}} })(inputs, output)
 }
 
 type distinct struct{ seen weights }
@@ -74,25 +74,26 @@ func DifferenceNonMonotone[E any](name string, a, b Node[E]) Node[E] {
 }
 
 func buildIntersection(inputs []codec, output codec) engine {
-	return buildDuo(func([]codec) pairing { return newMeet(true, output) })(inputs, output)
+	return buildPairing(func([]codec) pairing { return newSetOperation(true, output) })(inputs, output)
 }
 
 func buildDifference(inputs []codec, output codec) engine {
-	return buildDuo(func([]codec) pairing { return newMeet(false, output) })(inputs, output)
+	return buildPairing(func([]codec) pairing { return newSetOperation(false, output) })(inputs, output)
 }
 
-// meet holds two inputs. Its output is the elements of the first that are in the second, or else those that are not.
-type meet struct {
+// setOperation is the pairing of Intersection and DifferenceNonMonotone. Its output is the elements of the first input that
+// are in the second (inSecond), or else those that are not.
+type setOperation struct {
 	inSecond bool
 	sides    [2]weights
 	both     int // elements that are present on both sides
 }
 
-func newMeet(inSecond bool, c codec) *meet {
-	return &meet{inSecond: inSecond, sides: [2]weights{{codec: c}, {codec: c}}}
+func newSetOperation(inSecond bool, c codec) *setOperation {
+	return &setOperation{inSecond: inSecond, sides: [2]weights{{codec: c}, {codec: c}}}
 }
 
-func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) {
+func (m *setOperation) apply(port int, in []item, steps *int64) (out []item, err error) {
 	own, other := &m.sides[port], &m.sides[1-port]
 	if err := own.admit(in); err != nil {
 		return nil, err
@@ -118,15 +119,15 @@ func (m *meet) apply(port int, in []item, steps *int64) (out []item, err error) 
 	return out, nil
 }
 
-func (m *meet) quiet(bool) {} // its output is no larger than its inputs
+func (m *setOperation) quiet(bool) {} // its output is no larger than its inputs
 
-func (m *meet) has(e any) bool {
+func (m *setOperation) has(e any) bool {
 	return m.sides[0].weight(e) > 0 && (m.sides[1].weight(e) > 0) == m.inSecond
 }
 
-func (m *meet) kept(port int) iter.Seq[item] { return m.sides[port].all() }
+func (m *setOperation) kept(port int) iter.Seq[item] { return m.sides[port].all() }
 
-func (m *meet) all() iter.Seq[item] {
+func (m *setOperation) all() iter.Seq[item] {
 	return func(yield func(item) bool) {
 		for it := range m.sides[0].all() {
 			if m.has(it.Elem) && !yield(item{it.Elem, 1}) {
@@ -136,11 +137,11 @@ func (m *meet) all() iter.Seq[item] {
 	}
 }
 
-func (m *meet) len() int {
+func (m *setOperation) len() int {
 	if m.inSecond {
 		return m.both
 	}
 	return m.sides[0].positive - m.both
 }
 
-func (m *meet) entries() int { return len(m.sides[0].of) + len(m.sides[1].of) }
+func (m *setOperation) entries() int { return len(m.sides[0].of) + len(m.sides[1].of) }
