@@ -190,6 +190,6 @@ type message struct {
 	pages   *pages              `pb:"6"`
 	digests *digests            `pb:"7"`
 	answers *answers            `pb:"8"`
-	totals  *totals             `pb:"9"` // neighbours whose builds do not compare by kind are sent neither this nor unequal
+	totals  *totals             `pb:"9"`
 	unequal *unequal            `pb:"10"`
 }

@@ -28,7 +28,7 @@ func (e *WeightError) Error() string {
 		e.Elem, e.Weight, int64(maxHeld))
 }
 
-// weightBound is the sum of the absolute weights of the changes that admit has let pass without a search.
+// weightBound is the sum of the absolute weights of all changes so far, up to maxHeld. No weight that is held exceeds it.
 type weightBound int64
 
 // admit returns a *WeightError unless the weights of in can be added to the present ones, which weight returns. Elements may
@@ -38,6 +38,7 @@ func admit(sofar *weightBound, in []item, c codec, weight func(any) int64) error
 	total := *sofar
 	for i := range in {
 		if total += weightBound(max(in[i].Weight, -in[i].Weight)); total > maxHeld {
+			*sofar = maxHeld // from now on any weight may be near the limit
 			return admitExactly(in, c, weight)
 		}
 	}

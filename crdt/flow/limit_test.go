@@ -101,6 +101,21 @@ func TestWeightsOutOfRangeAreRefusedWhole(t *testing.T) {
 	}
 }
 
+// The first change is within the limit for each element, but not in its sum.
+func TestALargeChangeCountsTowardsTheLimit(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"filter", "distinct", "intersection", "join", "top-by", "count-together"} {
+		op, restored := onto(t)[name](), onto(t)[name]()
+		_, err := op.Apply(0, change(numberCodec, mostHeld, 7, 8))
+		require.NoError(t, err)
+		require.NoError(t, restored.Restore(stateOf(t, op)))
+		for _, op := range []*flow.Operator{op, restored} {
+			_, err = op.Apply(0, change(numberCodec, 1, 7))
+			require.ErrorAs(t, err, new(*flow.WeightError))
+		}
+	}
+}
+
 // Elements that a function makes one add up, in one change and over several.
 func TestWeightsThatMeetAreRefusedWhole(t *testing.T) {
 	t.Parallel()
