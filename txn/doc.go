@@ -140,7 +140,7 @@
 //
 // A run is a grain of the kind saga:NAME. Its one [State] holds position, data and signals (saga_record.go). Each block
 // that changes when the run has something to do also sets the run's reminder. The reminder's method makes steps until the
-// run rests (saga_drive.go). The reminder stays until that method has returned nil, so after a death the next holder of
+// run has to wait (saga_drive.go). The reminder stays until that method has returned nil, so after a crash the next holder of
 // the slot calls it again.
 //
 // A Step runs in the block that advances the position. A Call runs outside of the turn, and its compensation is recorded
@@ -153,3 +153,33 @@
 // its version, its call, its compensations, and whether five tries have failed. List merges the classes of a selection,
 // from all ledgers.
 package txn
+
+// For maintainers
+//
+// The blocks of this package are thin: txn.go, read.go and plan.go wrap the function in a wire.Closure and pass it to the
+// caller's wire.Engine, which runs, locks and commits it. Sagas are implemented here, on top of blocks and reminders:
+//
+//	saga.go          the declaration: Saga, Step, Call, Await and their options
+//	saga_program.go  checks a declaration, and compiles it into a sagaProgram that works on encoded data
+//	saga_run.go      the caller's side: Run and its methods, which call the run's grain
+//	saga_grain.go    that grain, and the methods that callers reach
+//	saga_drive.go    the grain's reminder method, which makes the steps
+//	saga_record.go   the stored state of a run, and its transitions
+//	saga_wait.go     sleeps and timeouts in that state
+//	saga_list.go     List, and the summary of a run
+//	saga_stored.go   how silos list runs in the ledger, and answer List
+//	saga_stores.go   how migrations convert the data and signals of stored runs
+//
+// Terms
+//
+//   - record: the stored state of one run, a sagaRecord.
+//   - position: the step that a run makes or compensates next, and whether the run has begun that step.
+//   - label: the sort and the name of a step, such as "call pay". Records name steps by their labels.
+//   - plan, in the saga files: the steps of one version, a sagaPlan. It has nothing to do with [Plan].
+//   - present: the version that this build declares with Version.
+//   - move: to change a run from an earlier version to the present one.
+//   - try: one execution of a step or compensation. An attempt is one execution of a block's function.
+//   - pivot: a step after which a run is never compensated.
+//   - forgotten: deleted, after the saga's Keep or by Run.Delete.
+//   - page: a part of a list of runs; in inPage, a program that wasmc has built for a browser.
+//   - 811117a: an earlier release, whose silos may share the cluster and whose records are still read.

@@ -9,17 +9,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// SagaName is for silos, which find it and ExamineRuns among the methods of a kind.
+// This file reports on a saga for siloctl status and the metrics. Silos find these methods by a type assertion on the Start
+// method of a saga's kind. Only the silo that holds the saga's grain with the empty key calls ExamineRuns, so the cluster
+// counts each run once.
+
+// SagaName returns the name of the saga. Silos call it.
 func (m startMethod) SagaName() string { return m.program.name }
 
-// ExamineRuns counts the saga's runs, and tells of those that are stuck.
+// ExamineRuns adds the numbers of unfinished and of stuck runs to f, and a trouble that names the oldest stuck run.
 func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Findings) error {
 	p := m.program
-	unfinished, _, err := p.head(ctx, e, Unfinished, 0)
+	unfinished, _, err := p.countRuns(ctx, e, Unfinished, 0)
 	if err != nil {
 		return err
 	}
-	stuck, first, err := p.head(ctx, e, Stuck, 1)
+	stuck, first, err := p.countRuns(ctx, e, Stuck, 1)
 	if err != nil {
 		return err
 	}
@@ -35,8 +39,8 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	return nil
 }
 
-// head returns the length of a list, and its first run if size is 1.
-func (p *sagaProgram) head(ctx context.Context, e wire.Engine, which Selection, size int) (total int, first sagaRecord, err error) {
+// countRuns returns the length of a list, and its first run if size is 1.
+func (p *sagaProgram) countRuns(ctx context.Context, e wire.Engine, which Selection, size int) (total int, first sagaRecord, err error) {
 	_, entries := sagaRowCodecs()
 	q := &wire.Query{From: entries.Append(nil, flow.Entry[Selection, sagaRow]{Key: which}), Size: size}
 	if _, err := e.Follow(wire.WithQuery(ctx, q), p.view()); err != nil || len(q.Entries) == 0 {

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has what an application declares a saga with. A declaration only holds values: saga_program.go checks and
+// compiles it when generated code asks for the saga's kind. The generic types are thin shells around types that take the
+// data as any, so that little code is compiled for each type of data.
+
 // SagaOf is a saga whose runs have data of type T. [Saga] declares one. Its methods may be called from any goroutine.
 type SagaOf[T any] struct{ sagaDeclaration }
 
@@ -24,11 +28,13 @@ type sagaDeclaration struct {
 	keep, timeout time.Duration
 }
 
+// earlierSteps is one call of Finishes.
 type earlierSteps struct {
 	version uint32
 	steps   []stepDeclaration
 }
 
+// earlierData is one call of Moves.
 type earlierData struct {
 	version uint32
 	convert func(data any) error
@@ -150,13 +156,14 @@ type stepDeclaration struct {
 	stepRules
 	function any // the Action that gives the step its name
 	do, undo dataAction
-	// receive returns the function of an Await, if a codec is that of its signal.
+	// receive returns the function of an Await, bound to codec. It returns false if codec is not for the type of the signal.
 	receive func(codec any) (dataAction, bool)
-	when    func(data any) bool
-	at      func(data any) time.Time
+	when    func(data any) bool      // from If; may be nil
+	at      func(data any) time.Time // from At; may be nil
 }
 
-// dataAction is an Action. Only that of an Await reads the encoded signal.
+// dataAction is an Action that takes the data as any. Only the function of an Await reads signal, the encoded value of its
+// signal.
 type dataAction func(ctx context.Context, c grains.Caller, data any, signal []byte) error
 
 //go:noinline
@@ -177,7 +184,7 @@ type stepRules struct {
 	retries               bool // Retry was declared
 }
 
-// stepSort is how a step is made. It is stored.
+// stepSort says whether a step is a Step, a Call or an Await. Records store these texts, as a part of labels.
 type stepSort string
 
 const (

@@ -9,7 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The numbers of fields here are stored, or travel between builds. Never use one again.
+// This file has the messages of a run's grain, and the hand-written parts of their encoding. The functions put… and decode…
+// are generated from the pb tags into format_gen.go. The numbers of fields are stored, or travel between builds. Never use
+// one again.
 
 func sagaRecordCodec() wire.Codec[sagaRecord] {
 	return wire.Codec[sagaRecord]{Append: appendSagaRecord, Decode: decodeSagaRecord, Clone: cloneSagaRecord}
@@ -17,6 +19,7 @@ func sagaRecordCodec() wire.Codec[sagaRecord] {
 
 func appendSagaRecord(b []byte, v sagaRecord) []byte { return putSagaRecord(b, &v) }
 
+// appendSignals encodes sagaRecord.Signals as a repeated field, sorted by name. Each element reuses the message sagaRequest.
 func appendSignals(b []byte, n protowire.Number, signals map[string][]byte) []byte {
 	for _, name := range slices.Sorted(maps.Keys(signals)) {
 		b = wire.AppendElement(b, n, sagaRequest{Name: name, Data: signals[name]}, appendSagaRequest)
@@ -30,6 +33,7 @@ func (r *sagaRecord) readSignal(f wire.Field) error {
 	return err
 }
 
+// signal stores the encoded value of a signal in the record.
 func (r *sagaRecord) signal(name string, value []byte) {
 	if r.Signals == nil {
 		r.Signals = map[string][]byte{}
@@ -41,7 +45,7 @@ func (r *sagaRecord) signal(name string, value []byte) {
 //
 //pb:options decode=decodeSagaRequest
 type sagaRequest struct {
-	Name  string    `pb:"1"`      // of a signal; where a page begins
+	Name  string    `pb:"1"`      // of the signal; for List, the Next of the page before
 	Data  []byte    `pb:"2,copy"` // of the run, or the signal
 	Which Selection `pb:"3"`
 	Size  int       `pb:"4,max=math.MaxUint32"` // of a page
@@ -49,7 +53,7 @@ type sagaRequest struct {
 
 func appendSagaRequest(b []byte, v sagaRequest) []byte { return putSagaRequest(b, &v) }
 
-// sagaReply is their result.
+// sagaReply is the result of all methods of a run's grain. List sets Page, Total and Next. Status, Data and Wait set Run.
 //
 //pb:options decode=decodeSagaReply
 type sagaReply struct {

@@ -11,9 +11,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// sagaFlight is a try of a Call that is under way.
-type sagaFlight struct {
-	seen   *sagaRecord
+// This file makes the steps of a run. The run's reminder calls advance in a turn of the run's grain. advance loops over
+// sagaDriver.next, which picks one thing to do from the record: move to a new version, time out, begin a step, or try a step
+// or a compensation. Each change is one atomic block (change), which does nothing if a Cancel or the like has changed the
+// position meanwhile. The loop ends when the run has to wait, and its last block has then set the next reminder. The
+// transitions themselves are in saga_record.go.
+
+// runningCall is a try of a Call step, or of its compensation, that is under way on a goroutine of its own.
+type runningCall struct {
+	seen   *sagaRecord // the record when the try began
 	began  time.Time
 	cancel context.CancelFunc
 }
@@ -21,24 +27,25 @@ type sagaFlight struct {
 // errLeaving ends a turn whose grain moves. The reminder is still there, and the next silo goes on.
 const errLeaving = sagaError("the run's grain leaves this silo")
 
-// advance does what is due, until the run rests. The silo clears the reminder that it serves if it returns nil. So it returns
-// nil only after a block that has set the next reminder, or has seen that the run needs none.
+// advance is the method of the run's reminder. It does what is due, until the run has to wait. If it returns nil, the silo
+// clears the reminder that has fired. So it returns nil only after a block that has set the next reminder, or has seen that
+// the run needs none.
 func (g *sagaGrain) advance(ctx context.Context) error {
-	if g.flight != nil {
-		if flies, err := g.watch(ctx); flies || err != nil {
+	if g.calling != nil {
+		if running, err := g.checkRunningCall(ctx); running || err != nil {
 			return err
 		}
 	}
-	if _, ok := grains.Receive(ctx, g.driver); !ok {
+	if _, ok := grains.Receive(ctx, g.driverToken); !ok {
 		return errLeaving
 	}
-	defer func() { g.driver <- struct{}{} }()
+	defer func() { g.driverToken <- struct{}{} }()
 	d := sagaDriver{sagaGrain: g}
 	var err error
 	if d.seen, err = g.begin(ctx); err != nil {
 		return err
 	}
-	for !d.rests && err == nil {
+	for !d.idle && err == nil {
 		err = d.next(ctx)
 	}
 	if !d.seen.unfinished() && g.end != nil {
@@ -49,8 +56,9 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 	return errors.Join(err, d.panicked, d.stuck)
 }
 
-// begin returns the record from which a turn goes on. A run that was just started, and begins with a Step, is not read again.
-// Its start may not have committed, but the block of that step checks where the run is. A Call would not.
+// begin returns the record from which advance goes on. If the run was just started and begins with a Step, begin saves a
+// read and returns the record that Start has written. That Start may not have committed. This is safe because the Step's own
+// block checks the record. A Call would act before any such check.
 func (g *sagaGrain) begin(ctx context.Context) (sagaRecord, error) {
 	if r := g.started; r != nil {
 		g.started = nil
@@ -59,20 +67,22 @@ func (g *sagaGrain) begin(ctx context.Context) (sagaRecord, error) {
 	return AtomicValue(ctx, g, g.run.Read)
 }
 
-// longestWatch bounds the time between two calls of watch.
-const longestWatch = time.Minute
+// longestCallCheck bounds the time between two calls of checkRunningCall.
+const longestCallCheck = time.Minute
 
-// watch is for a tick that comes while another turn waits for a call. It ends that call if the run was cancelled. The tick
-// must not wait too, because it would hold a place that a Cancel needs. But its reminder is the only one that the run has
-// if the other turn is cut off. So watch sets it anew. It returns false if the call is over.
-func (g *sagaGrain) watch(ctx context.Context) (bool, error) {
-	var f *sagaFlight
+// checkRunningCall handles a reminder that fires while another turn waits for a Call. It cancels the Call if the run has
+// left that position, as after Cancel. It returns false if the Call is over.
+//
+// This turn must not wait for the Call too: silos limit how many reminders run at once, and a Cancel needs one. But if the
+// other turn is cut off, only a reminder brings the run back. So checkRunningCall sets the reminder anew.
+func (g *sagaGrain) checkRunningCall(ctx context.Context) (bool, error) {
+	var f *runningCall
 	r, err := AtomicValue(ctx, g, func(ctx context.Context) (sagaRecord, error) {
 		r, err := g.run.Read(ctx)
-		if f = g.flight; err != nil || f == nil {
+		if f = g.calling; err != nil || f == nil {
 			return r, err
 		}
-		return r, g.remind(ctx, time.Now().Add(min(max(time.Since(f.began), time.Second), longestWatch)))
+		return r, g.remind(ctx, time.Now().Add(min(max(time.Since(f.began), time.Second), longestCallCheck)))
 	})
 	if err != nil || f == nil {
 		return false, err
@@ -83,23 +93,24 @@ func (g *sagaGrain) watch(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// sagaDriver is one turn that advances a run.
+// sagaDriver is the state of one call of advance.
 type sagaDriver struct {
 	*sagaGrain
-	seen  sagaRecord // as the last block has committed it, or as begin has returned it
-	rests bool       // that block has provided for the next turn
+	seen sagaRecord // as the last block has committed it, or as begin has returned it
+	idle bool       // that block has found nothing due, and has set the reminder if the run needs one
 	// triedMove says that this turn has tried to move the run.
 	triedMove bool
 	// For the silo's log: the first panic, and the last try of a run that is stuck.
 	panicked, stuck error
 }
 
-// next makes one change of the position.
+// next does the one thing that d.seen calls for. A finished run is deleted when its Keep is over. If nothing is due, next
+// calls change without functions, which only sets the reminder.
 func (d *sagaDriver) next(ctx context.Context) error {
 	r, now := d.seen, time.Now()
 	if !r.unfinished() {
-		if r.Phase != 0 && r.follow(d.program, nil) {
-			return d.follow(ctx, nil)
+		if r.Phase != 0 && r.applyOptions(d.program, nil) {
+			return d.applyOptions(ctx, nil)
 		}
 		if !r.due(now) {
 			return d.change(ctx, nil, nil)
@@ -118,8 +129,8 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	if plan.version != r.Version && (!r.Again.After(now) || r.overdue(now) && !d.triedMove) {
 		return d.move(ctx, plan)
 	}
-	if r.follow(d.program, s) {
-		return d.follow(ctx, s)
+	if r.applyOptions(d.program, s) {
+		return d.applyOptions(ctx, s)
 	}
 	if r.overdue(now) {
 		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -143,32 +154,34 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	return d.block(ctx, plan, s)
 }
 
-// change is one atomic block. If the run is still where it was seen, it calls work and then apply; both may be nil. If the
-// run has nothing to do then, it sets the reminder.
+// change runs one atomic block. If the run is still at the position of d.seen, the block calls work, the application's part,
+// and then apply, which changes the record. work may be nil, or both. If nothing is due afterwards, the block sets the
+// reminder. After a commit, change updates d.seen and d.idle.
 func (d *sagaDriver) change(ctx context.Context, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
-	var rests bool
+	var idle bool
 	r, err := AtomicValue(ctx, d.sagaGrain, func(ctx context.Context) (r sagaRecord, err error) {
 		if r, err = d.run.Read(ctx); err != nil {
 			return r, err
 		}
 		if apply != nil && r.isAt(&d.seen) {
-			if r, err = d.make(ctx, r, work, apply); err != nil {
+			if r, err = d.applyChange(ctx, r, work, apply); err != nil {
 				return r, err
 			}
 		}
-		rests = !r.due(time.Now())
-		if at, ok := r.next(); ok && rests {
+		idle = !r.due(time.Now())
+		if at, ok := r.next(); ok && idle {
 			err = d.remind(ctx, at)
 		}
 		return r, err
 	})
 	if err == nil {
-		d.seen, d.rests = r, rests
+		d.seen, d.idle = r, idle
 	}
 	return err
 }
 
-func (d *sagaDriver) make(ctx context.Context, r sagaRecord, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) (_ sagaRecord, err error) {
+// applyChange is the part of change that calls work and apply, and stores the record.
+func (d *sagaDriver) applyChange(ctx context.Context, r sagaRecord, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) (_ sagaRecord, err error) {
 	if work != nil {
 		if err := work(ctx); err != nil {
 			return r, err
@@ -186,14 +199,16 @@ func (d *sagaDriver) make(ctx context.Context, r sagaRecord, work func(context.C
 	return r, d.store(ctx, r)
 }
 
-// follow stores the times that the options of this build call for.
-func (d *sagaDriver) follow(ctx context.Context, s *sagaStep) error {
+// applyOptions stores the times that the options of this build call for.
+func (d *sagaDriver) applyOptions(ctx context.Context, s *sagaStep) error {
 	return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
-		r.follow(d.program, s)
+		r.applyOptions(d.program, s)
 		return nil
 	})
 }
 
+// move converts the run's data, and gives the run the present version. A failure is noted as a failed try that cannot fail
+// the run.
 func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 	d.triedMove = true
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -204,7 +219,7 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 		if err := r.move(d.program, data, now); err != nil {
 			return err
 		}
-		r.follow(d.program, to.step(r.Step))
+		r.applyOptions(d.program, to.step(r.Step))
 		return nil
 	})
 	if err == nil {
@@ -213,7 +228,9 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 	return d.failed(ctx, &sagaStep{stepRules: stepRules{pause: time.Second}}, err, false)
 }
 
-// block tries a step that is an atomic block, or its compensation.
+// block tries a Step or an Await, or its compensation, in the block that also advances the position. After an error it
+// decides whether the try counts towards the step's limit: the application's errors and timeouts do, faults of the cluster
+// do not.
 func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	action, try := d.action(ctx, s)
 	if s.sort != awaitStep {
@@ -222,8 +239,8 @@ func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) err
 		defer cancel()
 	}
 	var data []byte
-	var own error // of the function, in the block's last attempt
-	var late bool // the try's time was over when it returned
+	var own error // what the step's function has returned, in the block's last attempt
+	var late bool // the function has returned after the try's deadline
 	err := d.change(try, func(ctx context.Context) error {
 		data, own = action(ctx, d.sagaGrain, d.seen.Data, d.seen.Signals[s.name])
 		end, _ := ctx.Deadline()
@@ -234,24 +251,25 @@ func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) err
 	case err == nil:
 		return nil
 	case late: // the block's error only says that its context has ended
-		return d.failed(ctx, s.patient(), overran(own), isFinal(own) || !isFault(own))
+		return d.failed(ctx, s.withTimeoutTries(), overran(own), isFinal(own) || !isFault(own))
 	case own != nil && (isFinal(err) || ownDeadline(err)):
-		return d.failed(ctx, s.patient(), err, true)
+		return d.failed(ctx, s.withTimeoutTries(), err, true)
 	}
-	// If the block is in doubt, the next one finds the run elsewhere or keeps it from committing.
+	// If this block is in doubt, the block of failed either finds that it has committed, or keeps it from committing.
 	return d.failed(ctx, s, err, isAnswer(err))
 }
 
-// patient returns the step with the rules for a try that has timed out. A lost message looks like a slow grain. So a step
-// that has only the default of one try gets a few.
-func (s sagaStep) patient() *sagaStep {
+// withTimeoutTries returns a copy of the step with the limit for tries that time out. A timeout may be only a lost message.
+// So a step without Retry gets stuckAfter tries instead of one.
+func (s sagaStep) withTimeoutTries() *sagaStep {
 	if !s.retries {
 		s.tries = stuckAfter
 	}
 	return &s
 }
 
-// overran is the error of a step whose function has returned own after its time.
+// overran is the error of a try that has outlasted its Timeout. own is what the step's function has returned, and may be
+// nil.
 func overran(own error) error {
 	if own == nil {
 		own = context.DeadlineExceeded
@@ -264,8 +282,9 @@ func isFinal(err error) bool {
 	return final
 }
 
-// isFault says whether the error of a step's function blames the cluster or the build. That a grain has taken a call, and has
-// not answered in time, does not: on this silo the call would have ended with the method's own error.
+// isFault says whether the error of a step's function blames the cluster or the build, and not the application. It is no
+// fault if a grain has taken a call and has not answered in time: had the grain been on this silo, the call would have ended
+// with the method's own error.
 func isFault(err error) bool {
 	_, panicked := errors.AsType[*stepPanic](err)
 	for _, fault := range []error{wire.ErrFenced, wire.ErrNoSuchKind, wire.ErrIncompatible, wire.ErrPanic, wire.ErrDecode, wire.ErrReplyLost} {
@@ -289,10 +308,11 @@ func isAnswer(err error) bool {
 	return !call && !isFault(err) && !unreached(err)
 }
 
-// flightGrace is how long a call may take to return after its context has ended.
-const flightGrace = time.Second
+// callGrace is how long a call may take to return after its context has ended.
+const callGrace = time.Second
 
-// call tries a step that acts outside, or its compensation. Other turns run meanwhile.
+// call tries a Call, or its compensation, and records the outcome in a block. The function runs on a goroutine of its own,
+// outside any block. While call waits for it, other turns of the grain run, such as Status and Cancel.
 func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	seen, g := d.seen, d.sagaGrain
 	began := time.Now()
@@ -307,16 +327,16 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 		data []byte
 		err  error
 	}
-	done := make(chan result, 1) // one: nobody may wait for it any more
+	done := make(chan result, 1) // one: the goroutine ends even if nobody waits any more
 	go func() {
 		data, err := action(try, g, seen.Data, nil)
 		done <- result{data, err}
 	}()
-	wait, stop := context.WithDeadline(ctx, end.Add(flightGrace))
+	wait, stop := context.WithDeadline(ctx, end.Add(callGrace))
 	defer stop()
-	g.flight = &sagaFlight{&seen, began, cancel}
+	g.calling = &runningCall{&seen, began, cancel}
 	got, ok := grains.Receive(wait, done)
-	g.flight = nil
+	g.calling = nil
 	switch {
 	case !ok && (ctx.Err() != nil || wait.Err() == nil):
 		return errLeaving
@@ -335,10 +355,11 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 	return d.failed(ctx, s, err, false)
 }
 
-// maxCallKey is the length of the longest idempotency key, or more.
+// maxCallKey is an upper bound for the length of an idempotency key.
 const maxCallKey = 128
 
-// action returns what is to be called at the run's position, and its context.
+// action returns the step's function, or its compensation if the run is compensating. It also returns the context for it,
+// with the values of the run's Start, the idempotency key and the Try.
 func (d *sagaDriver) action(ctx context.Context, s *sagaStep) (sagaAction, context.Context) {
 	t := Try{Saga: d.program.name, Run: d.GrainID().Key(), Step: s.name, Key: d.seen.Nonce + "." + s.name, Failed: d.seen.Tries}
 	action, key := s.do, t.Key
@@ -353,7 +374,9 @@ func withCallKey(ctx context.Context, values *wire.Values, key string) context.C
 	return wire.WithValue(wire.WithValues(ctx, values), "martinelli.key", key)
 }
 
-// failed notes a failed try. Only one that counts can fail the run.
+// failed records a failed try in a block. The run then either pauses before the next try, or fails and begins to compensate.
+// counts says whether the try counts towards the step's limit. Only such a try can fail the run, and never during
+// compensation or after a pivot.
 func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, counts bool) error {
 	final := isFinal(cause)
 	_, outgrown := errors.AsType[dataOutgrown](cause)
@@ -361,7 +384,7 @@ func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, count
 		if counts {
 			r.Spent++
 		}
-		// A pivot's call may have taken effect. Without a compensation, only its own answer can turn the run back.
+		// A Call that is a pivot may have taken effect. If it has no compensation, only its own Final error can fail the run.
 		undoable := !r.Firm || slices.Contains(r.Undo, s.label)
 		spent := s.tries > 0 && r.Spent >= s.tries
 		if counts && r.Phase == Running && !r.Past && (final || undoable && (spent || outgrown)) {

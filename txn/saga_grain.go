@@ -12,27 +12,33 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// sagaGrain is the grain of one run. The one with the empty key has no run, and lists the others.
+// This file is the grain behind each run. Its kind is built by hand, where grainc generates those of other grains. The
+// methods of Run (saga_run.go) arrive in serve. Start, Signal, Cancel and the other changes make no step: each changes the
+// record in one atomic block, and sets the reminder. The reminder then calls advance (saga_drive.go), which makes the steps.
+// Only turns of the grain use its mutable fields, so they have no lock.
+
+// sagaGrain is the grain of one run. Its key is the run's id. The grain with the empty key has no run, and serves List.
 //
-// A run that has something to do, now or later, has a reminder. Each block that changes when that is sets the reminder anew.
+// A run that has something to do, now or later, has a reminder. Each block that changes the time of that work sets the
+// reminder anew.
 type sagaGrain struct {
 	wire.Grain
 	program *sagaProgram
 	run     State[sagaRecord]
 
-	driver  chan struct{} // holds one token while a turn drives the run
-	end     *sagaEnd      // nil until somebody waits
-	flight  *sagaFlight   // the call that is under way, or nil
-	started *sagaRecord   // see begin
+	driverToken chan struct{} // capacity one. A turn takes the token out while it drives the run
+	end         *sagaEnd      // nil until a Wait needs it
+	calling     *runningCall  // the call that is under way, or nil
+	started     *sagaRecord   // what Start has just written, or nil: see begin
 }
 
-// sagaEnd is how the driver tells those who wait that it has found the run finished.
+// sagaEnd is how advance tells the turns that serve Wait that the run has finished.
 type sagaEnd struct {
 	found chan struct{}
 	run   sagaRecord // read after found is closed
 }
 
-// sagaOp is the number of a method. It travels.
+// sagaOp is the number of a method of sagaGrain. The numbers travel between nodes, so they must stay.
 type sagaOp uint32
 
 const (
@@ -52,7 +58,8 @@ const (
 // sagaState is the number of the state that holds the record.
 const sagaState = 1
 
-// startMethod is the method Start of a hosted saga. Callers find the codecs in it.
+// startMethod is the method Start of a saga's kind, with the saga's program attached. Whoever has only the kind gets at the
+// saga through it: Run for the codecs, the HTTP API, and silos for lists and health.
 type startMethod struct {
 	*wire.Method[sagaRequest, sagaReply]
 	program *sagaProgram
@@ -69,19 +76,21 @@ func (m startMethod) Codec(signal string) any {
 	return m.program.signals[signal].codec
 }
 
+// grain returns the kind of the grains of the saga's runs.
 func (p *sagaProgram) grain() grains.Kind {
 	methods := []wire.Handler{advanceMethod(), startMethod{opStart.method(), p}}
 	for op := opStatus; op <= opDelete; op++ {
 		methods = append(methods, op.method())
 	}
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
-		g := &sagaGrain{program: p, driver: make(chan struct{}, 1)}
-		g.driver <- struct{}{}
+		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
+		g.driverToken <- struct{}{}
 		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
 		return g
 	}, methods...)
 }
 
+// advanceMethod describes the method that the run's reminder calls.
 func advanceMethod() *wire.Method[wire.Tick, struct{}] {
 	return &wire.Method[wire.Tick, struct{}]{
 		Number: uint32(opAdvance), Name: "Advance", Traits: wire.Traits{Reminder: true}, Result: wire.EmptyCodec,
@@ -96,6 +105,7 @@ func advanceMethod() *wire.Method[wire.Tick, struct{}] {
 	}
 }
 
+// method describes any method but Advance, for both the caller and the grain.
 func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 	reads := op >= opStatus && op <= opList
 	return &wire.Method[sagaRequest, sagaReply]{
@@ -113,6 +123,7 @@ func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 	}
 }
 
+// serve runs any method but Advance. A change is one atomic block, or a part of the caller's block.
 func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
 	switch op {
 	case opList:
@@ -125,7 +136,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	case opStatus, opData:
 		return g.read(ctx, op == opData)
 	}
-	guess := op == opStart && wire.BlockOf(ctx) == nil // a caller's block would guess in each attempt
+	guess := op == opStart && wire.BlockOf(ctx) == nil // that the id is new; only in the first attempt, so not in a caller's block, whose attempts each come here anew
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
 		if g.started = nil; guess {
 			ctx, guess = wire.ExpectAbsent(ctx), false
@@ -145,7 +156,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 		if err := g.store(ctx, r); err != nil {
 			return sagaReply{}, err
 		}
-		if at, ok := r.next(); ok && op == opStart && g.flight == nil { // no call has to be cancelled, and nobody waits for the run
+		if at, ok := r.next(); ok && op == opStart && g.calling == nil { // no Call has to be cancelled and nobody waits, so wake only when a step is due
 			if r.Begun && sortOf(r.Step) == blockStep {
 				g.started = &r
 			}
@@ -155,11 +166,13 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	})
 }
 
+// about adds the run's id and the saga's name to an error.
 func (g *sagaGrain) about(err error) error {
 	return fmt.Errorf("run %.256q of saga %s: %w", g.GrainID().Key(), g.program.name, err)
 }
 
-// store deletes the record of a run that is forgotten. Beside older releases it stores an empty one.
+// store writes the record in the block of ctx. The zero record deletes the state. While older releases make deleting
+// unsupported, it is stored as it is.
 func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
 	if r.Phase == 0 {
 		if err := g.run.Delete(ctx); !errors.Is(err, wire.ErrUnsupported) {
@@ -177,7 +190,8 @@ func (g *sagaGrain) remind(ctx context.Context, at time.Time) error {
 	return wire.SetReminder(ctx, g, advanceMethod(), grains.At(at).Retry(math.MaxInt32, time.Second))
 }
 
-// apply makes the change that a caller asks for. It returns false if that was made before.
+// apply changes r as a caller asks. It returns false if there is nothing to change, as for a repeated call. The cases after
+// the last opAbandon are those of Cancel.
 func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
 	switch {
 	case op == opStart && q.Name != "": // rules would take the data for that signal
@@ -215,6 +229,7 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 	return true, nil
 }
 
+// start checks the id and the data, and makes r the record of a new run at its first step.
 func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now time.Time) error {
 	p := g.program
 	if err := checkRunID(g.GrainID().Key()); err != nil {
@@ -240,9 +255,10 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now t
 	if p.timeout > 0 {
 		r.Deadline = now.Add(p.timeout)
 	}
-	return r.arrive(p.present, now)
+	return r.goToNextStep(p.present, now)
 }
 
+// receive checks a signal, and stores it in r. Only the first value of each signal counts.
 func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err error) {
 	if _, sent := r.Signals[q.Name]; sent {
 		return false, nil
@@ -280,6 +296,7 @@ func (g *sagaGrain) read(ctx context.Context, withData bool) (sagaReply, error) 
 	return g.reply(r, withData)
 }
 
+// reply returns the summary of a run. With withData it adds the data, and the encoded cause of a failure.
 func (g *sagaGrain) reply(r sagaRecord, withData bool) (sagaReply, error) {
 	if r.Phase == 0 {
 		return sagaReply{}, g.about(ErrNoRun)
@@ -294,7 +311,9 @@ func (g *sagaGrain) reply(r sagaRecord, withData bool) (sagaReply, error) {
 // longestPoll is how long one call waits for the end of a run. A call without a deadline has 30 seconds.
 const longestPoll = 20 * time.Second
 
-// wait returns the run when it has finished, or else after some time.
+// wait is a long poll. It returns the run with its data once it has finished, or else its summary after longestPoll. Other
+// turns run meanwhile. Although the method is read-only, it may set g.end: a turn that has opened a block no longer runs
+// beside others.
 func (g *sagaGrain) wait(ctx context.Context) (sagaReply, error) {
 	r, err := AtomicValue(ctx, g, g.run.Read)
 	if err != nil {
@@ -312,7 +331,7 @@ func (g *sagaGrain) wait(ctx context.Context) (sagaReply, error) {
 	grains.Receive(poll, end.found)
 	select {
 	case <-end.found:
-		if end.run.Nonce == r.Nonce { // so it has finished during this call
+		if end.run.Nonce == r.Nonce { // it is the run that was read above, and not another with its id
 			return g.reply(end.run, true)
 		}
 		return g.read(ctx, true)

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file lists the runs of a saga. List calls the saga's grain with the empty key. That grain queries a view, which its
+// silo answers from the ledger's lists (AnswerRuns in saga_stored.go). A page has summaries: records without data, from
+// which the caller makes each Status. The cursor Next is the last row of a page, encoded.
+
 // Selection says which runs [SagaOf.List] returns.
 type Selection uint8
 
@@ -61,7 +65,8 @@ func (q sagaRequest) checkPage() error {
 	return nil
 }
 
-// summary returns what callers are told of a run: all that its Status needs.
+// summary returns the record as callers get it: with the run's id, with Problem if this build cannot go on with the run, and
+// without what a Status does not need.
 func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	if r.unfinished() {
 		if _, err := p.planOf(&r); err != nil {
@@ -73,7 +78,7 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	return r.brief()
 }
 
-// brief leaves out what no summary needs.
+// brief returns the record without the fields that no summary needs. Of signals it keeps only the names.
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
 	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
@@ -86,7 +91,7 @@ func (r sagaRecord) brief() sagaRecord {
 	return r
 }
 
-// order is the place of a run in its lists.
+// order is the sort key of a run in its list: unfinished runs come oldest first, and finished ones latest first.
 func (r *sagaRecord) order() int64 {
 	if r.unfinished() {
 		return r.Started.UnixMicro()
@@ -104,6 +109,7 @@ type sagaRow struct {
 	Summary string    `pb:"4"` // encoded
 }
 
+// row returns the row of a run, with the narrowest selection that has the run in this build.
 func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 	if r.Phase == 0 {
 		return sagaRow{ID: id}
@@ -119,6 +125,7 @@ func (p *sagaProgram) row(id string, r sagaRecord) sagaRow {
 	return row
 }
 
+// sagaRowCodecs returns the codec of a row, and that of an entry of the view: a selection with a row.
 func sagaRowCodecs() (wire.Codec[sagaRow], wire.Codec[flow.Entry[Selection, sagaRow]]) {
 	rows := wire.Codec[sagaRow]{Append: appendSagaRow, Decode: decodeSagaRow}
 	return rows, flow.EntryCodec(wire.UintCodec[Selection](), rows)
@@ -127,7 +134,7 @@ func sagaRowCodecs() (wire.Codec[sagaRow], wire.Codec[flow.Entry[Selection, saga
 // view is the name under which silos answer for the lists of runs: see AnswerRuns.
 func (p *sagaProgram) view() string { return SagaPrefix + p.name + ".runs" }
 
-// list reads a page of a list, so that callers need not know the saga.
+// list serves List. The grain queries the view for the caller, so that the caller's node need not know the saga.
 func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err error) {
 	if err := q.checkPage(); err != nil {
 		return a, err

@@ -17,34 +17,40 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file compiles the declaration of a saga (saga.go) into a sagaProgram. Generated code calls SagaKinds when a node gets
+// its kinds. Compiling checks the declaration, names the steps, and wraps each function of the application so that it takes
+// and returns encoded data. The grains of all runs share the program, and never change it. At run time, planOf decides by
+// which version's steps this build goes on with a run, or why it cannot.
+
 // SagaPrefix stands before a saga's name in the kind of its runs' grains.
 const SagaPrefix = "saga:"
 
 // maxSagaData bounds the encoded data of a run, and all its signals together. Each step writes them.
 const maxSagaData = 256 << 10
 
-// sagaProgram is a saga as one build knows it, with its data as bytes.
+// sagaProgram is a compiled saga, as one build knows it. It handles the data of runs as bytes.
 type sagaProgram struct {
 	name          string
 	keep, timeout time.Duration
-	present       *sagaPlan
-	earlier       map[uint32]*sagaPlan
-	moves         map[uint32]func(data []byte) ([]byte, error)
-	signals       map[string]SignalCodec            // those that some version awaits
-	allSignals    []SignalCodec                     // of its package. Its schema lists them all, and a run may keep one that no version awaits any more
-	codec         any                               // a wire.Codec of the data
-	recode        func(data []byte) ([]byte, error) // returns data as this build encodes them
-	errors        *wire.ErrorTable                  // of the saga's package
+	present       *sagaPlan                                    // the steps of the declared Version
+	earlier       map[uint32]*sagaPlan                         // from Finishes, by version
+	moves         map[uint32]func(data []byte) ([]byte, error) // from Moves, by version: converts the data
+	signals       map[string]SignalCodec                       // those that some version awaits
+	allSignals    []SignalCodec                                // all of the saga's package, as its schema lists them. A run may keep one that no version awaits any more
+	codec         any                                          // a wire.Codec of the data
+	recode        func(data []byte) ([]byte, error)            // returns data as this build encodes them
+	errors        *wire.ErrorTable                             // of the saga's package
 }
 
 // sagaPlan is the steps of one version.
 type sagaPlan struct {
 	version uint32
-	hash    uint64 // of the labels
+	hash    uint64 // of the labels. A run stores it, to notice steps that have changed without a new Version
 	steps   []*sagaStep
 }
 
-// longestTurn bounds how long steps and their compensations keep the turn of a run.
+// longestTurn bounds how long a run's grain may answer no call, because Steps and their compensations keep its turn. Wait
+// allows for that.
 func (p *sagaProgram) longestTurn() (longest time.Duration) {
 	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.present) {
 		var sum time.Duration
@@ -58,14 +64,16 @@ func (p *sagaProgram) longestTurn() (longest time.Duration) {
 	return longest
 }
 
+// sagaStep is a compiled step.
 type sagaStep struct {
 	stepRules
 	label    string // sort and name: how records refer to it
 	do, undo sagaAction
-	// enter says whether the step is made, and returns the time of its At, or zero.
-	enter func(data []byte) (made bool, at time.Time, err error)
+	// evaluate calls the step's If and At with the run's data. made is false if the step is left out. at is zero without At.
+	evaluate func(data []byte) (made bool, at time.Time, err error)
 }
 
+// sagaAction is an Action on encoded data. It returns the data as the Action has left them.
 type sagaAction func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error)
 
 // SignalCodec is a signal with its encoding, for generated code.
@@ -108,6 +116,8 @@ func dataCodecOf[T any](codec wire.Codec[T]) dataCodec {
 	return dataCodec{codec, decode, func(data any) []byte { return codec.Append(nil, *data.(*T)) }}
 }
 
+// sagaKinds compiles a saga. For a wrong declaration it returns a kind that only carries the error, which keeps a node from
+// starting.
 func sagaKinds(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, signals []SignalCodec) []grains.Kind {
 	p, err := compileSaga(s, codec, errs, signals)
 	if err != nil {
@@ -133,7 +143,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	}
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
 	if inPage {
-		p.outline(s)
+		p.compileForPage(s)
 		return p, nil
 	}
 	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {
@@ -161,8 +171,9 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 	return p, nil
 }
 
-// outline gives the program what a caller needs of the steps: the codecs of signals, and timeouts. The silos check the rest.
-func (p *sagaProgram) outline(s sagaDeclaration) {
+// compileForPage is for programs in a browser, whose steps have no functions. It gives p only what a caller needs: the
+// codecs of signals, and the timeouts of steps. The silos check the declaration.
+func (p *sagaProgram) compileForPage(s sagaDeclaration) {
 	plan := func(version uint32, steps []stepDeclaration) *sagaPlan {
 		plan := &sagaPlan{version: version}
 		for _, d := range steps {
@@ -199,6 +210,7 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 	return plan, nil
 }
 
+// compileStep checks and compiles one step. For an Await it also adds the signal to p.signals.
 func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaStep, error) {
 	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec, d.undo)}
 	if d.do == nil && d.receive == nil {
@@ -218,7 +230,7 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
 	}
 	s.label = string(s.sort) + " " + s.name
-	s.enter = func(data []byte) (made bool, at time.Time, err error) {
+	s.evaluate = func(data []byte) (made bool, at time.Time, err error) {
 		if d.when == nil && d.at == nil {
 			return true, at, nil
 		}
@@ -252,7 +264,8 @@ func bindAction(codec dataCodec, f dataAction) sagaAction {
 	}
 }
 
-// withData calls a function of the application with the decoded data, and returns what it has made of them.
+// withData decodes data, calls f with them, and encodes what f has made of them. f is code of the application, so a panic
+// becomes a *stepPanic.
 func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -264,7 +277,7 @@ func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, 
 		return nil, &wire.DecodeFailure{Err: wire.At("the data of the run", err)}
 	}
 	if err := f(v); err != nil {
-		_ = err.Error() // a nil pointer may panic
+		_ = err.Error() // the Error method of a nil pointer may panic: let it do so under the recover above
 		return nil, err
 	}
 	if changed = codec.encode(v); len(changed) > maxSagaData {
@@ -282,6 +295,7 @@ func tooMuchData(size int) error {
 	return fmt.Errorf("%w: %d bytes of data, of %d at most: keep large things in a grain, and their key in the run", ErrRunLimit, size, maxSagaData)
 }
 
+// stepPanic is the error of a function of the application that has panicked.
 type stepPanic struct {
 	value string
 	stack []byte
@@ -320,7 +334,8 @@ func (p *sagaPlan) step(label string) *sagaStep {
 	return nil
 }
 
-// lacks names what an unfinished run needs and the plan does not have; "" for nothing.
+// lacks names what an unfinished run needs and the plan does not have: the Call that the run has begun, or a compensation
+// that it may need. It returns "" if nothing is missing.
 func (p *sagaPlan) lacks(r *sagaRecord) string {
 	if r.Phase == Running && r.Begun && sortOf(r.Step) == callStep && p.step(r.Step) == nil {
 		return "the call " + nameOf(r.Step)
@@ -333,8 +348,8 @@ func (p *sagaPlan) lacks(r *sagaRecord) string {
 	return ""
 }
 
-// lacksForMove is lacks for a run of another version, which also needs the pivots that it has made. Under another name, the run
-// would make one again.
+// lacksForMove is lacks for a run that is to move to this plan. The plan must also have the pivots that the run has made. If
+// one were renamed, the run would make it again.
 func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
 	if lacked := p.lacks(r); lacked != "" {
 		return lacked
@@ -357,8 +372,8 @@ func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
 	return ""
 }
 
-// planOf returns the plan by which this build goes on with an unfinished run. If its version is not the run's, the run moves
-// to it. The error says why this build cannot go on.
+// planOf returns the plan by which this build goes on with an unfinished run: the present plan if the run can move to it,
+// and else the plan of the run's own version. An error says why this build cannot go on. The run is then stuck.
 func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
 	if p.moves[r.Version] != nil && p.present.lacksForMove(r) == "" {
 		return p.present, nil
@@ -382,6 +397,7 @@ func (p *sagaProgram) planOf(r *sagaRecord) (*sagaPlan, error) {
 	return own, nil
 }
 
+// sortOf and nameOf split the label of a step.
 func sortOf(label string) stepSort {
 	sort, _, _ := strings.Cut(label, " ")
 	return stepSort(sort)

@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the state machine of a run. The grain (saga_grain.go) and its driver (saga_drive.go) call these methods on a
+// copy of the record inside an atomic block, and then store the copy. A run goes through each step by goToNextStep, begin
+// (when the sleep before the step is over) and succeed. A failed try leads to retry, or to fail, after which compensate
+// works through Undo backwards. finish ends the run in either direction. next tells the driver when to wake.
+
 // sagaRecord is the transactional state of a run. Its methods are the rules of sagas: they do no I/O and read no clock. The
 // zero record is no run.
 //
@@ -17,24 +22,24 @@ import (
 type sagaRecord struct {
 	Phase   Phase  `pb:"1"`
 	Nonce   string `pb:"2"` // tells the run from others with its id, and begins its idempotency keys
-	Change  uint64 `pb:"3"` // counts changes of the position
+	Change  uint64 `pb:"3"` // grows with each change of the position and each failed try: see isAt
 	Version uint32 `pb:"4"`
 	Plan    uint64 `pb:"5"` // the hash of that version's steps
 
 	Step  string   `pb:"6"`           // the label of what is made or compensated next
-	Begun bool     `pb:"7"`           // the sleep before it is over
+	Begun bool     `pb:"7"`           // the sleep before that step is over
 	Done  []string `pb:"8,omitempty"` // steps that were made or left out
 	Undo  []string `pb:"9,omitempty"` // steps to compensate, the last one first
-	Firm  bool     `pb:"10"`          // a pivot may have been made: no cancelling
-	Past  bool     `pb:"11"`          // a pivot was made: no failing
+	Firm  bool     `pb:"10"`          // a pivot may have taken effect, so Cancel is refused
+	Past  bool     `pb:"11"`          // a pivot has succeeded, so the run cannot fail
 
 	Data    []byte            `pb:"12"`
 	Signals map[string][]byte `pb:"13,put=appendSignals,read=.readSignal,type=[]SagaRequest"`
-	Values  *wire.Values      `pb:"14,put=.Append,get=wire.DecodeValues,type=wire.Values"` // of the call that started it
+	Values  *wire.Values      `pb:"14,put=.Append,get=wire.DecodeValues,type=wire.Values"` // the context values of the call of Start
 
 	Tries int    `pb:"15,max=math.MaxUint32"` // that failed at this position
 	Spent int    `pb:"16,max=math.MaxUint32"` // those of them that count towards the step's limit
-	Error string `pb:"17"`                    // of the last one
+	Error string `pb:"17"`                    // of the last failed try
 
 	Started  time.Time     `pb:"18"`
 	Ended    time.Time     `pb:"19"`
@@ -86,32 +91,35 @@ func (r *sagaRecord) reachedPivot() bool { return r.Firm || r.Past }
 // lostPivots says that the run has made a pivot, and that an earlier release has stored the run without its name.
 func (r *sagaRecord) lostPivots() bool { return r.Past && len(r.Pivots) == 0 }
 
-// isAt says whether the run is still where it was seen.
+// isAt says whether r is the same run as seen, and still at the same position and try. A signal or a Resume does not change
+// that.
 func (r *sagaRecord) isAt(seen *sagaRecord) bool {
 	return r.Nonce == seen.Nonce && r.Change == seen.Change
 }
 
-// leave ends the present position.
-func (r *sagaRecord) leave() {
+// leavePosition clears all that belongs to the present step: its label, its tries and its times.
+func (r *sagaRecord) leavePosition() {
 	r.Change++
 	r.Step, r.Begun = "", false
 	r.Tries, r.Spent, r.Error = 0, 0, ""
 	r.Due, r.Again, r.Until = time.Time{}, time.Time{}, time.Time{}
 }
 
-// passed says whether a step of that name was made or left out. A later version may have made another sort of step of it.
+// passed says whether the run has made or left out a step with the name of s. It compares names and not labels, because a
+// later version may have turned a Step into a Call, for example.
 func (r *sagaRecord) passed(s *sagaStep) bool {
 	return slices.ContainsFunc(r.Done, func(label string) bool { return nameOf(label) == s.name })
 }
 
-// arrive goes to the first step that is still to be made.
-func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
-	r.leave()
+// goToNextStep goes to the first step of p that the run has not passed, and that its If does not leave out. It begins that
+// step unless the run must sleep first. If no step remains, the run is completed.
+func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
+	r.leavePosition()
 	for _, s := range p.steps {
 		if r.passed(s) {
 			continue
 		}
-		made, at, err := s.enter(r.Data)
+		made, at, err := s.evaluate(r.Data)
 		if err != nil {
 			return fmt.Errorf("the If or At of %s: %w", s.name, err)
 		}
@@ -122,7 +130,7 @@ func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 		switch w := r.wait(s.name); {
 		case w == nil && (s.after > 0 || at.After(now) || s.sort == awaitStep):
 			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
-		case w != nil && w.Reached.IsZero(): // At also stands for the end of its After
+		case w != nil && w.Reached.IsZero(): // an entry of noteWait, whose At also stands for the end of the After
 			w.At = later(w.At, at)
 		case w != nil:
 			w.At = at
@@ -136,7 +144,8 @@ func (r *sagaRecord) arrive(p *sagaPlan, now time.Time) error {
 	return nil
 }
 
-// begin ends the sleep before a step. A call may take effect from now on, so its compensation is noted first.
+// begin ends the sleep before a step. A Call may take effect from now on, so its compensation is recorded before its first
+// try.
 func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
 	r.Change++
 	r.Begun, r.Due = true, time.Time{}
@@ -146,12 +155,14 @@ func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
 	if w := r.wait(s.name); w != nil && w.Began.IsZero() {
 		w.Began = now
 	}
-	if r.Until = r.patience(s); s.sort == callStep {
-		r.acts(s)
+	if r.Until = r.signalDeadline(s); s.sort == callStep {
+		r.noteEffect(s)
 	}
 }
 
-func (r *sagaRecord) acts(s *sagaStep) {
+// noteEffect records that a step has taken effect, or may have: its compensation joins Undo, and a pivot ends cancelling and
+// the run's deadline. For a Call that happens when it begins, for other steps when they succeed.
+func (r *sagaRecord) noteEffect(s *sagaStep) {
 	if s.undo != nil && !r.Past {
 		r.Undo = append(r.Undo, s.label)
 	}
@@ -160,7 +171,7 @@ func (r *sagaRecord) acts(s *sagaStep) {
 	}
 }
 
-// succeed notes that the step, or its compensation, has returned nil.
+// succeed records that the step, or its compensation, has returned nil and left data. The run goes on to the next one.
 func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Time) error {
 	r.Data = data
 	if r.Phase == Compensating {
@@ -169,7 +180,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 		return nil
 	}
 	if s.sort != callStep {
-		r.acts(s)
+		r.noteEffect(s)
 	}
 	if s.pivot || r.Firm && !r.Past {
 		r.Pivots = append(r.Pivots, s.name)
@@ -179,7 +190,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 	}
 	r.Done = append(r.Done, s.label)
 	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })
-	return r.arrive(p, now)
+	return r.goToNextStep(p, now)
 }
 
 // retry notes a failed try, and the pause before the next.
@@ -190,7 +201,7 @@ func (r *sagaRecord) retry(err error, first time.Duration, now time.Time) {
 	r.Error, r.Again = briefly(err), now.Add(pause)
 }
 
-// fail turns the run back.
+// fail records why the run does not complete, and begins to compensate.
 func (r *sagaRecord) fail(reason failureReason, why string, now time.Time) {
 	r.Phase, r.Reason, r.Failed, r.Why = Compensating, reason, r.Step, why
 	r.compensate(now)
@@ -198,7 +209,7 @@ func (r *sagaRecord) fail(reason failureReason, why string, now time.Time) {
 
 // compensate goes to the last step that is still to be compensated.
 func (r *sagaRecord) compensate(now time.Time) {
-	r.leave()
+	r.leavePosition()
 	if len(r.Undo) == 0 {
 		r.finish(Compensated, now)
 		return
@@ -206,11 +217,12 @@ func (r *sagaRecord) compensate(now time.Time) {
 	r.Step, r.Begun = r.Undo[len(r.Undo)-1], true
 }
 
+// finish ends the run in phase p, drops what only an unfinished run needs, and sets when the run is forgotten.
 func (r *sagaRecord) finish(p Phase, now time.Time) {
-	r.leave()
+	r.leavePosition()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
 	r.Done, r.Values, r.Waits, r.Pivots = nil, nil, nil, nil
-	if p != Abandoned { // those say what is left to do by hand
+	if p != Abandoned { // the Undo of an abandoned run says what is left to do by hand
 		r.Undo = nil
 	}
 	for name := range r.Signals {
@@ -218,13 +230,15 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 	}
 }
 
-// move gives the run the present version, which has all that it needs.
+// move gives the run the present version, and its converted data. planOf has checked that this version has all that the run
+// needs. The run stays at its step if it is compensating, has begun a Call, or that step is also the next one in the new
+// version.
 func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 	to := p.present
 	r.Change++
 	r.Version, r.Plan, r.Data = to.version, to.hash, data
 	r.Tries, r.Error, r.Again = 0, "", time.Time{}
-	r.follow(p, nil)
+	r.applyOptions(p, nil)
 	if r.Phase == Running && !r.Deadline.IsZero() && !r.Deadline.After(now) { // it must not begin a pivot now
 		r.fail(timedOut, ErrTimeout.Error(), now)
 	}
@@ -236,7 +250,7 @@ func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 		return nil
 	}
 	r.noteWait(to.step(r.Step), now) // when the run comes back to the step, it does not wait again
-	return r.arrive(to, now)
+	return r.goToNextStep(to, now)
 }
 
 // awaits says whether the run waits for a signal.
@@ -262,7 +276,8 @@ func (r *sagaRecord) overdue(now time.Time) bool {
 	return !limit.IsZero() && !limit.After(now)
 }
 
-// next is when there is something to do: the zero time for at once. It is false if only a call can change the run.
+// next returns when the driver has something to do: the end of a sleep or pause, or a timeout. The zero time means at once.
+// ok is false if there is no run, or if it waits for a signal without a limit.
 func (r *sagaRecord) next() (at time.Time, ok bool) {
 	at, ok = later(r.Due, r.Again), r.Phase != 0 && !r.awaits()
 	if limit := r.limit(); !limit.IsZero() && (!ok || limit.Before(at)) {
@@ -277,6 +292,7 @@ func (r *sagaRecord) due(now time.Time) bool {
 	return ok && !at.After(now)
 }
 
+// briefly returns the text of err, cut to about maxErrorInStatus bytes.
 func briefly(err error) string {
 	text := err.Error()
 	if len(text) <= maxErrorInStatus {

@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the caller's side of a saga, on any node. Each method of Run is a call of the run's grain (saga_grain.go).
+// Data and signals travel encoded. Their codecs come from the saga's kind at the caller's node, so Start, Wait, Data and
+// Send need that kind in Config.Grains.
+
+// sagaError is an error that can be a constant. Unlike errors.New, it runs no code when a program starts: see saga.go.
 type sagaError string
 
 func (e sagaError) Error() string { return string(e) }
@@ -91,7 +96,7 @@ type Status struct {
 	Wakes time.Time `json:"wakes,omitzero"`
 }
 
-// status is what a summary says.
+// status turns a summary, as the run's grain has sent it, into a Status.
 func (r *sagaRecord) status() Status {
 	s := Status{
 		ID: r.ID, Version: r.Version, Phase: r.Phase, Step: nameOf(r.Step), Awaits: r.awaits(), Tries: r.Tries,
@@ -160,6 +165,7 @@ type Run[T any] struct{ run runRef }
 // AnyRun is a [Run] of any saga.
 type AnyRun interface{ ref() runRef }
 
+// runRef is a Run without its type, so that its methods are compiled once.
 type runRef struct {
 	caller   grains.Caller
 	saga, id string
@@ -219,7 +225,8 @@ func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
 	return p, codec, err
 }
 
-// codecAs returns a codec as one of T, which is its own type or wire.Encoded.
+// codecAs returns codec as a wire.Codec[T], and false if it is for another type. If T is wire.Encoded, the caller passes
+// encoded values, and gets a codec that uses recode.
 func codecAs[T any](codec any, recode func([]byte) ([]byte, error)) (wire.Codec[T], bool) {
 	if _, encoded := any((*T)(nil)).(*wire.Encoded); encoded {
 		codec = wire.EncodedCodec(recode)
@@ -277,6 +284,8 @@ func (r runRef) failure(p *sagaProgram, run *sagaRecord) error {
 	return f
 }
 
+// finished repeats the grain's long poll until the run has finished. It also repeats calls that got no answer, until there
+// has been none for the time patience.
 func (r runRef) finished(ctx context.Context, patience time.Duration) (sagaRecord, error) {
 	if wire.BlockOf(ctx) != nil {
 		return sagaRecord{}, ErrWaitInBlock

@@ -7,7 +7,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// ListOfRun is for silos. It says where the ledger lists an encoded run, and what it shows of it there. The list is "" for none.
+// This file is the silos' side of the lists of runs; saga_list.go is the callers' side. A ledger calls ListOfRun with the
+// record of a run, to learn in which ordered list the run belongs. Whether a run is stuck depends on the build, so the
+// ledger cannot keep one list of stuck runs. It keeps a list for each class of runs instead, named by the encoded class.
+// AnswerRuns decides for each class whether this build selects it, and reads only those lists.
+
+// ListOfRun is for silos. For the encoded record of a run, it returns the ledger's list that has the run, the run's sort key
+// in that list, and the shortened record that the list keeps. The list is "" if the run belongs in none.
 func ListOfRun(record []byte) (list string, order int64, brief string) {
 	r, err := decodeSagaRecord(record)
 	if err != nil || r.Phase == 0 {
@@ -18,8 +24,9 @@ func ListOfRun(record []byte) (list string, order int64, brief string) {
 	return list, r.order(), string(appendSagaRecord(b[:0], r.brief()))
 }
 
-// class keeps only what decides the selections of a run, in any build: see planOf. The ledger has a list for each class. So a
-// new build finds the runs that are stuck without reading any.
+// class returns a record with only the fields that decide whether a run is finished, unfinished or stuck, in any build.
+// These are the fields that planOf reads, and whether the tries have reached stuckAfter. All finished runs have one class.
+// So a new build finds its stuck runs without reading the record of any.
 func (r *sagaRecord) class() sagaRecord {
 	if !r.unfinished() {
 		return sagaRecord{Phase: Completed}
@@ -40,13 +47,16 @@ func (r *sagaRecord) class() sagaRecord {
 	return class
 }
 
-// readLists calls each with the first runs of the wanted lists, from an order and an id on.
+// readLists reads the ledgers' lists for which wanted returns true, merged. It calls each for one page of runs, beginning at
+// order and id. It returns the length of those lists together, and whether more runs follow.
 type readLists = func(wanted func(list string) bool, order int64, id string, each func(id, brief string)) (total int, more bool, err error)
 
-// RunsView is the view that lists of runs query.
+// RunsView returns the name of the view that List queries. No dataflow graph has that view: silos pass its queries to
+// AnswerRuns.
 func (m startMethod) RunsView() string { return m.program.view() }
 
-// AnswerRuns answers a query of that view from the lists of the ledger, in about room bytes.
+// AnswerRuns answers a query of RunsView from the lists of the ledger, in about room bytes. The key of q.From is the
+// Selection. If q.After is set, its value is the last row of the page before.
 func (m startMethod) AnswerRuns(q *wire.Query, room int, read readLists) error {
 	_, entries := sagaRowCodecs()
 	from, err := entries.Decode(q.From)
@@ -58,23 +68,23 @@ func (m startMethod) AnswerRuns(q *wire.Query, room int, read readLists) error {
 		return m.program.row(id, r)
 	}
 	wanted := func(list string) bool {
-		in := rowOf("", list).In
+		in := rowOf("", list).In // the name of a list is an encoded class, which is a record too
 		return in == from.Key || in == Stuck && from.Key == Unfinished
 	}
 	order, id := int64(math.MinInt64), ""
 	if q.After {
 		order, id = from.Value.Order, from.Value.ID+"\x00"
 	}
-	cut := false
+	full := false
 	total, more, err := read(wanted, order, id, func(id, brief string) {
 		row := rowOf(id, brief)
 		row.In = from.Key
 		entry := entries.Append(nil, flow.Entry[Selection, sagaRow]{Key: from.Key, Value: row})
 		room -= len(entry)
-		if cut = room < 0 && len(q.Entries) > 0; !cut {
+		if full = room < 0 && len(q.Entries) > 0; !full {
 			q.Entries = append(q.Entries, entry)
 		}
 	})
-	q.Total, q.More = total, more || cut
+	q.Total, q.More = total, more || full
 	return err
 }

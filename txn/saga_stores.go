@@ -2,6 +2,10 @@ package txn
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
+// This file lets migrations reach the application's values inside the record of a run: its data, and its signals. A backfill
+// is the background pass that converts all stored values to the newest version of their type. It gets a wire.Store for each
+// of these values, which tells whether a record has an older version, and converts it.
+
 // GrainStores tells a backfill where the record of a run has the application's values.
 func (g *sagaGrain) GrainStores() []wire.Store {
 	all := []wire.Store{sagaStore(wire.Store{Is: wire.IsData},
@@ -25,7 +29,8 @@ func (g *sagaGrain) GrainStores() []wire.Store {
 	return all
 }
 
-// sagaStore completes s for a value that a record may have.
+// sagaStore completes s for one value in the record of a run. The function value returns that value, and whether the record
+// has it. The function convert encodes it anew in the record.
 func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert func(*sagaRecord) error) wire.Store {
 	s.Number = sagaState
 	s.Older = func(record []byte, version uint32) bool {
@@ -43,8 +48,8 @@ func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert fun
 	return s
 }
 
-// newer returns what a caller has sent, unless that is of an older version than this build's encoding of it. A backfill may
-// have finished.
+// newer chooses which encoding of a caller's value is stored: the bytes as sent, or as this build has recoded them. It takes
+// the sent ones unless their version is older. A backfill may have finished already, and would not convert them any more.
 func newer(sent, recoded []byte) []byte {
 	if wire.VersionOf(sent) < wire.VersionOf(recoded) {
 		return recoded

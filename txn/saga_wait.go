@@ -5,7 +5,12 @@ import (
 	"time"
 )
 
-// sagaWait is what a run has waited for a step. The options of the present build say how much remains.
+// This file computes when a run's sleeps and timeouts end. The record keeps when each wait began (Waits) beside when it ends
+// (Due, Until, Deadline). So a build with another After or Timeout can compute the ends anew, and the run keeps what it has
+// waited. The driver in saga_drive.go calls applyOptions whenever a run wakes. Like the other methods of the record, these
+// read no clock.
+
+// sagaWait says since when a run has waited at one step. The options of the present build say how much of the wait remains.
 type sagaWait struct {
 	Step    string    `pb:"1"` // the name
 	Reached time.Time `pb:"2"` // After counts from here
@@ -13,7 +18,7 @@ type sagaWait struct {
 	Began   time.Time `pb:"4"` // the end of the sleep, once that is over. The Timeout of an Await counts from here
 }
 
-// wait returns what the run has waited for the step of that name, or nil.
+// wait returns the entry of Waits for the step of that name, or nil.
 func (r *sagaRecord) wait(name string) *sagaWait {
 	if i := slices.IndexFunc(r.Waits, func(w sagaWait) bool { return w.Step == name }); i >= 0 {
 		return &r.Waits[i]
@@ -32,15 +37,16 @@ func (w *sagaWait) end(s *sagaStep) time.Time {
 	return later(w.Reached.Add(s.after), w.At)
 }
 
-// patience returns when the wait for a step's signal ends; zero for never.
-func (r *sagaRecord) patience(s *sagaStep) time.Time {
+// signalDeadline returns when the wait for a step's signal ends; zero for never.
+func (r *sagaRecord) signalDeadline(s *sagaStep) time.Time {
 	if w := r.wait(s.name); w != nil && s.sort == awaitStep && s.timeout > 0 && !r.Past {
 		return w.Began.Add(s.timeout)
 	}
 	return time.Time{}
 }
 
-// noteWait gives the run's step an entry in Waits, from the times that the run has. s is that step, or nil if it is gone.
+// noteWait adds an entry for the run's step to Waits, unless there is one. It derives the entry from Due and Until, and
+// leaves Reached zero. s is that step, or nil if this build lacks it.
 func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 	if r.wait(nameOf(r.Step)) != nil {
 		return
@@ -55,9 +61,9 @@ func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 	r.Waits = append(r.Waits, w)
 }
 
-// follow gives the run the times that the options of this build call for, and says whether any has changed.
-// s is the run's step, or nil if the run has none in this build.
-func (r *sagaRecord) follow(p *sagaProgram, s *sagaStep) (changed bool) {
+// applyOptions sets Keep, Due, Deadline and Until to what the options of this build call for, and says whether any has
+// changed. s is the run's step, or nil if the run has none in this build.
+func (r *sagaRecord) applyOptions(p *sagaProgram, s *sagaStep) (changed bool) {
 	set := func(t *time.Time, to time.Time) {
 		if !t.Equal(to) {
 			*t, changed = to, true
@@ -73,7 +79,7 @@ func (r *sagaRecord) follow(p *sagaProgram, s *sagaStep) (changed bool) {
 		return changed
 	}
 	switch {
-	case r.Version != p.present.version: // the saga's Timeout was chosen for the present steps
+	case r.Version != p.present.version: // it keeps its Deadline: the saga's Timeout was chosen for the present steps
 	case p.timeout == 0 || r.reachedPivot():
 		set(&r.Deadline, time.Time{})
 	default:
@@ -83,7 +89,7 @@ func (r *sagaRecord) follow(p *sagaProgram, s *sagaStep) (changed bool) {
 		return changed
 	}
 	if r.Begun {
-		set(&r.Until, r.patience(s))
+		set(&r.Until, r.signalDeadline(s))
 	} else {
 		set(&r.Due, r.wait(s.name).end(s))
 	}

@@ -96,6 +96,7 @@ func Atomic(ctx context.Context, c grains.Caller, f func(context.Context) error)
 	return wire.Of(c).Atomic(ctx, closure(f))
 }
 
+// closure wraps a block that returns no value.
 func closure(f func(context.Context) error) wire.Closure {
 	return wire.Closure{Run: f, Encode: encodeNothing, Restore: restoreNothing}
 }
@@ -110,7 +111,8 @@ func AtomicValue[T any](ctx context.Context, c grains.Caller, f func(context.Con
 	return value, nil
 }
 
-// valueClosure is a block that leaves the result of f in value.
+// valueClosure wraps a block that leaves the result of f in value. Encode and Restore let the ledger keep that value as the
+// reply of the enclosing call, for a [Retry]. They get the codec of the method's result, and work only if that is of type T.
 func valueClosure[T any](value *T, f func(context.Context) (T, error)) wire.Closure {
 	return wire.Closure{
 		Run: func(ctx context.Context) (err error) {
@@ -135,6 +137,7 @@ func valueClosure[T any](value *T, f func(context.Context) (T, error)) wire.Clos
 	}
 }
 
+// encodeNothing is the Encode of a block without a value. Its reply can be kept only if the method has no result either.
 func encodeNothing(codec any) ([]byte, bool) {
 	_, ok := codec.(wire.Codec[struct{}])
 	return nil, ok

@@ -36,7 +36,8 @@ type move struct {
 // MoveEnds returns the two providers. Silos call it.
 func (m move) MoveEnds() (from, to Provider) { return m.from, m.to }
 
-// silos stands for a provider that each silo makes itself.
+// silos is embedded in Ledger and Move, which are only descriptions: a silo recognizes them, and builds the real provider
+// itself. If one is wrapped so that the silo cannot see it, these methods fail.
 type silos struct{}
 
 var errWrapped = errors.New("state.Ledger and state.Move work only as Config.States, or in a state.ByKind there, and a Move takes no Move. Wrap the providers that you give to them")

@@ -45,8 +45,8 @@ type Lister interface {
 // A provider that wraps one should pass Fence on. Otherwise such records stay.
 type Fencer interface {
 	Lister
-	// Fence takes slots of a kind from the owners with smaller tokens that have loaded there. They can then save no field that
-	// a later List leaves out. Tokens are by slot.
+	// Fence takes slots of a kind away from owners that have loaded there with smaller tokens. Afterwards such an owner
+	// cannot save a field that a later List leaves out. tokens has the new fencing token of each slot.
 	Fence(ctx context.Context, kind string, tokens map[int]uint64) error
 }
 
@@ -64,13 +64,13 @@ type Entry struct {
 	Field uint32 // its number
 }
 
-// Owner is who loads and saves: one activation of a grain.
+// Owner is the activation of a grain that loads and saves.
 type Owner struct {
 	Grain grains.ID
 	// Slot is the part of the key space that the grain is in, from 0 on. All grains of a kind in one slot have the same
 	// token, so a provider may note it for the slot.
 	Slot int
-	// Token grows whenever the slot gets another silo, or its silo starts again.
+	// Token is the fencing token. It grows whenever the slot gets another silo, or its silo starts again.
 	Token uint64
 	// Silos is how many the cluster has. A provider may keep states for a cluster of one.
 	Silos int

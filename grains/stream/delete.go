@@ -83,14 +83,16 @@ type Deleted struct {
 // deleting is the part of a silo's wire.EventService that concerns deletions.
 type deleting interface {
 	Deleter
-	// WatchDeletions has f told of those in the key or the part that a query selects. F must not wait.
+	// WatchDeletions calls f for each deletion in the key or the part that q selects. f must not wait.
 	WatchDeletions(q wire.EventQuery, f func(key string, upTo uint64)) (cancel func())
 }
 
-// behindSuffix ends the name of the full record of progress.
+// behindSuffix ends the key of a part's full record of progress: see progress.
 const behindSuffix = "/behind"
 
-// WithoutDeleted is for silos. It returns a record of wire.EventNotes without the key of a topic whose events were deleted.
+// WithoutDeleted is for silos, which erase a topic's key from the ledger. note and value are a record of wire.EventNotes. If
+// that is a record of progress in which the key is behind, with events only up to upTo, it returns the record without the
+// key. Otherwise it returns value.
 func WithoutDeleted(note wire.ID, value []byte, topic wire.ID, upTo uint64) []byte {
 	var r progressRecord
 	if !strings.HasSuffix(note.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {

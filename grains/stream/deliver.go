@@ -9,15 +9,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file starts the delivery to methods with //grain:subscribe. Generated code calls Subscribed, which gives a kind the
+// hidden method ReceiveEvent. Each silo with that kind then runs a deliverer. Its one goroutine checks, whenever slots have
+// moved, which parts of the streams this silo holds, and starts or stops a partDelivery (part.go) for each. A partDelivery
+// calls ReceiveEvent on the grain with the event's key, wherever that grain is.
+
 // Subscribed returns the kind of grains with methods that receive events, for generated code.
 func Subscribed(k wire.Kind, handlers ...Handler) wire.Kind {
-	m := bring(handlers)
+	m := deliveryMethod(handlers)
 	return k.WithDelivery(wire.Delivery{Method: m, Start: func(h wire.EventHost) (stop func(context.Context)) {
 		return deliver(h, k.Name(), m, handlers)
 	}})
 }
 
-// brought is an event on its way to a grain.
+// brought is the argument of ReceiveEvent: an event, and the name of the subscribed method that is to get it.
 //
 //pb:options decode=decodeBrought order=5
 type brought struct {
@@ -33,8 +38,9 @@ type brought struct {
 
 var broughtCodec = wire.Codec[brought]{Append: func(b []byte, v brought) []byte { return putBrought(b, &v) }, Decode: decodeBrought}
 
-// bring makes the method that finds an event's own. The result is false where this build has none of that name.
-func bring(handlers []Handler) *wire.Method[brought, bool] {
+// deliveryMethod makes ReceiveEvent, which runs in the grain's turn and calls the subscribed method that the event names.
+// Its result is false if this build has no method of that name.
+func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 	return &wire.Method[brought, bool]{
 		Number: wire.DeliverNumber, Name: "ReceiveEvent", Args: broughtCodec, Result: wire.BoolCodec[bool](),
 		Do: func(ctx context.Context, impl any, e brought) (bool, error) {
@@ -71,26 +77,28 @@ func fetch(ctx context.Context, log wire.EventLog, topic wire.ID, at uint64) ([]
 	return nil, fmt.Errorf("read event %d of %s: %w", at, topic, ctx.Err())
 }
 
-// deliverer brings the events of streams to the grains of one kind, as far as this silo is to. Each part of a stream belongs
-// to the silo that holds the slot of the part's name.
+// deliverer is this silo's share in delivering events to the grains of one kind. Each part of a stream is delivered by the
+// silo that holds the slot of the part's name.
 type deliverer struct {
 	wire.EventHost
 	events    wire.EventService // the host's Log
 	kind      string
 	receivers []*receiver
 	method    *wire.Method[brought, bool]
-	life      context.Context // of calls
-	moved     chan struct{}   // one: that slots have moved says nothing twice
+	life      context.Context // of the calls of grains. It outlasts the reading, so that calls can finish when the silo stops
+	moved     chan struct{}   // capacity one: slots have moved since the last assign
 
 	mu      sync.Mutex
 	working map[part]worker
 }
 
+// worker is a part that this silo delivers, and the function that stops it.
 type worker struct {
-	*following
+	*partDelivery
 	leave context.CancelFunc
 }
 
+// deliver starts a deliverer. stop ends the reading at once, and waits for the calls under way until its context ends.
 func deliver(h wire.EventHost, kind string, m *wire.Method[brought, bool], handlers []Handler) (stop func(context.Context)) {
 	d := &deliverer{EventHost: h, events: h.Log.(wire.EventService), kind: kind, method: m, moved: make(chan struct{}, 1), working: map[part]worker{}}
 	for _, h := range handlers {
@@ -142,12 +150,14 @@ type part struct {
 	number int
 }
 
-// name is the grain that stands for a part: nobody calls it.
+// name returns a grain ID for a part. Nobody calls that grain: the ID only picks the part's slot, and names its records of
+// progress.
 func (d *deliverer) name(p part) wire.ID {
 	return wire.NewID(d.kind, fmt.Sprintf("%s/%s/%d", p.method, p.stream, p.number))
 }
 
-// assign has those parts delivered that this silo holds, and no others.
+// assign starts the delivery of each part that this silo holds, and stops that of all others. It restarts a part whose
+// fencing token has changed.
 func (d *deliverer) assign(reading context.Context, running *sync.WaitGroup) {
 	for _, r := range d.receivers {
 		for n := 1; n <= wire.EventParts; n++ {
@@ -162,7 +172,7 @@ func (d *deliverer) assign(reading context.Context, running *sync.WaitGroup) {
 			}
 			if held && !works {
 				ctx, leave := context.WithCancel(reading)
-				f := &following{deliverer: d, part: p, token: token}
+				f := &partDelivery{deliverer: d, part: p, token: token}
 				d.working[p] = worker{f, leave}
 				running.Go(func() { f.run(ctx) })
 			}

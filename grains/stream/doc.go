@@ -74,3 +74,31 @@
 // method has //grain:tries 1, if they were in a series that has failed, or if events of the key were deleted within the
 // last minute. A deletion has that effect on one in 256 other keys too.
 package stream
+
+// For maintainers
+//
+// A provider (wire.EventLog, "the log" below) stores the events. Grains and silos use the log directly. Clients call a
+// publisher grain, which uses the log for them (stream.go, kind.go). There are two ways to deliver events to grains:
+//
+//   - Subscribed methods. A deliverer (deliver.go) starts a partDelivery (part.go) for each part that its silo holds. That
+//     reads the part, and calls the grains. A tracker (tracker.go) knows what is delivered, and progress.go encodes that for
+//     the ledger.
+//   - Subscribe. One goroutine reads one key, and runs each event in a turn of the grain (subscribe.go, tries.go).
+//
+// Terms
+//
+//   - topic: the events of one key of a stream.
+//   - part: one of the 16 sets into which a hash divides the keys of a stream.
+//   - mark: an element of a read that is no event. It says that the log has passed a position, that events have expired,
+//     or that an event is too large. See wire.EventMark.
+//   - name of an event: its ID, by which the log drops a repeated publish.
+//   - window: the events of a part that were read last, from the oldest one that the reader still waits for.
+//   - queue: the undelivered events of one key, a keyQueue.
+//   - behind: said of a queue or key that the window no longer waits for, because it fails or is slow.
+//   - spilled: said of a queue that has left some of its events in the log, and must read them again.
+//   - series: events of one key that travel to the grain in one call.
+//   - brought: the arguments of that call for one event.
+//   - had: positions that were delivered although an earlier one was not.
+//   - note: a small record in the ledger, replaced by compare-and-swap (wire.EventNotes). To note is to write one.
+//   - trouble: a lasting failure that siloctl status shows.
+//   - 2d1121a, 811117a: earlier releases.

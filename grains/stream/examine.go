@@ -9,7 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// receiver is a subscribed method on one silo, with what became of its events.
+// This file reports on subscribed methods for siloctl status and the metrics. The goroutines of part.go count events and
+// record failures as they go. The silo calls examine, which collects them from the parts that this silo delivers.
+
+// receiver is a subscribed method on one silo, with the counters that all its parts there share.
 type receiver struct {
 	Handler
 	delivered, failed, expiries atomic.Int64
@@ -42,13 +45,14 @@ const (
 	showExpiry = time.Hour
 )
 
+// mayWarn returns true at most once in warnEvery.
 func (r *receiver) mayWarn() bool {
 	last, now := r.warned.Load(), time.Now().UnixNano()
 	return now-last >= int64(warnEvery) && r.warned.CompareAndSwap(last, now)
 }
 
-// expired tells operators that events of a part or a grain have expired unread.
-func (f *following) expired(of string, mark wire.Event) {
+// expired tells administrators that events of a part or a grain have expired unread.
+func (f *partDelivery) expired(of string, mark wire.Event) {
 	upTo := mark.Position
 	if mark.OrDeleted {
 		of += " (" + orDeleted + ")"
@@ -72,17 +76,17 @@ func (d *deliverer) examine(found *wire.Findings) {
 			found.Trouble(one)
 		}
 		waiting, lag := 0, time.Duration(0)
-		for _, f := range d.followings(r) {
+		for _, f := range d.partsOf(r) {
 			f.reading.Report(found, named(notRead))
 			f.rereading.Report(found, named(notRead))
 			f.noting.Report(found, named(notNoted))
 			f.jammed.Report(found, named(tooMany))
-			f.eachLane(func(l *lane) {
-				if waiting += max(l.waiting, len(l.queue), 1); len(l.queue) > 0 {
-					lag = max(lag, time.Since(l.queue[0].Time))
+			f.eachQueue(func(q *keyQueue) {
+				if waiting += max(q.waiting, len(q.loaded), 1); len(q.loaded) > 0 {
+					lag = max(lag, time.Since(q.loaded[0].Time))
 				}
-				if l.trouble != nil {
-					report(l.trouble, wire.NewID(d.kind, l.key).String()+": ", 1)
+				if q.trouble != nil {
+					report(q.trouble, wire.NewID(d.kind, q.key).String()+": ", 1)
 				}
 			})
 		}
@@ -98,25 +102,25 @@ func (d *deliverer) examine(found *wire.Findings) {
 	}
 }
 
-// followings returns the parts of a method that this silo delivers.
-func (d *deliverer) followings(r *receiver) (all []*following) {
+// partsOf returns the parts of a method that this silo delivers.
+func (d *deliverer) partsOf(r *receiver) (all []*partDelivery) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for p, w := range d.working {
 		if p.receiver == r {
-			all = append(all, w.following)
+			all = append(all, w.partDelivery)
 		}
 	}
 	return all
 }
 
-// eachLane calls do under the lock.
-func (f *following) eachLane(do func(*lane)) {
+// eachQueue calls do under the lock.
+func (f *partDelivery) eachQueue(do func(*keyQueue)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.track != nil {
-		for _, l := range f.track.lanes {
-			do(l)
+	if f.tracker != nil {
+		for _, q := range f.tracker.queues {
+			do(q)
 		}
 	}
 }

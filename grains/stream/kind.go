@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes a declared stream a kind of grains, so that nodes get it with Config.Grains. Each key has a publisher
+// grain without state, whose three methods are written by hand. Clients call Publish and Events, because they cannot reach
+// the log. An atomic block leaves a durable call of PublishLater, which stores the event after the commit.
+
 // Kind returns the kind of a stream, for generated code.
 func Kind[E any](s Stream[E], codec wire.Codec[E]) wire.Kind { return kindOf(s.name, codec, nil) }
 
@@ -29,7 +33,8 @@ func kindOf[E any](name string, codec wire.Codec[E], problem error) wire.Kind {
 	return wire.NewEventKind(publisher, wire.EventKind{Codec: codec, Memory: NewMemory, Renamed: renamed, Problem: problem})
 }
 
-// renamed gives the event of a call another name. A name that is too long stays, and is refused.
+// renamed returns the encoded arguments of a publishing call, with rename applied to the event's name. It leaves other calls
+// as they are. A name that is too long stays too, so that the method refuses it.
 func renamed(method uint32, args []byte, rename func(string) string) []byte {
 	if method != publish.Number && method != publishLater.Number {
 		return args
@@ -77,8 +82,8 @@ type event struct {
 
 var eventCodec = wire.Codec[event]{Append: func(b []byte, v event) []byte { return putEvent(b, &v) }, Decode: decodeEvent}
 
-// Publishing changes nothing of the grain, and an event with the same id is stored once: so it is ReadOnly, and runs beside
-// others and again.
+// publish stores a client's event. It changes nothing of the grain, and an event with the same ID is stored once. So it is
+// marked ReadOnly, which lets calls run side by side and be repeated. It gives up replyTime before the caller's deadline.
 var publish = wire.Method[event, uint64]{
 	Number: 1, Name: "Publish", Traits: wire.Traits{ReadOnly: true}, Args: eventCodec, Result: wire.UintCodec[uint64](),
 	Do: func(ctx context.Context, impl any, e event) (uint64, error) {
@@ -102,10 +107,12 @@ type errLate struct{}
 func (errLate) Error() string   { return wire.ErrUnknown.Error() }
 func (errLate) Unwrap() []error { return []error{wire.ErrUnknown, context.DeadlineExceeded} }
 
-// longestCallKey stands for the name that the event of a block gets after the commit.
+// longestCallKey is a placeholder for the name that a block's event gets after the commit. Admit checks the event's size
+// with it.
 const longestCallKey = "0123456789abcdef-0123456789abcdef"
 
-// publishLater is what an atomic block leaves behind.
+// publishLater is the durable call that Publish makes inside an atomic block. Admit refuses a bad key, name or size before
+// the commit.
 var publishLater = wire.Method[event, struct{}]{
 	Number: 2, Name: "PublishLater", Traits: wire.Traits{Durable: true}, Args: eventCodec, Result: wire.EmptyCodec,
 	Admit: func(at wire.Engine, to wire.ID, e event) error {
@@ -130,6 +137,7 @@ var publishLater = wire.Method[event, struct{}]{
 	},
 }
 
+// read yields the events and marks of one key to a client.
 var read = wire.StreamMethod[wire.EventQuery, wire.Event]{
 	Number: 3, Name: "Events", Traits: wire.Traits{Stream: true, ReadOnly: true}, Args: queryCodec, Element: storedCodec,
 	Do: func(ctx context.Context, impl any, q wire.EventQuery) iter.Seq2[wire.Event, error] {
@@ -168,7 +176,8 @@ func appendTo(ctx context.Context, log wire.EventLog, to wire.ID, e event) (uint
 	return at, nil
 }
 
-// read reads the log on a goroutine of its own, because the turn is given up while the method waits for it.
+// read reads the log on a goroutine of its own, so that the method can give up its turn while it waits for events. That
+// goroutine stays at most 64 items, or about readAhead bytes, ahead.
 func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq2[wire.Event, error] {
 	return func(yield func(wire.Event, error) bool) {
 		log, err := p.log()

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the provider for tests: a wire.EventLog that keeps each stream as a slice in memory. It imitates what grains
+// can notice of NATS: it drops repeated names for two minutes, expires the oldest events, and yields marks. Events expire
+// only when the stream is used.
+
 // NewMemory returns a Config.Streams that keeps all events in the memory of this process, for tests. Give the same one to
 // all silos. Silos that are connected in memory, as those of graintest, share one without being told.
 func NewMemory() wire.EventProvider { return NewMemoryWith(Retention{}) }
@@ -40,17 +44,17 @@ type memory struct {
 	streams map[string]*events
 }
 
-// events are those of one stream. Positions count them from 1 on.
+// events holds the events of one stream. Their positions count from 1.
 type events struct {
 	Retention
 	mu      sync.Mutex
-	last    uint64 // position
-	expired uint64 // the position of the last that has
+	last    uint64 // the position of the newest event
+	expired uint64 // the position of the last event that has expired
 	all     []kept // its elements never change, so readers use them without the lock
 	bytes   int64
 	names   map[named]stamp
-	deleted map[[sha256.Size]byte]stamp // names count for their window, as in NATS
-	more    chan struct{}               // closed when there is more
+	deleted map[[sha256.Size]byte]stamp // hashed names of deleted events. They count for the rest of nameWindow, as in NATS
+	more    chan struct{}               // closed and replaced by each Append, to wake readers
 }
 
 type kept struct {
@@ -58,6 +62,7 @@ type kept struct {
 	part int
 }
 
+// named is the name of an event, with its key.
 type named struct{ key, id string }
 
 func (n named) hash() [sha256.Size]byte { return sha256.Sum256(fmt.Appendf(nil, "%q%q", n.key, n.id)) }

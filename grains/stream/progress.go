@@ -6,15 +6,18 @@ import (
 	"time"
 )
 
-// progress says which events of a part were delivered: all up to a position and some after it, except for the keys that
-// are behind.
+// This file encodes how far a part is delivered. The tracker makes a progress, partDelivery.flush writes it to the ledger,
+// and the part's next silo starts from it. Events that were delivered after the last write come again.
+
+// progress says which events of a part were delivered: all up to upTo, and those in had, except the spans of the keys in
+// behind.
 //
-// It is noted in two records. Silos of earlier releases know only the plain one, which therefore stays before the first
-// event of a key that is behind. The full one exists only while there is more to say. Each is true by itself, so they need
-// not be written together.
+// The ledger has it in two records. The full record has everything, and exists only while keys are behind or tries have
+// failed. Silos of earlier releases know only the plain record, so its position stays before the first undelivered event of
+// any key that is behind. Each record is true by itself, so they need not be written together.
 type progress struct {
 	upTo   uint64
-	had    map[uint64]bool // after upTo
+	had    map[uint64]bool // positions after upTo that were delivered
 	behind map[string]span // by key
 	tries  map[uint64]int  // by position, of events that were not delivered
 	newest newest
@@ -32,23 +35,24 @@ type span struct{ after, last uint64 }
 // progressRecord is either of the two records.
 type progressRecord struct {
 	upTo   uint64   `pb:"1"`
-	had    []uint64 `pb:"2,omitempty"` // less upTo
+	had    []uint64 `pb:"2,omitempty"` // as distances from upTo
 	behind []row    `pb:"3,omitempty"` // key, after, last
 	tries  []row    `pb:"4,omitempty"` // position, count
-	// These two have the bit beyond, because 2d1121a takes every unknown field for one of had. The time is in nanoseconds since 1970.
+	// These two have highBit set, because the release 2d1121a takes every unknown field for an element of had. The time is in
+	// nanoseconds since 1970.
 	newestAt   uint64 `pb:"5"`
 	newestTime uint64 `pb:"6"`
 }
 
-// beyond makes a number larger than all positions.
-const beyond = 1 << 63
+// highBit makes a number larger than all positions.
+const highBit = 1 << 63
 
-// record returns one with nothing but a position and the newest event.
+// record returns a record with only the position upTo and the newest event.
 func (p progress) record(upTo uint64) progressRecord {
 	if p.newest.at == 0 || p.newest.time.IsZero() {
 		return progressRecord{upTo: upTo}
 	}
-	return progressRecord{upTo: upTo, newestAt: beyond | p.newest.at, newestTime: beyond | uint64(p.newest.time.UnixNano())}
+	return progressRecord{upTo: upTo, newestAt: highBit | p.newest.at, newestTime: highBit | uint64(p.newest.time.UnixNano())}
 }
 
 // encode returns the two records.
@@ -91,12 +95,12 @@ func decodeProgress(plain, full []byte) (progress, error) {
 	return p, err
 }
 
-// add takes in a record, and returns its upTo.
+// add merges an encoded record into p, except for its upTo, which it returns.
 func (p *progress) add(record []byte) (upTo uint64, _ error) {
 	var r progressRecord
 	err := takeProgressRecord(record, &r)
-	if at := r.newestAt &^ beyond; at > p.newest.at {
-		p.newest = newest{at, time.Unix(0, int64(r.newestTime&^beyond))}
+	if at := r.newestAt &^ highBit; at > p.newest.at {
+		p.newest = newest{at, time.Unix(0, int64(r.newestTime&^highBit))}
 	}
 	for _, n := range r.had {
 		p.had[r.upTo+n] = true

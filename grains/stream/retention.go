@@ -59,8 +59,8 @@ func (t Topic[E]) OnExpired(f func(ctx context.Context, upTo Position) error) To
 	return t
 }
 
-// loses says whether a mark is reported as ErrExpired to a reader without OnExpired. MarkExpiredBefore is not: the last
+// reportsExpiry says whether a mark is reported as ErrExpired to a reader without OnExpired. MarkExpiredBefore is not: the last
 // event of a quiet key is often older than all that is kept, and a loop that begins again there would never get on.
-func (t Topic[E]) loses(m wire.EventMark) bool {
+func (t Topic[E]) reportsExpiry(m wire.EventMark) bool {
 	return m == wire.MarkExpired
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Position is the place of an event in its stream. It grows with each event of the stream, whatever its key.
+// Position is the number of an event in its stream. It grows with each event of the stream, whatever its key.
 type Position uint64
 
 const (
@@ -125,8 +125,8 @@ func (t Topic[E]) PublishOnce(ctx context.Context, id string, e E) error {
 	return t.send(ctx, made)
 }
 
-// send has a silo publish an event. A call is repeated as it is, so each gets little time, and the next says how long ago
-// the event may have been stored.
+// send publishes from a client, through the key's publisher grain. The framework repeats a call with the same arguments, so
+// each call gets only publishTimeout. The next call says in Age how long ago an earlier one may have stored the event.
 func (t Topic[E]) send(ctx context.Context, e event) error {
 	var unknown error
 	for began := time.Now(); ; e.Age = time.Since(began) {
@@ -207,9 +207,9 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				}
 			case t.expired != nil:
 				err, at = (*t.expired)(ctx, at), now
-			case t.loses(e.Mark) && e.OrDeleted:
+			case t.reportsExpiry(e.Mark) && e.OrDeleted:
 				err = fmt.Errorf("%w (%s)", ErrExpired, orDeleted)
-			case t.loses(e.Mark):
+			case t.reportsExpiry(e.Mark):
 				err = ErrExpired
 			}
 			if fromNow = false; err != nil {
@@ -270,7 +270,7 @@ func (t Topic[E]) Last(ctx context.Context) (Position, error) {
 	return 0, fmt.Errorf("stream %s: its last position is not known, because Config.Streams has not answered: %w", t, ctx.Err())
 }
 
-// bounded gives a context without an end that of publishTimeout.
+// bounded returns ctx, with the timeout publishTimeout if it has no deadline.
 func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, limited := ctx.Deadline(); limited {
 		return ctx, func() {}
@@ -278,7 +278,7 @@ func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, publishTimeout)
 }
 
-// codec is what the node at hand was given for the stream.
+// codec returns the codec of the stream's events, from the kinds of the caller's node. It also reports a bad name or key.
 func (t Topic[E]) codec() (wire.Codec[E], error) {
 	if t.problem != nil {
 		return wire.Codec[E]{}, t.problem

@@ -17,6 +17,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has Subscribe, by which an activation follows one topic. A goroutine reads the topic, and runs each event in a
+// turn of the grain by starting a timer that fires at once (inTurn). It repeats an event that fails, and at last stores a
+// dead letter; tries.go keeps the count across activations. The end of the file has Handler, with which generated code
+// describes methods with //grain:subscribe. deliver.go delivers to those.
+
 // Subscription is what [Subscribe] returns.
 type Subscription struct{ end context.CancelFunc }
 
@@ -113,7 +118,7 @@ type subscriber[E any] struct {
 	silo     wire.EventService // nil if the grain's silo has no streams, and the topic is a client's
 	tries    tries
 	deleted  atomic.Uint64 // the events up to here are skipped
-	wake     chan struct{} // one: ends a pause
+	wake     chan struct{} // capacity one: a deletion ends the pause between tries
 }
 
 // skip takes note of a deletion. The silo makes one call at a time.
@@ -125,6 +130,7 @@ func (s *subscriber[E]) skip(_ string, upTo uint64) {
 	}
 }
 
+// run is the subscription's goroutine. After an error it reads again, from the last position that it has handled.
 func (s *subscriber[E]) run(after Position) {
 	for tries := 0; s.life.Err() == nil; tries++ {
 		for e, err := range s.read(s.life, after) {
@@ -141,7 +147,7 @@ func (s *subscriber[E]) run(after Position) {
 	}
 }
 
-// take is done with an event or a mark when it returns true. Otherwise the subscription is over.
+// take handles one event or mark. It returns false if the subscription has ended before that was done.
 func (s *subscriber[E]) take(e wire.Event) bool {
 	at := Position(e.Position)
 	switch {
@@ -150,7 +156,7 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 		if err != nil {
 			return s.giveUp(e, 0, err)
 		}
-		return s.bring(e, func(ctx context.Context) error {
+		return s.tryUntilDone(e, func(ctx context.Context) error {
 			if e.Position <= s.deleted.Load() { // the turn before may have deleted it
 				return nil
 			}
@@ -165,15 +171,15 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 			backoff.Sleep(s.life, pauseAfter(try))
 		}
 		return false
-	case s.loses(e.Mark) && s.silo != nil:
+	case s.reportsExpiry(e.Mark) && s.silo != nil:
 		s.silo.Logger().Error("events have expired before a subscription got them: raise MaxAge or MaxBytes, or use OnExpired",
 			slog.String("topic", s.String()), slog.String("function", s.function), slog.Uint64("up to", e.Position))
 	}
 	return true
 }
 
-// bring tries an event until it has succeeded or is a dead letter. It returns false if the subscription is over before.
-func (s *subscriber[E]) bring(e wire.Event, f func(context.Context) error) bool {
+// tryUntilDone tries an event until it has succeeded or is a dead letter. It returns false if the subscription is over before.
+func (s *subscriber[E]) tryUntilDone(e wire.Event, f func(context.Context) error) bool {
 	for at := e.Position; !s.tries.skips(at); {
 		before := s.tries.of(at)
 		if rest := before.rest(); rest > 0 && before.count < mostTries {
@@ -202,8 +208,9 @@ func (s *subscriber[E]) bring(e wire.Event, f func(context.Context) error) bool 
 	return true
 }
 
+// giveUp stores the dead letter of an event. It returns false if the subscription has ended before the letter was stored.
 func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
-	if s.silo == nil || e.Mark != 0 { // there is no place for a letter, or nothing to keep
+	if s.silo == nil || e.Mark != 0 { // nothing can store a letter, or the event came without its data
 		s.report(cause)
 		return true
 	}
@@ -212,11 +219,11 @@ func (s *subscriber[E]) giveUp(e wire.Event, tries int, cause error) bool {
 		again.Data, again.Large = nil, true
 	}
 	letter, name := again.Letter(s.grain), s.ref.GrainID().Kind()
-	once, cancel := context.WithTimeout(s.silo.Life(), noteWithin) // it outlasts the activation, which each failure may end
+	once, cancel := context.WithTimeout(s.silo.Life(), noteWithin) // the first try outlasts the activation, which the failure may have ended
 	defer cancel()
 	deleted := func() bool { return e.Position <= s.deleted.Load() }
-	return keep(once, s.silo, letter, name, e, tries, cause, deleted, func(error) { cancel() }) ||
-		keep(s.life, s.silo, letter, name, e, tries, cause, deleted, s.report)
+	return storeDeadLetter(once, s.silo, letter, name, e, tries, cause, deleted, func(error) { cancel() }) ||
+		storeDeadLetter(s.life, s.silo, letter, name, e, tries, cause, deleted, s.report)
 }
 
 // again is the retry of a dead letter.

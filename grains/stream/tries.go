@@ -20,11 +20,12 @@ const (
 	noteFrom = 8
 )
 
-// tries counts the failed tries of the events of one call of Subscribe. One goroutine uses it.
+// tries counts the failed tries of the events of one call of Subscribe. Only the subscription's goroutine uses it.
 //
-// A record in the ledger keeps the counts for the next activation. It is emptied when the events are past, but its key stays.
-// So it is written only for an event that fails for long, or that still fails when the subscription ends. The next activation
-// may read it before that write. Its try is then one more, and does not count.
+// A record in the ledger keeps the counts for the next activation. Otherwise an event whose failure ends the activation
+// would never become a dead letter. The record is emptied when its events are past, but its key stays in the ledger. So it
+// is written only for an event that has failed noteFrom times, or that still fails when the subscription ends. The next
+// activation may read the record before that write. It then makes one more try, which does not count.
 type tries struct {
 	silo  wire.EventService // nil if the grain's silo has no streams
 	grain wire.ID
@@ -41,7 +42,8 @@ type failures struct {
 	last  time.Time
 }
 
-// rest is what remains of the pause after the last failure. The clock of another silo may have told that time.
+// rest is what remains of the pause after the last failure. It is at most the whole pause, because f.last may come from the
+// clock of another silo.
 func (f failures) rest() time.Duration {
 	if f.count == 0 {
 		return 0
@@ -50,6 +52,7 @@ func (f failures) rest() time.Duration {
 	return min(time.Until(f.last.Add(whole)), whole)
 }
 
+// triesOf returns the counter for a grain's subscription to a topic with a function. A hash of the three names its record.
 func triesOf(silo wire.EventService, grain, topic wire.ID, function string) tries {
 	h := fnv.New128a() // the keys together may be too long for an ID
 	for _, text := range []string{grain.Kind(), grain.Key(), topic.Kind(), topic.Key(), function} {
@@ -67,8 +70,9 @@ func (t *tries) of(at uint64) failures {
 	return t.failed[at]
 }
 
-// skips says whether an event is a dead letter that the grain could not get past: the failure has ended its activation, or no
-// later event has come. A subscription that has had earlier events may have gone back on purpose, so it gets one more try.
+// skips says whether an event is skipped because it is a dead letter already. The grain may have stored no position past it:
+// the failure has ended its activation, or no later event has come. If this subscription has passed earlier events, the
+// grain may have gone back on purpose, so the event gets one more try.
 func (t *tries) skips(at uint64) bool {
 	n := t.of(at).count
 	return n > mostTries || n == mostTries && t.passed == 0
@@ -105,7 +109,8 @@ func (t *tries) save() {
 	}
 }
 
-// ask asks the ledger. It outlasts the activation, which a failure may have ended.
+// ask calls do, which uses the ledger, and only logs an error. Its context outlasts the activation, which a failure may have
+// ended.
 func (t *tries) ask(do func(context.Context) error) {
 	if t.silo == nil {
 		return

@@ -33,6 +33,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The store is a pebble database with one record for each field: 16 bytes of version, and the value. Save checks the owner's
+// fencing token and the version under mu, and joins a batch (batch.go). Load first waits for the batches that have earlier
+// saves of its fields. Fencing tokens are kept only in memory, since only one process can have the directory open.
+
 // ErrNotAlone is the error of a silo that is not the only one of its cluster.
 var ErrNotAlone = errors.New("package local keeps states for a cluster of one silo. Keep them in the ledger, in NATS or in PostgreSQL: leave Config.States empty, or use natskv.New or postgres.New")
 
@@ -41,11 +45,11 @@ const format = pebble.FormatValueSeparation
 
 // Store is a directory with states. It implements [state.Lister] and [state.Pinger].
 type Store struct {
-	dir   string
-	db    any // see dbOf
-	disk  *disk.Watched
-	files *pebblefs.FS // on disk
-	run   [8]byte      // differs in each run, so that versions do
+	dir         string
+	db          any // see dbOf
+	disk        *disk.Watched
+	files       *pebblefs.FS // on disk
+	incarnation [8]byte      // random for each Open. It begins each version, so that no version repeats
 
 	stalled context.Context // ends when nobody waits for the disk any more
 	stall   context.CancelCauseFunc
@@ -55,9 +59,9 @@ type Store struct {
 	mu       sync.Mutex
 	closed   bool
 	versions uint64
-	owners   map[slot]uint64
+	owners   map[slot]uint64  // the greatest fencing token that has loaded there
 	recent   map[field]*saved // what was saved lately, and all that is on its way to the disk
-	waiting  []*group
+	waiting  []*saveBatch
 	writing  bool
 }
 
@@ -67,7 +71,7 @@ const mostRecent = 64 << 10
 // saved is the last save of a field.
 type saved struct {
 	version string
-	in      *group
+	in      *saveBatch
 }
 
 type field struct {
@@ -101,7 +105,7 @@ func open(on disk.FS, dir string) (_ *Store, err error) {
 		return nil, fmt.Errorf("local: open %s: %w. Keep the directory. If no other process has it open and its disk works, restore a copy of it", dir, pebblefs.Explain(err))
 	}
 	s.stalled, s.stall = context.WithCancelCause(context.Background())
-	_, _ = rand.Read(s.run[:]) // it never fails
+	_, _ = rand.Read(s.incarnation[:]) // it never fails
 	return s, nil
 }
 
@@ -279,8 +283,8 @@ func (s *Store) Load(_ context.Context, by state.Owner, fields []state.Field) ([
 	return all, nil
 }
 
-// own makes a slot the owner's, and returns the groups that have the last saves of the fields.
-func (s *Store) own(by state.Owner, fields []state.Field) (before []*group, err error) {
+// own records the owner's fencing token for its slot, and returns the batches that have the last saves of the fields.
+func (s *Store) own(by state.Owner, fields []state.Field) (before []*saveBatch, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := slot{by.Grain.Kind(), by.Slot}
@@ -305,7 +309,7 @@ func (s *Store) Save(_ context.Context, by state.Owner, f state.Field, r state.R
 		return "", err
 	}
 	defer s.users.Done()
-	made, err := s.enter(by, f, r)
+	made, err := s.enqueue(by, f, r)
 	if err == nil {
 		err = s.wait(made.in)
 	}
@@ -327,8 +331,8 @@ func (s *Store) forget(name field, written saved) {
 	}
 }
 
-// enter checks a save, and adds it to the group that is written next.
-func (s *Store) enter(by state.Owner, f state.Field, r state.Record) (made saved, err error) {
+// enqueue checks a save, and adds it to the batch that is written next.
+func (s *Store) enqueue(by state.Owner, f state.Field, r state.Record) (made saved, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if by.Token < s.owners[slot{by.Grain.Kind(), by.Slot}] {
@@ -346,9 +350,9 @@ func (s *Store) enter(by state.Owner, f state.Field, r state.Record) (made saved
 	if last.version != r.Version {
 		return made, state.ErrChanged
 	}
-	if made.in = s.group(); r.Value != nil {
+	if made.in = s.openBatch(); r.Value != nil {
 		s.versions++
-		made.version = string(binary.BigEndian.AppendUint64(append(make([]byte, 0, versionSize), s.run[:]...), s.versions))
+		made.version = string(binary.BigEndian.AppendUint64(append(make([]byte, 0, versionSize), s.incarnation[:]...), s.versions))
 	}
 	if err := made.in.add(key(make([]byte, 0, 128), by, f), made.version, r.Value); err != nil {
 		return made, fmt.Errorf("local: %w", err)

@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is the provider that silos call. It opens the bucket at the first use, and again after its connection has closed
+// for good. It checks that a grain's name fits a NATS subject, and passes each operation to the provider of that connection
+// (natskv.go, list.go).
+
 // Config says where the states are.
 type Config struct {
 	// Bucket makes a connection, and returns the bucket. Nothing else should write there. The provider calls it at its first use,
@@ -35,7 +39,7 @@ func New(kv jetstream.KeyValue) state.Provider {
 	return Open(Config{Bucket: func(context.Context) (jetstream.KeyValue, error) { return kv, nil }})
 }
 
-// bucket is the provider of the connection that is open now.
+// bucket is the state.Provider that Open returns. It holds the provider of the connection that is open now.
 type bucket struct {
 	Config
 	opening chan struct{} // one: held while Bucket runs
@@ -76,7 +80,8 @@ func (b *bucket) provider(ctx context.Context) (*provider, error) {
 	return p, nil
 }
 
-// useAgain is use for what may be done twice. It does not fail because of a connection that had closed before.
+// useAgain is use for operations that may be repeated. If the connection turns out to be closed, it tries once more on a new
+// one.
 func (b *bucket) useAgain(ctx context.Context, do func(*provider) error) error {
 	if err := b.use(ctx, do); !errors.Is(err, nats.ErrConnectionClosed) {
 		return err
@@ -139,8 +144,9 @@ const (
 	lineOverhead = 256
 )
 
-// fits says why a grain cannot be stored. Its name is a part of a subject, and a server closes the connection that sends too
-// long a line. A grain that has records fits, whatever the limit is taken to be.
+// fits returns an error if a grain's name is too long to be stored. The name is a part of a subject, and a server closes a
+// connection that sends too long a line. line is only the configured limit, so a grain that has records already is accepted
+// in any case.
 func (p provider) fits(ctx context.Context, grain wire.ID, line int) error {
 	room := (line-lineOverhead-2*len(p.kv.Bucket()))/4*3 - len(grain.Kind())
 	if len(grain.Key()) <= room {

@@ -14,14 +14,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file lists the fields of a kind for state.Lister, while grains go on saving. Silos list to finish migrations and
+// moves, so no stored field may be missed.
+
 // listMark ends the key that a list of a kind writes. It is no record of a grain.
 const listMark = ".list"
 
 var errListEnded = errors.New("the server has ended a list")
 
-// list reads the bucket in the order of its revisions. A record that is written meanwhile moves to the end, so the bucket's
-// own lists miss some. This one reads the kind up to a mark, and then all that follows. It writes further marks, until it has
-// got from one to the next without a gap. When the last was written, each record had a revision that it has read.
+// list calls each for the records of a kind, in the order of their revisions. A record that is written meanwhile moves to
+// the bucket's end and leaves a gap, so the bucket's own listing misses some. list therefore writes a mark, reads the kind
+// up to that mark, and then reads all keys that follow. It writes further marks until it has read from one mark to the next
+// without a gap. It has then seen each record that existed when the last mark was written.
 func (p provider) list(ctx context.Context, kind string, each func(state.Entry) bool) error {
 	goOn := func(e jetstream.KeyValueEntry) bool {
 		entry, ok := entryOf(kind, e.Key())
@@ -107,7 +111,7 @@ func stop(w jetstream.KeyWatcher) {
 	}()
 }
 
-// entryOf reads what key has made.
+// entryOf parses a key that the function key has made. ok is false for other kinds, and for keys of slots and marks.
 func entryOf(kind, key string) (_ state.Entry, ok bool) {
 	parts := strings.Split(key, ".")
 	if len(parts) != 3 || parts[0] != part(kind) {

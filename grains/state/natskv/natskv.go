@@ -1,27 +1,3 @@
-// Package natskv keeps the states of grains in a key-value bucket of NATS JetStream.
-//
-//	states := natskv.Open(natskv.Config{Bucket: func(ctx context.Context) (jetstream.KeyValue, error) {
-//		conn, err := nats.Connect("nats://10.0.0.5:4222")
-//		…
-//		js, err := jetstream.New(conn)
-//		…
-//		return js.CreateOrUpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "grains", Replicas: 3, LimitMarkerTTL: time.Minute})
-//	}})
-//	s, err := silo.Start(ctx, silo.Config{States: states, …})
-//
-// With LimitMarkerTTL, which requires NATS 2.11, the key of a field without a value leaves the bucket after that time. A load of
-// such a field then costs three writes. Without it the key stays. Restart the silos after you have set it. In any bucket a first save
-// also reads and writes a record of its slot.
-//
-// The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
-// fails with grains.ErrTooLarge, unless the bucket has it already.
-//
-// Loads and saves wait while the bucket has no leader, and send again what gets no answer: until their context ends, or for 30
-// seconds if it has no deadline.
-//
-// A save is as durable as the server makes it. By default NATS acknowledges before its disk has the message: set
-// sync_interval to always in the jetstream section of its configuration. Its max_payload must be larger than
-// silo.Config.MaxMessage; its default is a mebibyte, as that of MaxMessage is.
 package natskv
 
 import (
@@ -40,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/state"
 )
+
+// This file loads and saves. Each field is one key of the bucket, and each write is a compare-and-swap on the key's
+// revision. That also fences: see record. A read may come from a replica that is behind, and a write may lose its answer. So
+// both load and save loop until a write succeeds, or what they read explains why it cannot. slots.go removes records that
+// have no value.
 
 // provider keeps states in a bucket, over one connection.
 type provider struct {
@@ -84,8 +65,8 @@ func decode(b []byte) (r record, err error) {
 	return r, nil
 }
 
-// fenced is the error of an owner whose token is less than a record's. That is the next owner's, or one of another cluster,
-// which cannot be told from each other.
+// fenced is the error of an owner whose token is less than a record's. The record's token may be that of the grain's next
+// owner, or come from another cluster that has used the bucket. The provider cannot tell which.
 func fenced(r record, by state.Owner) error {
 	return fmt.Errorf("natskv: the record of %s has token %d, this owner has %d: if this goes on, another cluster has used the bucket: "+
 		"give this one an empty bucket, or found it from a backup of the other (siloctl restore): %w", by.Grain, r.token, by.Token, state.ErrFenced)
@@ -119,12 +100,12 @@ func (p provider) get(q *requests, key string) (r record, revision uint64, err e
 // at most one has an effect.
 func (p provider) put(q *requests, key string, r record, revision uint64) (next uint64, ok bool, err error) {
 	err = q.send(func(ctx context.Context) (err error) {
-		if revision == 0 { // an operator may have deleted the key, which leaves a marker with a revision
+		if revision == 0 { // an administrator may have deleted the key, which leaves a marker with a revision
 			next, err = p.kv.Create(ctx, key, r.encode())
 		} else {
 			next, err = p.kv.Update(ctx, key, r.encode(), revision)
 		}
-		q.unsure = q.unsure || passes(err) && !unheard(err)
+		q.unsure = q.unsure || isTransient(err) && !undelivered(err)
 		return err
 	})
 	if hasOtherRevision(err) {
@@ -185,7 +166,9 @@ const staleReads = 20
 
 var errOverwritten = errors.New("natskv: a save got no answer, and somebody else has changed the record since")
 
-// save is state.Provider.Save.
+// save is state.Provider.Save. It writes at the revision in r.Version. For a first save, and after a refused write, it reads
+// the record to find out what to do: the owner may be fenced, its own write may have succeeded without an answer, or
+// somebody else may have changed the record.
 func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	at, known := key(by, f), uint64(0)
 	if r.Version != "" {
@@ -246,7 +229,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 	}
 }
 
-// version names a revision, and whose it is.
+// version makes a state.Record's Version from a revision and the owner's token.
 func version(revision uint64, by state.Owner) string {
 	return fmt.Sprintf("%d.%d", revision, by.Token)
 }

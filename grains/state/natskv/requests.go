@@ -10,6 +10,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+// This file repeats single requests to the bucket while it has no leader or does not answer. The requests of one load or
+// save share a deadline, and a timeout that grows.
+
 const (
 	// answerWithin is how long a request waits for its answer at first. A server that has died says nothing. Each request that
 	// is not answered adds half of that, so a slow server gets through too.
@@ -18,7 +21,8 @@ const (
 	longest = 30 * time.Second
 )
 
-// requests are those of one operation.
+// requests is what the requests of one operation share. A function that takes it by value keeps its own writes out of the
+// caller's unsure.
 type requests struct {
 	ctx    context.Context
 	wait   time.Duration
@@ -42,7 +46,7 @@ func (q *requests) send(request func(context.Context) error) error {
 		if ctx.Err() != nil {
 			q.wait += answerWithin / 2
 		}
-		if cancel(); !passes(err) {
+		if cancel(); !isTransient(err) {
 			return err
 		}
 		if cause == nil || q.ctx.Err() == nil { // that the time is over says less than the error before
@@ -61,15 +65,15 @@ const (
 	codeOffline     jetstream.ErrorCode = 10118
 )
 
-// passes says whether a request may succeed when the bucket has a leader again.
-func passes(err error) bool {
+// isTransient says whether a request may succeed when the bucket has a leader again.
+func isTransient(err error) bool {
 	if api, ok := errors.AsType[*jetstream.APIError](err); ok {
 		return api.ErrorCode == codeUnavailable || api.ErrorCode == codeNotLeader || api.ErrorCode == codeOffline
 	}
-	return unheard(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout) || errors.Is(err, nats.ErrDisconnected)
+	return undelivered(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout) || errors.Is(err, nats.ErrDisconnected)
 }
 
-// unheard says that no server has got a request.
-func unheard(err error) bool {
+// undelivered says that no server has got a request.
+func undelivered(err error) bool {
 	return errors.Is(err, nats.ErrNoResponders) || errors.Is(err, jetstream.ErrNoStreamResponse) || errors.Is(err, nats.ErrReconnectBufExceeded)
 }

@@ -14,13 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// In a bucket whose markers expire, a record without a value is purged. Its token goes to a record of its slot first. A first
-// save then takes three steps: it makes an empty record, checks the slot, and replaces that revision. So a later owner has
-// changed the revision, or the save finds its token. No request with a value expects a missing key, which could come back.
+// This file fences fields that have no record. In a bucket whose markers expire, a record without a value is purged, so that
+// no key of the grain stays. Its fencing token first goes to a record of the grain's slot. A first save then takes three
+// steps: it makes an empty record, checks the slot's token, and replaces the empty record by its revision. So either a later
+// owner has changed that revision, or the save finds that owner's token in the slot. No write with a value expects a missing
+// key, because a key can become missing again while such a write is on its way.
 //
-// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has loaded
-// as their owner, but also new segments of their journals. So a slot keeps all records once a load has found one of that release.
-// A mark for each grain would not do: a replica that is behind could hide it.
+// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has
+// loaded as their owner, but also new segments of their journals. So a slot keeps all its records once a load has found one
+// of that release. A flag for each grain would not do: a replica that is behind could hide it.
 
 // markerTTL returns how long the marker of a purged key stays, and 0 if that is for ever. It asks once for each connection.
 func (p provider) markerTTL(q *requests) (time.Duration, error) {
@@ -38,7 +40,9 @@ func (p provider) markerTTL(q *requests) (time.Duration, error) {
 	return *p.markers.Load(), nil
 }
 
-// raise returns the record of a slot at a revision after one. It has at least the token of least, and a value if that has one.
+// raise makes sure that the record of the owner's slot has at least the token of least, a value if least has one, and a
+// revision greater than after. It writes the record unless that is so already, and returns it. The bound on the revision
+// rules out an older record from a replica that is behind.
 func (p provider) raise(q requests, by state.Owner, least record, after uint64) (record, error) {
 	at := part(by.Grain.Kind()) + ".slot" + strconv.Itoa(by.Slot)
 	for tries := 0; ; tries++ {
@@ -62,14 +66,14 @@ func (p provider) raise(q requests, by state.Owner, least record, after uint64) 
 	}
 }
 
-// keep ends the purges in a slot.
+// keep gives the slot's record a value, which ends the purges in that slot for good.
 func (p provider) keep(q requests, by state.Owner) error {
 	_, err := p.raise(q, by, record{value: []byte("keeps")}, 0)
 	return err
 }
 
-// claim returns when the record of a slot has had the owner's token at a revision after one, or fails with state.ErrFenced.
-// In both cases it says whether the slot keeps its records.
+// claim raises the slot's token to the owner's, at a revision greater than after. It fails with state.ErrFenced if the slot
+// has a greater token. In both cases it says whether the slot keeps its empty records.
 func (p provider) claim(q requests, by state.Owner, after uint64) (keeps bool, _ error) {
 	r, err := p.raise(q, by, record{token: by.Token}, after)
 	if err == nil && r.token > by.Token {

@@ -8,9 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// An entry of an index may have about 2,700 bytes after compression. The row of a key that does not fit has the key's
-// hash instead, under a kind of its own. One more row there, of the field -1, has the key as its value. Every key that
-// fits stays as it is, because earlier releases look for it there. They refuse the others.
+// This file stores keys that are too long for the table's index, whose entries may have about 2,700 bytes after compression.
+// The row of such a key has the key's hash instead, and its kind ends with longSuffix. One more row there, of the field -1,
+// has the key as its value, for List. Every key that fits stays as it is, because earlier releases look for it there. Those
+// releases refuse longer keys.
 
 const (
 	// shortName is how many bytes of kind and key fit without compression, with room to spare.
@@ -29,9 +30,9 @@ FROM martinelli_state s WHERE kind = $1 AND (key, field) > ($2, $3) AND field >=
 
 func (a address) isHashed() bool { return bytes.HasSuffix(a.kind, []byte(longSuffix)) }
 
-// place returns the kind and the key of a field's row. For a long key it asks the server, and makes the row if there is
+// locate returns the kind and the key of a field's row. For a long key it asks the server, and makes the row if there is
 // none. A row stays where it is, even if the server compresses in another way later.
-func (p provider) place(ctx context.Context, kind, key []byte, field int64) (_, _ []byte, err error) {
+func (p provider) locate(ctx context.Context, kind, key []byte, field int64) (_, _ []byte, err error) {
 	if len(kind)+len(key) <= shortName {
 		return kind, key, nil
 	}

@@ -1,21 +1,3 @@
-// Package postgres keeps the states of grains in a table of PostgreSQL. It is a module of its own: a program that does not
-// use it compiles no client of PostgreSQL.
-//
-//	pool, err := pgxpool.New(ctx, "postgres://shop@db/shop")
-//	states, err := postgres.New(ctx, pool)
-//	s, err := silo.Start(ctx, silo.Config{States: states, …})
-//
-// A save is as durable as the server makes a commit: leave synchronous_commit on. The pool bounds how many saves are under
-// way at a time. The database may have any default isolation.
-//
-// PgBouncer may pool the transactions. If that loses prepared statements, the provider goes on without them. PgBouncer
-// refuses a search_path in the URL, so set that with ALTER ROLE.
-//
-// If a stricter isolation fails a transaction, the provider repeats it at READ COMMITTED, and keeps that level. The pool
-// replaces its connections by itself.
-//
-// Keys may have any length that the silos take. Above 2,000 bytes, each load and save of a field takes one more round
-// trip. A key that does not fit PostgreSQL's index, about 2,700 bytes after compression, is stored under its hash.
 package postgres
 
 import (
@@ -34,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+// This file sets up the table, and loads, saves and lists. Each field of a grain is one row, with a value, a version and its
+// owner's fencing token. Load raises that token, and Save updates the row only if token and version still fit. Each sends
+// its statements as one batch, in one transaction. If a Save changes no row, a second batch finds out why. The statements
+// for fields without a row are in slots.go.
 
 // Schema makes the table and the sequence. [New] runs it if its role may create tables. Otherwise run it as a role that
 // may, and then, for the role shop:
@@ -139,14 +126,15 @@ func create(ctx context.Context, tx pgx.Tx) error {
 
 type provider struct {
 	pool    *pgxpool.Pool
-	deletes bool         // the role may
+	deletes bool         // the role may DELETE
 	strict  *atomic.Bool // the database's default isolation has failed a transaction
 	pooled  *atomic.Bool // a prepared statement was lost, or was there already
-	// epoch grows with each save that fails, because that may still arrive. It is the fraction of the tokens in the table. So the
-	// next load fences such a save as it would an earlier owner.
+	// epoch grows with each save that fails, because the request of that save may still reach the server. The table has the
+	// epoch as the fraction of a token. So the next load fences such a save as it would fence an earlier owner.
 	epoch *atomic.Int64
-	// fresh is set for one call that relies on a missing row. Its statements must see what has committed while they waited for
-	// the slot. A higher isolation hides that without a failure.
+	// fresh is set, on the provider's copy, for one call that relies on a missing row. It forces READ COMMITTED: the
+	// statements must see what has committed while they waited for the slot's row. A higher isolation would hide that
+	// without a failure.
 	fresh bool
 }
 
@@ -161,7 +149,8 @@ func (p provider) reach(epoch int64) {
 }
 
 // transact runs statements as one transaction, in one round trip. The tokens order the owners of a row, so an isolation
-// above READ COMMITTED adds nothing but failures. After the first of those it names the level, which costs two statements.
+// above READ COMMITTED adds nothing but serialization failures. After the first such failure, transact sets READ COMMITTED
+// in each transaction, which costs two statements.
 func (p provider) transact(ctx context.Context, queue func(*pgx.Batch)) error {
 	var b pgx.Batch
 	strict := p.fresh || p.strict.Load()
@@ -205,7 +194,7 @@ func scan(found *bool, into ...any) func(pgx.Row) error {
 	}
 }
 
-// stored is what the statement read returns.
+// stored is the result of the SQL statement read. fenced says that the row has a later owner's token.
 type stored struct {
 	found, fenced  bool
 	epoch, version int64
@@ -229,7 +218,7 @@ func (a address) with(more ...any) []any {
 }
 
 func (p provider) at(ctx context.Context, by state.Owner, f state.Field, token string) (address, error) {
-	kind, key, err := p.place(ctx, []byte(by.Grain.Kind()), []byte(by.Grain.Key()), int64(f.Number))
+	kind, key, err := p.locate(ctx, []byte(by.Grain.Kind()), []byte(by.Grain.Key()), int64(f.Number))
 	return address{kind, key, int64(f.Number), token}, err
 }
 
@@ -241,9 +230,9 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 	by.Forget = by.Forget && p.deletes
 	p.fresh = by.Forget
 	slot, claimed := slotAt(by.Grain.Kind(), by.Slot, token(by.Token, p.epoch.Load())), stored{}
-	places, rows := make([]address, len(fields)), make([]stored, len(fields))
+	addresses, rows := make([]address, len(fields)), make([]stored, len(fields))
 	for i, f := range fields {
-		if places[i], err = p.at(ctx, by, f, slot.token); err != nil {
+		if addresses[i], err = p.at(ctx, by, f, slot.token); err != nil {
 			return nil, err
 		}
 	}
@@ -251,10 +240,10 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 		if by.Forget {
 			claimSlot(b, by, slot)
 		}
-		for _, at := range places {
+		for _, at := range addresses {
 			b.Queue(keep, at.kind, at.key, at.field)
 		}
-		for _, at := range places {
+		for _, at := range addresses {
 			if by.Forget {
 				b.Queue(makeKept, at.with()...)
 				b.Queue(raise, at.with()...)
@@ -263,7 +252,7 @@ func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field
 				b.Queue(own, at.with()...)
 			}
 		}
-		for i, at := range places { // after all rows are the owner's: nobody changes them any more
+		for i, at := range addresses { // after all rows are the owner's: nobody changes them any more
 			rows[i].read(b, at)
 		}
 		if by.Forget { // last, because a later owner may have removed a row

@@ -11,23 +11,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state"
 )
 
-// A field without a value needs no row, because one row of its slot fences the first saves there. An owner raises the slot's
-// token before it relies on a missing row. A first save shares the lock of that row until it commits. So the owner finds the
-// value, or the save finds the token. Each transaction takes the row of the slot first.
+// This file fences fields that have no row, so that a cleared field leaves nothing in the table. One row for each slot of a
+// kind has the fencing token instead. An owner raises that token before it relies on a missing row. A first save holds a
+// shared lock on the slot's row until it commits. So either the new owner finds the value, or the save finds the new token.
+// Each transaction takes the slot's row first.
 //
-// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has loaded
-// as their owner, but also new segments of their journals. So such a grain keeps the rows of all its fields.
+// The release 2d1121a checks no slot, and a suspended process of it may wake at any time. It saves only grains that it has
+// loaded as their owner, but also new segments of their journals. So a grain of which that release has written a row keeps
+// the rows of all its fields.
 
 const (
 	// slotSuffix follows the kind in the row of a slot, whose key is its number.
 	slotSuffix = "\x00slot"
 
-	// claim is own, but takes no lock where the row is the owner's already.
+	// claim is like the statement own in postgres.go, but takes no lock if the row is the owner's already.
 	claim = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
 WHERE NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token >= $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
-	// raise is own, but makes no row.
+	// raise is like own, but makes no row.
 	raise = `
 UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND field = $3 AND token < $4::numeric`
 	// holdsSlot is a condition. $5 and $6 name the slot.
@@ -60,7 +62,8 @@ func slotAt(kind string, slot int, token string) address {
 	return address{[]byte(kind + slotSuffix), []byte(strconv.Itoa(slot)), 0, token}
 }
 
-// claimSlot makes sure that a slot has a row. It becomes the owner's if that leaves no empty rows.
+// claimSlot queues the statements that make sure that a slot has a row. Only with Forget do they raise its token to the
+// owner's.
 func claimSlot(b *pgx.Batch, by state.Owner, slot address) {
 	if !by.Forget {
 		slot.token = "0"
@@ -78,7 +81,8 @@ func forgetEmpty(b *pgx.Batch, at, slot address) {
 	}
 }
 
-// Fence implements state.Fencer. A slot without a row has had no load that left nothing to list.
+// Fence implements state.Fencer. It only raises rows that exist. In a slot without a row, each load has left rows of its
+// fields, which List yields.
 func (p provider) Fence(ctx context.Context, kind string, tokens map[int]uint64) error {
 	const atOnce = 256 // first saves in these slots wait for the transaction
 	for slots := range slices.Chunk(slices.Sorted(maps.Keys(tokens)), atOnce) {

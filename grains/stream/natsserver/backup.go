@@ -18,9 +18,11 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// A backup has the states and the events as they were while the ledger was held. NATS has no such snapshot: its own leaves
-// out the keys that are written while it is taken. So the states are copied to a file before, and their last changes are
-// added while the ledger is held. Of the events only the last positions are noted then.
+// This file adds the states and events to a backup of the cluster. The silo that takes the backup holds the ledger for a
+// moment, which pauses its changes. The backup must have states and events as of that moment. A snapshot of NATS will not
+// do: it leaves out the keys that are written while it is taken. So there are three steps. Prepare copies the states to a
+// spool file. capture, while the ledger is held, adds their last changes and notes where each stream of events ends. write
+// then sends the spool file, and the events up to those ends. copier.go copies messages, and restore.go has the format.
 
 const (
 	bucketStream = "KV_" + bucketName
@@ -28,11 +30,11 @@ const (
 	spoolPattern = "backup-*"
 )
 
-// heading is the entry before the messages of a stream. Its sequence is 0.
+// heading precedes the messages of a stream in a backup, as the JSON in an entry whose sequence is 0.
 type heading struct {
 	Config server.StreamConfig `json:"config"`
 	First  uint64              `json:"first"`
-	Last   uint64              `json:"last"` // of a bucket, messages may go beyond it
+	Last   uint64              `json:"last"` // the messages of the bucket may go beyond it
 }
 
 func headingOf(info *server.StreamInfo) heading {
@@ -49,8 +51,8 @@ type backup struct {
 	mu       sync.Mutex // of the following
 	spool    *os.File   // the beginning of the backup
 	buffered *bufio.Writer
-	states   *tap      // nil while there is no bucket
-	began    time.Time // the copy of the states
+	states   *copier   // nil while there is no bucket
+	began    time.Time // when the copy of the states began
 }
 
 // Prepare is for silos, which call it before they hold the ledger for a backup. They call capture while they do, and write
@@ -62,7 +64,7 @@ func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (writ
 		return nil, err
 	}
 	b := &backup{logger: s.at.Logger}
-	if b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(lookEvery))...); err != nil {
+	if b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...); err != nil {
 		return nil, err
 	}
 	b.mu.Lock()
@@ -124,8 +126,9 @@ func (b *backup) info(ctx context.Context, name string) (*server.StreamInfo, err
 	return said.StreamInfo, nil
 }
 
-// copyStates brings the copy of the bucket to one moment. A record that is written moves to the bucket's end. So it reads on
-// until it has got from one end to the next without a gap. It has then read what each key had when it asked for the last.
+// copyStates extends the copy of the bucket until it shows one moment. A record that is written moves to the bucket's end,
+// and leaves a gap at its old sequence. So copyStates asks for the last sequence, copies up to it, and repeats that until a
+// round has met no gap. The copy then has what each key had when that round asked.
 func (b *backup) copyStates(ctx context.Context) error {
 	for gap := true; gap; {
 		info, err := b.info(ctx, bucketStream)
@@ -148,7 +151,8 @@ func (b *backup) copyStates(ctx context.Context) error {
 	return nil
 }
 
-// capture ends the copy of the states, and then notes where the streams end. So no state names a later position.
+// capture completes the copy of the states, and then notes where the streams end. In this order, no state in the backup
+// names a position that the backup lacks.
 func (b *backup) capture(ctx context.Context) (all []heading, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -204,10 +208,10 @@ func (b *backup) write(ctx context.Context, streams []heading, to io.Writer) err
 }
 
 // begin writes the heading of a stream, and returns what copies its messages.
-func (b *backup) begin(to io.Writer, h heading) (*tap, error) {
+func (b *backup) begin(to io.Writer, h heading) (*copier, error) {
 	data, err := json.Marshal(h)
 	if err != nil {
 		return nil, err
 	}
-	return &tap{backup: b, stream: h.Config.Name, to: to, at: h.First - 1}, entry{data: data}.write(to)
+	return &copier{backup: b, stream: h.Config.Name, to: to, at: h.First - 1}, entry{data: data}.write(to)
 }

@@ -76,3 +76,26 @@
 //
 // Copy the directory of a running or crashed silo with its hard links, or the copy is twice as large.
 package natsserver
+
+// For maintainers
+//
+// A silo calls Server.Open, and gets a node (natsserver.go). The node's goroutine reads from the ledger which servers should
+// run, and starts or stops this silo's server (servers.go). On the silo whose server leads the others, the same goroutine
+// removes servers and places copies (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to
+// package natsstream, and states to package natskv (states.go), both over connections inside the process.
+//
+// Terms
+//
+//   - server: the embedded NATS server of one silo. Its name is the silo's store id.
+//   - store: that id. It names the silo's data directory, and stays when the silo restarts.
+//   - members: the addresses of the cluster's silos by store id, including silos that are down.
+//   - away, gone: a silo that is down is away. One that was removed from the cluster is gone.
+//   - server set: the servers that store events and vote. The silos agree on it in the ledger.
+//   - the leader of the servers: JetStream's meta leader. Each stream also has a Raft group and a leader of its own.
+//   - epoch: a generation of the servers' directories. A server that runs alone and a NATS cluster use different ones, so
+//     the events move to a new epoch when the set grows from one server or shrinks to one (move.go).
+//   - spare: a server outside the set. It runs without JetStream, and passes its silo's requests on.
+//   - copy: a replica of a stream on one server.
+//   - route: a connection between two servers.
+//   - bucket: the key-value bucket with the states of grains. NATS keeps it as a stream.
+//   - 811117a: an earlier release.

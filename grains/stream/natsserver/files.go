@@ -18,12 +18,13 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// NATS takes a file of messages that is missing for messages that were deleted. So the silo keeps a list of the files beside
-// the server's directory, and the next start looks for them.
+// This file notices lost files of streams. NATS itself takes a missing file of messages for deleted messages. So while a
+// server runs, trackFiles keeps a list of its files in DIR.files, beside the server's directory DIR. Before the next start,
+// checkFiles looks for each listed file.
 //
-// NATS removes files too, and a crash may come before the list says so. Therefore each listed file has a second name while
-// the server runs: a hard link. A file that has lost its first name is put back, and NATS drops again what it does not need.
-// A file that has lost both was not removed by NATS.
+// NATS removes files too, and a crash may come before the list says so. Therefore each listed file has a hard link in
+// DIR.links while the server runs. If only the link is left, the file is put back, and NATS drops again what it does not
+// need. If both are gone, NATS has not removed the file, and the server does not start.
 
 const (
 	streamDirs = "jetstream/$G/streams/[^.]*" // a dot marks a stream that is being deleted
@@ -153,8 +154,8 @@ func linkFiles(dir string) (failed error) {
 	return errors.Join(failed, renewList(dir, names, links))
 }
 
-// renewList replaces the list, and removes all links but some. A list that cannot be written is removed: the old one would name
-// files that have expired, and their links would keep a full disk full.
+// renewList replaces the list, and removes the hard links that are not in links. If the list cannot be written, it is
+// removed: the old one would name files that have expired, and their links would keep a full disk full.
 func renewList(dir string, names []string, links map[string]bool) error {
 	failed := writeList(dir, names)
 	if failed != nil {
@@ -174,7 +175,7 @@ func renewList(dir string, names []string, links map[string]bool) error {
 	return errors.Join(failed, err)
 }
 
-// relink has a link lead to a file, also if NATS has put a new one in the place of the old.
+// relink makes link a hard link to file, also if NATS has replaced the file since the last call.
 func relink(file, link string) error {
 	is, err := os.Stat(file)
 	if err != nil {
@@ -189,8 +190,9 @@ func relink(file, link string) error {
 	return os.Rename(link+".new", link)
 }
 
-// checkFiles returns an error if a file of the list is missing, and cannot be put back. Otherwise it removes the list. A
-// server that is not alone can fetch events from the others.
+// checkFiles runs before a server starts in dir. It puts back listed files that have only their links left, or sets them
+// aside. It returns an error if a listed file is lost, and otherwise removes the list and the links. alone says that no
+// other server can supply events.
 func (s *node) checkFiles(dir string, alone bool) error {
 	var listed, missing, unfit []string
 	if list, err := os.Stat(listOf(dir)); err == nil {
@@ -250,8 +252,9 @@ func (s *node) setAside(dir string, names []string) error {
 	return errors.Join(syncPath(aside, true), syncPath(filepath.Dir(dir), true))
 }
 
-// belongs says whether a listed file fits the files that its stream has. It does not if the stream has just left this server,
-// was emptied, or is being fetched anew. In a group the newest may not fit either: NATS cuts off the end of a copy that differs.
+// belongs says whether a listed file that is missing may be put back beside the files that its stream has now. It may not if
+// the stream has just left this server, was emptied, or is being fetched anew. With several servers the newest file may not
+// either: NATS cuts off the end of a copy that differs from the leader's.
 func belongs(dir, name string, listed []string, alone bool) bool {
 	all, err := os.ReadDir(filepath.Join(dir, path.Dir(name)))
 	if err != nil {
@@ -279,7 +282,8 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// writtenAfter says whether a server has used a directory after a time. One of an earlier release leaves the list as it is.
+// writtenAfter says whether a file in dir was changed after t. The list is then stale: a server of an earlier release has
+// used the directory, and has left the list as it was.
 func writtenAfter(dir string, t time.Time) (yes bool) {
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {

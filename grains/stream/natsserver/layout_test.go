@@ -19,7 +19,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 		for i := range r.IntN(10) {
 			z[fmt.Sprint(i)] = []string{"x", "y", "z"}[r.IntN(3)]
 		}
-		g := group{Servers: slices.Sorted(maps.Keys(z))}
+		g := serverSet{Servers: slices.Sorted(maps.Keys(z))}
 		l := layout{zones: z, whole: true}
 		for range 3 {
 			var p peers
@@ -43,7 +43,7 @@ func TestNoZoneKeepsAMajority(t *testing.T) {
 			}
 		}
 		require.True(t, g.complete(z, z), "seed %d", seed)
-		require.Empty(t, l.exposed(), "seed %d", seed)
+		require.Empty(t, l.zoneRisks(), "seed %d", seed)
 		for _, p := range l.streams {
 			require.Subset(t, g.Servers, p.all, "seed %d", seed)
 			require.ElementsMatch(t, []string{"x", "y", "z"}, []string{z[p.all[0]], z[p.all[1]], z[p.all[2]]}, "seed %d", seed)
@@ -55,7 +55,7 @@ func TestFewerThanThreeZones(t *testing.T) {
 	t.Parallel()
 	servers := []string{"a1", "a2", "a3", "b1", "none"}
 	l := layout{zones: zones{"a1": "a", "a2": "a", "a3": "a", "b1": "b"}, servers: servers, voters: peers{all: servers}}
-	require.Empty(t, group{Servers: servers}.surplus(l.zones, l.zones))
+	require.Empty(t, serverSet{Servers: servers}.surplus(l.zones, l.zones))
 	moves := func(copies ...string) []string {
 		from, to := l.better(peers{all: copies}, servers)
 		return []string{from, to}
@@ -63,7 +63,7 @@ func TestFewerThanThreeZones(t *testing.T) {
 	require.Equal(t, []string{"a1", "b1"}, moves("a1", "a2", "a3"))
 	require.Equal(t, []string{"", ""}, moves("a1", "a2", "b1"), "a silo without a zone may be in either")
 	require.Equal(t, []string{"", ""}, moves("none", "a2", "b1"))
-	all := l.exposed()
+	all := l.zoneRisks()
 	require.Len(t, all, 1)
 	require.Equal(t, "a: it has 3 of 5 servers", all[0].Name+": "+all[0].Cause)
 }
@@ -73,10 +73,10 @@ func TestACopyThatLacksEventsDoesNotCount(t *testing.T) {
 	t.Parallel()
 	servers := []string{"a", "b", "c"}
 	l := layout{zones: zones{"a": "x", "b": "y", "c": "z"}, servers: servers, streams: []peers{{stream: "s", all: servers, ready: servers[:2]}}}
-	require.Empty(t, l.exposed(), "it may lag for a moment")
+	require.Empty(t, l.zoneRisks(), "it may lag for a moment")
 	l.streams[0].lags = true
 	var said []string
-	for _, trouble := range l.exposed() {
+	for _, trouble := range l.zoneRisks() {
 		said = append(said, trouble.Name+": "+trouble.Cause)
 	}
 	require.Equal(t, []string{"x: it has 1 of 2 complete copies of s", "y: it has 1 of 2 complete copies of s"}, said)

@@ -13,16 +13,21 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+// This file moves all streams to a new epoch, when one server becomes a NATS cluster or a cluster shrinks to one server.
+// step (servers.go) calls move on the silo that serverSet.From names. move starts a second, private server on the old
+// directory, pipes a snapshot of each stream into the new servers, and waits until the copies are complete (verify.go). The
+// file ends with the helpers for requests to JetStream's API, which the whole package uses.
+
 // answerWithin is how long a server may take for an answer. One without a leader gives none.
 const answerWithin = 10 * time.Second
 
 // move copies the events that this silo's server of the epoch before has to the servers of g. Nobody publishes meanwhile.
-func (s *node) move(g group) error {
+func (s *node) move(g serverSet) error {
 	dir := s.dirOf(g.Epoch - 1)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return s.checkFiles(dir, true)
 	}
-	s.say("events move to the servers of %d silos", len(g.Servers))
+	s.setReason("events move to the servers of %d silos", len(g.Servers))
 	from, err := s.launch(s.single(dir))
 	if err != nil {
 		return err
@@ -33,11 +38,11 @@ func (s *node) move(g group) error {
 		from.WaitForShutdown()
 		stopped()
 	}()
-	on, err := s.copy(from, s.mine.Server, func() int { return copies(s.active(s.mine.Server)) })
+	on, err := s.copy(from, s.local.Server, func() int { return copies(s.active(s.local.Server)) })
 	if err != nil {
 		return err
 	}
-	return s.arrive(from, on)
+	return s.awaitCopies(from, on)
 }
 
 // copy copies all streams of one server to another, and returns on how many servers each has to be.
@@ -88,8 +93,8 @@ func (s *node) remove(js jetstream.JetStream, stream string) error {
 	return nil
 }
 
-// copyStream restores a backup of a stream while it is made. Positions, times and names of events stay. The servers may take
-// long for the first and the last answer, and answerWithin for each piece.
+// copyStream pipes a snapshot of a stream from one server into a restore on another. Positions, times and names of events
+// stay. The servers may take the time long for the first and the last answer, and answerWithin for each chunk.
 func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long time.Duration) error {
 	inbox := nats.NewInbox()
 	chunks, err := from.SubscribeSync(inbox)
@@ -116,11 +121,11 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 		if status := chunk.Header.Get("Status"); end && status != "" && status != "204" {
 			return fmt.Errorf("back up: %s %s", status, chunk.Header.Get("Description"))
 		}
-		patience := answerWithin
+		timeout := answerWithin
 		if end {
-			patience = long
+			timeout = long
 		}
-		reply, err := s.request(patience, to, restore.DeliverSubject, chunk.Data)
+		reply, err := s.request(timeout, to, restore.DeliverSubject, chunk.Data)
 		if err != nil {
 			return fmt.Errorf("restore: %w", err)
 		}
@@ -142,7 +147,8 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 	}
 }
 
-// ask sends a request to JetStream's API. Said is the part of answer that may have an error.
+// ask sends a request to JetStream's API, and decodes the reply into answer. said points to the part of answer that may have
+// an error.
 func (s *node) ask(c *nats.Conn, subject string, request, answer any, said *server.ApiResponse) error {
 	return s.askWithin(answerWithin, c, subject, request, answer, said)
 }

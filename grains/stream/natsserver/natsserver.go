@@ -24,6 +24,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file is what the silo sees: Server, and the node that Open returns as the silo's wire.EventLog. Open does not wait
+// for a server. The node's goroutine (servers.go) starts one, calls serve when it is ready, and pause before it stops.
+// Append, Read and Delete wait in log until a server is ready, and then use package natsstream. The node is also the dialer
+// of that package's connection, so the connection follows when the server is replaced.
+
 // Config is what the servers need beside the silos' own configuration. Its zero value works.
 type Config struct {
 	// Listen is the host:port at which other programs of the machine reach the server as clients of NATS, such as
@@ -68,13 +73,13 @@ func (p *Server) Open(at wire.EventSite) (wire.EventLog, error) {
 		_ = os.Remove(filepath.Join(s.dir, name))
 	}
 	s.life, s.end = context.WithCancel(context.Background())
-	s.say("the silo does not know the cluster yet")
+	s.setReason("the silo does not know the cluster yet")
 	s.running.Go(s.run)
 	p.newest.Store(s)
 	return s, nil
 }
 
-// node is the server of one silo, and the log that uses it.
+// node is one silo's NATS server, and the wire.EventLog that uses it.
 type node struct {
 	Config
 	at        wire.EventSite
@@ -86,27 +91,27 @@ type node struct {
 	running   sync.WaitGroup
 	loaded    chan error // one: what became of the first try to load a backup
 
-	// The following are of run alone.
-	mine    *running
-	gone    map[string]time.Time          // since when servers have been of no silo
+	// Only the goroutine of run uses the following, and Close after that has ended.
+	local   *localServer
+	gone    map[string]time.Time          // by store id: since when a server's silo has been no member
 	archive func() (io.ReadCloser, error) // of a backup, until it is loaded
 
-	captures atomic.Int32 // of backups whose events are not copied yet
-	adapting wire.Failing
-	emptied  atomic.Pointer[emptied]
-	servers  atomic.Pointer[[]string]       // of the group
-	exposed  atomic.Pointer[[]wire.Trouble] // what this silo has found when its server last led
+	captures  atomic.Int32 // of backups whose events are not copied yet
+	adapting  wire.Failing
+	emptied   atomic.Pointer[emptied]
+	servers   atomic.Pointer[[]string]       // of the server set
+	zoneRisks atomic.Pointer[[]wire.Trouble] // what this silo has found when its server last led
 
-	why     atomic.Pointer[string] // nothing can be published; "" if it can
+	why     atomic.Pointer[string] // why nothing can be published; "" if it can
 	serving atomic.Pointer[server.Server]
 	mu      sync.Mutex
-	opened  chan struct{} // closed while there is one that serves
-	events  wire.EventLog // in it; nil before the first
+	opened  chan struct{} // closed while serving is set
+	events  wire.EventLog // of natsstream; nil until a server has served
 	bucket  bucket
 }
 
-// say notes why nothing can be published, nothing if it can.
-func (s *node) say(format string, args ...any) {
+// setReason records why nothing can be published, for explain. "" means that publishing works.
+func (s *node) setReason(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	s.why.Store(&text)
 }
@@ -129,7 +134,7 @@ func (s *node) serve(up *server.Server) (err error) {
 	return nil
 }
 
-// pause has who publishes and reads wait.
+// pause makes later appends and reads wait until serve is called again.
 func (s *node) pause() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,7 +143,7 @@ func (s *node) pause() {
 	}
 }
 
-// log waits until there is one.
+// log waits until this silo's server is ready, and returns the log that uses it.
 func (s *node) log(ctx context.Context) (wire.EventLog, error) {
 	s.mu.Lock()
 	opened := s.opened
@@ -198,7 +203,8 @@ func (s *node) Delete(ctx context.Context, from, key string) (stream.Deleted, er
 	return done, s.explain(err)
 }
 
-// BeforeDelete is for silos. A deletion waits until it has returned nil on each, or a backup would lack events of its moment.
+// BeforeDelete is for silos. A deletion waits until BeforeDelete has returned nil on each silo. Otherwise a backup under way
+// would lack events that existed at its moment.
 func (s *node) BeforeDelete() error {
 	if s.captures.Load() > 0 {
 		return errors.New("a backup has yet to copy the events. Wait for its end")
@@ -215,8 +221,8 @@ func (s *node) AfterDelete(ctx context.Context) error {
 	return nil
 }
 
-// opens returns the log if it was ever opened, and does not wait.
-func (s *node) opens() wire.EventLog {
+// openedLog returns the log if it was ever opened, and does not wait.
+func (s *node) openedLog() wire.EventLog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.events
@@ -224,7 +230,7 @@ func (s *node) opens() wire.EventLog {
 
 // Check implements wire.EventChecker.
 func (s *node) Check(name string, e wire.Event) error {
-	if log, ok := s.opens().(wire.EventChecker); ok {
+	if log, ok := s.openedLog().(wire.EventChecker); ok {
 		return log.Check(name, e)
 	}
 	const headers = 2 << 10 // at most
@@ -255,12 +261,12 @@ func (s *node) Examine(f *wire.Findings) {
 			Next: "Repair what depends on them, or restore a backup that has them", Cause: e.cause.Error(), Since: e.at,
 		})
 	}
-	if up, all := s.serving.Load(), s.exposed.Load(); up != nil && all != nil && up.JetStreamIsLeader() {
+	if up, all := s.serving.Load(), s.zoneRisks.Load(); up != nil && all != nil && up.JetStreamIsLeader() {
 		for _, t := range *all {
 			f.Trouble(t)
 		}
 	}
-	if log, ok := s.opens().(interface{ Examine(*wire.Findings) }); ok {
+	if log, ok := s.openedLog().(interface{ Examine(*wire.Findings) }); ok {
 		log.Examine(f)
 	}
 }
@@ -286,7 +292,7 @@ func (s *node) copies() int {
 	return 1
 }
 
-// active is how many servers of the group can take a stream now, as far as a server of this silo knows.
+// active is how many servers of the server set can take a stream now, as far as a server of this silo knows.
 func (s *node) active(up *server.Server) (n int) {
 	reached := reaches(up)
 	for _, id := range *s.servers.Load() {
@@ -311,7 +317,7 @@ func reaches(up *server.Server) map[string]bool {
 	return names
 }
 
-// copies is on how many of so many servers events are.
+// copies returns how many copies of a stream a set of so many servers keeps.
 func copies(servers int) int { return min(max(servers, 1), 3) }
 
 // Close implements wire.EventLog.

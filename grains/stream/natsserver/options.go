@@ -21,14 +21,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/stream"
 )
 
+// This file makes the options of the embedded NATS server from the silo's configuration: single for a server that is alone,
+// clustered for one of several. It also checks Config, and passes the server's log on to the silo's.
+
 // portsAfter is how far the port at which servers reach each other is from the silo's.
 const portsAfter = 2
 
 // maxPayload is the most bytes of a message, with its headers.
 const maxPayload = 8 << 20
 
-// The users of a server: this silo, for streams and for what servers do with each other, who has shown nothing, and other
-// servers.
+// The users of a server. This silo is siloUser for streams, and systemUser to manage the servers. anyone is a client at
+// Config.Listen without credentials. Other servers are routeUser.
 const siloUser, systemUser, anyone, routeUser = "$silo", "$system", "$anyone", "$server"
 
 // single returns the options of a server that is alone, and which only this process reaches.
@@ -39,8 +42,8 @@ func (s *node) single(dir string) *server.Options {
 	}
 }
 
-// grouped returns the options of a server that is one of several.
-func (s *node) grouped(dir string, g group) (*server.Options, error) {
+// clustered returns the options of a server that is one of several.
+func (s *node) clustered(dir string, g serverSet) (*server.Options, error) {
 	o := s.single(dir)
 	o.JetStream, o.Tags = slices.Contains(g.Servers, s.at.Store), []string{tagOf(s.at.Store)}
 	host, port, err := routeAt(s.at.Listen)
@@ -144,8 +147,8 @@ func routePassword(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// routes are the addresses of all servers. This one's own is among them: a new server takes their number for that of the
-// group, and does not elect itself.
+// routes returns the addresses of the given servers, including this silo's own. A new server takes the number of its routes
+// for the size of its Raft group, and so does not elect itself.
 func (s *node) routes(servers []string) (all []*url.URL) {
 	where := s.at.Members()
 	for _, id := range servers {
@@ -162,7 +165,8 @@ func (s *node) routes(servers []string) (all []*url.URL) {
 	return all
 }
 
-// usual is in warnings and errors of what is as it should be, or what the silo reports itself.
+// usual has parts of the server's warnings and errors that are expected, or that the silo reports itself. They are logged at
+// debug level.
 var usual = []string{
 	"TLS certificate chain and hostname of solicited routes", // BetweenSilos verifies them
 	"Plaintext passwords detected",                           // made for this process
@@ -173,10 +177,10 @@ var usual = []string{
 	"Error trying to connect to route", "Error flushing: ", "TLS route handshake error: EOF", // a silo is away
 }
 
-// logger gives an operator what a server warns of.
+// logger passes the log of a NATS server on to the silo's.
 type logger struct {
 	to    *slog.Logger
-	fatal atomic.Value // the last text, which the server goes on after
+	fatal atomic.Value // the last text of Fatalf. The server goes on after that, so launch checks it
 }
 
 func (l *logger) say(level slog.Level, text string) {

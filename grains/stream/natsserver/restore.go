@@ -21,6 +21,10 @@ import (
 	"github.com/nats-io/nats-server/v2/server/archive"
 )
 
+// This file has the format of the streams in a backup, and loads one. When a silo founds a cluster from a backup, start
+// (servers.go) calls load before the first server runs. load starts a private server on a draft directory, and feeds it each
+// stream in the format of a NATS snapshot. It then syncs the draft and renames it, so a crash never leaves half a directory.
+
 // magic begins what natsserver writes into a backup. Entries follow: for each stream a heading, and its messages.
 const magic = "martinelli streams 1\n"
 
@@ -85,7 +89,7 @@ func (s *node) load(dir string) (err error) {
 		return nil
 	}
 	if _, err = os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		s.say("the events and states of a backup are being loaded")
+		s.setReason("the events and states of a backup are being loaded")
 		if err = s.loadInto(filepath.Join(s.dir, "loading"), dir); err != nil {
 			err = fmt.Errorf("load the events and states of the backup: %w", err)
 		}
@@ -95,7 +99,7 @@ func (s *node) load(dir string) (err error) {
 	default:
 	}
 	if err != nil {
-		return s.awaitOperator(err)
+		return s.awaitRepair(err)
 	}
 	s.archive = nil
 	return nil

@@ -15,13 +15,14 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 )
 
-// A server dials the address of a silo that is away for ever, and a silo of another cluster may get that address. So
-// servers name their cluster in a TLS handshake, as the protocol that they speak, and both ends compare it.
+// This file secures and updates routes, the connections between the servers. A server keeps dialling the address of a silo
+// that is away, and a silo of another cluster may get that address. So servers name their cluster in the TLS handshake, as
+// the protocol (ALPN), and both ends compare it. Without certificates they use TLS for that alone.
 //
-// The means of NATS do not serve. A server without a password accepts any, and streams cannot follow when their cluster of
-// NATS is renamed.
+// NATS's own means are not enough. A server without a password accepts any password, and streams cannot follow when their
+// NATS cluster is renamed.
 
-var errStranger = errors.New("the server there belongs to another cluster")
+var errOtherCluster = errors.New("the server there belongs to another cluster")
 
 // routeTLS returns what secures routes.
 func (s *node) routeTLS() (c *tls.Config, err error) {
@@ -37,7 +38,7 @@ func (s *node) routeTLS() (c *tls.Config, err error) {
 	c.NextProtos = []string{protocol}
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		if state.NegotiatedProtocol != protocol {
-			return errStranger
+			return errOtherCluster
 		}
 		if verify == nil {
 			return nil
@@ -73,25 +74,25 @@ func (s *node) knowsMembers() bool {
 	return known
 }
 
-// redial has the server of a spare dial those that have joined or moved since it started. They do not dial spares.
-func (s *node) redial(g group) {
-	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.mine.lacks) {
+// redial has a spare's server dial the servers that have joined or moved since it started. Those do not dial spares.
+func (s *node) redial(g serverSet) {
+	if routes := s.routes(g.Servers); slices.ContainsFunc(routes, s.local.lacks) {
 		s.reroute(g, routes)
 	}
 }
 
 // reroute has this silo's server dial other routes. It keeps running, so nobody waits for an election.
-func (s *node) reroute(g group, routes []*url.URL) {
-	s.mine.routes = routes
+func (s *node) reroute(g serverSet, routes []*url.URL) {
+	s.local.routes = routes
 	if len(g.Servers) == 1 {
 		return
 	}
-	o, err := s.grouped(s.dirOf(g.Epoch), g)
+	o, err := s.clustered(s.dirOf(g.Epoch), g)
 	if err == nil {
 		s.admit(o)
 		o.Routes = slices.Clone(routes)
-		s.mine.cluster = o.Cluster
-		err = s.mine.ReloadOptions(o)
+		s.local.cluster = o.Cluster
+		err = s.local.ReloadOptions(o)
 	}
 	if err != nil {
 		s.at.Logger.Warn("the server of streams starts again, because it cannot change its routes", slog.Any("error", err))

@@ -125,7 +125,7 @@ func TestAServerThatNamesNoClusterStaysOut(t *testing.T) {
 func TestServersNameTheirClusterWhateverTheListSays(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.notes[groupID] = []byte(`{"epoch":1,"servers":["a","b"]}`)
+	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["a","b"]}`)
 	a, b := c.join(t, "a"), c.join(t, "b")
 	c.start(t, a, b)
 	a.publish(t, "one")
@@ -149,7 +149,7 @@ func (s *silo) names(cluster string) bool {
 func TestASiloThatJoinsNobodyBeginsAnew(t *testing.T) {
 	t.Parallel()
 	c := newCluster()
-	c.notes[groupID] = []byte(`{"epoch":1,"servers":["x","y","z","a"],"joining":"a"}`)
+	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["x","y","z","a"],"joining":"a"}`)
 	a := c.join(t, "a")
 	c.start(t, a)
 	a.publish(t, "one")

@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/state/natskv"
 )
 
+// This file keeps the states of grains in the embedded servers. Each operation waits until the silo's server is ready, opens
+// or creates the key-value bucket if needed, and passes the work to package natskv.
+
 // States returns a Config.States that keeps the durable state of grains in the key-value bucket "grains" of the silos'
 // own servers. A save is as durable as an event. Make one Server for each silo, and give it to the silo twice:
 //
@@ -100,7 +103,7 @@ func (p states) provider(ctx context.Context) (state.Fencer, error) {
 			cause = err
 		}
 		select {
-		case <-time.After(2 * lookEvery):
+		case <-time.After(2 * pollEvery):
 		case <-s.life.Done():
 			return nil, fmt.Errorf("natsserver: open the bucket %q: the silo stops: %w", bucketName, cause)
 		case <-ctx.Done():
@@ -172,7 +175,7 @@ func (b *bucket) connect(s *node) (_ state.Fencer, _ *nats.Conn, err error) {
 	defer b.mu.Unlock()
 	if err = s.life.Err(); err == nil && (b.conn == nil || b.conn.IsClosed()) {
 		b.provider = nil
-		b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(lookEvery))...)
+		b.conn, err = nats.Connect("", append(s.connection(s), nats.MaxReconnects(-1), nats.ReconnectWait(pollEvery))...)
 	}
 	return b.provider, b.conn, err
 }

@@ -15,22 +15,23 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// NATS can place the copies of a stream on servers with different tags. But it then refuses a stream if there are fewer tags
-// than copies, ignores servers without one, and leaves streams where they are. So it places them as it likes, and the
-// leader of the servers moves them. The only tag of a server is its name, by which a move says where to go.
+// This file spreads votes and copies over zones, so that streams survive the loss of any one zone. maintain calls it on the
+// silo whose server is the leader. It takes a layout of where everything is, and then moves at most one copy at a time.
 //
-// All servers of JetStream vote for its leader, without which nobody can begin to read. So a zone must have less than half
-// of them. Its other silos are spares: their servers run without JetStream.
+// NATS could place the copies of a stream on servers with different tags. But it then refuses a stream if there are fewer
+// tags than copies, ignores servers without a tag, and never moves an existing stream. So NATS places copies as it likes,
+// and this code moves them. The only tag of a server is its name, by which a move says where to go.
 //
-// Copies move one at a time. If half of the servers or more are removed, the rest lower their quorum to their own number.
+// All JetStream servers vote for their leader, without which nobody can begin to read. So a zone must have less than half of
+// them. Its other silos are spares: their servers run without JetStream.
 
 // crowdedFor is how long a zone has too many servers before one becomes a spare. NATS does not take that one back for five minutes,
-// and an operator who takes silos away one by one may need it soon. Tests shorten it.
+// and an administrator who takes silos away one by one may need it soon. Tests shorten it.
 var crowdedFor = time.Minute
 
 func tagOf(id string) string { return "silo:" + strings.ToLower(id) }
 
-// zones has the zones of silos by their stores. A silo that it lacks is a zone of its own.
+// zones maps the store ids of silos to their zones. A silo that is not in the map counts as a zone of its own.
 type zones map[string]string
 
 // zones returns those of the members, and the one in which leaders are wanted.
@@ -48,8 +49,8 @@ func (z zones) in(zone string, silos []string) []string {
 	return slices.DeleteFunc(slices.Clone(silos), func(id string) bool { return zone == "" || z[id] != zone })
 }
 
-// crowded returns the zone that has half of the silos or more, and how many servers it may have. With fewer than three
-// zones no choice of servers outlasts the loss of each, and there is none.
+// crowded returns the zone that has half of the silos or more, and how many voting servers it may have. It returns "" if
+// there are fewer than three zones, because no choice of servers then survives the loss of each zone.
 func (z zones) crowded() (zone string, most int) {
 	silos := map[string]int{}
 	for _, zone := range z {
@@ -63,15 +64,15 @@ func (z zones) crowded() (zone string, most int) {
 	return "", 0
 }
 
-// isSpare says whether a silo stays out of the group.
-func (g group) isSpare(id string, z zones) bool {
+// isSpare says whether a silo stays out of the server set.
+func (g serverSet) isSpare(id string, z zones) bool {
 	zone, most := z.crowded()
 	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= most)
 }
 
 // surplus returns a server that has to become a spare, or "". None does while silos are getting their zones, because NATS
 // would not take it back for five minutes.
-func (g group) surplus(members map[string]string, z zones) string {
+func (g serverSet) surplus(members map[string]string, z zones) string {
 	zone, most := z.crowded()
 	if there := z.in(zone, g.Servers); len(there) > most && len(z) == len(members) {
 		return there[len(there)-1]
@@ -80,7 +81,7 @@ func (g group) surplus(members map[string]string, z zones) string {
 }
 
 // complete says that no server has to join or leave.
-func (g group) complete(members map[string]string, z zones) bool {
+func (g serverSet) complete(members map[string]string, z zones) bool {
 	spares := 0
 	for id := range members {
 		if g.isSpare(id, z) {
@@ -113,10 +114,10 @@ func peersOf(leader string, others []*server.PeerInfo) (p peers) {
 	return p
 }
 
-// steady says that the group can afford a change.
+// steady says that all these servers are ready and no copy is moving, so that their Raft group can afford a change.
 func (p peers) steady() bool { return !p.moving && len(p.ready) == len(p.all) && len(p.all) > 0 }
 
-// complete returns those that can be counted on. Any may lag for a moment.
+// complete returns the servers whose copies can be counted on. A copy that has lagged only for a moment still counts.
 func (p peers) complete() []string {
 	if p.lags {
 		return p.ready
@@ -134,8 +135,8 @@ type layout struct {
 	whole   bool // no stream is missing
 }
 
-func (s *node) layout(g group, members map[string]string, z zones, streams []*server.StreamInfo, whole bool) (layout, error) {
-	all, err := s.mine.Jsz(&server.JSzOptions{})
+func (s *node) layout(g serverSet, members map[string]string, z zones, streams []*server.StreamInfo, whole bool) (layout, error) {
+	all, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return layout{}, err
 	}
@@ -144,12 +145,12 @@ func (s *node) layout(g group, members map[string]string, z zones, streams []*se
 	}
 	l := layout{zones: z, servers: g.Servers, voters: peersOf(s.at.Store, all.Meta.Replicas), whole: whole}
 	if surplus := g.surplus(members, z); surplus == "" {
-		s.mine.crowded = time.Time{}
-	} else if s.mine.crowded = cmp.Or(s.mine.crowded, time.Now()); time.Since(s.mine.crowded) > crowdedFor {
+		s.local.crowded = time.Time{}
+	} else if s.local.crowded = cmp.Or(s.local.crowded, time.Now()); time.Since(s.local.crowded) > crowdedFor {
 		l.leaving = surplus
 	}
-	before := s.mine.lagging
-	s.mine.lagging = map[string]time.Time{}
+	before := s.local.lagging
+	s.local.lagging = map[string]time.Time{}
 	for _, info := range streams {
 		if info.Cluster == nil {
 			l.whole = false
@@ -160,8 +161,8 @@ func (s *node) layout(g group, members map[string]string, z zones, streams []*se
 			p.ready = nil
 		}
 		if len(p.ready) < len(p.all) {
-			s.mine.lagging[p.stream] = cmp.Or(before[p.stream], time.Now())
-			p.lags = time.Since(s.mine.lagging[p.stream]) > patience
+			s.local.lagging[p.stream] = cmp.Or(before[p.stream], time.Now())
+			p.lags = time.Since(s.local.lagging[p.stream]) > gracePeriod
 		}
 		l.streams = append(l.streams, p)
 	}
@@ -179,8 +180,9 @@ func (l layout) mayLeave() bool {
 		!slices.ContainsFunc(l.streams, func(p peers) bool { return !p.steady() || slices.Contains(p.all, l.leaving) })
 }
 
-// better returns a copy of a stream, and one of some servers where it has less company in its zone. A copy leaves the server
-// that is to become a spare in any case. Both are "" if no such move exists.
+// better proposes to move a copy of stream p from one server to another of servers, whose zone has fewer of the stream's
+// other copies. Of equal targets it picks the one with the fewest streams. A copy on the server that is to become a spare
+// moves in any case. Both results are "" if there is no such move.
 func (l layout) better(p peers, servers []string) (from, to string) {
 	load := map[string]int{}
 	for _, other := range l.streams {
@@ -200,28 +202,28 @@ func (l layout) better(p peers, servers []string) (from, to string) {
 	}
 	for _, from := range movable {
 		rest := slices.DeleteFunc(slices.Clone(p.all), func(id string) bool { return id == from })
-		company := func(id string) int { return len(l.zones.in(l.zones[id], rest)) }
-		to := slices.MinFunc(servers, func(a, b string) int { return cmp.Or(company(a)-company(b), load[a]-load[b]) })
-		if from == l.leaving || company(to) < company(from) {
+		sameZone := func(id string) int { return len(l.zones.in(l.zones[id], rest)) }
+		to := slices.MinFunc(servers, func(a, b string) int { return cmp.Or(sameZone(a)-sameZone(b), load[a]-load[b]) })
+		if from == l.leaving || sameZone(to) < sameZone(from) {
 			return from, to
 		}
 	}
 	return "", ""
 }
 
-// exposed returns a trouble for each zone that has half of the votes, or without which no majority of the copies of a
+// zoneRisks returns a trouble for each zone that has half of the votes, or without which no majority of the copies of a
 // stream is complete.
-func (l layout) exposed() (all []wire.Trouble) {
+func (l layout) zoneRisks() (all []wire.Trouble) {
 	for _, zone := range slices.Compact(slices.Sorted(maps.Values(l.zones))) {
-		hangsOn := func(p peers) bool {
+		dependsOn := func(p peers) bool {
 			there := len(l.zones.in(zone, p.complete()))
 			return there > 0 && 2*(len(p.complete())-there) <= len(p.all)
 		}
 		var causes []string
-		if hangsOn(l.voters) {
+		if dependsOn(l.voters) {
 			causes = append(causes, fmt.Sprintf("it has %d of %d servers", len(l.zones.in(zone, l.voters.all)), len(l.voters.all)))
 		}
-		if i := slices.IndexFunc(l.streams, hangsOn); i >= 0 {
+		if i := slices.IndexFunc(l.streams, dependsOn); i >= 0 {
 			p := l.streams[i]
 			causes = append(causes, fmt.Sprintf("it has %d of %d complete copies of %s", len(l.zones.in(zone, p.complete())), len(p.complete()), p.stream))
 		}
@@ -235,26 +237,28 @@ func (l layout) exposed() (all []wire.Trouble) {
 	return all
 }
 
-// watch counts the elections of streams. Each new stream has one.
+// watch subscribes to the leader elections of streams, and counts them. Each new stream has one, so run notices new streams
+// by that count.
 func (s *node) watch() error {
-	mine := s.mine
-	if mine.watcher != nil && !mine.watcher.IsClosed() {
+	local := s.local
+	if local.watcher != nil && !local.watcher.IsClosed() {
 		return nil
 	}
-	c, err := s.connect(mine.Server, siloUser)
+	c, err := s.connect(local.Server, siloUser)
 	if err != nil {
 		return err
 	}
-	if _, err := c.Subscribe(server.JSAdvisoryStreamLeaderElectedPre+".*", func(*nats.Msg) { mine.elections.Add(1) }); err != nil {
+	if _, err := c.Subscribe(server.JSAdvisoryStreamLeaderElectedPre+".*", func(*nats.Msg) { local.elections.Add(1) }); err != nil {
 		c.Close()
 		return err
 	}
-	mine.watcher = c
+	local.watcher = c
 	return nil
 }
 
-// spread begins to move one copy of a stream to a better zone, unless one moves. It says whether all are where they should be.
-// NATS drops the old copy when the new one is complete, and also if that stalls while the others are a majority.
+// spread begins to move one copy of a stream to a better zone, unless a copy is moving already. It says whether all copies
+// are where they should be. NATS drops the old copy when the new one is complete, and also if the new one stalls while the
+// others are a majority.
 func (s *node) spread(l layout) (done bool, err error) {
 	if len(l.zones) == 0 {
 		return true, nil
@@ -278,7 +282,7 @@ func (s *node) spread(l layout) (done bool, err error) {
 }
 
 func (s *node) moveCopy(stream, from, to string) error {
-	c, err := s.connect(s.mine.Server, systemUser)
+	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
 	}
@@ -291,7 +295,8 @@ func (s *node) moveCopy(stream, from, to string) error {
 	return nil
 }
 
-// preferLeaders hands the lead of streams to their copies in a zone. It says whether all that have one there are led by it.
+// preferLeaders hands the lead of each stream to a copy in zone. done says that all streams with a copy there are led from
+// there.
 func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, err error) {
 	done = true
 	for _, p := range l.streams {
@@ -299,13 +304,13 @@ func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, er
 			continue
 		}
 		done = false
-		heirs := l.zones.in(zone, p.ready)
-		if len(heirs) == 0 || p.moving || time.Since(s.mine.handed[p.stream]) < patience {
+		candidates := l.zones.in(zone, p.ready)
+		if len(candidates) == 0 || p.moving || time.Since(s.local.handed[p.stream]) < gracePeriod {
 			continue
 		}
-		s.mine.handed[p.stream] = time.Now()
+		s.local.handed[p.stream] = time.Now()
 		var said server.JSApiStreamLeaderStepDownResponse
-		request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: heirs[0]}}
+		request := server.JSApiLeaderStepdownRequest{Placement: &server.Placement{Preferred: candidates[0]}}
 		if err := s.ask(c, fmt.Sprintf(server.JSApiStreamLeaderStepDownT, p.stream), request, &said, &said.ApiResponse); err != nil {
 			return false, fmt.Errorf("hand the lead of stream %s to zone %s: %w", p.stream, zone, err)
 		}

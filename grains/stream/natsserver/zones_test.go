@@ -202,18 +202,18 @@ func TestALargeZoneHasSpares(t *testing.T) {
 	stopAll(t, silos...)
 }
 
-var groupID = wire.NewID("martinelli.streams", "servers")
+var serverSetID = wire.NewID("martinelli.streams", "servers")
 
 // withSpare returns the silos a1, a2, b and c. The second is a spare.
 func withSpare(t *testing.T) (*cluster, []*silo) {
 	c := newCluster()
-	c.notes[groupID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"named":true}`)
+	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"named":true}`)
 	silos := c.joinAll(t, "a1", "a2", "b", "c")
 	c.zone("")
 	return c, silos
 }
 
-// The other servers keep running, as when an operator replaces a silo.
+// The other servers keep running, as when an administrator replaces a silo.
 func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	t.Parallel()
 	c, silos := withSpare(t)
@@ -223,7 +223,7 @@ func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	a1.stop(t)
 	c.remove(a1)
 	require.Eventually(t, func() bool {
-		note, _, _ := c.Open(t.Context(), groupID)
+		note, _, _ := c.Open(t.Context(), serverSetID)
 		return string(note) == `{"epoch":1,"servers":["b","c","a2"],"named":true}`
 	}, 40*time.Second, 50*time.Millisecond)
 	a2.reads(t, "one")
@@ -242,7 +242,7 @@ func TestOneVoterAndASpareAreLeft(t *testing.T) {
 	c.remove(silos[2])
 	c.start(t, a1, a2)
 	require.Eventually(t, func() bool {
-		note, _, _ := c.Open(t.Context(), groupID)
+		note, _, _ := c.Open(t.Context(), serverSetID)
 		return strings.Contains(string(note), `"joining":"a2"`)
 	}, time.Minute, 50*time.Millisecond)
 	c.remove(silos[3])
@@ -277,7 +277,7 @@ func TestALeavingServerComesBackForItsVote(t *testing.T) {
 	}
 	silos[0].isOn(t, 3)
 	stopAll(t, silos...)
-	c.notes[groupID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"leaving":"a2","named":true}`)
+	c.notes[serverSetID] = []byte(`{"epoch":1,"servers":["a1","b","c"],"leaving":"a2","named":true}`)
 	c.zone("")
 	c.start(t, silos[0], silos[1], silos[3])
 	silos[0].publish(t, "two")

@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file publishes an event, on the caller's goroutine. Append sends it again and again until NATS acknowledges it,
+// refuses it for good, or ctx ends. NATS drops a repetition by the event's name, but only within its window of two minutes
+// or less. So a late try first looks for the event in the stream (find in once.go). An error says whether the event may have
+// been stored: wire.ErrUnknown or wire.ErrNotExecuted.
+
 // headerBytes is what headers take beside the name and the key.
 const headerBytes = 50
 
@@ -84,7 +89,7 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 			fate = wire.ErrUnknown
 		}
 		switch {
-		case errors.Is(err, wire.ErrTooLarge) || lasts(err):
+		case errors.Is(err, wire.ErrTooLarge) || isPermanent(err):
 			return 0, fmt.Errorf("%w: %w", err, fate)
 		case ctx.Err() != nil && errors.Is(cause, ctx.Err()):
 			return 0, fmt.Errorf("NATS has not acknowledged the event: %w: %w", cause, fate)
@@ -95,7 +100,7 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 	}
 }
 
-// appending is one Append.
+// appending is the state of one Append, over all its tries.
 type appending struct {
 	*log
 	to string
@@ -116,7 +121,7 @@ func (a *appending) try(ctx context.Context) (uint64, error) {
 	if a.ID == "" {
 		return a.publish(ctx, nil)
 	}
-	// The rest of the window is for the way here, and to the server.
+	// Look after a quarter of the window already. The rest covers the event's way to this silo, and on to the server.
 	if !a.since.IsZero() && time.Since(a.since) > s.window/4 {
 		if at, err := a.find(ctx, a.to, a.Event, a.since.Add(-clockSlack), time.Time{}, s.window); at != 0 || err != nil {
 			return at, err
@@ -128,7 +133,8 @@ func (a *appending) try(ctx context.Context) (uint64, error) {
 	return a.tryNamed(ctx, s.window)
 }
 
-// tryNamed is try for an event that the application has named. While its plain name may still count, it looks for that.
+// tryNamed is try for an event that the application has named. As long as a silo of an earlier release may have stored the
+// event under its plain name within the window, tryNamed looks for that first.
 func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64, error) {
 	if until, now := a.plainUntil(), time.Now(); now.Sub(until) < window {
 		if now.Before(until) {
@@ -156,7 +162,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	sent := time.Now()
 	ack, err := a.js().PublishMsgAsync(m)
 	if err != nil {
-		a.doubt(a.to) // another server may have another max_payload
+		a.markStale(a.to) // another server may have another max_payload
 		return 0, a.explain(err)
 	}
 	select {
@@ -166,7 +172,7 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	a.doubt(a.to)
+	a.markStale(a.to)
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
 		return 0, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)

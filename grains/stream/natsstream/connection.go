@@ -15,7 +15,7 @@ import (
 // reconnectWait is the pause before a connection is made again.
 const reconnectWait = 250 * time.Millisecond
 
-// connection is one to the servers. It reconnects by itself, until it closes for good.
+// connection is a connection to the NATS servers. It reconnects by itself, until it closes for good.
 type connection struct {
 	conn *nats.Conn
 	js   jetstream.JetStream
@@ -60,7 +60,7 @@ func (l *log) keepConnected(life context.Context, options []nats.Option) {
 			if err == nil {
 				break
 			}
-			l.complaint.NoteFor(err, 2*ackTimeout)
+			l.connErrors.NoteFor(err, 2*ackTimeout)
 		}
 	}
 }

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/stream"
 )
 
+// This file deletes the events of one key, by a purge of the key's subject. Each try first records in the ledger what is
+// about to go (announce in deletion_note.go), so that readers do not take the deletion for an expiry. Delete repeats the try
+// until NATS confirms it, refuses it for good, or ctx ends.
+
 // codePurgeFailed is the server's answer if a stream denies purges.
 const codePurgeFailed jetstream.ErrorCode = 10110
 
@@ -23,7 +27,7 @@ func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, err
 	var listed listing
 	for try := 0; ; try++ {
 		done, err := l.purge(ctx, from, key, &sent, &listed)
-		if err == nil || lasts(err) || codeOf(err) == codePurgeFailed {
+		if err == nil || isPermanent(err) || codeOf(err) == codePurgeFailed {
 			return done, err
 		}
 		if cause == nil || ctx.Err() == nil { // that the time is over says less than the error before
@@ -35,7 +39,8 @@ func (l *log) Delete(ctx context.Context, from, key string) (stream.Deleted, err
 	}
 }
 
-// purge is one try. It names a sequence, so a request that arrives late deletes no later event.
+// purge is one try of Delete. Its request names a last sequence, so if it arrives late it deletes no later event. sent and
+// listed carry over between tries: how many events an unanswered purge may have deleted, and the holes that were listed.
 func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed *listing) (none stream.Deleted, _ error) {
 	subject := l.subject(from, key)
 	last, err := l.get(ctx, from, request{LastFor: subject}) // only a leader answers that

@@ -53,3 +53,23 @@
 // Streams have no bound in bytes by default. NATS reserves the bound on the disk for each stream, and an upgrade must
 // not expire events.
 package natsstream
+
+// For maintainers
+//
+// A silo opens one log (natsstream.go), directly or through package natsserver. The log appends (append.go, once.go), reads
+// (read.go, behind.go) and deletes (delete.go, deletion_note.go, holes.go). What NATS cannot tell about a stream is kept in
+// one record of the ledger, the stream's timeline (timeline.go).
+//
+// Terms
+//
+//   - sequence: the number that NATS gives to a message of a stream.
+//   - position: the number that grains see. It is the sequence plus a shift.
+//   - shift: an offset for all sequences from one on. It is added when a stream has gone back, so that no position repeats.
+//   - turn of a timeline: a generation number, which grows with each new shift or loss. It is no turn of a grain.
+//   - note: the timeline's record in the ledger, or a part of it.
+//   - name of an event: its Nats-Msg-Id, by which NATS drops duplicates.
+//   - window: the time for which NATS remembers names.
+//   - hole: deleted sequences that follow an event that is kept.
+//   - mark: an element of a read that is no event. See wire.EventMark.
+//   - part: one of the 16 sets into which a hash divides the keys of a stream.
+//   - 2d1121a, 811117a: earlier releases.

@@ -8,13 +8,15 @@ import (
 	"time"
 )
 
-// When an event expires, the first sequence of its stream also passes the deleted events right after it. So a deletion notes
-// where these are. A hole that is not noted hides no expiry. A reader that meets it is told that it may be either.
+// This file records deleted events in the middle of a stream. When the event before them expires, the stream's first
+// sequence jumps past them too, and a reader could take them for expired. So a deletion lists its events, and the
+// deletionNote keeps them as holes. The list is bounded. A hole that is missing from it hides no expiry: a reader that meets
+// it is told that the events have expired or were deleted.
 
 // mostHoles bounds the record of a stream, which is written every few seconds. mostListed bounds what a deletion reads of its key.
 const mostHoles, mostListed = 1024, 1 << 16
 
-// hole is the sequences from one up to another, without that.
+// hole is the sequences from from up to, but not including, to.
 type hole struct{ from, to uint64 }
 
 // holes are in order, and do not touch. Each bound is a varint of its distance from the one before.
@@ -32,7 +34,8 @@ func (b holes) decode() (all []hole) {
 	}
 }
 
-// with adds holes, and drops those that end before a sequence. Of too many it keeps the longest.
+// with returns b merged with more, without the holes that end before the sequence first. Beyond mostHoles it keeps the
+// longest.
 func (b holes) with(more []hole, first uint64) (next holes) {
 	inOrder := func(x, y hole) int { return cmp.Compare(x.from, y.from) }
 	var all []hole
@@ -69,7 +72,7 @@ type listing struct {
 	turn  int
 	last  uint64
 	holes []hole
-	whole bool // it has all
+	whole bool // holes has all events of the key
 }
 
 // holesOf returns a hole for each event of a subject, up to its last. It leaves half of the time to the deletion.

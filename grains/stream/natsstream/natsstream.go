@@ -20,6 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file opens the provider, and finds or creates its JetStream streams. Each silo has one log, which all its publishers
+// and readers share. The log runs two goroutines until Close: keepNotes (timeline.go) and keepConnected (connection.go). It
+// caches the settings of each stream, and asks the server again after a failure.
+
 // Config says where the events are.
 type Config struct {
 	// URL is nats://host:port, or tls:// in place of nats://, with a comma between the URLs of several servers.
@@ -83,7 +87,7 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 		return nil, err
 	}
 	l := &log{
-		Config: p.Config, room: make(chan struct{}, pending), logger: at.Logger, site: at, timelines: map[string]*course{},
+		Config: p.Config, room: make(chan struct{}, pending), logger: at.Logger, site: at, timelines: map[string]*timelineCache{},
 		known: map[string]*settings{}, waiting: map[*reader]bool{}, scans: map[string]*scan{},
 	}
 	options := append([]nats.Option{
@@ -91,53 +95,54 @@ func (p provider) Open(at wire.EventSite) (_ wire.EventLog, err error) {
 		nats.IgnoreAuthErrorAbort(), // who is let in again later goes on
 		nats.ReconnectBufSize(-1),   // what was not sent is tried again here
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
-			l.complaint.NoteFor(err, 2*ackTimeout)
+			l.connErrors.NoteFor(err, 2*ackTimeout)
 			at.Logger.Warn("the connection to the server of streams", slog.Any("error", err))
 		}),
 		nats.DisconnectErrHandler(func(*nats.Conn, error) { // another server may answer next
 			for _, stream := range l.used() {
-				l.doubt(stream)
+				l.markStale(stream)
 			}
 		}),
-		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { l.complaint.NoteFor(err, 2*ackTimeout) }),
+		nats.ReconnectErrHandler(func(_ *nats.Conn, err error) { l.connErrors.NoteFor(err, 2*ackTimeout) }),
 	}, p.Options...)
 	if err = l.connect(options); err != nil {
 		return nil, err
 	}
 	l.payload.Store(cmp.Or(l.conn().MaxPayload(), usualPayload))
 	l.life, l.end = context.WithCancel(context.Background())
-	l.noting.Go(func() { l.keepNotes(l.life) })
-	l.noting.Go(func() { l.keepConnected(l.life, options) })
+	l.background.Go(func() { l.keepNotes(l.life) })
+	l.background.Go(func() { l.keepConnected(l.life, options) })
 	return l, nil
 }
 
+// log is one silo's wire.EventLog. Its methods may be called from any goroutine.
 type log struct {
 	Config
 	connection atomic.Pointer[connection]
 
-	room   chan struct{}
-	logger *slog.Logger
-	site   wire.EventSite
-	life   context.Context
-	end    context.CancelFunc
-	noting sync.WaitGroup
+	room       chan struct{} // a semaphore of pending, for Append
+	logger     *slog.Logger
+	site       wire.EventSite
+	life       context.Context
+	end        context.CancelFunc
+	background sync.WaitGroup
 	// payload is the max_payload of the last server that answered. The connection knows it too, under a lock that it holds
 	// while it dials.
 	payload atomic.Int64
-	// complaint is what the connection has said lately. A request that it cannot send, or may not, only times out.
-	complaint wire.Failing
-	unbounded wire.Failing // the server has refused MaxBytes for a stream that exists
+	// connErrors is what the connection has said lately. A request that it cannot send, or may not, only times out.
+	connErrors wire.Failing
+	unbounded  wire.Failing // the server has refused MaxBytes for a stream that exists
 
 	mu        sync.Mutex
-	known     map[string]*settings // by stream
-	timelines map[string]*course   // by stream
-	waiting   map[*reader]bool     // those that have failed, and try again
-	scans     map[string]*scan     // by subject
-	serving   time.Time            // since when the silo is known to serve
-	swept     time.Time            // when scans were last looked through
+	known     map[string]*settings      // by stream
+	timelines map[string]*timelineCache // by stream
+	waiting   map[*reader]bool          // readers that have failed, and try again
+	scans     map[string]*scan          // by subject
+	serving   time.Time                 // since when the silo is known to serve
+	swept     time.Time                 // when scans were last looked through
 }
 
-// settings are those of a stream on the server. They do not change.
+// settings are those of a stream on the server. A value is replaced and never changed, so it can be used without the lock.
 type settings struct {
 	window   time.Duration // for which the server remembers names
 	maxBytes int64
@@ -148,7 +153,7 @@ type settings struct {
 // Close implements wire.EventLog.
 func (l *log) Close(context.Context) error {
 	l.end()
-	l.noting.Wait()
+	l.background.Wait()
 	return nil
 }
 
@@ -178,7 +183,7 @@ func (l *log) explain(err error) error {
 	if errors.Is(err, nats.ErrReconnectBufExceeded) { // there is no such buffer
 		err = errors.New("there is no connection")
 	}
-	if said := l.complaint.Err(); said != nil {
+	if said := l.connErrors.Err(); said != nil {
 		return fmt.Errorf("%w (%v)", err, said)
 	}
 	return err
@@ -186,8 +191,9 @@ func (l *log) explain(err error) error {
 
 func (l *log) name(stream string) string { return l.Prefix + "_" + stream }
 
-// destination is how the server makes the subject under which it stores an event. Both spellings mean the same to it.
-// Earlier releases refuse a stream with the fenced one, as if another program had made it.
+// destination returns the subject transform by which the server adds the part to an event's subject. Both spellings mean the
+// same to the server. Earlier releases refuse a stream with the fenced spelling, as if another program had made it: see
+// fence.
 func (l *log) destination(stream string, fenced bool) string {
 	function := "partition"
 	if fenced {
@@ -223,14 +229,14 @@ func codeOf(err error) jetstream.ErrorCode {
 	return 0
 }
 
-// lasts says whether an error stays until an operator acts.
-func lasts(err error) bool {
+// isPermanent says whether an error stays until an administrator acts.
+func isPermanent(err error) bool {
 	switch codeOf(err) {
 	case codeAccountFull, codeTooManyStreams, codeNoStorage, codeInvalidConfig, codeSubjectsOverlap, codeNotClustered, codeSealed,
 		codeMaxBytesRequired, codeNoTier, codeMaxBytesTooHigh:
 		return true
 	}
-	return errors.Is(err, errForeign) || errors.Is(err, errStranger) || errors.Is(err, nats.ErrConnectionClosed)
+	return errors.Is(err, errForeign) || errors.Is(err, errOtherCluster) || errors.Is(err, nats.ErrConnectionClosed)
 }
 
 // ensure returns the settings of a stream. It asks the server unless it knows them.
@@ -260,7 +266,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 		// The server remembers names for two minutes, or less if MaxAge or its own limits are less.
 		Name: l.name(stream), Subjects: []string{subject + "*"}, Storage: jetstream.FileStorage, MaxAge: l.MaxAge, MaxBytes: max(l.MaxBytes, -1),
 		AllowDirect: true, MaxConsumers: mostReaders,
-		// Positions grow also where a stream is made anew, after its server was lost: grains drop what they have had by them.
+		// Grains drop events by their positions. So positions must grow also if a stream is made anew after its server was lost.
 		FirstSeq: uint64(time.Now().UnixMicro()),
 		SubjectTransform: &jetstream.SubjectTransformConfig{
 			Source: subject + "*", Destination: l.destination(stream, false),
@@ -277,7 +283,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 		}
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			s, err = l.js().Stream(ctx, wanted.Name)
-		} else if lasts(err) {
+		} else if isPermanent(err) {
 			err = fmt.Errorf("it cannot be made: %w. Change Replicas, MaxAge or MaxBytes, or the limits of NATS", err)
 		}
 	}
@@ -290,9 +296,9 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 		return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errForeign)
 	}
 	if k := l.timelineOf(stream); k != nil {
-		if t, _ := k.now(); l.isStranger(t, info) {
-			l.doubt(stream)
-			return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errStranger)
+		if t, _ := k.now(); l.isOfOtherCluster(t, info) {
+			l.markStale(stream)
+			return nil, fmt.Errorf("stream %s of NATS: %w", wanted.Name, errOtherCluster)
 		}
 	}
 	// Only once: silos with different settings, as in a rolling upgrade, do not change it to and fro.
@@ -301,7 +307,7 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 		switch s, err = l.js().UpdateStream(ctx, config); {
 		case err == nil:
 			info = s.CachedInfo()
-		case lasts(err): // the stream works as it did
+		case isPermanent(err): // the stream works as it did
 			l.unbounded.Note(fmt.Errorf("stream %s: %w", wanted.Name, err))
 		default:
 			return nil, fmt.Errorf("stream %s of NATS: MaxBytes cannot be set: %w", wanted.Name, l.explain(err))
@@ -314,9 +320,9 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	return info, nil
 }
 
-// doubt has the server asked about a stream before the next event is sent. The stream may have been removed. Or the
-// connection is stuck, and an event would wait in its buffers until the server has forgotten the name.
-func (l *log) doubt(stream string) {
+// markStale makes the next publish ask the server about the stream first. The stream may have been removed. Or the
+// connection is stuck, and an event would wait in its buffers until the server has forgotten the event's name.
+func (l *log) markStale(stream string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s := l.known[stream]; s != nil && !s.stale {

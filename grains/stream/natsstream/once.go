@@ -17,11 +17,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The server stores the first of two events with one name, but it remembers names only for a short window, and does not
-// look at keys. This file makes up for both.
+// This file keeps an event from being stored twice. The server drops an event whose name it has seen, but it remembers names
+// only for a short window, and does not look at keys. So names include the key, and Append calls find when the server may
+// have forgotten a name. find reads the names of the key's recent events into a scan, which later calls share.
 //
-// An event has two names. The keyed one is its own. Releases before 811117a have stored it under the plain one, and so does
-// 811117a until it has replaced them. Other events can have that name too.
+// An event has two names. The keyed name consists of its ID and its key. The plain name is the ID alone, which other events
+// can have too. Releases before 811117a store events under the plain name, and so does 811117a until it has replaced them.
 
 const (
 	// clockSlack is how far the clocks of silos may differ. The age of a block's event may have been measured by two.
@@ -88,16 +89,17 @@ func (l *log) subject(to, key string) string {
 	return l.Prefix + "." + to + "." + strconv.Itoa(stream.Part(key)-1) + "." + stream.KeyToken(key)
 }
 
-// scan has the names of a key's recent events. After an outage all events that waited look for theirs, and share it.
+// scan caches the names of a key's recent events. After an outage, all events of the key that have waited look for their
+// names in one scan.
 type scan struct {
 	used time.Time     // under the log's lock
-	turn chan struct{} // one: a lock of the following, which waits with a context
+	lock chan struct{} // capacity one: guards the fields below. Unlike a mutex, it can be awaited with a context
 
 	begun    time.Time // it begins anew now and then, so that old names leave
 	from, to time.Time // it has all that was stored between these, by this silo's clock
 	upTo     uint64    // the last position that was read
 	names    map[string]named
-	ahead    *time.Duration // the server's clock, of this silo's; nil before it was needed
+	ahead    *time.Duration // how far the server's clock is ahead of this silo's; nil before it was needed
 }
 
 // named is the last event of a name.
@@ -106,22 +108,22 @@ type named struct {
 	stored   time.Time // by this silo's clock
 }
 
-// find returns the position of an event that was stored since a time, under either name, and 0 if there is none. It may miss
-// one that was stored after until, and so lately that the server remembers its name.
+// find returns the sequence of a copy of e that was stored since from, under either name, or 0 if there is none. It may miss
+// a copy that was stored after until, but only one so recent that the server still remembers its name.
 func (l *log) find(ctx context.Context, to string, e wire.Event, from, until time.Time, window time.Duration) (uint64, error) {
 	subject := l.subject(to, e.Key)
 	l.mu.Lock()
 	l.sweep()
 	s := l.scans[subject]
 	if s == nil {
-		s = &scan{turn: make(chan struct{}, 1)}
+		s = &scan{lock: make(chan struct{}, 1)}
 		l.scans[subject] = s
 	}
 	s.used = time.Now()
 	l.mu.Unlock()
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.lock <- struct{}{}:
+		defer func() { <-s.lock }()
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}

@@ -19,6 +19,12 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file reads a key or a part of a stream, on the goroutine that ranges over Read. A reader makes a temporary consumer
+// after its last sequence, and pulls batches from it. After a failure it makes a new one. The server skips expired events
+// silently, so the reader checks for expiry with each new consumer, and whenever it may have fallen behind. Heartbeats
+// become the mark MarkPassed. Inside, the reader counts in sequences, and turns them into positions (timeline.go) when it
+// yields.
+
 // A reader pulls by itself. The iterators of the client of NATS bound bytes only above the largest possible message, and
 // do not tell how far the server has looked.
 const (
@@ -27,8 +33,8 @@ const (
 	// pullFor is how long a pull waits for events. Meanwhile the server sends heartbeats.
 	pullFor, heartbeat = 10 * time.Second, 2 * time.Second
 	silence            = 5 * heartbeat / 2
-	// awhile is less than the least MaxAge. No event expires while a reader that has had all is busy for so long.
-	awhile = 50 * time.Millisecond
+	// busyLimit is less than the least MaxAge. No event expires while a reader that has had all is busy for so long.
+	busyLimit = 50 * time.Millisecond
 	// abandonedAfter is when the server removes the consumer of a reader that has died, or is busy.
 	abandonedAfter = 30 * time.Second
 )
@@ -48,7 +54,8 @@ func (l *log) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event,
 	}
 }
 
-// reader is one Read. After moves with each event and mark. It is a sequence, which shifts turn into a position.
+// reader is the state of one Read. Once locate has run, its After is a sequence and not a position. After advances with each
+// event and mark.
 type reader struct {
 	*log
 	wire.EventQuery
@@ -56,11 +63,11 @@ type reader struct {
 	// namesSince, if set, has it read events without their data, from that time of the server on.
 	namesSince time.Time
 
-	course  *course // nil for a reader of names, which yields sequences
-	turn    int
-	shifts  shifts
-	deleted head
-	doubt   doubt
+	timelineCache *timelineCache // nil for a reader of names, which yields sequences
+	turn          int
+	shifts        shifts
+	deleted       deletionNote
+	confirmation  confirmation
 
 	begun   bool // errors are retried from here on: the caller may not know the position to go on from
 	fails   int  // in a row
@@ -83,7 +90,7 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// note takes what became of a try.
+// note records the outcome of a try, so that Examine can report readers that keep failing.
 func (r *reader) note(err error) {
 	if err == nil && r.fails == 0 {
 		return
@@ -99,7 +106,7 @@ func (r *reader) note(err error) {
 	delete(r.waiting, r)
 }
 
-// mark goes on after a position that no event is yielded for.
+// mark advances the reader to the sequence upTo without an event, and yields the mark m if the query asks for marks.
 func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
 	if r.After = upTo; r.Marks && !r.yield(e, nil) {
@@ -108,7 +115,7 @@ func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 	return nil
 }
 
-// locate asks the server about the stream, and finds the reader's place in it.
+// locate compares the stream with its timeline, and turns After into a sequence under the present shifts.
 func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if !r.namesSince.IsZero() {
 		return r.ask(ctx, r.Stream)
@@ -124,7 +131,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.course, r.turn, r.shifts = r.timelineOf(r.Stream), c.Turn, c.Shifts; after != 0 {
+	if r.timelineCache, r.turn, r.shifts = r.timelineOf(r.Stream), c.Turn, c.Shifts; after != 0 {
 		r.After = r.shifts.sequence(after)
 	}
 	r.deleted = c.Deleted
@@ -171,7 +178,7 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("stream %s of NATS: %w", r.name(r.Stream), r.explain(err))
 	}
-	r.doubt = r.doubtAbout(info, made.CachedInfo().Cluster)
+	r.confirmation = r.confirmationFor(info, made.CachedInfo().Cluster)
 	return config.Name, nil
 }
 
@@ -234,7 +241,7 @@ func (c *consumer) pull(ctx context.Context) error {
 	var busy time.Duration
 	got, bytes, largest := 0, 0, 0
 	defer func() {
-		c.behind = c.behind || check || busy > awhile
+		c.behind = c.behind || check || busy > busyLimit
 		if got > 0 && largest < c.room/4 {
 			c.room = max(c.room/2, pullBytes)
 		}
@@ -362,7 +369,7 @@ func (c *consumer) take(e wire.Event) error {
 		got = reached{e.Position, e.Time}
 	}
 	switch {
-	case c.course != nil && !c.course.saw(c.turn, got):
+	case c.timelineCache != nil && !c.timelineCache.saw(c.turn, got):
 		return errShifted
 	case e.Mark == 0:
 		if c.After, e.Position = e.Position, c.shifts.position(e.Position); !c.yield(e, nil) {

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// watched is a log with one event in the stream "s", and an operator's connection to its server.
+// watched is a log with one event in the stream "s", and an administrator's connection to its server.
 type watched struct {
 	t *testing.T
 	wire.EventLog

@@ -17,13 +17,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A stream goes back in time when it is restored, or when its server loses what it had acknowledged. It then gives old
-// sequences to new events, and grains would drop those. A stream cannot skip far ahead and keep its events. So positions skip:
-// the ledger notes how far each stream has come, and from which sequences on its positions are shifted.
+// This file keeps positions from repeating. A stream goes back in time when it is restored, or when its server loses what it
+// had acknowledged. NATS then gives old sequences to new events, and grains would drop those as duplicates. A stream cannot
+// skip far ahead and keep its events, so positions skip instead: a position is the sequence plus a shift.
 //
-// The note is a sequence with its time. A reader compares it with the server before it begins. If the stream lacks that
-// sequence, or has a later event there, the positions of all events that were stored since are shifted. A restored
-// cluster shifts them too.
+// The ledger has a timeline for each stream, with its shifts and a recent sequence and time. reconcile compares that with
+// the server: before a reader makes a consumer, before a silo's first publish, before a deletion, and every noteEvery. If
+// the stream lacks that sequence, or has a later event there, all events that were stored since get a new shift. A restored
+// cluster adds a shift too.
 
 const (
 	// noteEvery is how often a silo notes how far its streams have come.
@@ -40,7 +41,7 @@ const (
 	makerKey = "martinelli.cluster"
 )
 
-// shift is added to the sequences from one on, up to that of the next shift.
+// shift says that By is added to the sequences from From on, up to the From of the next shift.
 type shift struct {
 	From uint64 `json:"from"`
 	By   uint64 `json:"by"`
@@ -58,7 +59,7 @@ func (all shifts) position(sequence uint64) uint64 {
 	return sequence
 }
 
-// sequence returns the last one that is at a position, or before it.
+// sequence returns the greatest sequence whose position is at most position.
 func (all shifts) sequence(position uint64) uint64 {
 	most := wire.NoEvent
 	for _, s := range slices.Backward(all) {
@@ -70,7 +71,7 @@ func (all shifts) sequence(position uint64) uint64 {
 	return min(position, most)
 }
 
-// reached is a sequence that a stream has had, and when at the latest it got that. The time is zero if it is not known.
+// reached says that a stream has had the sequence Seq, by Time at the latest. Time is zero if it is not known.
 type reached struct {
 	Seq  uint64    `json:"seq"`
 	Time time.Time `json:"time"`
@@ -79,11 +80,11 @@ type reached struct {
 // timeline is the ledger's record of a stream.
 type timeline struct {
 	Cluster string `json:"cluster"`
-	// Turn grows when what silos know of the stream's sequences is void.
-	Turn    int     `json:"turn,omitempty"`
-	Shifts  shifts  `json:"shifts,omitempty"`
-	Reached reached `json:"reached"`
-	Deleted head    `json:"deleted,omitzero"`
+	// Turn is a generation number. When it grows, silos drop what they know of the stream's sequences, and readers begin anew.
+	Turn    int          `json:"turn,omitempty"`
+	Shifts  shifts       `json:"shifts,omitempty"`
+	Reached reached      `json:"reached"`
+	Deleted deletionNote `json:"deleted,omitzero"`
 	// Loss says what was missing when that was last found.
 	Loss  string    `json:"loss,omitempty"`
 	Found time.Time `json:"found,omitzero"`
@@ -93,31 +94,32 @@ type timeline struct {
 	Shared time.Time `json:"shared,omitzero"`
 }
 
-var errStranger = errors.New("another cluster has made it, and it is not the one that this cluster has used. Check that Config.URL leads to the right servers, or set another Config.Prefix")
+var errOtherCluster = errors.New("another cluster has made it, and it is not the one that this cluster has used. Check that Config.URL leads to the right servers, or set another Config.Prefix")
 
-// isStranger says whether a stream has taken the place of the one that a record is of.
-func (l *log) isStranger(t timeline, info *jetstream.StreamInfo) bool {
+// isOfOtherCluster says whether a stream that another cluster has made has replaced the stream that t describes.
+func (l *log) isOfOtherCluster(t timeline, info *jetstream.StreamInfo) bool {
 	maker, own := info.Config.Metadata[makerKey], l.site.Cluster
 	return own != "" && t.Cluster == own && t.Shared.IsZero() && maker != "" && maker != own && maker != t.Maker
 }
 
-// course is what this silo knows of a stream's timeline.
-type course struct {
+// timelineCache is what this silo knows of a stream's timeline.
+type timelineCache struct {
 	mu sync.Mutex
 	timeline
-	seen reached // by its readers, in this turn
+	seen reached // the newest event that this silo's readers have got, in this Turn
 
 	announcing chan struct{} // one: a lock, so that the deletions of this silo do not compete for the record
 }
 
-func (k *course) now() (timeline, reached) {
+func (k *timelineCache) now() (timeline, reached) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.timeline, k.seen
 }
 
-// saw takes note of what a reader has got. It returns false if the reader's turn is over.
-func (k *course) saw(turn int, r reached) bool {
+// saw records an event that a reader has got. It returns false if the timeline has left the reader's turn, so that its
+// shifts are stale.
+func (k *timelineCache) saw(turn int, r reached) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if turn == k.Turn && r.Seq > k.seen.Seq {
@@ -126,7 +128,7 @@ func (k *course) saw(turn int, r reached) bool {
 	return turn == k.Turn
 }
 
-func (l *log) timelineOf(stream string) *course {
+func (l *log) timelineOf(stream string) *timelineCache {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.timelines[stream]
@@ -145,7 +147,7 @@ func (l *log) adopt(stream string, t timeline) {
 	defer l.mu.Unlock()
 	k := l.timelines[stream]
 	if k == nil {
-		k = &course{announcing: make(chan struct{}, 1)}
+		k = &timelineCache{announcing: make(chan struct{}, 1)}
 		l.timelines[stream] = k
 	}
 	k.mu.Lock()
@@ -187,15 +189,16 @@ func (l *log) openNote(ctx context.Context, stream string) (t timeline, replace 
 	}, nil
 }
 
-// compared is a stream beside its record.
+// compared is the result of reconcile: a stream's timeline, what the server says of the stream, and how to replace the
+// timeline.
 type compared struct {
 	timeline
 	*jetstream.StreamInfo
 	replace func(timeline) error
 }
 
-// reconcile asks the server about a stream, and shifts its positions if it has gone back. Had are positions that the
-// stream has had, first those with a time.
+// reconcile asks the server about a stream, and shifts its positions if it has gone back. had lists further positions that
+// the caller knows the stream to have had, those with a time first.
 func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c compared, err error) {
 	var doubted time.Time // since when a leader lacks a sequence
 	waited := false
@@ -211,8 +214,8 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 		if c.StreamInfo, err = l.ask(ctx, stream); err != nil {
 			return c, err
 		}
-		if l.isStranger(c.timeline, c.StreamInfo) {
-			return c, fmt.Errorf("stream %s of NATS: %w", l.name(stream), errStranger)
+		if l.isOfOtherCluster(c.timeline, c.StreamInfo) {
+			return c, fmt.Errorf("stream %s of NATS: %w", l.name(stream), errOtherCluster)
 		}
 		if own.Turn != c.Turn {
 			seen = reached{}
@@ -238,7 +241,7 @@ func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c c
 			waited = backoff.Sleep(ctx, time.Second)
 			continue
 		}
-		next, err := l.nextTurn(ctx, stream, c, lacks)
+		next, err := l.nextTimeline(ctx, stream, c, lacks)
 		if err != nil {
 			return c, err
 		}
@@ -283,7 +286,8 @@ func (l *log) fence(ctx context.Context, stream string, config jetstream.StreamC
 	return nil
 }
 
-// lacks returns the first of some sequences that a stream does not have, or has given to a later event. It is zero for none.
+// lacks returns the first of all whose sequence the stream has not reached, or has given to a later event. It returns the
+// zero value if there is none.
 func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamInfo, all ...reached) (reached, error) {
 	for _, r := range slices.CompactFunc(all, func(a, b reached) bool { return a.Seq == b.Seq && a.Time.Equal(b.Time) }) {
 		switch has := info.State; {
@@ -299,8 +303,9 @@ func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamIn
 	return reached{}, nil
 }
 
-// nextTurn returns what a stream's record has to become.
-func (l *log) nextTurn(ctx context.Context, stream string, c compared, lacks reached) (next timeline, err error) {
+// nextTimeline returns what a stream's timeline has to become. That has a new Turn if the stream lacks a sequence, was made
+// anew, belongs to a restored cluster, or turns out to be shared. Otherwise the Turn stays, and nothing needs to be written.
+func (l *log) nextTimeline(ctx context.Context, stream string, c compared, lacks reached) (next timeline, err error) {
 	next, from := c.timeline, c.State.LastSeq+1
 	// The original of a restored cluster has gone on after the backup, and others may remember its positions.
 	restored := next.Cluster != l.site.Cluster && (next.Cluster != "" || c.Config.Metadata[restoredKey] != "")
@@ -337,7 +342,7 @@ func (l *log) nextTurn(ctx context.Context, stream string, c compared, lacks rea
 		next.Shifts = append(earlier, shift{from, top + shiftSlack - from})
 	}
 	if lacks.Seq != 0 || lost {
-		next.Deleted = head{}
+		next.Deleted = deletionNote{}
 	}
 	next.Cluster, next.Turn, next.Reached = l.site.Cluster, next.Turn+1, reached{from - 1, c.TimeStamp}
 	return next, nil

@@ -13,19 +13,19 @@ func init() { crowdedFor = time.Second }
 func TestTheLastServerWithEventsIsKept(t *testing.T) {
 	t.Parallel()
 	members := map[string]string{"c": "c:1", "d": "d:1"}
-	replaced := group{Servers: []string{"a", "b", "c", "d"}, Joining: "d"}
-	require.True(t, replaced.hangsOn("c", members), "a and b are removed, and d may have nothing")
-	require.False(t, replaced.hangsOn("d", members))
+	replaced := serverSet{Servers: []string{"a", "b", "c", "d"}, Joining: "d"}
+	require.True(t, replaced.dependsOn("c", members), "a and b are removed, and d may have nothing")
+	require.False(t, replaced.dependsOn("d", members))
 	require.True(t, replaced.changes(members))
 
 	replaced.Joining = ""
-	require.False(t, replaced.hangsOn("c", members))
+	require.False(t, replaced.dependsOn("c", members))
 	require.True(t, replaced.changes(members), "a and b still vote")
-	require.False(t, group{Servers: []string{"c", "d"}}.changes(members))
+	require.False(t, serverSet{Servers: []string{"c", "d"}}.changes(members))
 
-	require.True(t, group{Servers: []string{"c"}}.hangsOn("c", members))
-	require.False(t, group{Servers: []string{"c"}}.hangsOn("d", members))
-	require.True(t, group{Servers: []string{"c", "d"}, From: "c"}.hangsOn("c", members))
+	require.True(t, serverSet{Servers: []string{"c"}}.dependsOn("c", members))
+	require.False(t, serverSet{Servers: []string{"c"}}.dependsOn("d", members))
+	require.True(t, serverSet{Servers: []string{"c", "d"}, From: "c"}.dependsOn("c", members))
 }
 
 func TestASiloStaysUntilAnotherCopyIsComplete(t *testing.T) {

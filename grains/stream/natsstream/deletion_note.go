@@ -10,11 +10,13 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// NATS does not say why the oldest events of a stream are gone. So a deletion notes how far it may move the first sequence, before
-// it purges. Readers look at that note after they have asked the server.
+// This file tells deleted events from expired ones at the beginning of a stream. Both raise the stream's first sequence, and
+// NATS does not say which has happened. Readers must report only an expiry. So before a deletion purges, announce writes
+// into the stream's timeline how far the purge may move the first sequence. A reader that finds the first sequence past its
+// own position reads that note, after it has asked the server. holes.go covers deleted events in the middle of a stream.
 
-// head says that the events from one sequence up to another, without that, are deleted or about to be.
-type head struct {
+// deletionNote says that the events from the sequence From up to, but not including, To are deleted or about to be.
+type deletionNote struct {
 	From uint64 `json:"from"`
 	To   uint64 `json:"to"`
 	// Pending has the last sequence of each key whose deletion may be under way. The record names no key.
@@ -25,19 +27,21 @@ type head struct {
 	Unlisted uint64 `json:"unlisted,omitempty"`
 }
 
-func (h head) covers(first uint64) bool { return h.From <= first && first <= h.To }
+// covers says whether deletions explain that a stream begins at the sequence first.
+func (h deletionNote) covers(first uint64) bool { return h.From <= first && first <= h.To }
 
 // expired returns the sequence up to which events may have expired.
-func (h head) expired(s jetstream.StreamState) uint64 {
+func (h deletionNote) expired(s jetstream.StreamState) uint64 {
 	if h.covers(s.FirstSeq) {
 		s.FirstSeq = h.From
 	}
 	return max(h.Holes.start(s.FirstSeq), 1) - 1
 }
 
-// expired is head.expired by a note that is not older than the state, if that matters.
+// expired is deletionNote.expired for a reader. If the reader's copy of the note suggests that it has missed events, it
+// reads the note again, so that the note is not older than s.
 func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, error) {
-	if r.course != nil && r.After != 0 && r.deleted.expired(s) > r.After {
+	if r.timelineCache != nil && r.After != 0 && r.deleted.expired(s) > r.After {
 		t, _, err := r.openNote(ctx, r.Stream)
 		if err != nil {
 			return 0, err
@@ -50,7 +54,9 @@ func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, 
 // doomed says for some subjects up to which sequence their events are about to be deleted.
 type doomed map[string]uint64
 
-// announce notes the deletion of a subject's events in a turn of the timeline, and returns the sequence of the last.
+// announce records in the ledger that the events of a subject are about to be deleted, and returns the sequence of the last,
+// or 0 if there is none. It fails with errOvertaken if the timeline has left turn, or another deletion has changed the note
+// meanwhile.
 func (l *log) announce(ctx context.Context, stream, subject string, turn int, listed *listing) (uint64, error) {
 	last, err := l.get(ctx, stream, request{LastFor: subject})
 	if last == nil {
@@ -70,7 +76,7 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 	if err != nil {
 		return 0, err
 	}
-	next, err := l.nextHead(ctx, stream, before.Deleted, doomed{subject: last.Seq})
+	next, err := l.nextDeletionNote(ctx, stream, before.Deleted, doomed{subject: last.Seq})
 	if err != nil {
 		return 0, err
 	}
@@ -97,8 +103,9 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 
 var errOvertaken = errors.New("other silos delete events of the stream too")
 
-// nextHead adds deletions to a head.
-func (l *log) nextHead(ctx context.Context, stream string, h head, all doomed) (next head, _ error) {
+// nextDeletionNote returns the note that follows h when the events in all are deleted too, without its holes. It adds to all
+// the pending deletions of h whose events still exist.
+func (l *log) nextDeletionNote(ctx context.Context, stream string, h deletionNote, all doomed) (next deletionNote, _ error) {
 	for _, seq := range h.Pending {
 		if m, err := l.get(ctx, stream, request{Seq: seq}); err != nil {
 			return next, err
@@ -117,7 +124,7 @@ func (l *log) nextHead(ctx context.Context, stream string, h head, all doomed) (
 	if next.To, err = l.firstKept(ctx, stream, next.To, info.State.LastSeq, all); err != nil {
 		return next, err
 	}
-	if info, err = l.ask(ctx, stream); err != nil { // what has expired meanwhile has looked as if it were deleted
+	if info, err = l.ask(ctx, stream); err != nil { // again: firstKept has also passed events that expired meanwhile
 		return next, err
 	}
 	next.From = h.expired(info.State) + 1

@@ -24,50 +24,57 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// group says which servers keep the events. The silos share it in their ledger, because servers that do not know each
-// other yet may elect a leader each.
-type group struct {
-	// Epoch grows when events move to other servers. Each has a directory of its own for them.
+// This file keeps this silo's NATS server in step with the cluster's membership. The node's goroutine (run) polls, and calls
+// step unless nothing has changed. step reads the serverSet from the ledger, and changes it by compare-and-swap if this silo
+// must found or join it. It then starts or restarts the server, waits for a leader, moves events to a new epoch if needed,
+// and lets the silo use the server. If this server leads the others, step ends with maintain (maintain.go). Only that
+// goroutine uses node.local, until Close.
+
+// serverSet says which servers keep the events. The silos agree on it in their ledger, because servers that do not know each
+// other yet could each elect a leader.
+type serverSet struct {
+	// Epoch grows when the events move to other servers. Each epoch has a directory of its own on each silo.
 	Epoch   int      `json:"epoch"`
-	Servers []string `json:"servers"` // by the stores of their silos. A single one is alone, and in no cluster of NATS
-	// From is the one whose server of the epoch before has the events, while they move.
+	Servers []string `json:"servers"` // the store ids of their silos. A single server runs without a NATS cluster
+	// From is the silo that has the events in its directory of the epoch before, while they move.
 	From string `json:"from,omitempty"`
 	// Moved is the last epoch whose events are all in a later one.
 	Moved int `json:"moved,omitempty"`
-	// Joining is the one that has begun to join the others. Two that have nothing yet could elect each other.
+	// Joining is the server that has begun to join. Only one joins at a time: two without data could elect each other.
 	Joining string `json:"joining,omitempty"`
-	// Leaving is the one that has become a spare, while the others still count its vote.
+	// Leaving is the server that has become a spare, while the others still count its vote.
 	Leaving string `json:"leaving,omitempty"`
-	// Named says that the servers name their cluster to each other. They always do, but silos of 811117a go by it.
+	// Named says that the servers name their cluster to each other. They always do, but silos of 811117a read this field.
 	Named bool `json:"named,omitempty"`
 }
 
-var groupID = wire.NewID("martinelli.streams", "servers")
+var serverSetID = wire.NewID("martinelli.streams", "servers")
 
 const (
-	lookEvery = 50 * time.Millisecond // until this silo can publish
-	tendEvery = 500 * time.Millisecond
-	// sureEvery is how often everything is looked at although no silo or server has come or gone.
-	sureEvery = time.Minute
-	// patience is how long something may fail before a warning says so: silos that begin at once get into each other's way.
-	patience = 10 * time.Second
-	// goneFor is how long a silo must have been none of the cluster before its server is removed: others may have learnt
-	// earlier that it joined.
+	pollEvery     = 50 * time.Millisecond // until this silo can publish
+	maintainEvery = 500 * time.Millisecond
+	// recheckEvery is how often step runs although no silo or server has come or gone.
+	recheckEvery = time.Minute
+	// gracePeriod is how long something may fail or lag before the node warns or acts: silos that start at once get into
+	// each other's way.
+	gracePeriod = 10 * time.Second
+	// goneFor is how long a silo must be missing from the members before its server is removed. It may be a new silo, of
+	// which other silos have learnt earlier than this one.
 	goneFor = 3 * time.Second
 	// joinWithin is how long others wait for one that joins.
 	joinWithin = 30 * time.Second
 )
 
-// next returns what the group has to become before the silo self can serve, and whether that is something else. Gone are
-// those of its servers whose silos were removed. A spare does not join. Nobody joins servers of which half were removed,
-// because only a leader lets one in.
-func (g group) next(self string, members map[string]string, gone []string, spare bool) (group, bool) {
+// next returns what the set has to become before the silo self can serve, and whether that differs from g. gone lists the
+// servers whose silos were removed. A spare does not join. Nor does any server join a set of which half was removed, because
+// only a leader can let it in.
+func (g serverSet) next(self string, members map[string]string, gone []string, spare bool) (serverSet, bool) {
 	all := slices.Sorted(maps.Keys(members))
 	staying := len(slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return members[id] == "" }))
 	to := g
 	switch {
 	case len(gone) == len(g.Servers): // a new cluster, or one that was restored from a backup
-		to = group{Epoch: g.Epoch + 1, Servers: all, Moved: g.Moved}
+		to = serverSet{Epoch: g.Epoch + 1, Servers: all, Moved: g.Moved}
 	case staying == 0: // there is nobody to join
 		return g, false
 	case slices.Contains(gone, g.From): // what it had is gone with it
@@ -98,15 +105,15 @@ func (s *node) removed(servers []string, members map[string]string) (all []strin
 	return all
 }
 
-// open reads the group, and returns how to replace it.
-func (s *node) open() (g group, replace func(group) error, err error) {
+// open reads the server set from the ledger. replace writes a new one, and fails if another silo has written since.
+func (s *node) open() (g serverSet, replace func(serverSet) error, err error) {
 	ctx, cancel := context.WithTimeout(s.life, 5*time.Second)
 	defer cancel()
-	b, write, err := s.at.Notes.Open(ctx, groupID)
+	b, write, err := s.at.Notes.Open(ctx, serverSetID)
 	if err == nil && b != nil {
 		err = json.Unmarshal(b, &g)
 	}
-	return g, func(g group) error {
+	return g, func(g serverSet) error {
 		g.Named = true
 		b, err := json.Marshal(g)
 		if err != nil {
@@ -118,23 +125,23 @@ func (s *node) open() (g group, replace func(group) error, err error) {
 	}, err
 }
 
-// running is a server of this silo.
-type running struct {
+// localServer is the NATS server that runs in this silo, with what the node's goroutine remembers about it.
+type localServer struct {
 	*server.Server
-	group
-	seen    string     // what it was when all was as it should be
-	routes  []*url.URL // that it was started with
-	unled   time.Time  // since when the servers have had no leader
-	rescued time.Time  // when they were told last to go on without those that are gone
-	quorum  int        // and with how many votes
-	counted time.Time  // when they were told last to count the vote of an empty log
-	cluster server.ClusterOpts
-	company *server.Server // see accompany
-	checked time.Time
-	joining time.Time // since when this one has led while another joined
-	crowded time.Time // since when a zone has had a server too many
-	stopped func()    // see trackFiles; nil for a spare
-	spare   bool      // it stores nothing, and passes requests on
+	serverSet
+	seen            string     // a fingerprint of silos and servers when step last found nothing to do
+	routes          []*url.URL // that it was started with
+	leaderlessSince time.Time  // since when the servers have had no leader
+	rescued         time.Time  // when electAmongRest last told the servers to go on without those that are gone
+	quorum          int        // and with how many votes
+	counted         time.Time  // when countEmptyLogs last sent its request
+	cluster         server.ClusterOpts
+	companion       *server.Server // see startCompanion
+	checked         time.Time
+	joining         time.Time // since when this server, as the leader, has waited for one that joins
+	crowded         time.Time // since when a zone has had a server too many
+	stopped         func()    // see trackFiles; nil for a spare
+	spare           bool      // it stores nothing, and passes requests on
 
 	watcher   *nats.Conn // see watch
 	elections atomic.Int64
@@ -142,14 +149,14 @@ type running struct {
 	lagging   map[string]time.Time // since when each stream has had a copy that is not ready
 }
 
-func (r *running) lacks(route *url.URL) bool {
+func (r *localServer) lacks(route *url.URL) bool {
 	return !slices.ContainsFunc(r.routes, func(has *url.URL) bool { return has.Host == route.Host })
 }
 
-// led says whether the servers have a leader that answers. What is asked before gets no answer.
-func (s *node) led() bool {
-	if !s.mine.spare { // which can only ask
-		all, err := s.mine.Jsz(&server.JSzOptions{})
+// hasLeader says whether the servers have a leader that answers. A request that is sent before that gets no answer.
+func (s *node) hasLeader() bool {
+	if !s.local.spare { // a spare has no JetStream to look at, and can only ask
+		all, err := s.local.Jsz(&server.JSzOptions{})
 		if err != nil || all.Meta == nil || all.Meta.Leader == "" {
 			return false
 		}
@@ -157,7 +164,7 @@ func (s *node) led() bool {
 			return true
 		}
 	}
-	c, err := s.connect(s.mine.Server, siloUser)
+	c, err := s.connect(s.local.Server, siloUser)
 	if err != nil {
 		return false
 	}
@@ -166,24 +173,25 @@ func (s *node) led() bool {
 	return s.askWithin(time.Second, c, server.JSApiAccountInfo, struct{}{}, &said, &said) == nil
 }
 
-// run has the right server run until the silo ends, and looks after the others while it leads them.
+// run is the node's goroutine. It calls step until the silo stops, and skips that while nothing has changed since all was
+// settled.
 func (s *node) run() {
 	var failing time.Time // since when
 	warned := ""
-	every := lookEvery
+	every := pollEvery
 	for ; s.life.Err() == nil; backoff.Sleep(s.life, every) {
-		if every = lookEvery; s.serving.Load() != nil {
-			every = tendEvery
+		if every = pollEvery; s.serving.Load() != nil {
+			every = maintainEvery
 		}
 		members := s.at.Members()
 		if members[s.at.Store] == "" {
 			continue
 		}
 		seen := ""
-		if s.mine != nil {
+		if s.local != nil {
 			zones, leaders := s.zones(members)
-			seen = fmt.Sprint(members, zones, leaders, s.knowsMembers(), len(s.mine.ActivePeers()), s.active(s.mine.Server), s.mine.JetStreamEnabled(), s.mine.JetStreamIsLeader(), s.mine.elections.Load())
-			if seen == s.mine.seen && time.Since(s.mine.checked) < sureEvery {
+			seen = fmt.Sprint(members, zones, leaders, s.knowsMembers(), len(s.local.ActivePeers()), s.active(s.local.Server), s.local.JetStreamEnabled(), s.local.JetStreamIsLeader(), s.local.elections.Load())
+			if seen == s.local.seen && time.Since(s.local.checked) < recheckEvery {
 				continue
 			}
 		}
@@ -194,21 +202,22 @@ func (s *node) run() {
 			s.adapting.Note(nil)
 		case failing.IsZero():
 			failing = time.Now()
-		case time.Since(failing) > patience && err.Error() != warned && s.life.Err() == nil:
+		case time.Since(failing) > gracePeriod && err.Error() != warned && s.life.Err() == nil:
 			warned = err.Error()
 			s.adapting.Note(err)
 			s.at.Logger.Warn("the servers of streams have not adapted to the silos yet", slog.Any("error", err))
 		}
 		if err != nil && s.serving.Load() == nil {
-			s.say("%v", err)
+			s.setReason("%v", err)
 		}
-		if settled && s.mine != nil {
-			s.mine.seen, s.mine.checked = seen, time.Now()
+		if settled && s.local != nil {
+			s.local.seen, s.local.checked = seen, time.Now()
 		}
 	}
 }
 
-// step brings this silo's server, and the group if it leads, closer to what they should be.
+// step brings this silo's server, and the whole set if this server leads, one step closer to what they should be. settled
+// says that nothing is left to do.
 func (s *node) step(members map[string]string) (settled bool, err error) {
 	g, replace, err := s.open()
 	if err != nil {
@@ -232,28 +241,28 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, nil
 	}
 	if !spare && !slices.Contains(g.Servers, s.at.Store) {
-		s.say("this silo's server joins the others when a change among them is done")
+		s.setReason("this silo's server joins the others when a change among them is done")
 		return false, nil
 	}
 	s.servers.Store(&g.Servers)
 	// NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
-	if s.mine != nil && (s.mine.Epoch != g.Epoch || s.mine.spare != spare || len(g.Servers) > 1 && s.mine.JetStreamEnabled() == spare) {
+	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.spare != spare || len(g.Servers) > 1 && s.local.JetStreamEnabled() == spare) {
 		s.stop()
 	}
-	if s.mine != nil && spare {
+	if s.local != nil && spare {
 		s.redial(g)
 	}
-	if s.mine == nil {
+	if s.local == nil {
 		if err := s.start(g); err != nil {
 			return false, err
 		}
 	}
-	s.mine.group = g
-	if len(g.Servers) > 1 && !s.led() {
-		s.say("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone for good", len(g.Servers))
+	s.local.serverSet = g
+	if len(g.Servers) > 1 && !s.hasLeader() {
+		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone for good", len(g.Servers))
 		return false, s.seekLeader(g, replace, gone)
 	}
-	s.mine.unled = time.Time{}
+	s.local.leaderlessSince = time.Time{}
 	if g.From == s.at.Store {
 		if err := s.move(g); err != nil {
 			return false, fmt.Errorf("move the events to the servers of %d silos: %w", len(g.Servers), err)
@@ -262,10 +271,10 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, replace(g)
 	}
 	if g.From != "" {
-		s.say("events move from the silo at %s to the servers of %d silos. If that silo is away, start it again: only it has them", members[g.From], len(g.Servers))
+		s.setReason("events move from the silo at %s to the servers of %d silos. If that silo is away, start it again: only it has them", members[g.From], len(g.Servers))
 		return false, nil
 	}
-	if err := s.serve(s.mine.Server); err != nil {
+	if err := s.serve(s.local.Server); err != nil {
 		return false, err
 	}
 	if spare && g.Leaving != s.at.Store {
@@ -273,22 +282,24 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	} else {
 		s.forget(g.Moved)
 	}
-	s.say("")
+	s.setReason("")
 	if len(g.Servers) == 1 {
 		return true, nil
 	}
-	if !s.mine.JetStreamIsLeader() {
+	if !s.local.JetStreamIsLeader() {
 		return g.complete(members, zones), nil
 	}
-	return s.tend(g, replace, members, gone)
+	return s.maintain(g, replace, members, gone)
 }
 
-// seekLeader does what this silo can do for servers that have no leader.
-func (s *node) seekLeader(g group, replace func(group) error, gone []string) error {
-	if s.mine.unled.IsZero() {
-		s.mine.unled = time.Now()
+// seekLeader does what this silo can do while the servers have no leader. It withdraws a new server that was never let in,
+// restarts a server whose routes are stale, lowers the quorum if half of the voters are gone, takes back its own leaving, or
+// has the vote of a new server counted.
+func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []string) error {
+	if s.local.leaderlessSince.IsZero() {
+		s.local.leaderlessSince = time.Now()
 	}
-	self, waited, voters := s.at.Store, time.Since(s.mine.unled), len(g.Servers)
+	self, waited, voters := s.at.Store, time.Since(s.local.leaderlessSince), len(g.Servers)
 	if g.Leaving != "" {
 		voters++
 	}
@@ -303,21 +314,21 @@ func (s *node) seekLeader(g group, replace func(group) error, gone []string) err
 		s.stop()
 		g.Servers, g.Joining = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return id == self }), ""
 		return replace(g)
-	case !s.mine.spare && slices.ContainsFunc(s.routes(g.Servers), s.mine.lacks): // silos have moved since it started
+	case !s.local.spare && slices.ContainsFunc(s.routes(g.Servers), s.local.lacks): // silos have moved since it started
 		s.stop()
-	case stranded && !s.mine.spare:
-		return s.lead(len(left))
-	case !stranded && g.Leaving == self && waited > patience: // the others may need its vote
+	case stranded && !s.local.spare:
+		return s.electAmongRest(len(left))
+	case !stranded && g.Leaving == self && waited > gracePeriod: // the others may need its vote
 		g.Servers, g.Leaving = append(slices.Clone(g.Servers), self), ""
 		return replace(g)
-	case needsNew && !s.mine.spare && waited > patience:
+	case needsNew && !s.local.spare && waited > gracePeriod:
 		return s.countEmptyLogs(voters/2 + 1)
 	}
 	return nil
 }
 
 // hasNothing says that this silo's server has got no stream from the others.
-func (s *node) hasNothing(g group) bool {
+func (s *node) hasNothing(g serverSet) bool {
 	all, err := os.ReadDir(filepath.Join(s.dirOf(g.Epoch), server.JetStreamStoreDir, server.DEFAULT_GLOBAL_ACCOUNT, "streams"))
 	return len(all) == 0 && (err == nil || errors.Is(err, fs.ErrNotExist))
 }
@@ -328,7 +339,7 @@ type emptied struct {
 	at    time.Time
 }
 
-// beginEmpty tells operators that the events and states are gone with some stores.
+// beginEmpty tells administrators that the events and states are lost, together with the silos that have these store ids.
 func (s *node) beginEmpty(stores []string) {
 	cause := fmt.Errorf("the silos that had them are no members any more: %v", stores)
 	if s.at.Restoring {
@@ -354,13 +365,13 @@ func (s *node) forget(moved int) {
 }
 
 // start starts this silo's server.
-func (s *node) start(g group) (err error) {
+func (s *node) start(g serverSet) (err error) {
 	o := s.single(s.dirOf(g.Epoch))
 	if err := s.load(o.StoreDir); err != nil {
 		return err
 	}
 	if len(g.Servers) > 1 {
-		if o, err = s.grouped(o.StoreDir, g); err != nil {
+		if o, err = s.clustered(o.StoreDir, g); err != nil {
 			return err
 		}
 		if err := free(join(o.Cluster.Host, o.Cluster.Port)); err != nil {
@@ -373,17 +384,18 @@ func (s *node) start(g group) (err error) {
 	if err != nil {
 		return err
 	}
-	s.mine = &running{Server: up, group: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
-	if !s.mine.spare {
-		s.mine.stopped = s.trackFiles(s.dirOf(g.Epoch))
+	s.local = &localServer{Server: up, serverSet: g, routes: routes, cluster: cluster, spare: !o.JetStream, handed: map[string]time.Time{}}
+	if !s.local.spare {
+		s.local.stopped = s.trackFiles(s.dirOf(g.Epoch))
 	}
 	return nil
 }
 
+// launch starts a NATS server, with the checks for missing files and damaged streams.
 func (s *node) launch(o *server.Options) (*server.Server, error) {
 	if o.JetStream {
 		if err := s.checkFiles(o.StoreDir, len(o.Routes) == 0); err != nil {
-			return nil, s.awaitOperator(err)
+			return nil, s.awaitRepair(err)
 		}
 	}
 	up, err := server.NewServer(o)
@@ -400,40 +412,41 @@ func (s *node) launch(o *server.Options) (*server.Server, error) {
 	if len(o.Routes) > 0 { // it gets from the others what it lacks
 		return up, nil
 	}
-	if err := whole(up); err != nil {
+	if err := checkAllOpened(up); err != nil {
 		up.Shutdown()
-		return nil, s.awaitOperator(err)
+		return nil, s.awaitRepair(err)
 	}
 	return up, nil
 }
 
-// awaitOperator returns an error after a while. Trying again at once would not help.
-func (s *node) awaitOperator(err error) error {
-	s.say("%v", err)
-	backoff.Sleep(s.life, patience)
+// awaitRepair shows an error that only an administrator can mend, and returns it after a pause. Trying again at once would
+// not help.
+func (s *node) awaitRepair(err error) error {
+	s.setReason("%v", err)
+	backoff.Sleep(s.life, gracePeriod)
 	return err
 }
 
 // stop stops this silo's server, after it has handed over what it leads.
 func (s *node) stop() {
 	s.pause()
-	if s.mine == nil {
+	if s.local == nil {
 		return
 	}
-	if s.mine.watcher != nil {
-		s.mine.watcher.Close()
+	if s.local.watcher != nil {
+		s.local.watcher.Close()
 	}
-	if len(s.mine.Servers) > 1 {
-		s.mine.LameDuckShutdown()
+	if len(s.local.Servers) > 1 {
+		s.local.LameDuckShutdown()
 	}
-	s.mine.Shutdown()
-	s.mine.WaitForShutdown()
-	if !s.mine.spare {
-		s.mine.stopped()
+	s.local.Shutdown()
+	s.local.WaitForShutdown()
+	if !s.local.spare {
+		s.local.stopped()
 	}
-	if s.mine.company != nil {
-		s.mine.company.Shutdown()
-		s.mine.company.WaitForShutdown()
+	if s.local.companion != nil {
+		s.local.companion.Shutdown()
+		s.local.companion.WaitForShutdown()
 	}
-	s.mine = nil
+	s.local = nil
 }

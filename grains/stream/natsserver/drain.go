@@ -8,17 +8,19 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 )
 
-// An operator can replace silos faster than the servers adapt. So a silo is drained only when they have, and the last one with
-// events is not removed.
+// This file keeps siloctl drain and remove from taking away the last copy of events. An administrator can replace silos
+// faster than the servers adapt. So the silo asks KeepsAlone first. A silo is drained only when the servers have adapted,
+// and the last silo with events is not removed.
 
-// KeepsAlone implements wire.EventKeeper. About this silo itself, it fails while the other servers still need it.
+// KeepsAlone implements wire.EventKeeper. It says whether only the silo with that store id has the events. If that is this
+// silo, it also fails while the other servers still need this one.
 func (s *node) KeepsAlone(store string) (bool, error) {
 	g, _, err := s.open()
 	if err != nil {
 		return false, err
 	}
 	members := s.at.Members()
-	if alone := g.hangsOn(store, members); alone || store != s.at.Store || !slices.Contains(g.Servers, store) {
+	if alone := g.dependsOn(store, members); alone || store != s.at.Store || !slices.Contains(g.Servers, store) {
 		return alone, nil
 	}
 	if g.changes(members) {
@@ -27,24 +29,25 @@ func (s *node) KeepsAlone(store string) (bool, error) {
 	return false, s.copied()
 }
 
-// hangsOn says that no other silo has the events. A server that is joining may have none yet.
-func (g group) hangsOn(store string, members map[string]string) bool {
+// dependsOn says that only the silo with that store id has the events. A server that is joining may have none yet, so it
+// does not count.
+func (g serverSet) dependsOn(store string, members map[string]string) bool {
 	has := func(id string) bool { return id != store && id != g.Joining && members[id] != "" }
 	return g.From == store || slices.Contains(g.Servers, store) && store != g.Joining && !slices.ContainsFunc(g.Servers, has)
 }
 
 // changes says that a server joins or leaves, or that one of a removed silo still has a vote.
-func (g group) changes(members map[string]string) bool {
+func (g serverSet) changes(members map[string]string) bool {
 	return g.Joining != "" || g.Leaving != "" || slices.ContainsFunc(g.Servers, func(id string) bool { return members[id] == "" })
 }
 
 // copied fails if this silo may have the only complete copy of a stream.
 func (s *node) copied() error {
-	mine := s.serving.Load()
-	if mine == nil {
+	local := s.serving.Load()
+	if local == nil {
 		return errors.New("its server of streams does not serve")
 	}
-	c, err := s.connect(mine, siloUser)
+	c, err := s.connect(local, siloUser)
 	if err != nil {
 		return err
 	}
@@ -59,6 +62,7 @@ func (s *node) copied() error {
 	return copiedBeside(s.at.Store, streams)
 }
 
+// copiedBeside fails if a stream has a copy on the server store, and no current copy on another.
 func copiedBeside(store string, streams []*server.StreamInfo) error {
 	for _, info := range streams {
 		if info.Cluster == nil {

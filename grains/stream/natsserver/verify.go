@@ -16,14 +16,18 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// This file checks that servers really have the streams that they should. launch calls checkAllOpened after it has started a
+// server that is alone. move calls awaitCopies after it has copied the streams to a new epoch, before the old directory may
+// be removed. Both run on the node's goroutine.
+
 // stalledAfter is how long copies between servers may make no progress before they begin anew.
 const stalledAfter = 30 * time.Second
 
-// held is what one server has of each stream.
-type held map[string]server.StreamState
+// streamStates is what one server has of each stream, by name.
+type streamStates map[string]server.StreamState
 
-func streams(of *server.JSInfo) held {
-	all := held{}
+func streams(of *server.JSInfo) streamStates {
+	all := streamStates{}
 	for _, account := range of.AccountDetails {
 		for _, stream := range account.Streams {
 			all[stream.Name] = stream.State
@@ -32,8 +36,8 @@ func streams(of *server.JSInfo) held {
 	return all
 }
 
-// whole returns an error if a server has skipped a stream that has events on its disk. NATS only warns of that.
-func whole(up *server.Server) error {
+// checkAllOpened returns an error if a server has skipped a stream that has events on its disk. NATS only warns of that.
+func checkAllOpened(up *server.Server) error {
 	all, err := up.Jsz(&server.JSzOptions{Streams: true})
 	if err != nil {
 		return err
@@ -52,20 +56,21 @@ func whole(up *server.Server) error {
 	return err
 }
 
-// arrive waits until each stream of a server is on so many servers of the group. A server says that it has restored a stream
-// before others have copies, and deletes it again if another one leads by then.
-func (s *node) arrive(from *server.Server, on map[string]int) error {
+// awaitCopies waits until each stream of the server from is complete on as many servers of the set as on says. The answer to
+// a restore is not enough: a server gives it before others have copies, and deletes the stream again if another server leads
+// by then. awaitCopies fails if the copies make no progress for stalledAfter.
+func (s *node) awaitCopies(from *server.Server, on map[string]int) error {
 	var c *nats.Conn
-	if len(s.mine.Servers) > 1 {
+	if len(s.local.Servers) > 1 {
 		var err error
-		if c, err = s.connect(s.mine.Server, systemUser); err != nil {
+		if c, err = s.connect(s.local.Server, systemUser); err != nil {
 			return err
 		}
 		defer c.Close()
 	}
 	var most uint64
-	for progress := time.Now(); s.life.Err() == nil; backoff.Sleep(s.life, lookEvery) {
-		there, err := s.look(c)
+	for progress := time.Now(); s.life.Err() == nil; backoff.Sleep(s.life, pollEvery) {
+		there, err := s.askAll(c)
 		if err != nil {
 			return err
 		}
@@ -87,8 +92,9 @@ func (s *node) arrive(from *server.Server, on map[string]int) error {
 	return s.life.Err()
 }
 
-// compare says which stream is not on as many servers as it has to be, if any, and how many events there are on all.
-func compare(here held, there []held, on map[string]int) (missing string, events uint64) {
+// compare describes a stream of here that is complete on fewer servers of there than on asks for; missing is "" if there is
+// none. events is the sum of all copies, by which the caller sees progress.
+func compare(here streamStates, there []streamStates, on map[string]int) (missing string, events uint64) {
 	for name, want := range here {
 		complete := 0
 		for _, one := range there {
@@ -105,15 +111,15 @@ func compare(here held, there []held, on map[string]int) (missing string, events
 	return missing, events
 }
 
-// look asks all servers of the group what they have. A server that is alone needs no connection.
-func (s *node) look(c *nats.Conn) (all []held, err error) {
+// askAll asks all servers of the server set what they have. A server that is alone needs no connection.
+func (s *node) askAll(c *nats.Conn) (all []streamStates, err error) {
 	which := server.JSzOptions{Streams: true}
 	if c == nil {
-		own, err := s.mine.Jsz(&which)
+		own, err := s.local.Jsz(&which)
 		if err != nil {
 			return nil, err
 		}
-		return []held{streams(own)}, nil
+		return []streamStates{streams(own)}, nil
 	}
 	inbox := nats.NewInbox()
 	answers, err := c.SubscribeSync(inbox)
@@ -128,7 +134,7 @@ func (s *node) look(c *nats.Conn) (all []held, err error) {
 	if err := c.PublishRequest("$SYS.REQ.SERVER.PING.JSZ", inbox, b); err != nil {
 		return nil, err
 	}
-	for len(all) < len(s.mine.ActivePeers()) {
+	for len(all) < len(s.local.ActivePeers()) {
 		m, err := answers.NextMsg(time.Second)
 		if errors.Is(err, nats.ErrTimeout) { // one is away, which the caller notices
 			break

@@ -10,13 +10,18 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// tend removes servers whose silos were removed, and has events stored on as many as there should be, in different zones.
-// The leader does it.
-func (s *node) tend(g group, replace func(group) error, members map[string]string, gone []string) (settled bool, err error) {
+// This file manages the servers as a whole, on the node's goroutine. step (servers.go) calls maintain on the silo whose
+// server is the leader. maintain compares the server set with what NATS reports, and makes the next change: it removes
+// servers, changes the number of copies of streams, completes a join, or moves copies and leaders between zones (zones.go).
+// electAmongRest and countEmptyLogs are for the time without a leader: seekLeader calls them on any silo of the set.
+
+// maintain removes the servers of removed silos, and has each stream stored on the right number of servers, in different
+// zones. Only the leader's silo calls it. settled says that nothing is left to do.
+func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, gone []string) (settled bool, err error) {
 	to := g
 	to.Servers, to.Leaving = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) }), ""
 	if len(gone) > 0 || g.Leaving != "" {
-		if err := s.dismiss(to.Servers); err != nil {
+		if err := s.removeServers(to.Servers); err != nil {
 			return false, err
 		}
 	}
@@ -24,7 +29,7 @@ func (s *node) tend(g group, replace func(group) error, members map[string]strin
 	if err := s.watch(); err != nil { // a new stream may have too few copies, or have them in one zone
 		return false, err
 	}
-	c, err := s.connect(s.mine.Server, siloUser)
+	c, err := s.connect(s.local.Server, siloUser)
 	if err != nil {
 		return false, err
 	}
@@ -37,7 +42,7 @@ func (s *node) tend(g group, replace func(group) error, members map[string]strin
 	if err != nil {
 		return false, err
 	}
-	s.exposed.Store(new(l.exposed()))
+	s.zoneRisks.Store(new(l.zoneRisks()))
 	if scaled, err := s.scale(c, streams, len(to.Servers)); scaled || err != nil {
 		return false, err
 	}
@@ -62,49 +67,52 @@ func (s *node) tend(g group, replace func(group) error, members map[string]strin
 		return false, err
 	}
 	led, err := s.preferLeaders(c, l, leaders)
-	caughtUp := len(zones) == 0 || len(s.mine.lagging) == 0 // or else what is exposed will change
+	caughtUp := len(zones) == 0 || len(s.local.lagging) == 0 // or else what is exposed will change
 	return l.whole && spread && led && caughtUp && g.complete(members, zones), err
 }
 
-// joined says whether others need not wait for a server any more.
+// joined says whether the joining server id need not be waited for any more: it has caught up, is gone, or has taken over
+// joinWithin.
 func (s *node) joined(id string, gone []string) bool {
-	if s.mine.joining.IsZero() {
-		s.mine.joining = time.Now()
+	if s.local.joining.IsZero() {
+		s.local.joining = time.Now()
 	}
-	there := id == s.at.Store || slices.Contains(gone, id) || time.Since(s.mine.joining) > joinWithin
-	if all, err := s.mine.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil {
+	there := id == s.at.Store || slices.Contains(gone, id) || time.Since(s.local.joining) > joinWithin
+	if all, err := s.local.Jsz(&server.JSzOptions{}); err == nil && all.Meta != nil {
 		there = there || slices.ContainsFunc(all.Meta.Replicas, func(p *server.PeerInfo) bool { return p.Name == id && p.Current && !p.Offline })
 	}
 	if there {
-		s.mine.joining = time.Time{}
+		s.local.joining = time.Time{}
 	}
 	return there
 }
 
-// lead has so many servers go on without the others of their group, which are gone for good. All of them have to agree.
-func (s *node) lead(left int) error {
-	if left == s.mine.quorum && time.Since(s.mine.rescued) < 2*answerWithin { // each request puts the election off
+// electAmongRest lowers the quorum to left, the number of servers that remain when the others are gone for good. So all that
+// remain must vote for the new leader.
+func (s *node) electAmongRest(left int) error {
+	if left == s.local.quorum && time.Since(s.local.rescued) < 2*answerWithin { // each request puts the election off
 		return nil
 	}
 	if left == 1 {
-		if err := s.accompany(); err != nil {
+		if err := s.startCompanion(); err != nil {
 			return fmt.Errorf("go on without the other servers: %w", err)
 		}
 	}
 	if err := s.rescue(left); err != nil {
 		return fmt.Errorf("go on without the other servers: %w", err)
 	}
-	s.mine.rescued, s.mine.quorum = time.Now(), left
+	s.local.rescued, s.local.quorum = time.Now(), left
 	return nil
 }
 
-// countEmptyLogs has the vote of a server count that was let in, and has none of the servers' log yet. NATS takes such a
-// server for one that has lost its disk, and counts its vote only in a rescue. The majority stays the same.
+// countEmptyLogs makes the vote of a new server count, if that was let in and has none of the servers' Raft log yet. NATS
+// takes such a server for one that has lost its disk, and counts its vote only after a rescue request. The majority stays
+// the same.
 func (s *node) countEmptyLogs(majority int) error {
-	if time.Since(s.mine.counted) < 2*answerWithin { // each request puts the election off
+	if time.Since(s.local.counted) < 2*answerWithin { // each request puts the election off
 		return nil
 	}
-	s.mine.counted = time.Now()
+	s.local.counted = time.Now()
 	if err := s.rescue(majority); !server.IsNatsErr(err, server.JSClusterRescueErr) { // the new server itself refuses
 		return err
 	}
@@ -113,7 +121,7 @@ func (s *node) countEmptyLogs(majority int) error {
 
 // rescue tells all servers how many votes elect a leader, and returns the first answer.
 func (s *node) rescue(votes int) error {
-	c, err := s.connect(s.mine.Server, systemUser)
+	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
 	}
@@ -122,31 +130,32 @@ func (s *node) rescue(votes int) error {
 	return s.ask(c, server.JSApiMetaRescue, server.JSApiMetaRescueRequest{QuorumNeeded: votes}, &said, &said.ApiResponse)
 }
 
-// accompany starts a server that stores nothing and connects to this silo's. A server applies its log and holds an election
-// only after its first route, and the log may have events that were acknowledged.
-func (s *node) accompany() (err error) {
-	if s.mine.company != nil {
+// startCompanion starts a second server in this process, which stores nothing and only connects to this silo's server. The
+// last remaining server needs it: NATS applies its Raft log and holds an election only after its first route, and that log
+// may have events that were acknowledged.
+func (s *node) startCompanion() (err error) {
+	if s.local.companion != nil {
 		return nil
 	}
-	at := s.mine.cluster
+	at := s.local.cluster
 	at.Host, at.Port, at.Advertise = "127.0.0.1", server.RANDOM_PORT, ""
 	o := s.single("")
 	o.ServerName, o.JetStream, o.Cluster, o.Routes = s.at.Store+"-company", false, at, s.routes([]string{s.at.Store})
 	for _, route := range o.Routes { // behind NAT a machine may not reach the address that it advertises
-		host := s.mine.cluster.Host
+		host := s.local.cluster.Host
 		if host == "" || net.ParseIP(host).IsUnspecified() {
 			host = "127.0.0.1"
 		}
-		route.Host = join(host, s.mine.cluster.Port)
+		route.Host = join(host, s.local.cluster.Port)
 	}
 	o.DontListen, o.Host, o.Port = false, "127.0.0.1", server.RANDOM_PORT
-	s.mine.company, err = s.launch(o)
+	s.local.companion, err = s.launch(o)
 	return err
 }
 
-// dismiss takes all servers out of the group but those of silos.
-func (s *node) dismiss(silos []string) error {
-	all, err := s.mine.Jsz(&server.JSzOptions{})
+// removeServers removes all servers from the servers' Raft group, except those whose store ids are in silos.
+func (s *node) removeServers(silos []string) error {
+	all, err := s.local.Jsz(&server.JSzOptions{})
 	if err != nil {
 		return err
 	}
@@ -166,7 +175,7 @@ func (s *node) dismiss(silos []string) error {
 	if known < len(silos) {
 		return fmt.Errorf("servers of removed silos stay until those of all others have answered: %d of %d have", known, len(silos))
 	}
-	c, err := s.connect(s.mine.Server, systemUser)
+	c, err := s.connect(s.local.Server, systemUser)
 	if err != nil {
 		return err
 	}
@@ -195,10 +204,10 @@ func (s *node) list(c *nats.Conn) (all []*server.StreamInfo, whole bool, err err
 	}
 }
 
-// scale has each stream stored on as many servers as there should be, of which some may be away. It says whether it has
-// changed one.
+// scale sets the number of copies of each stream. It raises the number to what the reachable servers can take, and lowers it
+// only if the set has too few servers. It says whether it has changed a stream.
 func (s *node) scale(c *nats.Conn, streams []*server.StreamInfo, servers int) (scaled bool, _ error) {
-	most, now := copies(servers), copies(min(servers, s.active(s.mine.Server)))
+	most, now := copies(servers), copies(min(servers, s.active(s.local.Server)))
 	for _, info := range streams {
 		config := info.Config
 		if config.Replicas = min(max(config.Replicas, now), most); config.Replicas == info.Config.Replicas {

@@ -47,31 +47,31 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 			i, _ := slices.BinarySearchFunc(log, at+1, func(e wire.Event, at uint64) int { return int(e.Position) - int(at) })
 			return log[i:]
 		}
-		track, delivered, wereBehind := newTrack(progress{}), map[uint64]bool{}, false
+		tracker, delivered, wereBehind := newTracker(progress{}), map[uint64]bool{}, false
 		for step := 0; len(delivered) < len(log); step++ {
 			require.Less(t, step, 100_000, "seed %d: it is stuck", seed)
 			now = now.Add(10 * time.Millisecond)
-			for _, e := range after(track.front) {
-				if track.makeRoom(now) != 0 || random.IntN(20) == 0 {
+			for _, e := range after(tracker.readUpTo) {
+				if tracker.makeRoom(now) != 0 || random.IntN(20) == 0 {
 					break
 				}
-				track.begin(e, now)
+				tracker.begin(e, now)
 			}
-			for _, key := range slices.Sorted(maps.Keys(track.lanes)) {
-				l := track.lanes[key]
+			for _, key := range slices.Sorted(maps.Keys(tracker.queues)) {
+				q := tracker.queues[key]
 				if (len(key)+step/500)%5 == 0 {
 					continue
 				}
-				if e, ok := track.first(l); ok {
+				if e, ok := tracker.first(q); ok {
 					require.Equal(t, next[key][0], e.Position, "seed %d", seed)
 					next[key], delivered[e.Position] = next[key][1:], true
-					track.end(l)
+					tracker.end(q)
 					continue
 				}
 				var some []wire.Event
-				upTo := l.last
-				for _, e := range after(l.from) {
-					if e.Key == key && e.Position <= l.last {
+				upTo := q.last
+				for _, e := range after(q.from) {
+					if e.Key == key && e.Position <= q.last {
 						if len(some) == 50 {
 							upTo = e.Position - 1
 							break
@@ -79,12 +79,12 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 						some = append(some, e)
 					}
 				}
-				track.refill(l, some, upTo)
+				tracker.refill(q, some, upTo)
 			}
-			require.LessOrEqual(t, track.inside.events, windowEvents)
-			require.LessOrEqual(t, track.outside.bytes, len(track.lanes)*laneBytes)
+			require.LessOrEqual(t, tracker.inside.events, windowEvents)
+			require.LessOrEqual(t, tracker.outside.bytes, len(tracker.queues)*queueBytes)
 			if random.IntN(150) == 0 {
-				plain, full := track.progress().encode()
+				plain, full := tracker.progress().encode()
 				upTo, had := earlier(t, plain)
 				for _, e := range log {
 					if !delivered[e.Position] && (e.Position <= upTo || had[e.Position]) {
@@ -93,13 +93,13 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 				}
 				p, err := decodeProgress(plain, full)
 				require.NoError(t, err)
-				track, wereBehind = newTrack(p), wereBehind || len(p.behind) > 0
+				tracker, wereBehind = newTracker(p), wereBehind || len(p.behind) > 0
 			}
 		}
 		require.True(t, wereBehind, "seed %d", seed)
-		require.Empty(t, track.lanes)
-		require.Equal(t, []any{load{}, load{}, 0}, []any{track.inside, track.outside, track.keys})
-		_, full := track.progress().encode()
+		require.Empty(t, tracker.queues)
+		require.Equal(t, []any{load{}, load{}, 0}, []any{tracker.inside, tracker.outside, tracker.keys})
+		_, full := tracker.progress().encode()
 		require.Nil(t, full, "the second record is removed")
 	}
 }
@@ -107,14 +107,14 @@ func TestATrackDeliversEachEventOnce(t *testing.T) {
 // When all keys fail, the part waits, and its record fits an entry of the ledger.
 func TestTheKeysThatAreBehindAreBounded(t *testing.T) {
 	t.Parallel()
-	track, now := newTrack(progress{}), time.Now()
-	for at := uint64(1 << 51); track.makeRoom(now) == 0; at++ {
-		l := track.begin(wire.Event{Position: at, Key: fmt.Sprint(at % 100_000)}, now)
-		l.tries, l.trouble = 15, &trouble{}
-		require.Less(t, len(track.lanes), 10_000)
+	tracker, now := newTracker(progress{}), time.Now()
+	for at := uint64(1 << 51); tracker.makeRoom(now) == 0; at++ {
+		q := tracker.begin(wire.Event{Position: at, Key: fmt.Sprint(at % 100_000)}, now)
+		q.tries, q.trouble = 15, &trouble{}
+		require.Less(t, len(tracker.queues), 10_000)
 	}
-	require.Greater(t, len(track.lanes), windowEvents+500)
-	_, full := track.progress().encode()
+	require.Greater(t, len(tracker.queues), windowEvents+500)
+	_, full := tracker.progress().encode()
 	require.Less(t, len(full), 56<<10)
 }
 

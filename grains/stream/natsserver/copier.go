@@ -15,22 +15,27 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
-// judgeEvery bounds the requests about a stream that has many holes.
-const judgeEvery = 10 * time.Millisecond
+// This file reads one stream through a consumer and writes its messages into a backup (backup.go), while others publish and
+// delete. Sequences may be missing. That is harmless at the stream's beginning, and where events were deleted. But if events
+// expire faster than they are copied, the backup would have a hole in its middle that no reader is told of. checkHoles tells
+// the two causes apart.
+
+// checkHolesEvery is the least time between two requests of checkHoles during a copy, for a stream that has many holes.
+const checkHolesEvery = 10 * time.Millisecond
 
 var errOvertaken = errors.New("its events expire faster than they are copied. Back up when fewer are published, or raise MaxAge or MaxBytes")
 
-// tap copies the messages of a stream into a backup, while the stream is used.
-type tap struct {
+// copier copies the messages of a stream into a backup, while the stream is used.
+type copier struct {
 	*backup
 	stream string
 	to     io.Writer
 	at     uint64 // all up to this sequence were copied, or are gone
-	copied bool   // any
+	copied bool   // at least one message was copied
 
-	events bool   // holes are judged
-	hole   uint64 // the first sequence that was gone after one was copied, and is not judged yet
-	judged time.Time
+	events       bool   // it copies events and not states, so holes are checked
+	hole         uint64 // the first missing sequence after a copied one, until it is checked; 0 for none
+	holesChecked time.Time
 
 	messages  jetstream.MessagesContext // nil if there is no consumer
 	delivered uint64                    // by that consumer
@@ -38,7 +43,7 @@ type tap struct {
 }
 
 // copy copies the messages up to a sequence, and says whether some were gone.
-func (t *tap) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
+func (t *copier) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 	for progress := time.Now(); t.at < upTo; {
 		e, err := t.next(ctx)
 		switch {
@@ -46,14 +51,14 @@ func (t *tap) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 			if t.stop(); ctx.Err() != nil || time.Since(progress) > stalledAfter {
 				return gap, errors.Join(err, ctx.Err())
 			}
-			backoff.Sleep(ctx, lookEvery)
+			backoff.Sleep(ctx, pollEvery)
 		case e == nil || e.seq > upTo:
 			t.skip(upTo)
 			t.ahead, gap = e, true
 		default:
 			gap = gap || e.seq != t.at+1
 			t.skip(e.seq - 1)
-			if t.events && time.Since(t.judged) > judgeEvery && errors.Is(t.judge(ctx), errOvertaken) { // after other errors the hole stays
+			if t.events && time.Since(t.holesChecked) > checkHolesEvery && errors.Is(t.checkHoles(ctx), errOvertaken) { // after other errors the hole stays
 				return gap, errOvertaken
 			}
 			if err := e.write(t.to); err != nil {
@@ -65,37 +70,37 @@ func (t *tap) copy(ctx context.Context, upTo uint64) (gap bool, _ error) {
 	return gap, ctx.Err()
 }
 
-// skip passes the sequences up to one, which are gone.
-func (t *tap) skip(upTo uint64) {
+// skip passes over missing sequences, up to upTo, and remembers the hole.
+func (t *copier) skip(upTo uint64) {
 	if t.copied && t.hole == 0 && upTo > t.at {
 		t.hole = t.at + 1
 	}
 	t.at = upTo
 }
 
-// copyEvents is copy for events. It fails if their expiry overtakes it: no reader of the restored stream would be told of such a
-// hole. They are told of events that are missing at its beginning.
-func (t *tap) copyEvents(ctx context.Context, upTo uint64) error {
+// copyEvents is copy for events. It fails if expiry overtakes the copy, because no reader of the restored stream would be
+// told of such a hole. Readers are told of events that are missing at a stream's beginning, so those only cause a warning.
+func (t *copier) copyEvents(ctx context.Context, upTo uint64) error {
 	defer t.stop()
 	t.events = true
 	gap, err := t.copy(ctx, upTo)
 	if err != nil {
 		return err
 	}
-	if gap && t.hole == 0 && t.judged.IsZero() {
+	if gap && t.hole == 0 && t.holesChecked.IsZero() {
 		t.logger.Warn("the oldest events of a stream have expired before the backup got them", slog.String("stream", t.stream))
 	}
-	return t.judge(ctx)
+	return t.checkHoles(ctx)
 }
 
-// judge forgets the holes so far if the stream still has an older event, because then deletions have made them. It has to ask
-// soon, before that event expires.
-func (t *tap) judge(ctx context.Context) error {
+// checkHoles accepts the holes so far if the stream still has an older event. Expiry takes the oldest events first, so
+// deletions have made them. Otherwise it returns errOvertaken. It must be called soon, before that older event expires.
+func (t *copier) checkHoles(ctx context.Context) error {
 	if t.hole == 0 {
 		return nil
 	}
 	info, err := t.info(ctx, t.stream)
-	if t.judged = time.Now(); err != nil {
+	if t.holesChecked = time.Now(); err != nil {
 		return err
 	}
 	if info == nil || info.State.FirstSeq > t.hole {
@@ -106,7 +111,7 @@ func (t *tap) judge(ctx context.Context) error {
 }
 
 // next returns the next message, or nil if the stream has none.
-func (t *tap) next(ctx context.Context) (*entry, error) {
+func (t *copier) next(ctx context.Context) (*entry, error) {
 	if e := t.ahead; e != nil {
 		t.ahead = nil
 		return e, nil
@@ -143,7 +148,7 @@ func (t *tap) next(ctx context.Context) (*entry, error) {
 }
 
 // start makes a consumer, unless the stream's leader has no further message.
-func (t *tap) start(ctx context.Context) error {
+func (t *copier) start(ctx context.Context) error {
 	var said server.JSApiMsgGetResponse
 	err := askIn(ctx, answerWithin, t.conn, fmt.Sprintf(server.JSApiMsgGetT, t.stream), server.JSApiMsgGetRequest{Seq: t.at + 1, NextFor: ">"}, &said, &said.ApiResponse)
 	if server.IsNatsErr(err, server.JSNoMessageFoundErr) {
@@ -161,12 +166,12 @@ func (t *tap) start(ctx context.Context) error {
 	return err
 }
 
-// placeTries is how many consumers are made in a row, for one at the leader.
+// placeTries is how many consumers are made in a row, in order to get one on the stream's leader.
 const placeTries = 16
 
-// consumer makes one. NATS picks its server by chance, and a server that is behind may still have deleted events. So events are
+// consumer makes a consumer. NATS picks its server by chance, and a server that is behind may still have deleted events. So events are
 // read at the stream's leader. A deleted state needs no such care: its marker follows it.
-func (t *tap) consumer(ctx context.Context) (jetstream.Consumer, error) {
+func (t *copier) consumer(ctx context.Context) (jetstream.Consumer, error) {
 	ctx, cancel := context.WithTimeout(ctx, stalledAfter/3) // a server that has just died does not answer
 	defer cancel()
 	for range placeTries {
@@ -191,7 +196,7 @@ func (t *tap) consumer(ctx context.Context) (jetstream.Consumer, error) {
 }
 
 // stop lets go of the consumer, which the server removes after a while.
-func (t *tap) stop() {
+func (t *copier) stop() {
 	if t.messages != nil {
 		t.messages.Stop()
 		t.messages = nil

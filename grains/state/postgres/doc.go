@@ -1,0 +1,34 @@
+// Package postgres keeps the states of grains in a table of PostgreSQL. It is a module of its own: a program that does not
+// use it compiles no client of PostgreSQL.
+//
+//	pool, err := pgxpool.New(ctx, "postgres://shop@db/shop")
+//	states, err := postgres.New(ctx, pool)
+//	s, err := silo.Start(ctx, silo.Config{States: states, …})
+//
+// A save is as durable as the server makes a commit: leave synchronous_commit on. The pool bounds how many saves are under
+// way at a time. The database may have any default isolation.
+//
+// PgBouncer may pool the transactions. If that loses prepared statements, the provider goes on without them. PgBouncer
+// refuses a search_path in the URL, so set that with ALTER ROLE.
+//
+// If a stricter isolation fails a transaction, the provider repeats it at READ COMMITTED, and keeps that level. The pool
+// replaces its connections by itself.
+//
+// Keys may have any length that the silos take. Above 2,000 bytes, each load and save of a field takes one more round
+// trip. A key that does not fit PostgreSQL's index, about 2,700 bytes after compression, is stored under its hash.
+package postgres
+
+// For maintainers
+//
+// postgres.go has loads, saves and lists. slots.go fences fields that have no row, long.go stores keys that do not fit the
+// index, and pooled.go sends batches through a pooler. One table has all rows. Rows with a negative field, or whose kind ends
+// with slotSuffix, are bookkeeping.
+//
+// Terms
+//
+//   - owner, token: the activation that loads and saves, and its fencing token. See state.Owner.
+//   - epoch: a counter of the provider that grows with each failed save. The table has it as the fraction of a token.
+//   - empty row: one with a token and no value. Its version is 0, and it only fences earlier owners.
+//   - first save: a save of a field that has no value yet.
+//   - forget: to remove an empty row. See state.Owner.Forget.
+//   - 2d1121a: an earlier release.
