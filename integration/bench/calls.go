@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/upgrade"
 )
 
+// This file lists the parts of bench calls. The other parts have files of their own. The part upgrade replaces the silos of
+// a cluster one by one while clients call, by package upgrade.
+
 var callsBenchmark = report.Benchmark{
 	Name: "bench calls", Results: "calls.json", Roles: upgrade.Roles,
 	About: "Measures calls, many idle grains, encoders, overload, the generator and a rolling upgrade; some ten minutes.",

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file checks that purchases have lost and doubled nothing. After a turn, a benchmark reads all wallets, orders and
+// items (store.books). Then books.check compares them with each other, and with the number of purchases that the clients saw
+// commit.
+
 // books is everything that purchases leave behind.
 type books struct {
 	purses       []shop.Purse
@@ -17,7 +21,7 @@ type books struct {
 	acknowledged int64 // purchases that clients know to have committed
 }
 
-// notConserved is the error of a run whose figures are worth nothing.
+// notConserved is the error of a measurement after which money, stock or orders do not add up. Its figures are discarded.
 type notConserved struct{ what string }
 
 func (e *notConserved) Error() string { return "not conserved: " + e.what }

@@ -24,7 +24,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The method. Three silo processes have the default cache, and GOMEMLIMIT at three quarters of the cap. Blocks give them wallets
+// bench disk measures how memory, restarts, backups and purchases change when silos store far more states than fit in memory.
+//
+// Three silo processes have the default cache, and GOMEMLIMIT at three quarters of diskCap. Blocks give them wallets
 // of 200 bytes that do not compress, without activating grains. A client starts a saga for every tenth, which sleeps for a month.
 //
 // At 10⁵, 10⁶ and 10⁷ wallets each silo is stopped and started in
@@ -56,7 +58,7 @@ type grown struct {
 	peak    float64 // MiB that any silo has had resident
 }
 
-// chores is what the work of an operator takes at one size, in seconds.
+// chores has the seconds that an administrator's tasks take at one size.
 type chores struct{ restart, backup, export, join float64 }
 
 func (b *bench) disk(ctx context.Context) error {
@@ -118,7 +120,9 @@ func (g *grown) notePeak(silos ...*child.Process) {
 	}
 }
 
-// write makes wallets, and returns the version that each of its blocks has given them. With those versions it deletes them.
+// write creates the wallets from to to-1, in blocks of 500, and returns the version that each block has written. If deleted
+// has those versions, write deletes the wallets instead. It puts reads and writes straight into the block, so no grain is
+// activated.
 func (g *grown) write(ctx context.Context, from, to int, deleted []commit.Attempt) ([]commit.Attempt, error) {
 	const inBlock, paddingField = 500, 15
 	versions := make([]commit.Attempt, (to-from+inBlock-1)/inBlock)
@@ -159,6 +163,7 @@ func seconds(f func() error) (float64, error) {
 	return time.Since(began).Seconds(), err
 }
 
+// chores times a restart of each silo, a backup, an export of that backup, and the join of a fourth silo.
 func (g *grown) chores(ctx context.Context) (c chores, _ error) {
 	var starts []float64
 	for i, s := range g.Silos {

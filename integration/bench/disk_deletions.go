@@ -13,7 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-// The method for deletions. The silos with 10⁶ wallets get as many more, which are then deleted. Logs and snapshots are only
+// This step of bench disk checks that deleted states give back their disk space and memory.
+//
+// The silos with 10⁶ wallets get as many more, which are then deleted. Logs and snapshots are only
 // replaced while a cluster is in use, and their size goes up and down. So before and after, each of 20 rounds makes and deletes
 // the same 25,000 wallets. The mean of the last 10 counts. Memory is what is alive on the heaps, and a linked file counts once.
 const (
@@ -51,6 +53,7 @@ func (g *grown) makeAndDelete(ctx context.Context, n int) error {
 	return err
 }
 
+// inUse returns the mean footprint of the silos while they keep making and deleting wallets.
 func (g *grown) inUse(ctx context.Context) (mean footprint, _ error) {
 	const counted = useRounds / 2
 	for round := range useRounds {

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file has the last steps of bench disk, at the largest size. They compare the rate of purchases over 1,000 wallets
+// ("hot") and over all wallets ("uniform") with that of the last release, and with that of PostgreSQL. disk.go has the
+// method.
+
 // buyAmong is one turn of purchases with any of so many wallets.
 func (s *store) buyAmong(ctx context.Context, wallets int) (trade, error) {
 	return s.load(ctx, diskClients, diskTurn, func(ctx context.Context, r *rand.Rand) (int64, error) {

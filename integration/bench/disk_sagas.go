@@ -14,12 +14,15 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file gives the cluster of bench disk its sleeping sagas, so that the figures for memory and restarts include many
+// unfinished runs.
+
 // trialPeriod sleeps for longer than any measurement.
 var trialPeriod = txn.Saga("trial", txn.Step(endTrial, nil).After(30*24*time.Hour))
 
 func endTrial(context.Context, grains.Caller, *string) error { return nil }
 
-// startRuns starts runs until there are so many, and checks that the list has all.
+// startRuns starts runs of trialPeriod until there are to of them. Then it waits until the list of unfinished runs has all.
 func (g *grown) startRuns(ctx context.Context, to int) error {
 	client, err := cluster.Connect(ctx, cluster.Config{Silos: g.Join, Grains: Grains(), Logger: rig.Quiet})
 	if err != nil {

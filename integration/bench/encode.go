@@ -32,7 +32,7 @@ func (b *bench) encoders(ctx context.Context) error {
 	b.Sections = append(b.Sections, s)
 	b.AtMost("encode 10 mixed fields: time / proto.Marshal's", report.Ratio(all[0], all[1], report.Time), 1)
 	b.AtMost("decode 10 mixed fields: time / proto.Unmarshal's", report.Ratio(all[2], all[3], report.Time), 1)
-	// Whole ones: the runtime's own come to some millionths of one for each.
+	// The count is rounded, because the runtime's own allocations add some millionths to each encoding.
 	b.AtMost("encode 10 mixed fields: allocations", math.Round(100*all[0].Median(report.Allocs))/100, 1)
 	return nil
 }

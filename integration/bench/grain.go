@@ -16,8 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
-// Typed calls of grains: on the silo of the caller, which is the silo itself or a grain, and from a
-// client to a silo in another process.
+// This file has Martinelli's rivals in the parts local and remote: typed calls of grains from their own silo, from another
+// grain, and from a client of a silo in another process. It also has serveSilo, which most silo processes of this package
+// run.
 
 const (
 	roleSilo   = "silo"

@@ -13,7 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
-// Unary gRPC: one connection for all callers, as the others have.
+// This file has the gRPC rival of the parts remote and tls: a unary echo call to a server in a child process. All callers
+// share one connection, as those of the other rivals do.
 
 const (
 	roleGRPC   = "grpc"

@@ -88,7 +88,8 @@ func activate(ctx context.Context, s *silo.Silo, n int) (took time.Duration, byt
 	return took, all / float64(n), err
 }
 
-// idle measures it from another process.
+// idle is the part idle of bench calls. Each round starts a new silo process, and calls other grains there while the idle
+// ones are collected.
 func (b *bench) idle(ctx context.Context) error {
 	var bytes, nanos, tails, quiet, spans []float64
 	for round := range b.plan.rounds {

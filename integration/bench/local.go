@@ -13,8 +13,9 @@ const localBatch = 1024
 
 var localCallers = []int{1, 64}
 
-// local holds calls within one process, which add a number and get the sum, against protoactor-go's
-// RequestFuture, with one caller and with many.
+// local times calls within one process, which add a number and get the sum, with one caller and with many. It compares calls
+// of grains with a method that holds a mutex, and with protoactor-go's RequestFuture and cluster.Request. The bar on time is
+// relative to RequestFuture.
 func (b *bench) local(ctx context.Context) (err error) {
 	most := localCallers[len(localCallers)-1]
 	mutex, future := newMutexRival(most), newProtoLocalRival(most)

@@ -1,22 +1,3 @@
-// Command bench measures Martinelli beside what others reach, side by side in one run, and ends with a table of bars.
-//
-//	go run ./integration/bench [NAME] [--only PARTS] [--short] [--json]
-//
-// With --help it lists the names, or the parts of one. README.md has the bars and the methods. This package has the benchmarks
-// of calls and of atomic blocks. The others are in packages under internal.
-//
-// Without a name it has four parts. The competitors take turns in several rounds, so that whatever else happens
-// on the machine happens to all of them. Every figure is the median of the rounds, and every ratio the median of the
-// rounds' ratios:
-//
-//	local       a typed grain call beside a mutex-guarded method, protoactor-go's RequestFuture and its
-//	            cluster.Request, in one process
-//	remote      the same and unary gRPC between two processes over loopback TCP, 100 bytes each way
-//	purchase    an atomic block over two grains and a variable on three silo processes that fsync
-//	contention  blocks get in each other's way, and it looks for times in which none commits
-//
-// It exits 0 when it could measure, even if a bar is missed, and says so plainly; 1 when it could not; 2
-// for flags that it does not know. The bars are written to a JSON file in integration/results too.
 package main
 
 import (

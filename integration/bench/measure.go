@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the timing loop that the benchmarks of this package share. In a turn, the callers of one rival call as fast
+// as they can for a fixed time, which gives a sample. bench.rounds gives each rival one turn in each round, so that noise on
+// the machine affects all alike.
+
 // rival is one way of making a call. Each caller has a target of its own, where the rival has targets,
 // so that no caller waits for another's turn.
 type rival struct {

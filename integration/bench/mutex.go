@@ -19,6 +19,7 @@ func (g *guarded) add(n int64) int64 {
 	return g.value
 }
 
+// newMutexRival returns the baseline of the part local: each caller calls a guarded of its own.
 func newMutexRival(callers int) *rival {
 	// Each has a cache line of its own, and more.
 	targets := make([]*struct {

@@ -43,7 +43,9 @@ func (l bursts) rival(name string, send func(ctx context.Context, sender, target
 	}}
 }
 
-// oneWay holds local one-way calls against calls that wait, and against protoactor-go's Send.
+// oneWay times one-way calls within one process, until their methods have run. It compares them with calls that wait, with
+// protoactor-go's Send, and with one-way calls that bypass the grain's one-way queue, which shows the gain of the tuning
+// TrayTime.
 func (b *bench) oneWay(ctx context.Context) (err error) {
 	at, err := silo.Start(ctx, silo.Config{Grains: pokes.Grains(), Logger: rig.Quiet})
 	if err != nil {
@@ -78,7 +80,7 @@ func (b *bench) oneWay(ctx context.Context) (err error) {
 			l.rival("one-way call", func(ctx context.Context, sender, i int) error { return targets[i].Poke(ctx, sender) }),
 			l.rival("call that waits", func(ctx context.Context, sender, i int) error { return targets[i].Call(ctx, sender) }),
 			l.rival("protoactor Send", func(_ context.Context, sender, i int) error { system.Root.Send(actors[i], sender); return nil }),
-			l.rival("one-way call without trays", func(ctx context.Context, sender, i int) error { return targets[i].PokeApart(ctx, sender) }),
+			l.rival("one-way call without queues", func(ctx context.Context, sender, i int) error { return targets[i].PokeApart(ctx, sender) }),
 		}
 		all, err := b.rounds(ctx, "one-way", rivals, b.plan.localRounds, l.senders, fullBurst, b.plan.local)
 		if err != nil {
@@ -106,7 +108,8 @@ func (b *bench) oneWay(ctx context.Context) (err error) {
 	return nil
 }
 
-// deepStacks measures that tuning with calls that each begin a goroutine. It requires the build tag faults.
+// deepStacks measures the gain of the tuning DeepStacks, with calls that each start a goroutine. It requires the build tag
+// faults.
 func (b *bench) deepStacks(ctx context.Context, lone *rival) error {
 	usual := os.Getenv(tuning.Variable)
 	if tuning.Set(usual+" DeepStacks=true") != nil {

@@ -14,8 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
-// Overload: more calls than grains have turns for. Turns wait 1 ms and use no processor, so that what runs
-// out is turns, and the callers, who are on the same machine, can offer more than that.
+// This file has the part overload of bench calls. Each round finds the best throughput of 16 grains, and then offers three
+// times that rate. The silo must keep most of its throughput, refuse the rest quickly with grains.ErrOverloaded, and bound
+// its memory. A grain's turn sleeps 1 ms and uses no processor, so callers on the same machine can offer more than the
+// grains can do.
 
 const (
 	// sleepers are the grains that are called; so many turns run at a time.
@@ -28,7 +30,7 @@ const (
 	overloadDeadline = 10 * time.Second
 )
 
-// overload measures what a silo does then.
+// overload measures the rounds, against one silo in a child process.
 func (b *bench) overload(ctx context.Context) (err error) {
 	at, err := newRemoteSilo(ctx, "")
 	if err != nil {

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has bench txn-peers, which makes the same purchases on silos, PostgreSQL and etcd, in turns. The program in the
+// directory peers runs each other system, as a child process. It gets each turn as a line of JSON, makes the purchases
+// itself, and answers with its counts and latencies.
+
 // peerClients is as many as PostgreSQL has connections, unless a turn says otherwise.
 const peerClients = 32
 
@@ -98,6 +102,7 @@ type peerTurn struct {
 	Time                        time.Duration
 }
 
+// at returns the load that has the peer's process make this turn.
 func (t peerTurn) at(peer *child.Process, name string) load {
 	return load{peer.Ready + ", " + name, func(ctx context.Context) (trade, error) {
 		var r struct {

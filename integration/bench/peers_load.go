@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the parts equal and curve of bench txn-peers. Both give silos and PostgreSQL the same number of clients.
+// equal compares rate and p99 at 32 clients, and curve plots them for 1 to 512.
+
 // curveClients are the points of the plot.
 var curveClients = []int{1, 4, 16, peerClients, 64, 128, 256, 512}
 

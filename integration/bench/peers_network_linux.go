@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the part network of bench txn-peers: three silos beside PostgreSQL with a synchronous standby. Package delay
+// slows the messages between the servers of each system, and their fsyncs, by the same time.
+
 // injected is added to each way between two servers, and to each sync.
 const injected = time.Millisecond
 

@@ -15,10 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file has bench placement, which measures what placing grains with their ledger gains over spreading them. Four
+// clusters take turns at purchases and at SmallBank's transfers. The last part kills the ledger's leader in two of them, and
+// compares the outages.
+
 // placement is one run that compares equals: one silo with one PostgreSQL, and three with PostgreSQL and two standbys.
 type placement struct {
 	*bench
 	txnPlan
+	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of lastRelease.
 	spread, placed, alone, released *store
 }
 
@@ -75,6 +80,7 @@ func (p *placement) compare(ctx context.Context, title, rate string, loads []loa
 	return all, err
 }
 
+// faster is the rate of a divided by that of b: the median of the rounds' ratios.
 func faster(a, b trades) float64 { return ratio(a.samples(), b.samples(), sample.perSecond) }
 
 func (p *placement) purchases(ctx context.Context) (err error) {
@@ -123,6 +129,8 @@ func (p *placement) transferring(s *store, name string, skew float64, choice str
 	}}
 }
 
+// transfers compares skewed transfers, which often collide, with uniform ones. The loads called "no lane" have serial
+// execution of colliding blocks turned off.
 func (p *placement) transfers(ctx context.Context) error {
 	const skew = 1.5
 	stores := []*store{p.placed, p.alone, p.spread, p.released}

@@ -14,7 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
-// protoactor-go's actors: RequestFuture to one in the same process, and to one in another.
+// This file has two rivals of the parts local and remote, which call plain actors of protoactor-go by RequestFuture: one in
+// the same process, and one in a child process.
 
 const roleRemote = "remote"
 

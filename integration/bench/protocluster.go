@@ -16,9 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
-// protoactor-go's virtual actors: cluster.Request to one on the same node, and to one on the other of two.
-// Placement is disthash, as its own tests have it. Messages go to the actor as they are, without the
-// envelope that its generated grains put around them.
+// This file has two rivals of the parts local and remote, which call virtual actors of protoactor-go by cluster.Request: on
+// the same node, and on the other of two nodes. Placement is by disthash, as in protoactor-go's own tests. Messages go to
+// the actor as they are, without the envelope that its generated grains put around them.
 
 const (
 	roleCluster = "cluster"
@@ -112,8 +112,8 @@ func serveCluster(ctx context.Context, p *child.Parent) error {
 	return nil
 }
 
-// newProtoClusterRemoteRival starts two members, of which the other process's alone hosts the kind: every
-// call crosses. (It knows clients that are no members too, whose shutdown panics.)
+// newProtoClusterRemoteRival starts two members. Only the one in the child process hosts the kind, so every call crosses
+// processes. protoactor-go also has clients that are no members, but their shutdown panics.
 func newProtoClusterRemoteRival(ctx context.Context, payload []byte) (*rival, error) {
 	server, err := child.SpawnRole(ctx, roleCluster)
 	if err != nil {

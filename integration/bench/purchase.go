@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file has store, the cluster on which this package measures atomic blocks, and the part purchase. That part lets 1 and
+// then 64 clients buy on three silo processes. Its figures count only if money, stock and orders add up after each round:
+// see conserve.go.
+
 const (
 	silos   = 3
 	wallets = 1000
@@ -31,7 +35,7 @@ type store struct {
 	bought int64 // purchases that are known to have committed, since it was opened
 }
 
-// openStore starts three silos with directories of their own, connects, and fills wallets and shelves.
+// openStore starts three silos with directories of their own, connects, and fills the wallets and the stock of items.
 func openStore(ctx context.Context, results string) (*store, error) {
 	return openStoreOf(ctx, results, silos, plainSilo)
 }

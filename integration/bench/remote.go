@@ -32,7 +32,8 @@ func (b *bench) remoteTLS(ctx context.Context) error {
 	return b.between(ctx, certs)
 }
 
-// between holds calls between two processes against unary gRPC and, without TLS, against cluster.Request.
+// between times echo calls of 100 bytes between two processes, with 1 and with 512 callers. Calls of grains take turns with
+// unary gRPC and, without TLS, with protoactor-go's cluster.Request and RequestFuture.
 func (b *bench) between(ctx context.Context, certs certificates) (err error) {
 	payload := bytes.Repeat([]byte{'x'}, payloadSize)
 	starts := []func() (*rival, error){

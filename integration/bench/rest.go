@@ -13,6 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// bench idle checks that idle silos wake less often than those of the last release, and that a crash takes no longer to mend.
+//
 // A turn starts three silo processes, counts their context switches while nobody calls them, and then kills one. A pair is
 // a turn of this build and one of lastRelease. Each side goes first in every other pair.
 //

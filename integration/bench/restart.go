@@ -19,10 +19,12 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// The part restart of bench calls measures the outage when a silo is killed and starts again at once.
+//
 // One of three silo processes gets SIGKILL. A client then makes a deposit in each of 64 wallets at once, of which that silo
-// had about a third. The outage lasts from the kill until the last deposit has committed. A silo's own start lasts from the
-// launch of its process until silo.Start returns, after a stop in order: no lease is in its way then. Each round has one
-// such start, and each kind of kill. Ratios are of the medians.
+// had about a third. The outage lasts from the kill until the last deposit has committed. It is compared with a silo's "own
+// start": the time from the launch of its process until silo.Start returns, after a graceful stop, when no lease delays it.
+// Each round has one such start, and each kind of kill. Ratios are of the medians.
 const (
 	restartWallets = 64
 	mostOfOwnStart = 1.5

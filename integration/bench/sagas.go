@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// bench sagas compares the latency of a saga with that of one block, and the rate of sagas with that of DBOS, a library for
+// durable workflows on PostgreSQL.
+//
 // A client starts a saga of three steps, and waits for its result. A lone block is a purchase at one client. The bars hold for
 // both sagas of package errands. Each side of a comparison of rates counts with its better number of clients.
 const (
@@ -112,7 +115,8 @@ func (b *sagaBench) checkAccounts(ctx context.Context) error {
 	return err
 }
 
-// inBlocks lets loads take turns with a lone block, and bounds their median latencies by so many of those.
+// inBlocks lets loads take turns with a lone block. It adds a bar for each load: its median latency may be most times the
+// block's.
 func (b *sagaBench) inBlocks(ctx context.Context, title string, most float64, loads []load) error {
 	section := &report.Section{Title: title, Columns: tradeColumns("", "a second"), Notes: []string{blockNote}}
 	all, err := b.inTurns(ctx, section, b.size.rounds, append([]load{b.store.buying("a lone block", 1, items, b.size.turn/4)}, loads...))

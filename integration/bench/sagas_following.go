@@ -9,8 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/errands"
 )
 
-// The time runs from the answer to a block until a grain has told the client that it sees the effect. So it includes a call.
-// Pairs of grains lie all over the silos, and the pair with the worst median counts.
+// The part following of bench sagas measures how soon another grain sees the effect of a commit: by a query, a durable call
+// or a variable. One grain (a Flag) commits, and the client polls another (a Lookout).
+//
+// The time runs from the answer to the block until the Lookout has told the client that it sees the effect. So it includes a
+// call. Pairs of grains lie all over the silos, and the pair with the worst median counts.
 const (
 	followingPairs = 18
 	followingTimes = 15

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file has the part SmallBank of bench txn, which measures how contention lowers the rate of atomic blocks. Each block
+// moves money from one account to three others. Accounts are drawn from a Zipf distribution, so a higher skew makes more
+// blocks collide. Each skew runs with plain blocks, and with planned ones, which name their accounts beforehand.
+
 const (
 	bankClients = 64
 	// transferSize is how many accounts take part in a transfer.

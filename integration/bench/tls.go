@@ -11,6 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/actor/certtest"
 )
 
+// This file makes the certificates for the part tls of bench calls, so that silos and gRPC use the same ones.
+
 // certificates is a directory of certificates of one authority, by which both ends of a connection know
 // each other; "" stands for none.
 type certificates string
@@ -36,7 +38,7 @@ func newCertificates(dir string) (certificates, error) {
 	return certificates(dir), os.Rename(authority.File, filepath.Join(dir, "authority.pem"))
 }
 
-// files is how silos and clients are told.
+// files returns the TLS setting of a silo or a client that shows the named certificate.
 func (c certificates) files(name string) actor.TLS {
 	if c == "" {
 		return actor.TLS{}
@@ -45,7 +47,7 @@ func (c certificates) files(name string) actor.TLS {
 	return actor.TLS{Cert: at(name + ".pem"), Key: at(name + ".key"), CA: at("authority.pem")}
 }
 
-// config is how gRPC is told. As with silos, both ends show a certificate, of TLS 1.3.
+// config returns the same setting for gRPC. As with silos, both ends show a certificate and use TLS 1.3.
 func (c certificates) config(name string) (*tls.Config, error) {
 	files := c.files(name)
 	cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)

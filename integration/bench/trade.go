@@ -15,7 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// trade is what happened in one round.
+// This file has the timing loop for atomic blocks. store.load lets each client run one block after another for a turn, and
+// counts commits, tries and the silos' processor time. For a block in doubt it asks for the outcome, so that the count of
+// commits is exact.
+
+// trade has the figures of one turn of a load.
 type trade struct {
 	sample
 	commits int64         // with the first block of each client, which comes before the clock runs

@@ -19,6 +19,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// bench tunings checks that each mechanism that exists only for speed gains at least 5 %. tunings_loads.go lists them.
+//
 // A pair is two turns of one load, with a mechanism on and off. Each side goes first in every other pair. The gain is the
 // geometric mean of the pairs' ratios of throughput, and a mechanism's bar is about its best load.
 //
@@ -191,6 +193,7 @@ func (b *bench) buildRelease(ctx context.Context) error {
 	return child.Build(ctx, b.Dir, "./integration/bench", b.releaseProgram())
 }
 
+// sumTrials adds a row for each trial, and a bar for each mechanism.
 func (b *bench) sumTrials(all []*trial) {
 	s := &report.Section{
 		Title:   "throughput with a mechanism ÷ without it, on three silo processes",

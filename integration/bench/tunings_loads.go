@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file lists what bench tunings measures: each mechanism, and the loads under which it is switched on and off.
+// tunings.go has the method.
+
 // mechanism is a field of tuning.Values whose zero turns something off, with the loads that it should help most.
 type mechanism struct {
 	name   string
@@ -19,7 +22,7 @@ type mechanism struct {
 	placed bool          // its silos place the shop with the ledger
 }
 
-// release stands among the mechanisms for all of this build: off is the silos of lastRelease.
+// release names a pseudo-mechanism that compares this whole build ("on") with the silos of lastRelease ("off").
 const release = "release"
 
 func mechanisms() []mechanism {
@@ -59,7 +62,8 @@ func mechanisms() []mechanism {
 		{name: "QuestionTime", loads: []work{loneReader}},
 		{name: "KeepWorkers", loads: []work{calls}},
 		{name: "UntoldBytes", loads: []work{loneCaller, lone}},
-		// These come last in their cluster: they leave wary grains and large states behind.
+		// These come last in their cluster. They leave large states behind, and grains that are slowed by an earlier failure:
+		// see tuning.Values.WaryVersions.
 		{name: "OrderTime", loads: []work{planned}},
 		{name: "Patches", loads: []work{edits}},
 		{name: "KeepLocksTime", loads: []work{hotSpread, {hotSpread.name, manyClients, hotSpread.ledgers, hotSpread.do}}, turn: time.Second},
@@ -73,6 +77,7 @@ type work struct {
 	do               deed
 }
 
+// deed is one operation of a client.
 type deed func(context.Context, *store, *rand.Rand) error
 
 func buy(among int) deed {

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file has bench txn. Its part purchases compares purchases with bare saves on the same three silo processes, with one
+// client and with many. The type load and inTurns, which lets loads take turns, also serve the other benchmarks of atomic
+// blocks.
+
 // manyClients keep three silos busy.
 const manyClients = 256
 

@@ -15,7 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/uneven"
 )
 
-// unevenSimulated holds the worst of many seeds against the bars of moves by load.
+// This file has the parts uneven and uneven-simulated of bench calls. They check that silos with BalanceEvery move slots
+// until the busiest silo has at most 1.2 times the calls that it must have in any placement. Package uneven makes the calls,
+// and this file reports the results.
+
+// unevenSimulated runs each load in the simulator with many seeds. The worst seed must meet the bars.
 func (b *bench) unevenSimulated(ctx context.Context) error {
 	seeds := 20
 	if b.Short {
@@ -27,7 +31,7 @@ func (b *bench) unevenSimulated(ctx context.Context) error {
 	})
 }
 
-// uneven holds the counted turns of real silos against them, and measures what counting costs.
+// uneven runs each load on real silos, with the same bars. Then it measures what it costs a silo to count calls by slot.
 func (b *bench) uneven(ctx context.Context) error {
 	calls, loads := 800_000, uneven.Loads
 	if b.Short {

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file is the parent process. It starts three silos, and keeps starting and ending processes that have clients: first
+// to warm up, then for the measurement. After each phase it reads the silos' memory, which may grow by a tenth at most.
+
 // memory is what a silo uses, in MiB.
 type memory struct{ process, heap float64 }
 

@@ -22,6 +22,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the two kinds of child processes that measure.go starts: a silo, and a process with many clients that use
+// the application of package bank.
+
 const roleSilo, roleClients = "silo", "clients"
 
 var roles = child.Roles{roleSilo: serveSilo, roleClients: serveClients}

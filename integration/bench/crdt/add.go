@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file measures adds: the time to grow a crdt.Set from empty to n elements, and its memory then, each beside a Go map.
+// measureKind in main.go calls it for each size.
+
 // add is what adding elements has cost, for each, and what they hold.
 type add struct {
 	bare, set         report.Costs
@@ -66,7 +69,7 @@ func fillMap[K comparable](keys []K) map[K]uint64 {
 	return m
 }
 
-// fillSet adds keys one by one and drops each delta, as who has sent it would.
+// fillSet adds keys one by one and drops each delta, as a replica would after sending it.
 func fillSet[K comparable](keys []K) *crdt.Set[K] {
 	s, m := crdt.NewSet[K](), &crdt.Minter{Actor: 1}
 	var delta *crdt.Set[K]

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file measures joins: the time to join a delta of ten new elements into a crdt.Set of n. It is compared with ten
+// inserts into a Go map, and with a textbook set whose join goes through both whole states. measureKind in main.go calls it
+// for each size.
+
 const (
 	novelty = 10 // elements
 	batch   = 10 // novelties that are timed as a whole
@@ -25,14 +29,13 @@ type join struct {
 
 func (j *join) ratio() float64 { return report.Ratio(j.set, j.bare, report.Time) }
 
-// measureJoin joins novelties of ten elements into a set of keys, and inserts as many into a map of keys. About half
-// of the keys have come from the other replica by such novelties: then a set of any size grows as it did, as the
-// map does, and neither meets code that has not just run.
+// measureJoin joins deltas of ten fresh elements into a set of keys, and inserts as many into a map of keys. About half of
+// the set's keys have already come from the other replica in such deltas. So the timed joins continue how the set has grown,
+// as the timed inserts do for the map, and both run code that has just run.
 //
-// Both are made anew, which is not counted, before they have grown by more than a tenth; nothing is taken out
-// of them, for a map is slow to take up again what was deleted. No element comes twice, so that nothing has
-// its place in a cache before it comes. There must be a tenth as many fresh elements as keys, or ten for
-// each join.
+// Set and map are made anew, outside the timing, before they have grown by more than a tenth. Nothing is deleted from them,
+// because a map is slow to reuse deleted entries. No element comes twice, so none is in a processor cache beforehand. There
+// must be a tenth as many fresh elements as keys, or ten for each join.
 func measureJoin[K comparable](ctx context.Context, keys, fresh []K, rounds, joins int) (j join, err error) {
 	fresh = fresh[:novelty*min(joins, len(keys)/10/novelty)]
 	set := &joining[K]{keys: keys, fresh: fresh}
@@ -93,7 +96,8 @@ type joining[K comparable] struct {
 func (j *joining[K]) tens(builds int) report.Cost {
 	var w report.Stopwatch
 	for range builds {
-		// Whole blocks of the index are the other's at any size: where a block ends there is a step more.
+		// The other replica adds a multiple of 256 keys. Its dots then fill whole blocks of the set's index at any size, which
+		// matters because a join takes one more step where a block ends.
 		half, other := len(j.keys)-len(j.keys)/2&^255, &crdt.Minter{Actor: 2}
 		s := fillSet(j.keys[:half])
 		for es := range slices.Chunk(j.keys[half:], novelty) {

@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file measures one subject at one size. It fills the operators with n elements, and counts their memory and the steps
+// of a change. Then three rivals take turns: an insert into a Go map, a change of one element, and a recomputation of the
+// whole output in plain Go.
+
 // codec encodes an element in 8 bytes.
 var codec = crdt.Codec[uint64]{
 	Append: binary.BigEndian.AppendUint64,
@@ -27,10 +31,10 @@ var codec = crdt.Codec[uint64]{
 type subject struct {
 	name  string
 	chain func() ([]*flow.Operator, error)
-	n     int      // elements 0 to n-1 are at port 0 of the first
-	other []uint64 // what is at its port 1, if it has one
-	fresh func(i int) uint64
-	naive func(in map[uint64]struct{}, other []uint64) any
+	n     int                                              // elements 0 to n-1 are at port 0 of the first
+	other []uint64                                         // what is at its port 1, if it has one
+	fresh func(i int) uint64                               // returns the i-th element that a change adds
+	naive func(in map[uint64]struct{}, other []uint64) any // computes the whole output in plain Go
 }
 
 // running is a subject that holds its elements.

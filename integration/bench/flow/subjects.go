@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
 
+// This file lists what is measured: the chain, and each operator of package flow. Each entry builds the operator over
+// numbers, and has a function that computes the same output from scratch. subject.go times both.
+
 const (
 	chainName   = "filter → map → sum by group"
 	joinName    = "join"
@@ -58,13 +61,13 @@ func twice(e uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) { _ = yield(2*e) && yield(2*e+1) }
 }
 
-// by puts n elements, and those that come to them, into groups of a size.
+// by returns a function that groups elements, so that n of them make groups of about that size.
 func by(n, size int) func(uint64) uint64 {
 	groups := uint64(max(1, n/size))
 	return func(e uint64) uint64 { return e % groups }
 }
 
-// fresh is the i-th element that comes to n. No filter drops it.
+// fresh returns a function that gives the i-th element to add to the first n. No filter drops these.
 func fresh(n int) func(int) uint64 {
 	return func(i int) uint64 { return uint64((n+7)/8*8 + i/7*8 + i%7) }
 }

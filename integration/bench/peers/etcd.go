@@ -79,6 +79,7 @@ func freeURL() (url.URL, error) {
 
 func (e *etcd) version() string { return "etcd " + version.Version }
 
+// buy makes one purchase as a serializable transaction of etcd's STM, which repeats it after a conflict.
 func (e *etcd) buy(ctx context.Context, _ string, wallet, item int) (tries int, err error) {
 	keys := []string{fmt.Sprint("wallet/", wallet), fmt.Sprint("item/", item)}
 	_, err = concurrency.NewSTM(e.client, func(s concurrency.STM) error {

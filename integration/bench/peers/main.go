@@ -1,10 +1,3 @@
-// Command peers runs the purchase of `bench txn-peers` on PostgreSQL or on etcd, and the sagas of `bench sagas` on DBOS. It is a
-// module of its own, so that nobody who uses Martinelli gets their clients.
-//
-//	peers postgres|quorum|etcd|dbos DIR
-//	peers standby DIR PORT RELAYED
-//
-// It starts the system in DIR and prints its version. Then it answers each line of its input, a turn as JSON, with a result.
 package main
 
 import (

@@ -128,7 +128,8 @@ func (p *postgres) addWallets(ctx context.Context, from, to int) error {
 	return nil
 }
 
-// buy knows the ways "function" and "statements".
+// buy makes one purchase. The way "function" calls the stored function, in one round trip. The way "statements" sends a
+// transaction of three statements.
 func (p *postgres) buy(ctx context.Context, way string, wallet, item int) (int, error) {
 	if way == "function" {
 		_, err := p.pool.Exec(ctx, "select buy($1, $2)", wallet, item)

@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// This file gives PostgreSQL synchronous standbys, so that its commits wait for a second server, as those of three silos do.
+// bench txn-peers uses one standby behind a delaying relay, and bench placement uses two.
+
 // withStandby starts PostgreSQL at a port of loopback, and a synchronous standby that reaches it at the port relayed.
 func withStandby(port, relayed string) func(context.Context, string) (system, error) {
 	return func(ctx context.Context, dir string) (system, error) {

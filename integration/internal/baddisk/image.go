@@ -1,4 +1,3 @@
-// Package baddisk cuts the power of a real file system, and changes bytes in files.
 package baddisk
 
 import (

@@ -41,12 +41,13 @@ var sizes = []int{3, 6, 12}
 type load struct {
 	ledgers  view.Ledgers
 	anywhere int // percent
-	// tenants, unless it is 0, is how many groups the grains are in. The other blocks then stay within a group.
+	// tenants, unless it is 0, is how many tenants the grains belong to. The other blocks then stay within one tenant.
 	tenants int
 }
 
-// Bars adds a table, the bar for groups of grains, and this one: capacity grows at least 0.8 times as fast as the number of silos, where blocks stay within a
-// ledger. Capacity is blocks for each entry that the busiest silo applies.
+// Bars adds a table and two requirements to the report of bench txn. Where blocks stay within a ledger, capacity must grow
+// at least 0.8 times as fast as the number of silos. Where they stay within a tenant, the busiest of 12 silos may apply
+// mostInTenants entries for each. Capacity is the number of blocks for each entry that the busiest silo applies.
 func Bars(r *report.Report, short bool, progress io.Writer) error {
 	blocks, clusters := 20_000, 5
 	if short {
@@ -147,7 +148,8 @@ func (l load) ledgerOf(grain wire.ID) int {
 	return l.ledgers.OfSlot(view.SlotIn(grain, 1))
 }
 
-// circle is the same for the grains that a block stays among: their tenant, or else their ledger.
+// circle returns the tenant of grain i, or its ledger if the load has no tenants. A block that does not take any grains
+// stays within one circle.
 func (l load) circle(i int) int {
 	if l.tenants == 0 {
 		return l.ledgerOf(l.grain(i))

@@ -1,5 +1,3 @@
-// Package child launches the processes of benchmarks and tests: the program itself in another role, the silos of a
-// cluster, and tools that run to their end. A [Process] is the parent's view of a child, and a [Parent] the child's view.
 package child
 
 import (

@@ -31,7 +31,7 @@ func SpawnSilos(n int, spawn func(i int, addr, join string) (*Process, error)) (
 	return s, join, nil
 }
 
-// Stop stops all silos at once: the last ones would have no majority to wait for.
+// Stop stops all silos at the same time. If they stopped one by one, the last would wait for a majority that is gone.
 func (s Silos) Stop() error {
 	return Together(len(s), func(i int) error { return s[i].Stop() })
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file declares types that take few bytes on the wire and many in memory, as arguments, events, saga data and elements.
+// The tests use them to check that a small message cannot make its decoder allocate without bound.
+
 //go:generate go tool grainc .
 
 // Crate takes 1 KiB in memory, and nothing on the wire while it is empty.

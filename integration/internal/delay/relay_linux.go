@@ -12,6 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file delays messages. A relay is a TCP proxy on loopback: a server advertises the relay's port, and listens on
+// another. Each piece that the relay reads is written on after the delay, by Injector.hold.
+
 // Relay passes the connections to one port of loopback on to another, with the delay each way. Those that this process
 // makes have no delay: it is the client.
 func (d *Injector) Relay(from, to int) error {

@@ -11,6 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file delays syncs. A seccomp filter makes the kernel stop each fsync or fdatasync of a child, and notify this
+// process. Injector.answer lets the call continue after the delay.
+
 // Syncs delays each fsync and fdatasync of the processes that start starts on its own goroutine, and of their children.
 // They inherit a filter from its thread, by which the kernel asks before it runs such a call: see seccomp_unotify(2).
 func (d *Injector) Syncs(start func() error) error {

@@ -8,6 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// expiry_test.go uses this grain to check //grain:expire, on a txn.State and on a grains.State.
+
 // Memo has states that expire.
 type Memo interface {
 	grains.Keyed[string]

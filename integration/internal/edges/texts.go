@@ -5,6 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file declares the texts and lists that the tests edit on devices.
+
 // Card has sequences beside a type with dots, and one that requires the silos.
 //
 //crdt:lattice

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// bench sagas times the sagas Counting and Paying. It also times how soon a Lookout sees what a Flag has committed, in each
+// Way.
+
 //go:generate go tool grainc .
 
 // Errand is the data of a run.

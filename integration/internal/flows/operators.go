@@ -10,6 +10,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// operators_test.go changes the sets left and right, and checks the view of each operator here.
+
 // Every operator, over two sets of numbers.
 var (
 	left  = variable.Set[int64]("left")

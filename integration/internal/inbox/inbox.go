@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// A test opens an Office, which is a set of callbacks, and uses keys that begin with the office's name. The grains look
+// their callbacks up by that prefix, so tests in one process do not disturb each other.
+
 //go:generate go tool grainc .
 
 var (

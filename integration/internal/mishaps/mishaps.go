@@ -1,4 +1,4 @@
-// Package mishaps is an application whose background work fails on demand. Its tests look at what operators are told.
+// Package mishaps is an application whose background work fails on demand. Its tests look at what administrators are told.
 package mishaps
 
 import (

@@ -27,7 +27,7 @@ import (
 
 // The tests share Broken and Hangs, so none is parallel.
 
-// world is three silos and a client, who is no operator if the silos have a secret.
+// world is three silos and a client, who is no administrator if the silos have a secret.
 type world struct {
 	*cluster.Client
 	t       *testing.T

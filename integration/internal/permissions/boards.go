@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file is the application that the tests guard: variables of many types, a view, a stream, a saga, and the grain Desk.
+// A desk passes the origin of its calls to the test's Witness, so the test sees in whose name the work runs.
+
 //go:generate go tool grainc .
 
 // Comment is on a board.

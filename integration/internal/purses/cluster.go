@@ -27,6 +27,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the cluster on which the tests and bench change run a backfill. They replace its silos one by one with
+// another Build, wait for the migration with Await, and read what is stored from a backup.
+
 // Cluster is three silos in this process, on a network in memory. One goroutine changes it, and any may call Silo.
 type Cluster struct {
 	*cluster.Operator

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 )
 
+// This file keeps purses in use during a backfill. Each caller has purses of its own and remembers their amounts, so it
+// notices a backfill that loses a write or converts a value twice.
+
 // Load is callers that keep changing the states of the first purses. Each call must find what the call before has left.
 type Load struct {
 	stop    chan struct{}

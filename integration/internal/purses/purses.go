@@ -1,6 +1,3 @@
-// Package purses is an application in three builds, for the tests and the measurement of backfills. The first keeps euros.
-// The second keeps cents, and has a migration. The third has dropped it. They are written as grainc would write them, so that
-// one program can have all, and can break a migration.
 package purses
 
 import (
@@ -12,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
+
+// This file declares the grain, its codecs and its schema by hand, with package wire, where an application would have
+// generated code. Build.Kinds returns them for one build. The grain has one method, which Do calls with an Op.
 
 // Kind is that of the grain.
 const Kind = "purses.Purse"
@@ -29,7 +29,8 @@ const (
 // None is the amount of a field that holds nothing.
 const None = -1
 
-// amount is in euros in version 1. Version 2 has it in cents, plus change, which shows that it was converted exactly once.
+// amount is in euros in version 1. In version 2 it is 100 times the euros plus the constant change. That remainder shows
+// that the amount was converted exactly once.
 type amount struct {
 	value int64
 	note  string // only in version 1

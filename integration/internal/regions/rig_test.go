@@ -43,7 +43,7 @@ type world struct {
 	refusals int
 }
 
-// region is a cluster in memory, a client of it, and its operator.
+// region is a cluster in memory, a client of it, and an administrator's connection to it.
 type region struct {
 	*cluster.Client
 	w        *world

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file measures operations within one process: their time, processor time, allocations and memory. A benchmark times
+// each rival with Timed or a Stopwatch, lets Alternate repeat that in rounds, and compares the rivals with Ratio.
+
 // Cost is what one operation costs, on average over those that were timed as a whole.
 type Cost struct {
 	Time   float64 // ns that passed
@@ -19,13 +22,13 @@ type Cost struct {
 	Allocs float64
 }
 
-// Time, as a figure.
+// Time selects a cost's time, for [Ratio] and [Costs.Median].
 func Time(c Cost) float64 { return c.Time }
 
-// CPU, as a figure.
+// CPU selects a cost's processor time.
 func CPU(c Cost) float64 { return c.CPU }
 
-// Allocs, as a figure.
+// Allocs selects a cost's allocations.
 func Allocs(c Cost) float64 { return c.Allocs }
 
 // Stopwatch adds up what passes while it runs, so that what prepares an operation and what clears up after

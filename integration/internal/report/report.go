@@ -1,6 +1,3 @@
-// Package report is how the measurements of this module show what they have found: tables of figures, then
-// a table of bars, on a terminal, and the bars as JSON for machines. A [Command] reads the flags and prints
-// a [Report]. A [Benchmark] is a command with parts, and a [Program] has several benchmarks.
 package report
 
 import (

@@ -1,8 +1,3 @@
-// Package rig starts the clusters of benchmarks and tests. A [Cluster] has its silos in this process, and [Processes] has
-// each in a child, which calls [Serve].
-//
-// Prefer graintest in a test. Use the rig where that does not do: without a testing.TB, with data directories, over TCP, or
-// with a field of silo.Config that graintest lacks.
 package rig
 
 import (
@@ -92,7 +87,8 @@ func (c *Cluster) Start(ctx context.Context, some ...int) error {
 	})
 }
 
-// Stop stops silos in order, and at once: the last ones would have no majority to wait for. It skips those that are down.
+// Stop stops silos gracefully, all at the same time. If they stopped one by one, the last would wait for a majority that is
+// gone. It skips those that are down.
 func (c *Cluster) Stop(ctx context.Context, some ...int) error {
 	some = c.orAll(some)
 	return child.Together(len(some), func(n int) error {

@@ -90,7 +90,7 @@ func (p *Processes) CPU() (sum time.Duration, known bool) {
 	return sum, true
 }
 
-// Close stops the silos in order, and removes their data.
+// Close stops the silos gracefully, and removes their data.
 func (p *Processes) Close() error { return errors.Join(p.Stop(), os.RemoveAll(p.Dir)) }
 
 // Discard kills the silos, and removes their data.

@@ -12,11 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
-// Serve runs the silo of a child. Its first three arguments are Listen, Join and DataDir, as a [Launch] gives them.
-// Advertise may follow Listen after a space.
+// Serve runs the silo of a child process. The child's first three arguments are Listen, Join and DataDir, as a [Launch]
+// gives them. Advertise may follow Listen after a space.
 //
-// Begin gets the silo when it serves, and tells the parent so. It may return, or go on to answer requests. The silo stops in
-// order when ctx ends, or when it or begin fails.
+// Serve calls begin when the silo serves, and begin must tell the parent so. It may then return, or go on to answer
+// requests. The silo stops gracefully when ctx ends, or when the silo or begin fails.
 func Serve(ctx context.Context, p *child.Parent, c silo.Config, begin func(context.Context, *silo.Silo) error) error {
 	if len(p.Args) < 3 {
 		return errors.New("a silo takes Listen, Join and DataDir")

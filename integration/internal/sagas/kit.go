@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the grain for kit_test.go, which follows Orleans' transaction test kit. The three states of a cell must
+// always be equal, so a block that commits in part shows.
+
 // Refusal is the error of a cell that has changed its states and then fails.
 type Refusal struct{ Cell string }
 

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the sagas of the tests. A step that is an atomic block writes its name into a Diary. A step that is a call
+// sends a request through a Gate to the World, which the test implements. So a test sees which steps and compensations have
+// run, and how often.
+
 //go:generate go tool grainc .
 
 // Errors of steps.

@@ -8,6 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the grain for loads other than purchases: the bare saves of bench txn, and several loads of bench tunings.
+
 // Tallies are not on all of three silos.
 var Tallies = variable.By[int64](variable.Counter("tallies", variable.Replicas(2)))
 

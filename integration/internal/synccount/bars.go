@@ -1,5 +1,3 @@
-// Package synccount counts what the replica machine of silos sends in the simulator until all replicas have every update.
-// Counts are exact: they depend on the seed alone. The overlays are read from ../shared/data/overlays.json.
 package synccount
 
 import (
@@ -9,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
+
+// This file compares what silos send with the least that is possible, where each update reaches each other node exactly
+// once. It does so for 50 silos that are all linked, and for partial meshes, without and with lost and doubled messages.
 
 const (
 	silos = 50

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file compares silos with the published algorithms. It first checks that the algorithms, as published.go has them,
+// give the paper's counts within 10 %. Then silos must send no more entries than the best of them, on the same network.
+
 // experiment is a workload on an overlay.
 type experiment struct {
 	name, overlay string

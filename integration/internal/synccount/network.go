@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the simulation that silos and the published algorithms share. simulate gives each node of an overlay one
+// update a second, runs until all states are equal, and returns what the nodes have sent.
+
 // overlay lists the neighbours of each node. Nodes are counted from 0.
 type overlay [][]int
 
@@ -82,8 +85,8 @@ type traffic struct {
 	carrying, announcing, acks, notes, comparisons int // messages, each counted once, under the first that fits
 }
 
-// place is what a node is given to synchronise its state with messages of type M.
-type place[L, M any] struct {
+// nodeEnv is what a node is given to synchronise its state with messages of type M.
+type nodeEnv[L, M any] struct {
 	*sim.Env[M]
 	codec      crdt.Codec[L]
 	state      L
@@ -104,12 +107,12 @@ const convergeWithin = 2 * time.Minute
 var errDiverged = errors.New("a node lacks some updates")
 
 // simulate runs a workload until every node's state is the join of all updates.
-func simulate[L crdt.Lattice[L], M any](w workload[L], net network, start func(place[L, M]) node[L, M]) (sent traffic, err error) {
+func simulate[L crdt.Lattice[L], M any](w workload[L], net network, start func(nodeEnv[L, M]) node[L, M]) (sent traffic, err error) {
 	s := sim.New(net.seed, sim.Config[M]{Loss: net.faults, Duplicate: net.faults})
 	want := crdt.EmptyState(w.codec)
 	var states []L
 	for i, neighbours := range net.overlay {
-		p := place[L, M]{codec: w.codec, state: crdt.EmptyState(w.codec), sent: &sent}
+		p := nodeEnv[L, M]{codec: w.codec, state: crdt.EmptyState(w.codec), sent: &sent}
 		for _, n := range neighbours {
 			p.neighbours = append(p.neighbours, machine.NodeID(n+1))
 		}
@@ -139,4 +142,6 @@ func simulate[L crdt.Lattice[L], M any](w workload[L], net network, start func(p
 }
 
 // phase returns a random part of a second: the clocks of nodes do not tick together.
-func (p place[L, M]) phase() time.Duration { return time.Duration(p.Rand().Int64N(int64(time.Second))) }
+func (p nodeEnv[L, M]) phase() time.Duration {
+	return time.Duration(p.Rand().Int64N(int64(time.Second)))
+}

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file runs replica.Machine, by which silos replicate variables, as a node of the simulation. It decodes each message
+// that the machine sends, to count its entries and its other bytes.
+
 // tick is how often a silo tells its machine the time.
 const tick = 50 * time.Millisecond
 
@@ -20,7 +23,7 @@ var variable = wire.NewID("sync", "")
 
 // replicator is a node that runs the machine of silos, with its default settings. It is the machine's only object, too.
 type replicator[L crdt.Lattice[L]] struct {
-	place[L, []byte]
+	nodeEnv[L, []byte]
 	machine *replica.Machine
 	fail    func(error) // ignores nil
 	carried func(L)
@@ -30,12 +33,12 @@ type replicator[L crdt.Lattice[L]] struct {
 func (w workload[L]) ours(net network) (traffic, error) {
 	var failed error
 	net.linger = linger
-	sent, err := simulate(w, net, func(p place[L, []byte]) node[L, []byte] {
-		r := &replicator[L]{place: p, carried: w.carried, fail: func(err error) { failed = cmp.Or(failed, err) }}
+	sent, err := simulate(w, net, func(p nodeEnv[L, []byte]) node[L, []byte] {
+		r := &replicator[L]{nodeEnv: p, carried: w.carried, fail: func(err error) { failed = cmp.Or(failed, err) }}
 		r.machine = replica.New(replica.Config{
 			Self: p.ID(), Incarnation: 1, Open: func(wire.ID) (replica.Object, error) { return r, nil },
 			Empty: func(wire.ID) replica.Object {
-				return &replicator[L]{place: place[L, []byte]{codec: p.codec, state: crdt.EmptyState(p.codec)}}
+				return &replicator[L]{nodeEnv: nodeEnv[L, []byte]{codec: p.codec, state: crdt.EmptyState(p.codec)}}
 			},
 		})
 		p.After(0, func() { // when all nodes exist

@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file implements the five algorithms of Enes et al., whose paper workload.go cites, as nodes of the simulation. BP
+// stands for avoiding back-propagation, and RR for removing redundant state.
+
 // algorithm is one of those that the paper compares. Each sends to every neighbour once a second.
 type algorithm struct {
 	name     string
@@ -35,7 +38,7 @@ type buffered[L any] struct {
 
 // gossiper is a node that runs a published algorithm.
 type gossiper[L crdt.Lattice[L]] struct {
-	place[L, gossip[L]]
+	nodeEnv[L, gossip[L]]
 	algorithm
 	buffer []buffered[L]
 	acked  map[machine.NodeID]int // positions in buffer
@@ -43,8 +46,8 @@ type gossiper[L crdt.Lattice[L]] struct {
 
 // published returns what a published algorithm sends.
 func (w workload[L]) published(net network, a algorithm) (traffic, error) {
-	return simulate(w, net, func(p place[L, gossip[L]]) node[L, gossip[L]] {
-		g := &gossiper[L]{place: p, algorithm: a, acked: map[machine.NodeID]int{}}
+	return simulate(w, net, func(p nodeEnv[L, gossip[L]]) node[L, gossip[L]] {
+		g := &gossiper[L]{nodeEnv: p, algorithm: a, acked: map[machine.NodeID]int{}}
 		p.After(p.phase(), g.round)
 		return g
 	})

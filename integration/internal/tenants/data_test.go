@@ -387,7 +387,7 @@ func TestAnImportGoesOnWhileASiloDies(t *testing.T) {
 	})
 }
 
-// The silo stores all records, and its answer is lost. The application goes on before the operator notices.
+// The silo stores all records, and its answer is lost. The application goes on before the administrator notices.
 func TestAnImportStoresNoRecordTwice(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -18,7 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
-// rig is a cluster in memory, a client of it, and its operator.
+// rig is a cluster in memory, a client of it, and an administrator's connection to it.
 type rig struct {
 	*cluster.Client
 	t        *testing.T

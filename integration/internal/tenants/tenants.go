@@ -155,7 +155,7 @@ func (m *member) Greet(context.Context, grains.Tick) error { return nil }
 
 func (m *member) Mail(context.Context, string, bool) error { return errors.New("the post is closed") }
 
-// OnDeactivate saves once more, which must not undo what an operator has put.
+// OnDeactivate saves once more, which must not undo what an administrator has put.
 func (m *member) OnDeactivate(ctx context.Context) error {
 	if !m.profile.IsSaved() {
 		return nil

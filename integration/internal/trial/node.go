@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file is what one node does in a run, in the simulator or in a process. It makes its updates, and marks itself
+// finished with the number of its changes. When all are finished and it has as many changes as they have made, it marks
+// itself complete. The run is over when the first node sees that all are complete.
+
 // clock is what a node needs of the simulator or of its process. All calls into a node are made one at a time.
 type clock interface {
 	now() time.Time
@@ -110,7 +114,8 @@ func (n *node) awaitOthers(ctx context.Context) {
 	}
 }
 
-// callRoll says whether all nodes have reached a stage, and then how many changes they have made.
+// callRoll reads the marks. It says whether all nodes have reached a stage, and then how many changes they have made, modulo
+// 65,536.
 func (n *node) callRoll(ctx context.Context, s stage) (made uint16, all bool) {
 	if err := marks.On(n.at).Read(ctx, func(r *Roll) { made, all = r.reached(n.Nodes, s) }); err != nil {
 		n.fault = err

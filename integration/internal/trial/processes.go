@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file is the parent's side of a run with real processes. It starts one child for each node, and implements the
+// interface nodes by sending them orders. serve.go is the child's side.
+
 // nodeRole is the first argument of a process that is a node. The second is an assignment in JSON.
 const nodeRole = "experiment-node"
 

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file has the CRDT by which nodes find out that a run is over. Each node joins a mark that says how far it is, and
+// node.go reads the marks of all.
+
 // marks is the convergence structure. The run is over when the first node sees the mark complete of all.
 var (
 	marks     = variable.Of[*Roll]("marks")

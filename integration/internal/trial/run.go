@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
+// This file has the course of a run, which is the same for simulated and real nodes. conduct waits until the overlay
+// connects all nodes, and starts their updates. Then it takes samples until the first node reports that all are complete, or
+// the time is up.
+
 // Options are what a run needs besides its setting. They do not change its counts.
 type Options struct {
 	// Wines is required by the scenario wine.

@@ -13,12 +13,15 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has three of the four scenarios; wine.go has the fourth. A scenario tells node.go how to make the next update,
+// and how to count the changes that have reached a node.
+
 //go:generate go tool grainc .
 
 // scenario is some variables and what nodes do to them.
 type scenario struct {
 	kinds []grains.Kind
-	// count shows each of the variables to a census.
+	// count adds the changes and the hash of each of the variables to its second argument.
 	count   func(context.Context, *census)
 	updates func(*writer) update
 }

@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/overlay"
 )
 
+// This file is the child's side of a run with real processes. It opens one node of a mesh, and answers the orders that
+// processes.go sends.
+
 // ServeIfNode returns at once, unless [Run] has started this process as a node. Then it is that node until its standard
 // input ends, and exits.
 func ServeIfNode() {

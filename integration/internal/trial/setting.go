@@ -1,5 +1,3 @@
-// Package trial runs one experiment: nodes of a mesh change variables at a steady rate, until a variable says that all have
-// everything. [Run] runs the nodes in virtual time, where a setting always gives the same counts, or each as a process.
 package trial
 
 import (

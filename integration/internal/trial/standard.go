@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Standard returns the settings whose counts are committed, and which make graphs draws.
+// Standard returns the settings whose counts are committed, and which the command "make graphs" draws.
 func Standard() (settings []Setting) {
 	for _, scenario := range Scenarios {
 		for _, nodes := range []int{8, 16, 32} {

@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file has the scenario wine, in which nodes replay real users' ratings and compute recommendations from their own
+// replicas. Its outcome is the share of favourites that had been recommended to their user just before.
+
 // WinesDir is where the X-Wines data set lies, seen from the root of the repository.
 const WinesDir = "../shared/data/xwines"
 

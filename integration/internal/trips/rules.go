@@ -9,6 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
+// integration/internal/web/server gives these rules to its silo when it runs with -trips.
+
 // Rules lets only members see a trip. Each member writes the expenses that he or she has paid.
 func Rules() []rules.Rule {
 	return []rules.Rule{

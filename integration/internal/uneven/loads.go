@@ -1,4 +1,3 @@
-// Package uneven measures how well slots move by load: in the seeded simulator, and by the counted turns of real silos.
 package uneven
 
 import (

@@ -20,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
+// This file measures a load on 12 real silos in one process. A client makes the calls, and an interceptor at each silo
+// counts its turns.
+
 const (
 	// Every is the BalanceEvery of the real silos.
 	Every   = 250 * time.Millisecond

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file measures a load in the simulator, with the real code of package view and without grains. In each round the
+// leader asks all silos for their calls by slot, and view.Planner proposes moves. view.Registry applies them, and each
+// silo's view.Keeper hands its slots over.
+
 const (
 	// Rounds is how long a simulation lasts, and RoundCalls how many calls each round has.
 	Rounds, RoundCalls = 30, 60_000

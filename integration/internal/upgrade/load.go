@@ -14,6 +14,10 @@ import (
 	v2 "github.com/martinelli-go/martinelli/integration/internal/upgrade/v2"
 )
 
+// This file has the calls that go on while Run replaces the silos. Half of the guests call by the old build's generated
+// code, and half by the new one's. Each guest knows what its tab must show, so a lost or doubled order is noticed at once.
+// One more caller keeps trying Tip, which only new silos have.
+
 const (
 	// answerWithin is the deadline of calls: the client makes those again meanwhile that were not executed.
 	answerWithin = 20 * time.Second
@@ -69,7 +73,8 @@ func newLoad(p Plan, old, new *cluster.Client) *load {
 	return l
 }
 
-// sit orders, is treated and asks for the total, in turn, until stop.
+// sit is the loop of one guest, until stop. It orders directly, orders by way of another grain, and asks for the total, in
+// turn. It ends at the first error.
 func (l *load) sit(g *guest) {
 	for n := 0; l.life.Err() == nil; n++ {
 		do, more := g.calls.order, int64(1)
@@ -102,7 +107,8 @@ func (l *load) sit(g *guest) {
 	}
 }
 
-// tip calls the method that old silos lack, at all kinds of tabs: it runs, or is refused by type.
+// tip keeps calling the method that old silos lack, on 16 tabs. Each call must run, or be rejected with
+// grains.ErrNoSuchMethod.
 func (l *load) tip() {
 	pace := time.NewTicker(2 * time.Millisecond) // refusals cost next to nothing, and are not what is looked at
 	defer pace.Stop()

@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the rolling upgrade from an earlier release of Martinelli. Silos and clients are child processes of one test
+// program, the "theatre" of integration/compat, which package releases builds for the release and for this checkout.
+
 // ReleasePlan is how silos of a release are replaced by this build.
 type ReleasePlan struct {
 	// Release is the release's theatre command (see package compat), and This this build's, with the arguments
@@ -170,8 +173,9 @@ func onlyCutOff(log, addr string) bool {
 	return len(failures) > 0
 }
 
-// tooLate starts the first silo with the release again, after all are of this build. The release would pass over what it
-// does not know, and so it must refuse the directory.
+// tooLate checks that going back is refused once all silos are of this build. It starts the first silo with the release,
+// which would skip log entries that it does not know, and so must refuse the data directory. Then it starts that silo with
+// this build again.
 func tooLate(ctx context.Context, running *rig.Processes, p ReleasePlan) error {
 	if err := running.Silos[0].Stop(); err != nil {
 		return err

@@ -1,6 +1,3 @@
-// Package upgrade replaces the silos of an old build by those of a new one, one after the other, while old and
-// new clients call: what a rolling upgrade is in production. The builds are packages v1 and v2, which know one
-// kind of grains: the new one has another method, a method by another name, and structs with another field.
 package upgrade
 
 import (
@@ -86,8 +83,8 @@ const (
 	silos              = 3
 )
 
-// Run runs an upgrade, of processes with directories, and returns when its silos have ended. The error says
-// that it could not be done; what calls and tabs had to say is in the figures. Says are lines about where it is.
+// Run upgrades three silo processes with data directories, and returns when they have ended. An error means that the upgrade
+// could not be done. Failed calls and wrong tabs are in the figures instead. Run writes its progress to says.
 func Run(ctx context.Context, p Plan, says io.Writer) (_ *Figures, err error) {
 	running, err := rig.Spawn(ctx, silos, "", rig.Role(siloRole, oldBuild))
 	if err != nil {

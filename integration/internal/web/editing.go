@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file declares the texts and lists that tests edit over HTTP and with the TypeScript client. Rules uses calm to refuse
+// some insertions.
+
 // Sheet has a text and a list as parts.
 //
 //crdt:lattice

@@ -5,6 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file declares what the tests of presence use: who is in a room, and with which selection.
+
 // Caret is somebody's selection in a text.
 type Caret struct{ Anchor, Head, Name string }
 

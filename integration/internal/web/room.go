@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file has the grain on which clients try each sort of call: plain, read-only, one-way, durable, failing, with an
+// iterator, and with an observer.
+
 // Parcel has values that JSON makes hard.
 type Parcel struct {
 	Name   string

@@ -5,6 +5,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// site/composed_test.go uses these variables to read and write structs of CRDTs as JSON.
+
 // Team has a part of each type that JSON can write.
 //
 //crdt:lattice

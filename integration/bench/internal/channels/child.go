@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has both sides of a phase. Each child process runs serve: on an order it calls all other processes, sends them
+// transfers unless the phase is quiet, and answers with its times. The parent runs run, which gives all children each phase
+// at once.
+
 // role is that of each process.
 const role = "channels"
 

@@ -1,4 +1,3 @@
-// Package compile measures what an edit costs the compiler, and what encoded elements cost at run time.
 package compile
 
 import (

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file has the parts packages and edit, which measure the processor time of the go command in both checkouts. Before
+// each timed build a source file gets new content, so that the build cache serves only the dependencies.
+
 const (
 	packageBar, editBar = 0.3, 0.35
 	buildTurns          = 3

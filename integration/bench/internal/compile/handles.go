@@ -21,7 +21,8 @@ const (
 // goals are the figures of the program that are reported without a bar.
 var goals = map[string]bool{"Set.All": true, "five bare operators": true}
 
-// handles builds one program in both checkouts, and runs the two in turns.
+// handles compares the speed and memory of variables and operators at run time. It builds the program in testdata/handles in
+// both checkouts, and runs the two in turns. Each line that they print has a name, a tab and a figure.
 func (c *comparison) handles(ctx context.Context) error {
 	c.Say("handles: building")
 	copied := filepath.Join(c.roots[0], handlesProgram)

@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// This file starts martinelli dev as a child process, and polls one method over HTTP. measure uses it to see when an edit
+// has taken effect.
+
 // dev is a running martinelli dev.
 type dev struct {
 	cmd        *exec.Cmd

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the part away. A device fetches a million elements and closes. A hundred of them change at the silos, and
+// the device opens again. The bytes that it then receives may be at most three times those that have changed. That is
+// measured for one set, many sets, a map and a view.
+
 type awayPlan struct {
 	elements int // in all
 	sets     int // over which they are spread, in one of the cases

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the part back. In each round a device loses its network, makes changes, and gets the network back without
+// being told. The time runs from then until all three silos show the changes, so it includes the node's pause before it
+// dials again.
+
 type backPlan struct {
 	rounds, changes, variables int
 	// outage is the least time without a network. After a second, the node's pauses between dials are at their longest of

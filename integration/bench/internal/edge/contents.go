@@ -21,6 +21,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/edge/things"
 )
 
+// This file has the test data of all parts. A filling says what to write at first, and an edit is one later change. contents
+// is a checksum of what the variables must then show, so that a silo or a device can wait for a million elements without
+// getting a list of them. All three types travel as JSON to the silo processes.
+
 const (
 	elementSize = 24
 	// keySize is how many bytes of an element are the key, in a map. The rest is the value.

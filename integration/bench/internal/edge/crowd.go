@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the part crowd. A child process connects 1,000 devices to the first silo, while a client times calls of
+// grains on that silo. Each round times the calls with the devices closed, with each writing seldom, and with each writing
+// often. crowd_memory.go measures the silo's memory between the rounds.
+
 type crowdPlan struct {
 	devices, keys int
 	rounds        int
@@ -37,7 +41,7 @@ type crowd struct {
 	devices *child.Process
 	client  *cluster.Client
 
-	scales scales
+	memoryGrowth memoryGrowth
 }
 
 // crowd measures what many devices cost one silo.
@@ -67,12 +71,12 @@ func (c *crowd) measure(ctx context.Context) error {
 	type step = func() error
 	steps := []step{
 		func() error { return c.calls(ctx, &empty) },
-		func() error { return c.tare(ctx) },
+		func() error { return c.measureEmpty(ctx) },
 		func() error {
 			c.Say("%d devices write %d sets each", p.devices, p.keys)
 			return c.tell(ctx, devicesRequest{Found: &founding{p.devices, p.keys}})
 		},
-		func() error { return c.weigh(ctx, "when they have written their sets") },
+		func() error { return c.measureMemory(ctx, "when they have written their sets") },
 	}
 	for round := 1; round <= p.rounds; round++ {
 		steps = append(steps,
@@ -84,7 +88,7 @@ func (c *crowd) measure(ctx context.Context) error {
 			func() error { return c.tell(ctx, devicesRequest{Open: true}) },
 			func() error { return c.callsBesideWrites(ctx, &loaded, seldom, &seldomWrites) },
 			func() error { return c.callsBesideWrites(ctx, &busy, often, &oftenWrites) },
-			func() error { return c.weigh(ctx, fmt.Sprintf("after round %d", round)) },
+			func() error { return c.measureMemory(ctx, fmt.Sprintf("after round %d", round)) },
 		)
 	}
 	for _, do := range steps {

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file measures the memory that the devices of the part crowd cost their silo. A second silo has the same variables and
+// no device. The cost is the growth of the first silo since it was empty, less the growth of the second.
+
 // memory is that of a process, in MB of 10⁶ bytes.
 type memory struct {
 	resident, heap float64
@@ -21,8 +24,8 @@ func (m memory) minus(o memory) memory {
 	return memory{m.resident - o.resident, m.heap - o.heap, m.stacks - o.stacks, m.unused - o.unused}
 }
 
-// scales compare the devices' silo with another, which has the same variables and never a device.
-type scales struct {
+// memoryGrowth compares the devices' silo with another, which has the same variables and never a device.
+type memoryGrowth struct {
 	table *report.Section
 	empty [2]memory // of both, before anything was written
 
@@ -30,9 +33,9 @@ type scales struct {
 	devices, total, variables memory
 }
 
-// tare weighs the empty silos.
-func (c *crowd) tare(ctx context.Context) (err error) {
-	p, s := c.plan.crowd, &c.scales
+// measureEmpty notes the memory of both silos before anything is written, and begins the table.
+func (c *crowd) measureEmpty(ctx context.Context) (err error) {
+	p, s := c.plan.crowd, &c.memoryGrowth
 	if s.empty, err = c.memories(ctx); err != nil {
 		return err
 	}
@@ -45,13 +48,13 @@ func (c *crowd) tare(ctx context.Context) (err error) {
 	return nil
 }
 
-// weigh adds a row.
-func (c *crowd) weigh(ctx context.Context, when string) error {
+// measureMemory adds a row with the growth of both silos, and updates the greatest figures.
+func (c *crowd) measureMemory(ctx context.Context, when string) error {
 	now, err := c.memories(ctx)
 	if err != nil {
 		return err
 	}
-	s := &c.scales
+	s := &c.memoryGrowth
 	total, variables := now[0].minus(s.empty[0]), now[1].minus(s.empty[1])
 	devices := total.minus(variables)
 	for most, m := range map[*memory]memory{&s.total: total, &s.variables: variables, &s.devices: devices} {
@@ -68,7 +71,7 @@ func (c *crowd) weigh(ctx context.Context, when string) error {
 }
 
 func (c *crowd) reportMemory(name string) {
-	s := &c.scales
+	s := &c.memoryGrowth
 	c.AtMost(name+"resident over a silo with their sets and no device, MB", s.devices.resident, 100)
 	c.Figure(name+"live heap over that silo, MB", s.devices.heap)
 	c.Figure(name+"resident over an empty silo, MB", s.total.resident)

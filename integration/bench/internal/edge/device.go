@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the part device, which times single operations on a native edge node with a directory. Reads are timed
+// without and with changes that wait to be handed in. Writes are timed offline and online, beside a bare append and fsync on
+// the same disk.
+
 type devicePlan struct {
 	rounds   int
 	writes   int // in each round

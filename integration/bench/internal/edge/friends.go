@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the part friends, which measures what signatures add to a change that goes directly from one offline device
+// to another. Friends are devices of different principals that share a variable.
+
 type friendsPlan struct {
 	rounds int
 	writes int // in each round, of each pair

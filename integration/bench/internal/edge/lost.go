@@ -20,6 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the part lost, which checks that each offline increment counts exactly once when the answer to its hand-in
+// is lost. The device's connection drops that answer and is cut, so the device must hand in again. In the end each silo and
+// each device must show the sum of all increments.
+
 type lostPlan struct {
 	devices    int
 	waves      int           // each ends with a lost answer
@@ -38,7 +42,7 @@ type clicker struct {
 	node   *edge.Node
 
 	losing atomic.Bool   // the next answer to a hand-in is lost
-	gone   chan struct{} // one: it has been
+	gone   chan struct{} // capacity one: gets a value when that answer has been dropped
 
 	made, sum, lost, reopened int64
 }

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/edge/things"
 )
 
+// This file has the network of one device under measurement. It wraps the node's dial function, so that a part can take the
+// device offline, bring it back, and count the bytes that it sends and receives.
+
 // dialer dials silos whose certificate is signed by the authority in the file roots.
 func dialer(roots string) (session.DialFunc, error) {
 	b, err := os.ReadFile(roots)

@@ -22,6 +22,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/browser"
 )
 
+// This file has the part page. It builds the program in integration/bench/edge/page to WebAssembly, and measures its size
+// with brotli. Then a silo serves it to Chromium. The page takes its own times, of a cold load and of writes, and returns
+// them as its result.
+
 type pagePlan struct {
 	quality int // of brotli
 	loads   int

@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file is the child process of the part crowd. It runs all devices, with their databases in memory, and opens them,
+// closes them or has them write as the parent requests.
+
 // devicesRequest is what the process of the devices does for its parent. One field is set.
 type devicesRequest struct {
 	Found       *founding
@@ -114,6 +117,7 @@ func (d *devices) open(ctx context.Context, m *member) (err error) {
 // nth is the element that a set gets as its nth.
 func nth(key, n int) string { return element(key<<16 + n) }
 
+// found opens a new device, which holds and fills its own sets and hands them in.
 func (d *devices) found(ctx context.Context, m *member) error {
 	if err := d.open(ctx, m); err != nil {
 		return err

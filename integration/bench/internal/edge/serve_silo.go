@@ -19,6 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file is the child process of each silo. It serves devices and the page over HTTPS. On the parent's request it also
+// writes variables, waits for their contents, and reports its memory.
+
 // siloRequest is what a silo does for its parent. One field is set.
 type siloRequest struct {
 	Fill    *filling

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file is the parent's side of the three silo processes. It starts them with a certificate, and sends them the requests
+// that serve_silo.go answers.
+
 // What the silos share in their directory.
 const (
 	serverName = "edge" // of the certificate that devices see

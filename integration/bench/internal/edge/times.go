@@ -8,6 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// The parts collect their timings in latencies. A reported median or p99 is the median of that figure over the rounds.
+
 // latencies are the medians and the 99th percentiles of rounds, in nanoseconds.
 type latencies struct {
 	medians, p99s []float64

@@ -1,4 +1,3 @@
-// Package fair measures how far one principal slows the others. It starts its own silos, on loopback.
 package fair
 
 import (

@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/edges"
 )
 
+// This file has the two child processes that run beside the users, each on one core: burn and flood. A flood speaks the
+// session protocol directly, so that it can ignore the pauses and limits that a real client keeps to. It counts what it has
+// sent and what was served.
+
 // Each flood has a principal whose name begins with greedy, so that it owes nothing from the round before. The silos refuse all
 // calls and writes of banned.
 const greedy, banned = "greedy", "banned"
@@ -76,7 +80,7 @@ func (k kind) session(c session.Conn, count func(send func() error)) {
 		c = deaf{c}
 	}
 	f := &flooder{Session: session.New(c, session.Config{})}
-	f.AtCaller = wire.NewCaller(hasty{flooder: f})
+	f.AtCaller = wire.NewCaller(floodEngine{flooder: f})
 	send := k.prepare(f)
 	f.Start()
 	var all sync.WaitGroup
@@ -135,8 +139,9 @@ func (f *flooder) tell(ctx context.Context, service session.Service, r *protocol
 	return err
 }
 
-// hasty makes calls and writes for generated code. It does not tell a grain that a stream is over.
-type hasty struct {
+// floodEngine is a minimal wire.Engine, by which generated code sends the flood's calls and writes. It never tells a grain
+// that the reader of an iterator has left.
+type floodEngine struct {
 	wire.Engine // nil: the flood needs no more
 	flooder     *flooder
 }
@@ -144,7 +149,7 @@ type hasty struct {
 // attemptKey is the key of the number of the attempt that a context is in.
 type attemptKey struct{}
 
-func (h hasty) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
+func (h floodEngine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
 	if inv.Traits().OneWay {
 		return nil
 	}
@@ -158,14 +163,14 @@ func (h hasty) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error 
 	return inv.DecodeResult(reply.Body)
 }
 
-func (h hasty) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+func (h floodEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	attempt, _ := ctx.Value(attemptKey{}).(uint64)
 	return h.flooder.tell(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Mutate, To: variable, Body: op, Block: attempt})
 }
 
 var shared = edges.Shared()
 
-func (hasty) Hosted(name string) (wire.Kind, bool) {
+func (floodEngine) Hosted(name string) (wire.Kind, bool) {
 	if i := slices.IndexFunc(shared, func(k wire.Kind) bool { return k.Name() == name }); i >= 0 {
 		return shared[i], true
 	}

@@ -20,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file lists the kinds of flood. Each loads another service or resource of a silo. fair measures one round beside each
+// entry of kinds, and the child process in flood.go looks the entry up by its name.
+
 // kind is one kind of request.
 type kind struct {
 	name string

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/sessions"
 )
 
+// This file has the twenty users whose latency is measured. They run in the benchmark's own process. fair first calls
+// capacity, and then ask in each round.
+
 const (
 	// Each of the users has as many desks as it has requests on their way when it finds the capacity.
 	honest, desks = 20, 8

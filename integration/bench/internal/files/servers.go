@@ -21,6 +21,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file has the two servers that are compared, each in a child process: a silo that serves files by Silo.API, and a
+// plain handler that writes and syncs one file.
+
 // server serves an address until its process ends. It calls ready when it answers.
 type server func(addr, dir string, ready func()) error
 

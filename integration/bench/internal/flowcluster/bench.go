@@ -1,9 +1,3 @@
-// Package flowcluster measures dataflow, idle variables and queries on real silos, and ends with a table of bars.
-//
-//	go run ./integration/bench flow-cluster [--only PARTS] [--short] [--json]
-//
-// The silos run in this process. Each has a data directory, and they talk over TCP. Those of the advertisement counter
-// are in memory.
 package flowcluster
 
 import (

@@ -15,6 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has what the parts share: withFleet starts and stops their silos, and the rest polls and takes times.
+
 // fleet is silos, and a client of them.
 type fleet struct {
 	silos  []*silo.Silo

@@ -16,6 +16,8 @@ import (
 // inUse says that every hundredth variable stays in use.
 const inUse = 100
 
+// idleVariables checks that unused variables leave a silo's memory. It writes many variables, keeps writing one in a hundred
+// until the others are unloaded, and measures the heap. Then it times the first read and the first write of unloaded ones.
 func (b bench) idleVariables(ctx context.Context) error {
 	n := b.largest()
 	b.Say("%d variables on one silo", n)

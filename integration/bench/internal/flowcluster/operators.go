@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// operators checks that a change passes five operators about as fast with many elements as with few. At each size it
+// measures the latency of 1,000 changes a second, and the highest rates of large and of single writes. pipeline.go makes
+// these loads.
 func (b bench) operators(ctx context.Context) error {
 	s := &report.Section{
 		Title:   "five operators on three silos, from the start of a write on one to the view on another",

@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the loads of the part operators. A change is written to graphs.Numbers on the first silo, and passes five
+// operators. It is over when a watch of graphs.Result on the third silo reports it.
+
 const (
 	// perKey is how many numbers a variable has at first, and a large write.
 	perKey = 100
@@ -30,7 +33,7 @@ type pipeline struct {
 	keys int
 
 	mu      sync.Mutex
-	awaited map[int64]chan struct{} // closed when the view gains the number, or loses its negative
+	awaited map[int64]chan struct{} // closed when the view gains the number n, for the key n, or loses it, for the key -n
 }
 
 // withPipeline calls use with an empty pipeline on three new silos.
@@ -42,7 +45,7 @@ func (b bench) withPipeline(ctx context.Context, use func(context.Context, *pipe
 		defer fail(nil)
 		p := &pipeline{fleet: f, awaited: map[int64]chan struct{}{}}
 		watcher.Go(func() { fail(p.watch(ctx)) })
-		if err := graphs.Known.On(f.silos[0]).Add(ctx, run(0, graphs.Classes)...); err != nil {
+		if err := graphs.Known.On(f.silos[0]).Add(ctx, consecutive(0, graphs.Classes)...); err != nil {
 			return err
 		}
 		return use(ctx, p)
@@ -54,8 +57,8 @@ func (p *pipeline) loads(ctx context.Context, turn time.Duration, took *times, m
 	return errors.Join(p.steady(ctx, turn, took), p.flood(ctx, turn, 32, perKey, many), p.flood(ctx, turn, 2048, 1, one))
 }
 
-// run returns n numbers from one on.
-func run(from, n int) []int64 {
+// consecutive returns n consecutive numbers, of which from is the first.
+func consecutive(from, n int) []int64 {
 	all := make([]int64, n)
 	for i := range all {
 		all[i] = int64(from + i)
@@ -110,7 +113,7 @@ func (p *pipeline) fill(ctx context.Context, n int) error {
 	had := p.keys
 	p.keys = n / perKey
 	err := rig.Each(ctx, p.keys-had, 32, func(ctx context.Context, i int) error {
-		return p.change(ctx, had+i, run((had+i)*perKey+1, perKey), true)
+		return p.change(ctx, had+i, consecutive((had+i)*perKey+1, perKey), true)
 	})
 	if err != nil {
 		return err
@@ -129,7 +132,7 @@ func (p *pipeline) steady(ctx context.Context, last time.Duration, took *times) 
 		for n := 0; n%2 == 1 || time.Since(start) < last-swing*time.Millisecond; n++ {
 			time.Sleep(time.Until(start.Add(time.Duration(n*swing+i) * time.Millisecond)))
 			began := time.Now()
-			if err := p.change(ctx, key, run(fresh+i, 1), n%2 == 0); err != nil {
+			if err := p.change(ctx, key, consecutive(fresh+i, 1), n%2 == 0); err != nil {
 				return err
 			}
 			p.mu.Lock()
@@ -145,7 +148,7 @@ func (p *pipeline) flood(ctx context.Context, last time.Duration, writers, size 
 	var changes atomic.Int64
 	start := time.Now()
 	err := rig.Each(ctx, writers, writers, func(ctx context.Context, i int) error {
-		for numbers := run(fresh+i*size, size); time.Since(start) < last; changes.Add(int64(2 * size)) {
+		for numbers := consecutive(fresh+i*size, size); time.Since(start) < last; changes.Add(int64(2 * size)) {
 			key := rand.IntN(p.keys)
 			for _, add := range []bool{true, false} {
 				if err := p.change(ctx, key, numbers, add); err != nil {

@@ -17,6 +17,8 @@ import (
 
 const pageSize = 50
 
+// queries measures an ordered view over the indexed states of more and more grains. At each size it times the read of a
+// first page, and how long a grain's change takes to show in a page.
 func (b bench) queries(ctx context.Context) error {
 	s := &report.Section{
 		Title:   fmt.Sprintf("open orders of a shop, newest first: the first page of %d, from a client of three silos, ms", pageSize),

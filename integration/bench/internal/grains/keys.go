@@ -21,6 +21,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has bench work, which checks that one key whose subscriber always fails does not hold up the other keys of a
+// stream. An inbox.Office supplies what the subscribing grains do with an event.
+
 const (
 	manyKeys = 1000
 	// deliverWithin ends a round in which the failing key holds others up.

@@ -28,10 +28,15 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the part saves. For each provider, 64 grains on one silo save a state as fast as they can. They take turns
+// with 64 callers that write straight to the same kind of storage: hashicorp/raft, Pebble or NATS. The grains must reach 0.7
+// of that rate.
+
 // put stores a value under the name of a caller.
 type put func(ctx context.Context, caller int, value []byte) error
 
-// backend is where states can be kept: the provider for a silo, nil for its ledger, and the same thing without one.
+// backend is one kind of storage, twice: as a silo's provider, which is nil for the ledger, and as bare, which writes
+// without a silo.
 type backend struct {
 	name     string
 	provider state.Provider

@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the part publishing, in which 256 publishers use a stream and bare JetStream in turns. Other parts also use
+// its embedded NATS server, and rate.
+
 const publishers = 256
 
 // broker starts a server of NATS with its data in dir. One that syncs acknowledges only what its disk has.

@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the parts tests and postgres. Both run go test in another directory, and report the figures that those tests
+// give.
+
 // goTest runs tests in a directory of the repository. It returns the numbers that they report by testing.T.Attr, and as
 // "elapsed" the seconds that they took without the build. Simulated time and other modules are only to be had this way.
 func (r run) goTest(ctx context.Context, dir string, args ...string) (map[string]float64, error) {

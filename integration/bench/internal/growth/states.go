@@ -18,18 +18,20 @@ import (
 // block is how many states are made in one atomic block.
 const block = 500
 
-// states measures a silo with n transactional states, on a disk.
+// states gives one silo n transactional states on a disk, and then changes random ones. It measures the time of a change,
+// the size of the data directory, and the share of the time in which the silo writes a snapshot. For that share it looks for
+// a temporary file every 10 ms.
 func (p plan) states(ctx context.Context, n int, results string, take note) (err error) {
 	dir, err := os.MkdirTemp(results, "data-") // not in the system's directory for temporary files: that may be memory
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	t, err := settle(ctx, dir)
+	t, err := startCluster(ctx, dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, t.leave()) }()
+	defer func() { err = errors.Join(err, t.shutDown()) }()
 	if err := rig.Each(ctx, (n+block-1)/block, atOnce, func(ctx context.Context, i int) error {
 		return things.GetCell(t.Silos[0], things.Key(i*block)).Fill(ctx, min(block, int64(n-i*block)))
 	}); err != nil {

@@ -19,6 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has two of the measurements that plan.measure repeats at each size: variables, for a family with many keys, and
+// set, for one set with many elements. Each starts clusters of its own, in this process, and passes its figures to take.
+
 const (
 	first, second = "first:1", "second:1"
 	// atOnce is how many calls are under way while a cluster is filled.
@@ -31,15 +34,15 @@ const (
 	followed = 32
 )
 
-// town is a silo in this process, a second that may join it, and a client.
-type town struct {
+// benchCluster is a silo in this process, a second that may join it, and a client.
+type benchCluster struct {
 	*rig.Cluster
 	client *cluster.Client
 }
 
-// settle starts the first silo, with its data below dir or, if that is "", in memory.
-func settle(ctx context.Context, dir string) (t *town, err error) {
-	t = &town{Cluster: rig.New(silo.Config{Grains: things.Grains(), Join: first, DataDir: dir}, first, second)}
+// startCluster starts the first silo, with its data below dir or, if that is "", in memory.
+func startCluster(ctx context.Context, dir string) (t *benchCluster, err error) {
+	t = &benchCluster{Cluster: rig.New(silo.Config{Grains: things.Grains(), Join: first, DataDir: dir}, first, second)}
 	if err := t.Start(ctx, 0); err != nil {
 		return nil, err
 	}
@@ -49,15 +52,15 @@ func settle(ctx context.Context, dir string) (t *town, err error) {
 	return t, nil
 }
 
-func (t *town) leave() error {
+func (t *benchCluster) shutDown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	return errors.Join(t.client.Close(), t.Stop(ctx, 1), t.Stop(ctx, 0))
 }
 
 // populate founds a cluster that has a family of n keys.
-func populate(ctx context.Context, n int) (*town, error) {
-	t, err := settle(ctx, "")
+func populate(ctx context.Context, n int) (*benchCluster, error) {
+	t, err := startCluster(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -65,14 +68,14 @@ func populate(ctx context.Context, n int) (*town, error) {
 		return things.Crowd.At(t.Silos[0], things.Key(i)).Add(ctx, 1)
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make the variables: %w", err), t.leave())
+		return nil, errors.Join(fmt.Errorf("make the variables: %w", err), t.shutDown())
 	}
 	runtime.GC() // what was left over by making them is not part of what is measured
 	return t, nil
 }
 
 // list lists all keys, and returns how long that took.
-func (t *town) list(ctx context.Context, n int) (time.Duration, error) {
+func (t *benchCluster) list(ctx context.Context, n int) (time.Duration, error) {
 	began := time.Now()
 	found := 0
 	for _, err := range things.Crowd.Keys(ctx, t.client) {
@@ -90,7 +93,7 @@ func (t *town) list(ctx context.Context, n int) (time.Duration, error) {
 // variables measures a family of n keys.
 func (p plan) variables(ctx context.Context, n int, _ string, take note) (err error) {
 	var (
-		t                *town
+		t                *benchCluster
 		listing, joining []time.Duration
 		firsts, laters   []time.Duration // changes that a process follows
 		writes           []time.Duration // while a silo fetched variables
@@ -98,14 +101,14 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 	)
 	defer func() {
 		if t != nil {
-			err = errors.Join(err, t.leave())
+			err = errors.Join(err, t.shutDown())
 		}
 	}()
 	for len(joining) == 0 || len(writes) < p.writes { // few keys are fetched quickly, and need more clusters
 		if t != nil {
 			left := t
 			t = nil
-			if err := left.leave(); err != nil {
+			if err := left.shutDown(); err != nil {
 				return err
 			}
 		}
@@ -161,7 +164,7 @@ func longests(writes []time.Duration) (all []time.Duration) {
 
 // joined lets a second silo join, until it has all variables. It returns how long each write took while it fetched them,
 // and the longest write from then on.
-func (t *town) joined(ctx context.Context, n int) (took []time.Duration, longest time.Duration, err error) {
+func (t *benchCluster) joined(ctx context.Context, n int) (took []time.Duration, longest time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinWithin)
 	defer cancel()
 	stop, wrote := make(chan struct{}), make(chan error, 1)
@@ -204,7 +207,7 @@ func (t *town) joined(ctx context.Context, n int) (took []time.Duration, longest
 
 // followAll returns how long the process takes for the first change, and for later ones. A change takes twice as long if
 // the other silo runs the process for its key, and chance decides that. So later is the mean of many keys' medians.
-func (t *town) followAll(ctx context.Context, changes int) (first, later time.Duration, err error) {
+func (t *benchCluster) followAll(ctx context.Context, changes int) (first, later time.Duration, err error) {
 	took := make([]time.Duration, changes)
 	for key := range things.Key(followed) {
 		for i := range took {
@@ -221,7 +224,7 @@ func (t *town) followAll(ctx context.Context, changes int) (first, later time.Du
 }
 
 // follow changes a variable, and returns how long it takes until the process has written what follows from it.
-func (t *town) follow(ctx context.Context, key things.Key, want int64) (time.Duration, error) {
+func (t *benchCluster) follow(ctx context.Context, key things.Key, want int64) (time.Duration, error) {
 	began := time.Now()
 	if err := things.Counted.At(t.Silos[0], key).Add(ctx, 1); err != nil {
 		return 0, err
@@ -240,11 +243,11 @@ func (t *town) follow(ctx context.Context, key things.Key, want int64) (time.Dur
 
 // set measures one set of n elements.
 func (p plan) set(ctx context.Context, n int, _ string, take note) (err error) {
-	t, err := settle(ctx, "")
+	t, err := startCluster(ctx, "")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, t.leave()) }()
+	defer func() { err = errors.Join(err, t.shutDown()) }()
 	const part = 10_000
 	for from := 0; from < n; from += part {
 		var some []int64

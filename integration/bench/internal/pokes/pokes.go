@@ -16,7 +16,7 @@ type Target interface {
 	Call(ctx context.Context, sender int) error
 	//grain:oneway
 	Poke(ctx context.Context, sender int) error
-	// PokeApart stands in no tray, as if tuning.TrayTime were off.
+	// PokeApart is reentrant, so it bypasses the grain's one-way queue, as if tuning.TrayTime were off.
 	//
 	//grain:oneway
 	//grain:reentrant

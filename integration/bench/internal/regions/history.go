@@ -1,6 +1,8 @@
 package regions
 
-// This file records one history of blocks and atomic reads under faults, for the checker of package causal.
+// This file records one history of blocks and atomic reads under faults, for the checker of package causal. A user in each
+// region reads and writes in turns, while links are cut, silos are killed, one region is restored and one is lost. The checker
+// then looks for a read that shows a part of a block, or a block without its causes.
 
 import (
 	"context"

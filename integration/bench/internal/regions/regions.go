@@ -1,5 +1,3 @@
-// Package regions measures linked regions on real processes, 80 ms apart: what global writes cost, when they show elsewhere, and what
-// a long cut costs. It also checks one history with faults.
 package regions
 
 import (

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the part broadcast, in the simulator. It counts the messages and hops that a broadcast needs to reach all
+// nodes. Then it crashes 30 % of the nodes, and measures the simulated time until broadcasts reach all survivors without
+// delay again.
+
 const (
 	// usual bounds the time of a broadcast in a sound overlay. One that takes longer has waited for a repair.
 	usual = time.Second

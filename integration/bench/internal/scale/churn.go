@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
+// This file has the part churn, in the simulator. Each node is a phone that shows an advertisement and counts its
+// impressions, while phones crash and new ones join. In the end, every phone must have all impressions of the phones that
+// are left, and must have withdrawn the advertisement.
+
 const (
 	theAd     adcounter.AdID = "wine"
 	pageEvery                = 10 * time.Second

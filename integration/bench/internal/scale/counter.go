@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
+// This file has the parts lasp, large and counts, which run experiments of package trial in the simulator. In the first two,
+// all nodes increment one counter, and the parts report traffic, memory and convergence. counts checks that the standard
+// experiments repeat exactly.
+
 // published is what Lasp sent in this scenario over HyParView, by the figures of its authors.
 var published = map[int]string{32: "89", 64: "255", 128: "809", 256: "2900", 512: "11000", 1024: "41900"}
 

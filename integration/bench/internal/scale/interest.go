@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the part interest, in the simulator. It checks that a node of a mesh stores and receives little more than
+// the variables that it wants. The keys of 10,000 sets have 100 prefixes, called boards. A wide node wants all boards, and a
+// narrow node wants one.
+
 //go:generate go tool grainc .
 
 const (

@@ -16,6 +16,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
+// This file has the part processes. It starts 64 real processes that each run one overlay node, and measures the time until
+// they are connected, and their peak memory while all broadcast.
+
 // members are processes of the program in the directory member.
 type members []*child.Process
 

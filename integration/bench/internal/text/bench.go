@@ -1,5 +1,3 @@
-// Package text measures crdt.Text and its variables, beside Yjs and Loro. integration/bench/README.md has the method.
-// It starts its own silos, on loopback.
 package text
 
 import (

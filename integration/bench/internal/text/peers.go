@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the part peers. Four programs replay the same trace in turns, each round in a new process. Each prints its
+// time to apply the edits, the size of its saved state, and its time to load that. The programs are in the directories
+// replay and peers.
+
 // compared are the traces that have bars of time and size.
 var compared = []string{"automerge-paper", "seph-blog1"}
 

@@ -9,6 +9,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file is the child process of each silo in the parts devices and typing. silos.go starts it.
+
 const siloRole = "text-silo"
 
 // request has a silo type into a text. Without keystrokes, the silo answers with the text.

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the part typing. It checks that a keystroke in a text of a million characters costs at most twice the
+// processor time of one in a text of 10,000. It types on an offline device, on an online device, and at a silo.
+
 const (
 	// piece is how many characters are inserted at once when a text is made. So a longer text has more runs too.
 	piece = 50

@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/text/trace"
 )
 
+// This file replays a trace on two copies of a crdt.Text, for the parts traces and devices. Before each transaction, its
+// agent's copy joins those operations of the other agent that the recording says it had seen.
+
 // writers are the two agents of a trace. Each has a copy of the text, as an editor does, with just the edits that it had seen in
 // the recording.
 type writers struct {

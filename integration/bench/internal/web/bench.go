@@ -1,4 +1,3 @@
-// Package web measures Silo.API and the TypeScript client. It starts its own silos, on loopback.
 package web
 
 import (

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file has two parts about the offline node, the edge node in WebAssembly that the TypeScript client runs in a worker.
+// node measures its size, and tabs checks it in a browser.
+
 // bytesBeforeQueries is the offline node with brotli at deb6debc, which had neither queries nor local views.
 const bytesBeforeQueries = 1_295_000
 

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 )
 
+// This file has the part purchases, which checks that an HTTP call with an idempotency key takes effect exactly once,
+// however often it is repeated and while silos are killed.
+
 // funds is what each buyer begins with. It is more than it spends, so that a second charge would succeed.
 const funds = 1_000_000
 

@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/web/site"
 )
 
+// This file has the silo process of the parts calls and purchases, and the HTTP client that calls it. The silo serves two
+// methods twice, by Silo.API and by handwritten handlers, so that calls can compare the two.
+
 const siloRole = "web-silo"
 
 // serve runs a silo with rules, and tells its URL.

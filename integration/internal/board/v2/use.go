@@ -13,6 +13,9 @@ import (
 	plain "github.com/martinelli-go/martinelli/integration/internal/board"
 )
 
+// This file implements board.Build with the types of version 2. The tests in integration/changing use it to drive all
+// versions by the same code.
+
 // Build uses this version as its clients and devices would. Moved does so once Unmoved is 0: it uses Tags.
 var Build, Moved plain.Build = build{}, build{moved: true}
 

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file is the second build of the expenses in before/trips.go. Expense has changed its type, and has a migration each
+// way. The tests use it for migrated values in variables, and for views over values that == cannot compare.
+
 // ExpenseV1 is the Expense of the first build.
 //
 //grain:was Expense

@@ -38,7 +38,8 @@ type step struct {
 	Text string `json:"text"`
 }
 
-// node is the engine of one editor. The script decides when that hears of others.
+// node is a fake wire.Engine for one editor. It records the editor's operations in made, and gives it those of other editors
+// only when the script says "pull". heard counts the operations that it has got from each editor.
 type node struct {
 	wire.Engine
 	opening uint64

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/stream"
 )
 
+// This file has the streams of bench grains, and the grain that subscribes. Each event carries the time of its publishing,
+// and Heard collects the delays.
+
 // Beats are events for listeners: when each was published, in nanoseconds since 1970.
 var Beats = stream.By[int64](stream.Of[int64]("beats"))
 
