@@ -252,7 +252,7 @@ func (run *editRun) withoutGuard(tr *trial, generate generator, g guard) {
 		return
 	}
 	says, off := regexp.MustCompile(g.says), *tr
-	if off.build = generate(&result{overlooks: func(p load.Problem) bool { return says.MatchString(p.Text) }}); off.build != nil {
+	if off.build = generate(&result{ignores: func(p load.Problem) bool { return says.MatchString(p.Text) }}); off.build != nil {
 		run.unguarded[g.says+g.sort] = append(run.unguarded[g.says+g.sort], &off)
 	}
 }

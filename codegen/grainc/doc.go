@@ -403,3 +403,15 @@
 //	a lock file that is gone, beside a grain_gen.go  restore it
 //	  with numbers
 package main
+
+// For maintainers. main.go reads the flags, prints the problems and writes the files. generate.go takes each package
+// through these packages of codegen/internal, in this order:
+//
+//   - load type-checks it, with a stub in place of the generated file.
+//   - check reads it into a model, and compares that with the lock file, which package lock parses and prints.
+//   - emit makes the Go files and the .proto file. client makes the TypeScript and the OpenAPI document.
+//
+// The tables of what grainc refuses and warns of are parsed by table_test.go: each row needs a test package that shows it.
+//
+// Terms: a lattice is a CRDT type. A node is an operator of a dataflow graph. A rule is a dataflow.Rule, such as a process
+// or a trigger. The traits of a method are what its directives say. The way back of a migration is the opposite function.

@@ -20,13 +20,18 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// file is what a file should hold; nil if it should not be there.
+// This file takes the packages through all stages, and returns the text of their files in memory. run (main.go) calls
+// generate once, and writes files only if no package has an error. For each package, result.add checks it, parses its lock
+// file, numbers the model by that file, and generates the code. The TypeScript and the OpenAPI document cover all packages,
+// so addClients makes them at the end.
+
+// file is a path and the text that it should hold. If text is nil, the file should not exist.
 type file struct {
 	name string
 	text []byte
 }
 
-// write makes the file what it should be. A reader sees the old one or the new one.
+// write creates, replaces or removes the file. It renames a temporary file, so a reader sees the old text or the new one.
 func (f file) write() error {
 	if f.text == nil {
 		return os.Remove(f.name)
@@ -49,19 +54,19 @@ func (f file) write() error {
 	return nil
 }
 
-// result is what became of the packages.
+// result collects the files and the messages of all packages.
 type result struct {
 	files    []file
 	problems []string
 	warnings []string
-	// proto is where the description for other languages goes, "" for nowhere.
+	// proto is the path of the .proto file, "" for none.
 	proto string
 	// described are the packages that have anything for clients.
 	described []*check.Model
 	// changes say what is different on the wire, or stored, from what the lock files have.
 	changes []string
-	// overlooks says which problems do not count. Tests set it, to switch a check off.
-	overlooks func(load.Problem) bool
+	// ignores says which problems do not count. Tests set it, to switch a check off.
+	ignores func(load.Problem) bool
 }
 
 // stale returns the files that are not what they should be.
@@ -79,7 +84,7 @@ func (r *result) stale() []file {
 }
 
 // generate reads the packages and makes their files, without writing any.
-func generate(ctx context.Context, dir string, patterns []string, also outputs) (*result, error) {
+func generate(ctx context.Context, dir string, patterns []string, extra outputs) (*result, error) {
 	program, err := load.Load(ctx, dir, patterns)
 	if err != nil {
 		return nil, err
@@ -88,24 +93,25 @@ func generate(ctx context.Context, dir string, patterns []string, also outputs) 
 		return nil, fmt.Errorf("no packages match %s", strings.Join(patterns, " "))
 	}
 	r := &result{}
-	if also.proto != "" {
+	if extra.proto != "" {
 		if len(program.Targets) != 1 {
 			return nil, fmt.Errorf("-proto describes one package, and %s are %d: name one", strings.Join(patterns, " "), len(program.Targets))
 		}
-		r.proto = seenFrom(dir, also.proto)
+		r.proto = seenFrom(dir, extra.proto)
 	}
 	for _, p := range program.Targets {
 		if err := r.add(program, p, dir); err != nil {
 			return nil, err
 		}
 	}
-	if len(r.problems) > 0 || !also.forClients() {
+	if len(r.problems) > 0 || !extra.forClients() {
 		return r, nil
 	}
-	return r, r.addClients(program, dir, also)
+	return r, r.addClients(program, dir, extra)
 }
 
-// outputs are the files for other languages that the flags ask for; "" for none.
+// outputs are the paths of the files for other languages that the flags ask for; "" for none. serve has the patterns of
+// -serve.
 type outputs struct {
 	proto, ts, openAPI string
 	serve              []string
@@ -114,25 +120,26 @@ type outputs struct {
 func (o outputs) forClients() bool { return o.ts != "" || o.openAPI != "" }
 
 // addClients makes the files that describe all packages to clients of the API.
-func (r *result) addClients(program *load.Program, dir string, also outputs) error {
+func (r *result) addClients(program *load.Program, dir string, extra outputs) error {
 	if len(r.described) == 0 {
 		return errors.New("the packages have nothing for -ts or -openapi: name those with grains or variables")
 	}
-	app, err := client.New(program, r.described, also.serve)
+	app, err := client.New(program, r.described, extra.serve)
 	if err != nil {
 		return err
 	}
-	if also.ts != "" {
-		r.files = append(r.files, file{seenFrom(dir, also.ts), app.TypeScript()})
+	if extra.ts != "" {
+		r.files = append(r.files, file{seenFrom(dir, extra.ts), app.TypeScript()})
 	}
-	if also.openAPI == "" {
+	if extra.openAPI == "" {
 		return nil
 	}
 	text, err := app.OpenAPI()
-	r.files = append(r.files, file{seenFrom(dir, also.openAPI), text})
+	r.files = append(r.files, file{seenFrom(dir, extra.openAPI), text})
 	return err
 }
 
+// seenFrom resolves a relative path against dir.
 func seenFrom(dir, name string) string {
 	if filepath.IsAbs(name) {
 		return name
@@ -234,7 +241,7 @@ func generatedIn(dir string) map[string]string {
 	return all
 }
 
-// deleted warns of a lock file that is missing though numbers were given once.
+// deleted warns that the lock file name is missing, if the generated code shows that numbers were given before.
 func deleted(name, generated string) []load.Problem {
 	if !strings.Contains(generated, "Lineage: 0x") && !strings.Contains(generated, ".WithSchema(") {
 		return nil
@@ -258,8 +265,8 @@ func clashes(m *check.Model, names []string) []load.Problem {
 
 // report notes problems, and says whether all are warnings.
 func (r *result) report(dir string, problems []load.Problem) (goOn bool) {
-	if r.overlooks != nil {
-		problems = slices.DeleteFunc(problems, r.overlooks)
+	if r.ignores != nil {
+		problems = slices.DeleteFunc(problems, r.ignores)
 	}
 	for _, p := range problems {
 		p.Pos.Filename = relative(dir, p.Pos.Filename)
@@ -274,7 +281,7 @@ func (r *result) report(dir string, problems []load.Problem) (goOn bool) {
 	return !slices.ContainsFunc(problems, func(p load.Problem) bool { return !p.Warning })
 }
 
-// relative shortens a file name for people who are in dir.
+// relative shortens a path for messages, if it lies inside of dir.
 func relative(dir, name string) string {
 	abs, err := filepath.Abs(dir)
 	if err != nil || name == "" {

@@ -59,17 +59,19 @@ func main() {
 	os.Exit(run(ctx, ".", os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run is the command, seen from dir; it returns the exit code.
+// run is the command, with dir as its working directory. It returns the exit code. It generates everything in memory, prints
+// the changes of the lock files and the problems, and then writes the stale files, or with -check only lists them. After an
+// error it writes nothing.
 func run(ctx context.Context, dir string, args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("grainc", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	check := flags.Bool("check", false, "")
-	var also outputs
-	flags.StringVar(&also.proto, "proto", "", "")
-	flags.StringVar(&also.ts, "ts", "", "")
-	flags.StringVar(&also.openAPI, "openapi", "", "")
+	var extra outputs
+	flags.StringVar(&extra.proto, "proto", "", "")
+	flags.StringVar(&extra.ts, "ts", "", "")
+	flags.StringVar(&extra.openAPI, "openapi", "", "")
 	flags.Func("serve", "", func(list string) error {
-		also.serve = append(also.serve, strings.Split(list, ",")...)
+		extra.serve = append(extra.serve, strings.Split(list, ",")...)
 		return nil
 	})
 	strict := flags.Bool("strict", false, "")
@@ -81,7 +83,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		fmt.Fprintf(stderr, "grainc: %s\n\n%s", err, usage)
 		return 2
 	}
-	if len(also.serve) > 0 && !also.forClients() {
+	if len(extra.serve) > 0 && !extra.forClients() {
 		fmt.Fprintln(stderr, "grainc: -serve limits what -ts and -openapi write: add one of them")
 		return 2
 	}
@@ -95,7 +97,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 	if len(patterns) == 0 {
 		patterns = []string{"."}
 	}
-	result, err := generate(ctx, dir, patterns, also)
+	result, err := generate(ctx, dir, patterns, extra)
 	if err != nil {
 		fmt.Fprintln(stderr, "grainc:", err)
 		return 1

@@ -6,7 +6,12 @@ import (
 	"slices"
 )
 
-// blockMethods finds the methods that are one atomic block. Silos give up the turn of such a method when the block is submitted.
+// This file finds the grain methods whose only work with the cluster is "return txn.Atomic(ctx, …)". checker.impl calls it
+// for each implementation, and the names go into wire.KindOptions.BlockMethods. The analysis is conservative: a method that
+// it is not sure of is left out, and runs as any other method does.
+
+// blockMethods lists in m.BlockMethods the methods of a grain interface that m implements as one atomic block. A silo ends
+// the turn of such a method when the block is submitted. An implementation without states gets none.
 func (c *checker) blockMethods(m *Impl, of *types.Named) {
 	if c.p.Info == nil || len(m.States) == 0 {
 		return
@@ -24,9 +29,10 @@ func (c *checker) blockMethods(m *Impl, of *types.Named) {
 	slices.Sort(m.BlockMethods)
 }
 
-// isOneBlock says whether a method uses its context only to return the result of a block, and leaves nothing to run after that.
-// Without the context it cannot have read or changed anything of the cluster before.
+// isOneBlock says whether a method uses its context only to return the result of a block, and leaves nothing to run after
+// that. A method that has not used its context cannot have read or changed anything of the cluster before the block.
 func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
+	// other is set by anything that disqualifies the method: another use of ctx, or code that may run after the return.
 	blocks, other := 0, false
 	var visit func(ast.Node) bool
 	uses := func(n ast.Node) bool {
@@ -57,7 +63,8 @@ func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
 	return blocks > 0 && !other
 }
 
-// mayBeFunction is also true of no type, which an expression has if it uses code that is not generated yet.
+// mayBeFunction says whether t is a function type, or nil. An expression has no type if it uses code that is not generated
+// yet.
 func mayBeFunction(t types.Type) bool {
 	if t == nil {
 		return true

@@ -11,6 +11,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file has Check, the first pass over a package, which grainc calls once for each target. Check reads interfaces first,
+// then implementations, lattices and package-level variables, and at last looks into function bodies for warnings. Grain
+// interfaces, their methods and keys, and the package's errors are read here; the other features have files of their own. A
+// method of checker that finds a fault reports it and goes on. Many compare len(c.problems) before and after a step to see
+// whether it failed.
+
 const (
 	grainsPath   = load.Module + "/grains"
 	variablePath = load.Module + "/grains/variable"
@@ -20,21 +26,23 @@ const (
 	txnPath      = load.Module + "/txn"
 )
 
+// checker is the state of Check for the package p. It fills the model m.
 type checker struct {
-	program *load.Program
-	p       *load.Package
-	m       *Model
-	notes   *directives
+	program    *load.Program
+	p          *load.Package
+	m          *Model
+	directives *directives
 	// problems in the order in which they were found; sorted at the end.
 	problems []load.Problem
-	inits    map[types.Object]ast.Expr // of package-level variables
+	inits    map[types.Object]ast.Expr // the initial values of package-level variables
 	structs  map[*types.Named]*LatticeStruct
-	// faulty are the fields that isPlain has reported. incomparable says that the type-checker refuses one of those types too.
+	// faulty are the fields that isPlain has reported. incomparable says that Go cannot compare one of the reported types
+	// either, so the type-checker may have an error that repeats the report.
 	faulty       map[*types.Var]bool
 	incomparable bool
 }
 
-// Check makes the model of a target. If there are problems the model is not to be used.
+// Check makes the model of p, one of the program's targets. If there are problems other than warnings, do not use the model.
 func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c := &checker{program: program, p: p, inits: map[types.Object]ast.Expr{}, structs: map[*types.Named]*LatticeStruct{}, faulty: map[*types.Var]bool{}}
 	if p.Types == nil {
@@ -42,13 +50,13 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	}
 	c.problems = append(c.problems, p.Problems...)
 	if p.Unparsed {
-		// What was not read is not declared, and directives would stand above nothing.
+		// After a syntax error declarations are missing, so further checks would report false problems.
 		return &Model{Package: p, Fset: program.Fset}, c.problems
 	}
-	c.notes = c.readDirectives()
+	c.directives = c.readDirectives()
 	c.m = &Model{
 		Package: p, Fset: program.Fset, Prefix: load.Prefix(p.Types),
-		Types: &Types{pkg: p.Types, names: map[string]string{}, entries: map[string]*Type{}, was: c.notes.was},
+		Types: &Types{pkg: p.Types, names: map[string]string{}, entries: map[string]*Type{}, was: c.directives.was},
 	}
 	c.readInits()
 	for _, t := range load.TypeNames(program.Fset, p.Types) {
@@ -75,7 +83,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.m.checker = c
 	c.contexts()
 	c.readOnly()
-	c.notes.unused(c)
+	c.directives.unused(c)
 	if !c.m.Empty() || len(c.problems) > 0 {
 		for _, e := range p.TypeErrors {
 			if !c.isReported(e) {
@@ -87,8 +95,8 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	return c.m, c.problems
 }
 
-// explained adds to the type-checker's error about a name that is not declared why it is not, where the name is
-// one that grainc writes for generated code alone.
+// explained adds the reason to an "undefined" error of the type-checker, where grainc knows it: the name is GetX of an
+// interface that is no grain interface, or it is private to the generated file.
 func (c *checker) explained(e load.Problem) load.Problem {
 	name, undefined := strings.CutPrefix(e.Text, "undefined: ")
 	if !undefined {
@@ -114,7 +122,7 @@ func (c *checker) explained(e load.Problem) load.Problem {
 	return e
 }
 
-// ownName says whether the generated file declares that name, and its stub does not.
+// ownName says whether the generated file declares that name, but the stub with which package load type-checks does not.
 func (c *checker) ownName(name string) bool {
 	for _, i := range c.m.Interfaces {
 		if name == load.Lower(i.Name)+"Ref" || name == i.Name+"Methods" {
@@ -133,7 +141,7 @@ func (c *checker) report(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...)})
 }
 
-// warn notes what is most likely a mistake, and no reason not to generate.
+// warn reports what is most likely a mistake, but does not prevent generation.
 func (c *checker) warn(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...), Warning: true})
 }
@@ -171,7 +179,8 @@ func (c *checker) readInits() {
 	}
 }
 
-// blank refuses declarations that generated code could not name.
+// blank refuses a variable, a node, a process or a store of files that is assigned to _, because generated code could not
+// name it.
 func (c *checker) blank(name *ast.Ident, value ast.Expr) {
 	t := c.p.Info.TypeOf(value)
 	if t != nil && (load.IsShared(t) || load.IsRule(t) || load.IsFileStore(t)) {
@@ -196,8 +205,8 @@ func (c *checker) iface(t *types.TypeName) {
 		return
 	}
 	c.keys(t, key)
-	i := &Interface{Name: t.Name(), Was: c.notes.was(t.Pos()), Kind: c.kind(t), Type: t.Type(), Key: key, Pos: t.Pos(), Version: c.version(t.Pos())}
-	i.Reentrant = c.notes.has(t.Pos(), "//grain:", "reentrant")
+	i := &Interface{Name: t.Name(), Was: c.directives.was(t.Pos()), Kind: c.kind(t), Type: t.Type(), Key: key, Pos: t.Pos(), Version: c.version(t.Pos())}
+	i.Reentrant = c.directives.has(t.Pos(), "//grain:", "reentrant")
 	c.keyType(t.Pos(), "the key of "+t.Name(), key)
 	for _, f := range c.methods(named) {
 		if m := c.method(i, f); m != nil {
@@ -227,6 +236,7 @@ func (c *checker) methods(named *types.Named) []*types.Func {
 	return append(all, inherited...)
 }
 
+// method reads the method f of the grain interface i. It returns nil after a report.
 func (c *checker) method(i *Interface, f *types.Func) *Method {
 	sig := f.Signature()
 	full := i.Name + "." + f.Name()
@@ -235,7 +245,7 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 		pos = i.Pos // an interface of another package, whose source is not here
 	}
 	before := len(c.problems)
-	traits, was := c.traits(i, f), c.notes.was(f.Pos())
+	traits, was := c.traits(i, f), c.directives.was(f.Pos())
 	limits := c.limits(f.Pos(), traits.Durable || traits.Reminder)
 	if !f.Exported() {
 		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))
@@ -247,8 +257,8 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	if params.Len() == 0 || !isContext(params.At(0).Type()) {
 		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", full, f.Name())
 	}
-	element := c.stream(pos, full, results)
-	if element != nil || len(c.problems) > before && hasStream(results) {
+	element := c.iteratorElement(pos, full, results)
+	if element != nil || len(c.problems) > before && returnsIterator(results) {
 		traits.Stream = true
 	} else if results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
 		c.report(pos, "method %s must return an error last, since every call can fail: %s", full, wantResults(c, results))
@@ -287,6 +297,7 @@ func argName(v *types.Var, n int) string {
 	return v.Name()
 }
 
+// wantResults returns the fix for a method whose last result is no error.
 func wantResults(c *checker, results *types.Tuple) string {
 	if results.Len() == 0 {
 		return "add the result error"
@@ -304,7 +315,8 @@ func isContext(t types.Type) bool {
 
 func isError(t types.Type) bool { return types.Identical(t, types.Universe.Lookup("error").Type()) }
 
-// typeOf returns how t is encoded; what cannot be is reported as that of what.
+// typeOf returns how t is encoded. If t cannot be encoded, it reports that at pos and returns nil. what names the use of t
+// in the report, such as "the result of User.Name".
 func (c *checker) typeOf(pos token.Pos, what string, t types.Type) *Type {
 	k, r := c.m.Types.Of(t)
 	if r != nil {
@@ -313,8 +325,9 @@ func (c *checker) typeOf(pos token.Pos, what string, t types.Type) *Type {
 	return k
 }
 
-// stored is typeOf for what is kept, or is not an argument or a result: it holds no references.
-func (c *checker) stored(pos token.Pos, what string, t types.Type) *Type {
+// storedType is typeOf for values other than arguments and results, such as states, events and errors. They must hold no
+// references to grains.
+func (c *checker) storedType(pos token.Pos, what string, t types.Type) *Type {
 	k := c.typeOf(pos, what, t)
 	if k != nil && !c.noReferences(pos, what, k) {
 		return nil
@@ -322,7 +335,7 @@ func (c *checker) stored(pos token.Pos, what string, t types.Type) *Type {
 	return k
 }
 
-func (c *checker) refuse(pos token.Pos, what string, r *refusal) {
+func (c *checker) refuse(pos token.Pos, what string, r *encodingError) {
 	if strings.Contains(r.text, "invalid type") {
 		return // which the type-checker has reported
 	}
@@ -339,6 +352,7 @@ func (c *checker) keyType(pos token.Pos, what string, t types.Type) {
 	}
 }
 
+// notAKey returns why t cannot be a key, or "" if it can. inside says that t is a field of a struct key.
 func notAKey(t types.Type, inside bool) string {
 	if _, ok := load.Is(t, "time", "Time"); ok {
 		return "contains a time.Time"
@@ -375,7 +389,8 @@ func notAKey(t types.Type, inside bool) string {
 	return "is no key"
 }
 
-// errors reads the errors that keep their identity.
+// errors reads the exported errors that callers can still recognise after a remote call: variables Err… of type error, and
+// structs that implement error.
 func (c *checker) errors() {
 	scope := c.p.Types.Scope()
 	errorType := types.Universe.Lookup("error").Type().Underlying().(*types.Interface)
@@ -384,7 +399,7 @@ func (c *checker) errors() {
 		switch o := o.(type) {
 		case *types.Var:
 			if o.Exported() && strings.HasPrefix(name, "Err") && isError(o.Type()) {
-				c.m.Errors = append(c.m.Errors, &ErrorDef{Name: name, Was: c.notes.was(o.Pos()), Pos: o.Pos()})
+				c.m.Errors = append(c.m.Errors, &ErrorDef{Name: name, Was: c.directives.was(o.Pos()), Pos: o.Pos()})
 			}
 		case *types.TypeName:
 			n, ok := o.Type().(*types.Named)
@@ -394,7 +409,7 @@ func (c *checker) errors() {
 			if _, ok := n.Underlying().(*types.Struct); !ok {
 				continue
 			}
-			// A value is an error too if the methods are on the struct; both forms then travel as they are.
+			// With value receivers, both T and *T are errors. Each form gets an entry, and arrives as it was sent.
 			var forms []types.Type
 			if types.Implements(n, errorType) {
 				forms = append(forms, n)
@@ -404,10 +419,10 @@ func (c *checker) errors() {
 			}
 			for _, form := range forms {
 				def := &ErrorDef{Name: c.show(form), Pos: o.Pos()}
-				if was := c.notes.was(o.Pos()); was != "" {
+				if was := c.directives.was(o.Pos()); was != "" {
 					def.Was = strings.TrimSuffix(def.Name, name) + was
 				}
-				def.Type = c.stored(o.Pos(), "error "+name, form)
+				def.Type = c.storedType(o.Pos(), "error "+name, form)
 				c.m.Errors = append(c.m.Errors, def)
 			}
 		}

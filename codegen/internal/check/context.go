@@ -5,8 +5,12 @@ import (
 	"go/types"
 )
 
-// contexts warns of calls inside an atomic block that are given another context than the block's: they are no
-// part of the block, or are refused because they are not.
+// This file warns of a common mistake: the function of an atomic block passes on an outer context instead of its own
+// parameter. Check calls contexts once. It finds each call of txn.Atomic or txn.AtomicValue whose function is a literal, or
+// a variable declared with one, and inspects the calls in that literal. It does not follow calls into other functions.
+
+// contexts warns of calls inside an atomic block that get another context than the block's. Such a call is no part of the
+// block, or is refused at run time for that reason.
 func (c *checker) contexts() {
 	if c.p.Info == nil {
 		return
@@ -22,7 +26,7 @@ func (c *checker) contexts() {
 				return true
 			}
 			if lit := c.literalOf(call.Args[2]); lit != nil {
-				c.block(to.Name(), lit)
+				c.blockContexts(to.Name(), lit)
 			}
 			return true
 		})
@@ -74,8 +78,9 @@ func (c *checker) literalOf(e ast.Expr) *ast.FuncLit {
 	return nil
 }
 
-// block looks at the function of one atomic block.
-func (c *checker) block(atomic string, lit *ast.FuncLit) {
+// blockContexts inspects lit, the function of one atomic block. It warns of a context that is a variable from outside of
+// lit, a field, context.Background() or context.TODO(). atomic is "Atomic" or "AtomicValue".
+func (c *checker) blockContexts(atomic string, lit *ast.FuncLit) {
 	own := "give the parameter of the block's function a name, and pass that"
 	if params := lit.Type.Params.List; len(params) == 1 && len(params[0].Names) == 1 && params[0].Names[0].Name != "_" {
 		own = "pass " + params[0].Names[0].Name + ", which the block's function is given"
@@ -92,15 +97,15 @@ func (c *checker) block(atomic string, lit *ast.FuncLit) {
 			switch arg := ast.Unparen(arg).(type) {
 			case *ast.Ident:
 				if o, ok := c.p.Info.Uses[arg].(*types.Var); ok && (o.Pos() < lit.Pos() || o.Pos() >= lit.End()) {
-					c.outer(arg, atomic, arg.Name, own)
+					c.warnOfOuterContext(arg, atomic, arg.Name, own)
 				}
 			case *ast.SelectorExpr:
 				if o, ok := c.p.Info.Uses[arg.Sel].(*types.Var); ok && o.IsField() || ok && o.Parent() == o.Pkg().Scope() {
-					c.outer(arg, atomic, types.ExprString(arg), own)
+					c.warnOfOuterContext(arg, atomic, types.ExprString(arg), own)
 				}
 			case *ast.CallExpr:
 				if f := callee(c.p.Info, arg); f != nil && f.Pkg() != nil && f.Pkg().Path() == "context" && (f.Name() == "Background" || f.Name() == "TODO") {
-					c.outer(arg, atomic, types.ExprString(arg), own)
+					c.warnOfOuterContext(arg, atomic, types.ExprString(arg), own)
 				}
 			}
 		}
@@ -108,6 +113,6 @@ func (c *checker) block(atomic string, lit *ast.FuncLit) {
 	})
 }
 
-func (c *checker) outer(at ast.Expr, atomic, used, own string) {
+func (c *checker) warnOfOuterContext(at ast.Expr, atomic, used, own string) {
 	c.warn(at.Pos(), "%s comes from outside of the block of txn.%s in which it is passed on, so what gets it is no part of the block: %s", used, atomic, own)
 }

@@ -12,12 +12,17 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// word is a directive that grainc knows.
-type word struct {
+// This file parses the //grain: and //crdt: comments of a package. Check first calls readDirectives, which attaches each one
+// to the position of the name that it stands above. The rest of the checker then looks them up by that position, with has,
+// argument and was, which mark a directive as used. At the end, unused reports each directive that nothing has used: it is
+// unknown, has a wrong argument, or stands above the wrong thing.
+
+// directiveSpec describes a directive that grainc knows.
+type directiveSpec struct {
 	prefix, name string
 	// arg is an example of what stands after the name, "" for nothing.
 	arg string
-	// belongs is what it stands directly above.
+	// belongs says, for reports, what the directive must stand directly above.
 	belongs string
 }
 
@@ -29,7 +34,7 @@ const (
 	aReceiver  = "a method of a struct that embeds grains.Implements"
 )
 
-var words = []*word{
+var knownDirectives = []*directiveSpec{
 	{"//grain:", "readonly", "", aMethod},
 	{"//grain:", "reentrant", "", "a method of a grain interface, or, for all its methods, a grain interface"},
 	{"//grain:", "oneway", "", aMethod},
@@ -53,39 +58,41 @@ var words = []*word{
 	{"//crdt:", "lattice", "", "a struct whose fields are lattices"},
 }
 
-func (w *word) String() string { return w.prefix + w.name }
+func (w *directiveSpec) String() string { return w.prefix + w.name }
 
 // example is the directive as it could be written.
-func (w *word) example() string { return strings.TrimSpace(w.prefix + w.name + " " + w.arg) }
+func (w *directiveSpec) example() string { return strings.TrimSpace(w.prefix + w.name + " " + w.arg) }
 
 // directives are the //grain: and //crdt: comments of a package.
 type directives struct {
 	fset *token.FileSet
-	// at holds those of each declared name, by the name's position.
+	// at holds the directives of each declared name, by the name's position.
 	at  map[token.Pos][]*directive
 	all []*directive
-	// open are exported methods of interfaces, structs and their fields. Grains of other packages may be
-	// what the directives above them are for.
-	open map[token.Pos]opened
-	own  map[string]bool // files of the package
-	// spelt are the comments that were reported as misspelt.
-	spelt map[token.Pos]bool
-	// others are those of files of other packages, by file and line of the name.
+	// exportedDecls are the exported methods of interfaces, and the exported structs and their fields. A directive above one
+	// of them may be meant for grains of another package, so it may be unused here.
+	exportedDecls map[token.Pos]exportedKind
+	own           map[string]bool // files of the package
+	// reported are the comments that were reported as misspelt.
+	reported map[token.Pos]bool
+	// others caches the directives in files of other packages, by file and by the line of the name.
 	others map[string]map[int][]*directive
 }
 
-type opened int
+// exportedKind says what an entry of exportedDecls is. A field of a struct counts as exportedStruct.
+type exportedKind int
 
 const (
-	openMethod opened = iota + 1
-	openStruct
+	exportedMethod exportedKind = iota + 1
+	exportedStruct
 )
 
+// directive is one such comment in the source. In "//grain:idle 5m", prefix is "//grain:", text is "idle" and arg is "5m".
 type directive struct {
 	pos  token.Pos
 	name token.Pos // of what it stands above
-	// word is nil for one that is not known.
-	word              *word
+	// spec is nil for one that is not known.
+	spec              *directiveSpec
 	prefix, text, arg string
 	used              bool
 }
@@ -95,14 +102,14 @@ func directiveOf(line *ast.Comment) *directive {
 	for _, prefix := range []string{"//grain:", "//crdt:"} {
 		if text, ok := strings.CutPrefix(line.Text, prefix); ok {
 			name, arg, _ := strings.Cut(strings.TrimSpace(text), " ")
-			return &directive{pos: line.Pos(), prefix: prefix, text: name, word: wordOf(prefix, name), arg: strings.TrimSpace(arg)}
+			return &directive{pos: line.Pos(), prefix: prefix, text: name, spec: specOf(prefix, name), arg: strings.TrimSpace(arg)}
 		}
 	}
 	return nil
 }
 
-func wordOf(prefix, name string) *word {
-	for _, w := range words {
+func specOf(prefix, name string) *directiveSpec {
+	for _, w := range knownDirectives {
 		if w.prefix == prefix && w.name == name {
 			return w
 		}
@@ -110,9 +117,9 @@ func wordOf(prefix, name string) *word {
 	return nil
 }
 
-// misspelt returns how a comment that is meant as a directive has to be written, "" for any other comment: a
-// directive has no capitals and no space before its word, begins with two slashes, and is of one grain. A comment
-// with more words is prose.
+// misspelt returns the right spelling of a comment that is meant as a directive, and "" for any other comment. It recognises
+// capitals, spaces before the word, /* */ and "grains:". A comment with more or fewer words than the directive takes is
+// prose.
 func misspelt(text string) string {
 	line, isLine := strings.CutPrefix(text, "//")
 	if block, is := strings.CutPrefix(text, "/*"); is {
@@ -127,7 +134,7 @@ func misspelt(text string) string {
 	if head == "grains" {
 		head = "grain"
 	}
-	w := wordOf("//"+head+":", strings.ToLower(fields[0]))
+	w := specOf("//"+head+":", strings.ToLower(fields[0]))
 	if w == nil || strings.HasPrefix(text, w.String()) {
 		return ""
 	}
@@ -142,9 +149,10 @@ func misspelt(text string) string {
 	return strings.Join(fields, " ")
 }
 
+// readDirectives reads the directives of all files, and reports those that are misspelt or written twice.
 func (c *checker) readDirectives() *directives {
 	d := &directives{
-		fset: c.program.Fset, at: map[token.Pos][]*directive{}, open: map[token.Pos]opened{}, own: map[string]bool{}, spelt: map[token.Pos]bool{},
+		fset: c.program.Fset, at: map[token.Pos][]*directive{}, exportedDecls: map[token.Pos]exportedKind{}, own: map[string]bool{}, reported: map[token.Pos]bool{},
 		others: map[string]map[int][]*directive{},
 	}
 	for _, f := range c.p.Files {
@@ -152,7 +160,7 @@ func (c *checker) readDirectives() *directives {
 		for _, g := range f.Comments {
 			for _, line := range g.List {
 				if right := misspelt(line.Text); right != "" {
-					d.spelt[line.Pos()] = true
+					d.reported[line.Pos()] = true
 					c.report(line.Pos(), "%s is a plain comment to grainc: write %s", line.Text, right)
 				}
 			}
@@ -226,13 +234,13 @@ func (d *directives) exported(f *ast.File) {
 				continue
 			}
 			var fields *ast.FieldList
-			as := openMethod
+			as := exportedMethod
 			switch u := t.Type.(type) {
 			case *ast.InterfaceType:
 				fields = u.Methods
 			case *ast.StructType:
-				as = openStruct
-				d.open[t.Name.Pos()] = as
+				as = exportedStruct
+				d.exportedDecls[t.Name.Pos()] = as
 				fields = u.Fields
 			default:
 				continue
@@ -240,7 +248,7 @@ func (d *directives) exported(f *ast.File) {
 			for _, field := range fields.List {
 				for _, name := range field.Names {
 					if name.IsExported() {
-						d.open[name.Pos()] = as
+						d.exportedDecls[name.Pos()] = as
 					}
 				}
 			}
@@ -248,6 +256,7 @@ func (d *directives) exported(f *ast.File) {
 	}
 }
 
+// attach gives the directives in some comment groups to the name at that position.
 func (d *directives) attach(byComment map[token.Pos]*directive, name token.Pos, groups ...*ast.CommentGroup) {
 	for _, g := range groups {
 		if g == nil {
@@ -276,7 +285,8 @@ func (d *directives) of(name token.Pos) []*directive {
 	return lines[p.Line]
 }
 
-// directivesIn reads a file of another package: what was compiled of it has no comments, and no columns.
+// directivesIn parses a file of another package, and returns its directives by the line of the name that they stand above.
+// Export data has no comments, and its positions have no columns.
 func directivesIn(file string) map[int][]*directive {
 	fset := token.NewFileSet()
 	f, _ := parser.ParseFile(fset, file, nil, parser.ParseComments|parser.SkipObjectResolution)
@@ -296,7 +306,7 @@ func directivesIn(file string) map[int][]*directive {
 // find returns the directive of that word above what is declared at that position, nil for none.
 func (d *directives) find(name token.Pos, prefix, text string) *directive {
 	for _, one := range d.of(name) {
-		if one.word != nil && one.prefix == prefix && one.text == text {
+		if one.spec != nil && one.prefix == prefix && one.text == text {
 			return one
 		}
 	}
@@ -326,6 +336,7 @@ func (d *directives) argument(name token.Pos, text string) *directive {
 // lattice says whether what is declared at that position is marked as a lattice.
 func (d *directives) lattice(name token.Pos) bool { return d.has(name, "//crdt:", "lattice") }
 
+// has says whether the directive stands above that name without an argument, and marks it as used if so.
 func (d *directives) has(name token.Pos, prefix, text string) bool {
 	one := d.find(name, prefix, text)
 	if one == nil || one.arg != "" {
@@ -338,8 +349,8 @@ func (d *directives) has(name token.Pos, prefix, text string) bool {
 // unused reports directives that mean nothing where they are.
 func (d *directives) unused(c *checker) {
 	for _, one := range d.all {
-		switch w := one.word; {
-		case one.used || d.spelt[one.pos]:
+		switch w := one.spec; {
+		case one.used || d.reported[one.pos]:
 		case w == nil:
 			c.report(one.pos, "%s%s is not known: %s", one.prefix, one.text, nearest(one.prefix, one.text))
 		case w.arg == "" && one.arg != "":
@@ -348,21 +359,21 @@ func (d *directives) unused(c *checker) {
 			c.report(one.pos, "%s needs the old name, and nothing else: %s", w, w.example())
 		case w.arg != "" && one.arg == "":
 			c.report(one.pos, "%s needs something after it: %s", w, w.example())
-		case d.open[one.name] == openMethod && (w.belongs == aMethod || w.belongs == aHandler || w.name == "reentrant" || w.name == "was"):
-		case d.open[one.name] == openStruct && w.name == "was":
-			// For grains of other packages.
+		case d.exportedDecls[one.name] == exportedMethod && (w.belongs == aMethod || w.belongs == aHandler || w.name == "reentrant" || w.name == "was"):
+		case d.exportedDecls[one.name] == exportedStruct && w.name == "was":
+			// In these two cases, grains of other packages may use the directive.
 		default:
 			c.report(one.pos, "%s belongs directly above %s", w, w.belongs)
 		}
 	}
 }
 
-// nearest asks for the known directive with the fewest edits, or lists them all where none is near.
+// nearest returns the advice for an unknown directive: the known one with the fewest edits, or all of them if none is near.
 func nearest(prefix, text string) string {
-	var best *word
+	var best *directiveSpec
 	least := 1 << 30
 	var all []string
-	for _, w := range words {
+	for _, w := range knownDirectives {
 		if w.name == text {
 			return fmt.Sprintf("did you mean %s?", w.example())
 		}
@@ -380,7 +391,7 @@ func nearest(prefix, text string) string {
 	return fmt.Sprintf("did you mean %s?", best.example())
 }
 
-// distance is that of Levenshtein.
+// distance returns the Levenshtein distance of a and b.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

@@ -12,7 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file refuses changes that leave stored data without a declaration, unless the package says //grain:dropped.
+// This file refuses changes that would leave stored data without a declaration, unless the package says //grain:dropped.
+// Check collects those directives (drops). Model.Number then finds what the lock file has and the source lacks: single
+// entries (reportRemoved), whole sections (reportOrphans), and the former kind of an interface (kind). At the end of the
+// file is upgrade, which prepares a lock file of format 1 for these checks.
 
 // droppable are the words that may follow //grain:dropped.
 var droppable = []string{"field", "state", "method", "subscription", "kind", "variable", "stream", "process", "saga", "signal", "files", "version"}
@@ -20,8 +23,8 @@ var droppable = []string{"field", "state", "method", "subscription", "kind", "va
 // drops reads the //grain:dropped comments, wherever they stand.
 func (c *checker) drops() {
 	c.m.Drops = map[string]token.Pos{}
-	for _, one := range c.notes.all {
-		if one.word == nil || one.text != "dropped" || one.arg == "" {
+	for _, one := range c.directives.all {
+		if one.spec == nil || one.text != "dropped" || one.arg == "" {
 			continue
 		}
 		one.used = true
@@ -29,38 +32,41 @@ func (c *checker) drops() {
 			c.m.Drops[what+" "+strings.TrimSpace(name)] = one.pos
 			continue
 		}
-		c.report(one.pos, "//grain:dropped %s: write what is dropped (%s), then its name: %s", one.arg, strings.Join(droppable, ", "), one.word.example())
+		c.report(one.pos, "//grain:dropped %s: write what is dropped (%s), then its name: %s", one.arg, strings.Join(droppable, ", "), one.spec.example())
 	}
 }
 
+// isDropped says whether the package has a //grain:dropped for what, such as "variable taps".
 func (n *numberer) isDropped(what string) bool {
 	_, dropped := n.m.Drops[what]
 	return dropped
 }
 
-// kept reports a //grain:dropped of something that is declared. It would hide a later removal.
-func (n *numberer) kept(what string) {
+// refuseStaleDrop reports a //grain:dropped of something that is still declared. It would hide a later removal.
+func (n *numberer) refuseStaleDrop(what string) {
 	if pos, dropped := n.m.Drops[what]; dropped {
 		n.report(pos, "//grain:dropped %s, but the package still declares it: remove the declaration, or this comment", what)
 	}
 }
 
-// gone reports the numbers of a section that are no longer declared. If stores is not nil, it says which of them have stored anything.
-func (n *numberer) gone(pos token.Pos, s *lock.Section, what, of string, stores func(*lock.Entry) bool) {
+// reportRemoved reports the entries of s that are neither declared any more nor dropped. what is their word in
+// //grain:dropped, such as "field", and of is the prefix of their names there, such as "Order.". If stores is not nil, only
+// the entries for which it is true have stored data and are reported.
+func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, what, of string, stores func(*lock.Entry) bool) {
 	missing := s.Missing()
 	for _, e := range s.Entries {
 		name := what + " " + of + e.Name
 		switch {
 		case e.Retired:
 		case !slices.Contains(missing, e):
-			n.kept(name)
+			n.refuseStaleDrop(name)
 		case (stores == nil || stores(e)) && !n.isDropped(name) && !n.failedAt(e):
 			n.report(pos, "%s is gone, so %s: if it has a new name, write //grain:was %s above that; if it is not needed any more, write //grain:dropped %s", name, orphaned[what], e.Name, name)
 		}
 	}
 }
 
-// failedAt says whether a //grain:was of this name was refused, which explains why it seems to be gone.
+// failedAt says whether a //grain:was with the name of e was refused. That explains why e seems to be gone.
 func (n *numberer) failedAt(e *lock.Entry) bool {
 	return slices.ContainsFunc(n.problems, func(p load.Problem) bool { return strings.Contains(p.Text, "//grain:was "+e.Name+",") })
 }
@@ -79,17 +85,18 @@ var orphaned = map[string]string{
 	"signal":       "runs that have it or wait for it would not go on",
 }
 
-// orphans reports the sections of which nothing is declared any more.
-func (n *numberer) orphans() {
+// reportOrphans reports the sections of which nothing is declared any more, or marks them as dropped if the package says so.
+// It must run after all that is declared has asked for its section.
+func (n *numberer) reportOrphans() {
 	for _, s := range n.f.Unused("view ") {
-		n.f.Remove(s) // nothing of a view is stored but copies
+		n.f.Remove(s) // a view can be computed again
 	}
 	for _, what := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
 		unused := n.f.Unused(what + " ")
 		for _, title := range n.f.Titles(what + " ") {
 			switch s := n.f.Peek(title); {
 			case !slices.Contains(unused, s):
-				n.kept(title)
+				n.refuseStaleDrop(title)
 			case s.Dropped || n.isDropped(title):
 				s.Dropped = true
 			default:
@@ -102,7 +109,7 @@ func (n *numberer) orphans() {
 		}
 	}
 	for _, i := range n.m.Impls {
-		n.kept("kind " + i.Hosted)
+		n.refuseStaleDrop("kind " + i.ClusterKind)
 	}
 	for _, prefix := range []string{"interface ", "state ", "subscriptions ", "place ", "group "} {
 		for _, s := range n.f.Unused(prefix) {
@@ -114,7 +121,7 @@ func (n *numberer) orphans() {
 			case s.Dropped || !stores(s) || slices.Contains(n.lost, kind):
 			case n.isDropped("kind " + kind):
 				s.Dropped = true
-			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.Hosted == kind }): // reported as a placement
+			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.ClusterKind == kind }): // reported as a placement
 			default:
 				n.lost = append(n.lost, kind)
 				n.report(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: if its interface or its package has a new name, write //grain:kind %[1]s above the interface; if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped kind %[1]s", kind, lock.Name)
@@ -123,13 +130,15 @@ func (n *numberer) orphans() {
 	}
 }
 
-// stores says whether grains have stored anything by a section of their kind.
+// stores says whether a section of a kind stands for stored data: it has an entry that is not retired. In the section of an
+// interface, only stored calls count.
 func stores(s *lock.Section) bool {
 	isInterface := strings.HasPrefix(s.Title, "interface ")
 	return slices.ContainsFunc(s.Entries, func(e *lock.Entry) bool { return !e.Retired && (!isInterface || isStoredCall(e)) })
 }
 
-// kind locks the kind of an interface: all that its grains store is stored under that name.
+// kind locks the kind of the interface i, whose section is s. All that its grains store is stored under that name. So a new
+// kind is an error if they store anything, and a warning otherwise.
 func (n *numberer) kind(s *lock.Section, i *Interface) {
 	for _, title := range n.f.Titles("interface ") {
 		other := n.f.Peek(title)
@@ -158,8 +167,9 @@ func (n *numberer) kind(s *lock.Section, i *Interface) {
 // generatedInterface finds the kind of each interface in generated code.
 var generatedInterface = regexp.MustCompile(`(?m)^func Get(\w+)\(.*\n\treturn .*\.NewRef\(c, "([^"]+)",`)
 
-// upgrade gives a file of format 1 the kinds of its interfaces, from the code that was generated with it. Such a file also has
-// sections of what was removed long ago. Those that this code does not name count as dropped.
+// upgrade adds the kinds of interfaces to a lock file of format 1. It takes them from previous, the code that was generated
+// with that file. Such a file also has sections of what was removed long ago. Sections that previous does not name count as
+// dropped.
 func (n *numberer) upgrade(previous string) {
 	kinds := map[string]string{}
 	for _, match := range generatedInterface.FindAllStringSubmatch(previous, -1) {
@@ -171,7 +181,7 @@ func (n *numberer) upgrade(previous string) {
 		s.Dropped = previous != "" && kinds[load.Upper(name)] == "" && stores(s)
 	}
 	for _, i := range n.m.Impls {
-		n.f.RenameSections([]lock.Rename{{Name: "state " + i.Hosted, Was: "state " + i.Kind}, {Name: "place " + i.Hosted, Was: "place " + i.Kind}})
+		n.f.RenameSections([]lock.Rename{{Name: "state " + i.ClusterKind, Was: "state " + i.Kind}, {Name: "place " + i.ClusterKind, Was: "place " + i.Kind}})
 	}
 	if previous == "" {
 		return

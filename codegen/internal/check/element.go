@@ -9,8 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file says which types variables and views can hold. Elements of sets and keys are compared by ==. Values, and the
-// elements of views, are compared by their encodings.
+// This file says which types variables and views can hold. Elements of sets and keys are compared by ==, so they must be
+// plain: without floats, pointers, times, or anything else for which == does not compare the value (see notAnElement).
+// Values, and the elements of views, are compared by their encodings, so all builds must encode them alike. The readers of
+// variables and nodes call element and value, which return nil after a report.
 
 // element is typeOf for the elements of sets, and for keys.
 func (c *checker) element(pos token.Pos, what string, t types.Type) *Type {
@@ -20,7 +22,8 @@ func (c *checker) element(pos token.Pos, what string, t types.Type) *Type {
 	return c.encoded(pos, what, t)
 }
 
-// isPlain reports what keeps == from comparing a type. It names each field at fault once in the package.
+// isPlain says whether == compares values of t reliably, and reports why not. It reports each faulty field only once in a
+// package.
 func (c *checker) isPlain(pos token.Pos, what string, t types.Type) bool {
 	reason, fix := notAnElement(t, nil)
 	if reason == "" {
@@ -59,7 +62,8 @@ func (c *checker) value(pos token.Pos, what string, t types.Type) *Type {
 	return k
 }
 
-// viewElement is value for the elements of a view. The key of an entry names its group.
+// viewElement is value for the elements of a view. If they are of type flow.Entry, their key must be plain too: rows are
+// grouped by it.
 func (c *checker) viewElement(pos token.Pos, view string, t types.Type) *Type {
 	if args, isEntry := load.Is(types.Unalias(t), flowPath, "Entry"); isEntry && !c.isPlain(pos, "a key of "+view, args[0]) {
 		return nil
@@ -89,7 +93,8 @@ func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
 // innerKeyArgs has the positions of the arguments that compute such keys, by operator.
 var innerKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
 
-// hasPointer does not look at the hidden fields of other packages. Those of a time.Time or a netip.Addr compare well.
+// hasPointer says whether t contains a pointer. It skips the unexported fields of other packages, because those of a
+// time.Time or a netip.Addr compare well.
 func (c *checker) hasPointer(t types.Type) bool {
 	switch t := t.Underlying().(type) {
 	case *types.Pointer:
@@ -106,6 +111,7 @@ func (c *checker) hasPointer(t types.Type) bool {
 	return false
 }
 
+// encoded is typeOf, but lets package flow encode a flow.Entry or a flow.Pair.
 func (c *checker) encoded(pos token.Pos, what string, t types.Type) *Type {
 	k, r := c.m.Types.Element(t)
 	if r != nil {

@@ -11,40 +11,45 @@ import (
 	"golang.org/x/tools/go/types/typeutil"
 )
 
+// This file is a part of the normalizer (normal.go), which writes code without its names, so that a rename does not change
+// the code's hash. But code can depend on names and methods that it never mentions, through interfaces and reflection. While
+// the normalizer walks the code, noteCall and noteReference record which types reach other modules. writeExposed then adds
+// the methods and names of those types to the normal form. Where the type is not known, all types count.
+
 // exposure is what code depends on without naming it. A call through an interface runs methods of whatever is in it. A function of
 // another module that gets a value in an interface may call its exported methods, as fmt calls String, and may read the names of
 // its type and fields, as encoding/json does.
 type exposure struct {
-	dispatched map[string]bool     // names of the methods of interfaces
-	sights     typeutil.Map        // of named types to their sight
-	all        sight               // that other modules may have of any type
-	judged     map[*ast.Ident]bool // functions of other modules whose arguments are known
-	written    map[exposedPart]bool
+	dispatched   map[string]bool     // names of the methods of interfaces
+	visibilities typeutil.Map        // maps named types to their visibility
+	all          visibility          // the least visibility of every type
+	inKnownCall  map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
+	written      map[exposedPart]bool
 }
 
-// sight is how much of a type other modules may see.
-type sight int
+// visibility is how much of a type other modules may see.
+type visibility int
 
 const (
-	seesMethods sight = iota + 1
-	seesNames         // too
+	seesMethods visibility = iota + 1
+	seesNames              // and also the names of the type and of its fields
 )
 
-// exposedPart is a method of the n-th named type, or with "" its names.
+// exposedPart is what writeExposed has written of normalizer.named[n]: one method, or, if method is "", its names.
 type exposedPart struct {
 	n      int
 	method string
 }
 
 func newExposure() exposure {
-	return exposure{dispatched: map[string]bool{}, judged: map[*ast.Ident]bool{}, written: map[exposedPart]bool{}}
+	return exposure{dispatched: map[string]bool{}, inKnownCall: map[*ast.Ident]bool{}, written: map[exposedPart]bool{}}
 }
 
 // namingVerb matches the verbs of package fmt that print names: %T, %+v and %#v.
 var namingVerb = regexp.MustCompile(`%[^a-zA-Z%]*(T|[+#][^a-zA-Z%]*v)`)
 
-// sightOf returns what a function of another module may see of what it gets in interfaces. call is nil if it is not known.
-func (n *normal) sightOf(f *types.Func, call *ast.CallExpr) sight {
+// visibilityOf returns what a function of another module may see of what it gets in interfaces. call is nil if it is not known.
+func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility {
 	switch f.Pkg().Path() {
 	case "sort", "errors", "container/heap", "container/list":
 		return seesMethods
@@ -62,52 +67,54 @@ func (n *normal) sightOf(f *types.Func, call *ast.CallExpr) sight {
 	return seesNames
 }
 
-// called notes what a call shows to another module.
-func (n *normal) called(call *ast.CallExpr) {
+// noteCall records what a call of another module's function exposes: all its arguments, if any parameter takes an interface.
+func (n *normalizer) noteCall(call *ast.CallExpr) {
 	f := callee(n.info, call)
 	if f == nil || f.Pkg() == nil || n.ours(f.Pkg()) {
 		return
 	}
 	ast.Inspect(call.Fun, func(x ast.Node) bool {
 		if id, ok := x.(*ast.Ident); ok && n.info.Uses[id] == f {
-			n.judged[id] = true
+			n.inKnownCall[id] = true
 		}
 		return true
 	})
-	if opens(f.Origin().Signature().Params()) {
+	if takesInterface(f.Origin().Signature().Params()) {
 		for _, arg := range call.Args {
-			n.show(n.info.TypeOf(arg), n.sightOf(f, call))
+			n.expose(n.info.TypeOf(arg), n.visibilityOf(f, call))
 		}
 	}
 }
 
-// referred notes what a use of a function of another module shows, besides the arguments of a call.
-func (n *normal) referred(id *ast.Ident, o types.Object) {
+// noteReference records what a use of another module's function exposes, besides the arguments of a call. A function that
+// takes interfaces and is used as a value may get any type. A generic function may reflect on its type arguments, except in
+// a few known packages.
+func (n *normalizer) noteReference(id *ast.Ident, o types.Object) {
 	f, ok := o.(*types.Func)
 	if !ok || f.Pkg() == nil || n.ours(f.Pkg()) {
 		return
 	}
-	if !n.judged[id] && opens(f.Origin().Signature().Params()) {
-		n.all = max(n.all, n.sightOf(f, nil))
+	if !n.inKnownCall[id] && takesInterface(f.Origin().Signature().Params()) {
+		n.all = max(n.all, n.visibilityOf(f, nil))
 	}
 	if path := f.Pkg().Path(); !slices.Contains([]string{"cmp", "slices", "maps", "iter", flowPath}, path) {
 		for t := range n.info.Instances[id].TypeArgs.Types() {
-			n.show(t, seesNames)
+			n.expose(t, seesNames)
 		}
 	}
 }
 
-// opens says whether a type takes values in interfaces.
-func opens(t types.Type) bool {
+// takesInterface says whether a type takes values in interfaces.
+func takesInterface(t types.Type) bool {
 	t = types.Unalias(t)
 	if _, parameter := t.(*types.TypeParam); parameter {
 		return false
 	}
-	return types.IsInterface(t) || slices.ContainsFunc(componentsOf(t), opens)
+	return types.IsInterface(t) || slices.ContainsFunc(componentsOf(t), takesInterface)
 }
 
-// show notes that another module gets values of a type.
-func (n *normal) show(t types.Type, s sight) {
+// expose records that another module gets values of t, and so of the types that t is made of.
+func (n *normalizer) expose(t types.Type, s visibility) {
 	if t = types.Unalias(t); t == nil {
 		return
 	}
@@ -116,12 +123,12 @@ func (n *normal) show(t types.Type, s sight) {
 		return
 	}
 	if named, ok := t.(*types.Named); ok {
-		if had, _ := n.sights.At(t).(sight); had >= s {
+		if had, _ := n.visibilities.At(t).(visibility); had >= s {
 			return
 		}
-		n.sights.Set(t, s)
+		n.visibilities.Set(t, s)
 		for arg := range named.TypeArgs().Types() {
-			n.show(arg, s)
+			n.expose(arg, s)
 		}
 		if !n.ours(named.Obj().Pkg()) {
 			return
@@ -131,14 +138,14 @@ func (n *normal) show(t types.Type, s sight) {
 		n.names(fields)
 	}
 	for _, part := range componentsOf(t.Underlying()) {
-		n.show(part, s)
+		n.expose(part, s)
 	}
 }
 
-// exposed writes the methods and names that the code so far depends on, and that are not written yet.
-func (n *normal) exposed() {
+// writeExposed writes the methods and names that the code so far depends on, and that are not written yet.
+func (n *normalizer) writeExposed() {
 	for i, t := range n.named {
-		s, _ := n.sights.At(t).(sight)
+		s, _ := n.visibilities.At(t).(visibility)
 		s = max(s, n.all)
 		first := func(method string) bool {
 			was := n.written[exposedPart{i, method}]
@@ -160,8 +167,8 @@ func (n *normal) exposed() {
 	}
 }
 
-// names writes those of the fields of a struct and of the structs without a name in it, with their tags.
-func (n *normal) names(t types.Type) {
+// names writes the names and tags of the fields of a struct, and of the anonymous structs inside of it.
+func (n *normalizer) names(t types.Type) {
 	if s, ok := t.(*types.Struct); ok {
 		for i := range s.NumFields() {
 			n.put("%s %q", s.Field(i).Name(), s.Tag(i))

@@ -10,14 +10,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file handles package-level stores of files (files.Of, files.By) in all three passes. The checker reads the
+// declaration, the numberer locks its key, and the describer adds it to the schema table.
+
 const filesPath = load.Module + "/grains/files"
 
 // FileStore is a package-level files.Store.
 type FileStore struct {
-	Name   string // of the Go variable
-	Called string
-	Pos    token.Pos
-	Key    types.Type
+	Name         string // of the Go variable
+	DeclaredName string
+	Pos          token.Pos
+	Key          types.Type
 }
 
 // fileStore reads files.Of("name", limits), or files.By[K] of that. It returns the declared name.
@@ -36,16 +39,16 @@ func (c *checker) fileStore(v *types.Var, call *ast.CallExpr) string {
 	if called != "" && !isStreamName(called) {
 		c.report(call.Args[0].Pos(), "the name of %s is %q: the name of a store has up to 64 letters, digits, hyphens and underscores, as in \"photos\"", v.Name(), called)
 	}
-	c.m.FileStores = append(c.m.FileStores, &FileStore{Name: v.Name(), Called: called, Pos: v.Pos(), Key: key})
+	c.m.FileStores = append(c.m.FileStores, &FileStore{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Key: key})
 	return called
 }
 
-// fileStores locks their keys.
+// fileStores locks the key type of each store.
 func (n *numberer) fileStores() {
 	for _, f := range n.m.FileStores {
-		s := n.f.Section("files " + f.Called)
+		s := n.f.Section("files " + f.DeclaredName)
 		n.key(f.Pos, s, f.Key, "declare a store with another name")
-		n.take(s, "", []numbered{{pos: f.Pos, name: "file", shape: "bytes"}})
+		n.assignNumbers(s, "", []numbered{{pos: f.Pos, name: "file", shape: "bytes"}})
 	}
 }
 
@@ -54,5 +57,5 @@ func (d describer) fileStore(f *FileStore) {
 	const record = "files.Record"
 	d.table.Types[record] = wire.TypeSchema{Class: "struct", Fields: fieldsOf(
 		"Name", "string", "Size", "uint64", "Sum", "string", "Type", "string", "Owner", "string", "Time", "time", "Counted", "bool")}
-	d.kind(seam.Prefix+f.Called, wire.IsGrain, f.Key, wire.PartSchema{Is: wire.IsTxnState, Number: seam.State, Name: "file", Types: []string{record}})
+	d.kind(seam.Prefix+f.DeclaredName, wire.IsGrain, f.Key, wire.PartSchema{Is: wire.IsTxnState, Number: seam.State, Name: "file", Types: []string{record}})
 }

@@ -9,8 +9,12 @@ import (
 	"strings"
 )
 
-// rounds is how many levels of a type a fingerprint looks at. Types of more levels than that are recursive,
-// and their levels the same again.
+// This file computes the fingerprint of a grain interface: a hash of its key, of its methods, and of how their arguments and
+// results are encoded. Model.Number calls it once everything has its number. The first fingerprint of an interface is kept
+// in the lock file as its lineage, and builds with different lineages refuse each other's calls.
+
+// rounds is how many levels of a type a fingerprint looks at. A deeper type is taken to be recursive, so its further levels
+// repeat.
 const rounds = 128
 
 // shapes hashes types by how they are encoded: by their class and, in structs, by the numbers of fields.
@@ -53,6 +57,7 @@ func (s *shapes) add(t *Type) {
 // of is the hash of a type so far.
 func (s *shapes) of(t *Type) uint64 { return s.hash[s.index[t]] }
 
+// level returns the hash of t for the next round, from the present hashes of its parts.
 func (s *shapes) level(t *Type) uint64 {
 	var b []byte
 	b = binary.AppendUvarint(b, uint64(t.Class))
@@ -107,7 +112,7 @@ func (m *Model) fingerprint(i *Interface) uint64 {
 	return hash64([]byte(b.String()))
 }
 
-// types are those of a method's arguments and result.
+// types returns the types of a method's arguments and result.
 func (m *Method) types() []*Type {
 	var all []*Type
 	for _, p := range m.Params {
@@ -119,7 +124,8 @@ func (m *Method) types() []*Type {
 	return all
 }
 
-// keyForm is how a key becomes text, whatever its type is called.
+// keyForm describes the text form of a key, whatever its Go type is called: "string", "int64", "bytes", or "(string int64)"
+// for a struct.
 func keyForm(t types.Type) string {
 	switch u := t.Underlying().(type) {
 	case *types.Array:

@@ -9,8 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file refuses what cannot be global. It sees variable.Global in a declaration, and in the package-level variables that the
-// declaration names. Silos refuse the rest: at their start, or at the write.
+// This file refuses wrong uses of global variables. These are declared with variable.Global, and are shared by the clusters
+// of several regions. The checker refuses types that cannot be global, and dataflow rules whose effect would happen once in
+// each region. The numberer refuses a variable that becomes global or ceases to be. The checks see variable.Global in a
+// declaration, and in the package-level variables that the declaration names. Silos refuse the rest: at their start, or at
+// the write.
 
 // isGlobal says whether an expression of a package is variable.Global, has it among its options, or names a variable that has.
 func isGlobal(program *load.Program, p *load.Package, e ast.Expr) bool {
@@ -58,7 +61,8 @@ func initOf(program *load.Program, p *load.Package, v *types.Var) (*load.Package
 	return nil, nil
 }
 
-// globalType refuses a global variable whose changes the ledgers of several regions cannot make.
+// globalType refuses a global variable whose type the ledgers of several regions cannot change: one with a bounded counter,
+// or a handwritten lattice without the method Effect.
 func (c *checker) globalType(v *Variable) {
 	if hasBoundedCounter(v.Value(), map[*LatticeStruct]bool{}) {
 		c.report(v.Pos, "%s has a bounded counter, which cannot be global, since a region that is cut off could not borrow rights: remove variable.Global, and give each region its share", v.Name)
@@ -85,7 +89,8 @@ func hasBoundedCounter(l *Lattice, seen map[*LatticeStruct]bool) bool {
 	})
 }
 
-// globalsOfRule refuses a rule whose effect would happen once in each region.
+// globalsOfRule refuses a dataflow rule that watches or writes a global variable, because its effect would happen once in
+// each region. call declares the rule v.
 func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
 	global := func(arg int) bool { return arg < len(call.Args) && isGlobal(c.program, c.p, call.Args[arg]) }
 	writes := false
@@ -104,7 +109,7 @@ func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
 	}
 }
 
-// writeMethods are those of handles that change a variable.
+// writeMethods are the methods of variables' handles that change a variable.
 var writeMethods = []string{
 	"Add", "AddOnce", "Append", "Assign", "Change", "Delete", "Disable", "Enable", "Insert", "Join", "Move", "Mutate", "Remove", "Set", "Splice", "Update",
 }

@@ -12,6 +12,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file reads the package-level Go variables that declare something to the cluster. Check calls variables, which picks
+// them by type. Replicated variables and the nodes of dataflow graphs are read here; sagas, streams, rooms and stores of
+// files have files of their own. Each must be declared by a direct call with a constant name, because grainc reads the
+// source and runs nothing. Functions that are passed to a node must be pure: sourceCollector (source.go) follows what they
+// call, and reports the variables that they use.
+
 // variables reads the package-level variables, nodes and rules, in the order of the source.
 func (c *checker) variables() {
 	scope := c.p.Types.Scope()
@@ -48,7 +54,7 @@ func (c *checker) variables() {
 		case load.IsRoom(t):
 			called = c.room(v, call)
 		case load.IsStream(t):
-			called = c.events(v, call)
+			called = c.streamDeclaration(v, call)
 		default:
 			called = c.variable(v, call)
 		}
@@ -67,8 +73,8 @@ func isNode(t types.Type) bool {
 	return ok
 }
 
-// declaration returns the call that declares v; nil if v is another name of something declared elsewhere,
-// or after a report.
+// declaration returns the call that declares v. It returns nil after a report, or if v is only another name for something
+// declared elsewhere.
 func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	init := c.inits[v]
 	if init == nil {
@@ -100,6 +106,7 @@ func callee(info *types.Info, call *ast.CallExpr) *types.Func {
 	return function(info, call.Fun)
 }
 
+// function returns the declared function or method that e names, with or without type arguments; nil for anything else.
 func function(info *types.Info, e ast.Expr) *types.Func {
 	switch x := ast.Unparen(e).(type) {
 	case *ast.Ident:
@@ -133,7 +140,8 @@ func (c *checker) declaredName(v *types.Var, call *ast.CallExpr) string {
 	return name
 }
 
-// variable reads a variable.Var or variable.Family.
+// variable reads a variable.Var or variable.Family, and returns its declared name. The type of its handle says which CRDT it
+// is, and so which function of package variable the generated code calls, and with which codecs.
 func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 	args, isVar := load.Is(v.Type(), variablePath, "Var")
 	m := &Variable{Name: v.Name(), Pos: v.Pos()}
@@ -154,16 +162,16 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 			inner = in
 		}
 	}
-	m.Called = c.declaredName(v, inner)
+	m.DeclaredName = c.declaredName(v, inner)
 	ptr, ok := types.Unalias(args[0]).(*types.Pointer)
 	if !ok {
 		c.unknownHandle(v, args[0])
-		return m.Called
+		return m.DeclaredName
 	}
 	handle, ok := types.Unalias(ptr.Elem()).(*types.Named)
 	if !ok || handle.Obj().Pkg() == nil || handle.Obj().Pkg().Path() != variablePath {
 		c.unknownHandle(v, args[0])
-		return m.Called
+		return m.DeclaredName
 	}
 	of := slices.Collect(handle.TypeArgs().Types())
 	switch handle.Obj().Name() {
@@ -195,20 +203,20 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 	case "ORMapHandle":
 		m.Func = "ORMapKind"
 		m.Codecs = []*Type{c.element(v.Pos(), "a key of "+v.Name(), of[0])}
-		m.Lattices = c.lattices(c.store(v.Pos(), "a value of "+v.Name(), of[1]))
+		m.Lattices = c.lattices(c.dotStore(v.Pos(), "a value of "+v.Name(), of[1]))
 	default:
 		c.unknownHandle(v, args[0])
-		return m.Called
+		return m.DeclaredName
 	}
 	m.Func += suffix
 	if m.Global = isGlobal(c.program, c.p, call); m.Global {
 		c.globalType(m)
 	}
 	c.m.Variables = append(c.m.Variables, m)
-	return m.Called
+	return m.DeclaredName
 }
 
-// replicas refuses numbers of replicas that are none, wherever the package gives them.
+// replicas refuses variable.Replicas with a constant below 1, anywhere in the package.
 func (c *checker) replicas() {
 	for _, f := range c.p.Files {
 		ast.Inspect(f, func(n ast.Node) bool {
@@ -228,7 +236,7 @@ func (c *checker) replicas() {
 	}
 }
 
-// lattices is a list of one, or none after a report.
+// lattices returns l as a list. The list is empty if l is nil, as it is after a report.
 func (c *checker) lattices(l *Lattice) []*Lattice {
 	if l == nil {
 		return nil
@@ -240,7 +248,8 @@ func (c *checker) unknownHandle(v *types.Var, t types.Type) {
 	c.report(v.Pos(), "%s is a variable of a kind that grainc does not know (%s): declare it by a function of package variable, and run the grainc of the module's version", v.Name(), c.show(t))
 }
 
-// node reads a flow.Node. Sources of variables come with the variable and are left out.
+// node reads a flow.Node, and returns its declared name. It leaves out flow.From and flow.Each: such a source is hosted with
+// its variable.
 func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 	f := callee(c.p.Info, call)
 	if f.Name() == "From" || f.Name() == "Each" {
@@ -251,18 +260,19 @@ func (c *checker) node(v *types.Var, call *ast.CallExpr) string {
 		return ""
 	}
 	args, _ := load.Is(v.Type(), flowPath, "Node")
-	n := &Node{Name: v.Name(), Pos: v.Pos(), Called: c.declaredName(v, call), Paged: f.Name() == "OrderBy" || f.Name() == "StoreBy"}
+	n := &Node{Name: v.Name(), Pos: v.Pos(), DeclaredName: c.declaredName(v, call), Paged: f.Name() == "OrderBy" || f.Name() == "StoreBy"}
 	n.Elem = c.viewElement(v.Pos(), v.Name(), args[0])
 	for _, arg := range call.Args[min(1, len(call.Args)):] {
 		c.nodeArg(v, n, c.unmarked(f.Name(), arg))
 	}
 	c.innerKey(v.Name(), f.Name(), call)
-	c.merged(v, f.Name(), call)
+	c.warnOfDuplicates(v, f.Name(), call)
 	c.m.Nodes = append(c.m.Nodes, n)
-	return n.Called
+	return n.DeclaredName
 }
 
-// nodeArg checks an argument of an operator: an input or a function.
+// nodeArg checks an argument of the operator that declares v. An input must be a named node or a source. The text of a
+// function, and of all that it calls, is added to n.functions for the fingerprint.
 func (c *checker) nodeArg(v *types.Var, n *Node, arg ast.Expr) {
 	arg = ast.Unparen(arg)
 	t := c.p.Info.TypeOf(arg)
@@ -283,7 +293,7 @@ func (c *checker) nodeArg(v *types.Var, n *Node, arg ast.Expr) {
 		return
 	}
 	if lit, ok := arg.(*ast.FuncLit); ok {
-		s := &source{c: c, node: v.Name(), seen: map[*types.Func]bool{}}
+		s := &sourceCollector{c: c, node: v.Name(), seen: map[*types.Func]bool{}}
 		n.functions = append(n.functions, s.literal(c.p, lit))
 		n.functions = append(n.functions, s.rest()...)
 		return
@@ -299,15 +309,16 @@ func (c *checker) nodeArg(v *types.Var, n *Node, arg ast.Expr) {
 			return
 		}
 	}
-	s := &source{c: c, node: v.Name(), seen: map[*types.Func]bool{}, at: arg.Pos()}
+	s := &sourceCollector{c: c, node: v.Name(), seen: map[*types.Func]bool{}, at: arg.Pos()}
 	s.call(f)
 	n.functions = append(n.functions, f.FullName())
 	n.functions = append(n.functions, s.rest()...)
 }
 
-// captures reports what a function of a graph refers to that may change, and lists what it calls and
-// which constants it uses.
-func (s *source) captures(p *load.Package, body ast.Node, at token.Pos) {
+// captures walks body, which belongs to p. It reports the outer variables that body uses, queues the functions that it
+// names, and notes the values of its constants. at is where to report if p is another package; it is NoPos for a function
+// literal.
+func (s *sourceCollector) captures(p *load.Package, body ast.Node, at token.Pos) {
 	ast.Inspect(body, func(x ast.Node) bool {
 		id, ok := x.(*ast.Ident)
 		if !ok {
@@ -327,7 +338,9 @@ func (s *source) captures(p *load.Package, body ast.Node, at token.Pos) {
 	})
 }
 
-func (s *source) variable(p *load.Package, o *types.Var, id *ast.Ident, body ast.Node, at token.Pos) {
+// variable reports id, a use of the variable o inside of body, unless o is a field, is local to body, or belongs to another
+// module.
+func (s *sourceCollector) variable(p *load.Package, o *types.Var, id *ast.Ident, body ast.Node, at token.Pos) {
 	if o.IsField() || o.Pkg() == nil {
 		return
 	}

@@ -10,12 +10,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file handles //grain:group, which co-locates grains. Grains with the same value in one field of their keys, such as a
+// tenant, share a silo and a ledger. "Group" means such a set of grains here. The checker reads the directive. The numberer
+// locks it, because builds that group differently would look for a grain on different silos.
+
 // wholeKey is the argument of //grain:group for a key that is no struct. The fields of a key are exported, so none has that name.
 const wholeKey = "key"
 
-// group reads which part of its key decides where a grain is.
+// group reads which part of its key decides where a grain is placed. It needs the results of //grain:worker and
+// //grain:place in m.
 func (c *checker) group(t *types.TypeName, m *Impl) {
-	one := c.notes.argument(t.Pos(), "group")
+	one := c.directives.argument(t.Pos(), "group")
 	if one == nil {
 		return
 	}
@@ -38,9 +43,10 @@ func (c *checker) group(t *types.TypeName, m *Impl) {
 	}
 }
 
-// group keeps a kind from changing its groups. It looks at the file before anything of this run is in it.
+// group refuses a change of a kind's //grain:group. It must be called before Number has added the kind's other sections to
+// the lock file: see wasPlaced.
 func (n *numberer) group(i *Impl) {
-	title, had := "group "+i.Hosted, wire.Ungrouped
+	title, had := "group "+i.ClusterKind, wire.Ungrouped
 	if n.f.Has(title) {
 		for _, e := range n.f.Peek(title).Entries {
 			field, _ := strconv.Atoi(e.Shape) // a line that was edited is no grouping
@@ -50,6 +56,6 @@ func (n *numberer) group(i *Impl) {
 	if (had != wire.Ungrouped || n.wasPlaced(i)) && had != i.Group {
 		n.report(i.Pos, "grains of %s were placed %v and are now placed %v, so two builds would look for a grain on different silos, and for its state in different ledgers: keep //grain:group as it was, and declare another interface for the new groups (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, had, i.Group, lock.Name)
 	} else if i.Group != wire.Ungrouped {
-		n.take(n.f.Section(title), "grouping ", []numbered{{pos: i.Pos, name: "field", shape: strconv.Itoa(int(i.Group)), fix: "restore it"}})
+		n.assignNumbers(n.f.Section(title), "grouping ", []numbered{{pos: i.Pos, name: "field", shape: strconv.Itoa(int(i.Group)), fix: "restore it"}})
 	}
 }

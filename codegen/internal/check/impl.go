@@ -9,7 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// impl reads one implementation.
+// This file reads the implementations of grains: structs that embed grains.Implements[X]. Check calls impl for each type of
+// the package, after it has read the interfaces. impl checks that the struct has the methods of X, reads its state fields,
+// and calls the readers of the other features, such as placement and subscriptions. Check calls constructors later. The
+// parameters of all constructors become the parameters of the generated function Grains.
+
+// impl adds t to the model if it implements a grain interface.
 func (c *checker) impl(t *types.TypeName) {
 	iface, ok := load.Implemented(t.Type())
 	c.misplacedImplements(t)
@@ -43,11 +48,11 @@ func (c *checker) impl(t *types.TypeName) {
 	}
 	for _, i := range c.m.Interfaces {
 		if i.Type == of {
-			m.Local, m.Kind = i, i.Kind // that of another package is in its methods
+			m.Local, m.Kind = i, i.Kind // for another package's interface, the generated methods carry the kind
 		}
 	}
-	if m.Hosted = m.Kind; m.Local == nil {
-		m.Hosted = c.kind(of.Obj())
+	if m.ClusterKind = m.Kind; m.Local == nil {
+		m.ClusterKind = c.kind(of.Obj())
 	}
 	if m.Local == nil && !of.Obj().Exported() {
 		c.report(t.Pos(), "%s implements %s of another package, which is not exported: export it there", t.Name(), c.show(iface))
@@ -92,7 +97,7 @@ func (c *checker) lacking(t *types.TypeName, of *types.Named) {
 	}
 }
 
-// ownKey reports what has the name of the method Key, which is written for each implementation.
+// ownKey reports a method or a field called Key, because grainc generates a method Key for each implementation.
 func (c *checker) ownKey(t *types.TypeName, named *types.Named, of *types.Named) {
 	if o, _, _ := types.LookupFieldOrMethod(of, false, c.p.Types, "Key"); o != nil {
 		return // which is reported where the interface is
@@ -128,10 +133,10 @@ func (c *checker) states(m *Impl, s *types.Struct) {
 			c.report(f.Pos(), "the %s of %s has no name of its own: give the field a name", what, m.Name)
 			continue
 		}
-		s := &State{Durable: what != transactionalState, Name: f.Name(), Was: c.notes.was(f.Pos()), Pos: f.Pos()}
-		s.Type = c.stored(f.Pos(), "the state "+f.Name()+" of "+m.Name, of)
+		s := &State{Durable: what != transactionalState, Name: f.Name(), Was: c.directives.was(f.Pos()), Pos: f.Pos()}
+		s.Type = c.storedType(f.Pos(), "the state "+f.Name()+" of "+m.Name, of)
 		if event != nil {
-			s.Folded, s.Event = of, c.stored(f.Pos(), "the event of "+f.Name()+" of "+m.Name, event)
+			s.Folded, s.Event = of, c.storedType(f.Pos(), "the event of "+f.Name()+" of "+m.Name, event)
 		} else {
 			s.Expire = c.expire(f.Pos())
 		}
@@ -145,7 +150,8 @@ const (
 	journal            = "grains.Journal"
 )
 
-// stateOf returns what kind of state a type is, and of which type; nil if it is none. A journal has events, too.
+// stateOf returns which sort of state t is, and the type of its value. of is nil if t is no state. event is set only for a
+// journal.
 func stateOf(t types.Type) (what string, of, event types.Type) {
 	if args, ok := load.Is(t, txnPath, "State"); ok {
 		return transactionalState, args[0], nil
@@ -159,7 +165,7 @@ func stateOf(t types.Type) (what string, of, event types.Type) {
 	return "", nil, nil
 }
 
-// holdsState returns what kind of state a type holds; "" for none.
+// holdsState returns the sort of a state that lies anywhere inside of t; "" for none.
 func holdsState(t types.Type, seen map[types.Type]bool) string {
 	t = types.Unalias(t)
 	if what, of, _ := stateOf(t); of != nil {

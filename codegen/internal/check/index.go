@@ -7,11 +7,15 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// Index is a source that a state of grains feeds.
+// This file checks //grain:indexed. An index is a dataflow source with one row for each grain, made of the marked fields of
+// one state. Package load finds the marks, and its stub declares the type of the rows. checker.impl calls indexes, which
+// adds each index to the model as a node.
+
+// Index is a dataflow source that one state of an implementation feeds.
 type Index struct {
 	load.Index
-	Impl *Impl
-	Kept *State
+	Impl         *Impl
+	IndexedState *State
 }
 
 // indexes reads the indexes of an implementation. Each is a node.
@@ -23,7 +27,7 @@ func (c *checker) indexes(t *types.TypeName, m *Impl) {
 			continue
 		}
 		c.m.Nodes = append(c.m.Nodes, &Node{
-			Name: x.Name + "Index", Called: m.Kind + "." + x.State.Name(), Pos: x.State.Pos(), Index: &Index{x, m, m.States[at]},
+			Name: x.Name + "Index", DeclaredName: m.Kind + "." + x.State.Name(), Pos: x.State.Pos(), Index: &Index{x, m, m.States[at]},
 			Elem: c.element(x.State.Pos(), "the index of "+x.State.Name(), row),
 		})
 	}
@@ -33,7 +37,7 @@ func (c *checker) indexes(t *types.TypeName, m *Impl) {
 func (c *checker) row(x load.Index) types.Type {
 	before := len(c.problems)
 	for _, column := range x.Columns {
-		c.notes.has(column.Field.Pos(), "//grain:", "indexed")
+		c.directives.has(column.Field.Pos(), "//grain:", "indexed")
 		if reason, fix := notAnElement(column.Type, nil); reason != "" {
 			c.report(column.Field.Pos(), "the indexed field %s %s: %s, or index other fields", column.Field.Name(), reason, fix)
 		}

@@ -11,7 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file gives fields, parameters and errors their names in JSON. Clients depend on them, so a rename in Go keeps them.
+// This file gives fields, parameters and errors their names in JSON. Clients of the HTTP API depend on those names, so the
+// lock file keeps them, and a rename in Go does not change them. Model.Number calls these methods for each section, after
+// its entries have their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by
+// position. So parameters that change positions get a warning.
 
 // jsonTag returns the name in a field's tag, "" for none.
 func jsonTag(tag string) string {
@@ -23,10 +26,11 @@ func jsonTag(tag string) string {
 type jsonField struct {
 	pos  token.Pos
 	name string
-	json *string // what its tag says, and then its name
+	json *string // points at the name in its tag, which jsonNames replaces with its final name
 }
 
-// jsonNames names the fields of a section, which have their numbers. Of two that want one name, the older has it.
+// jsonNames names the fields of a section, which have their numbers. A tag wins over the locked name, and the locked name
+// over the default. If two fields want one name, the older one gets it.
 func (n *numberer) jsonNames(s *lock.Section, fields []jsonField) {
 	fields = slices.DeleteFunc(fields, func(f jsonField) bool { return s.Entry(f.name) == nil })
 	slices.SortFunc(fields, func(a, b jsonField) int { return int(s.Entry(a.name).Number) - int(s.Entry(b.name).Number) })
@@ -71,9 +75,9 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 			names = append(names, unused(transcode.LowerCamel(p.Name), names))
 		}
 		if m.JSON = names; len(e.JSON) == len(names) {
-			places := earlierPlaces(e, names)
-			n.checkPlaces(s, m, places)
-			m.JSON = keptNames(e.JSON, names, places)
+			positions := earlierPositions(e, names)
+			n.checkPositions(s, m, positions)
+			m.JSON = keptNames(e.JSON, names, positions)
 		}
 		if e.JSON, e.Params = m.JSON, names; slices.Equal(m.JSON, names) {
 			e.Params = nil
@@ -81,22 +85,23 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 	}
 }
 
-// earlierPlaces returns where each parameter was: by its last name in Go, or else by its name in JSON. A new name gives -1.
-func earlierPlaces(e *lock.Entry, names []string) []int {
-	places := slices.Repeat([]int{-1}, len(names))
+// earlierPositions returns the position that each parameter had in e. It finds a parameter by its last name in Go, or else
+// by its name in JSON. A new name gives -1.
+func earlierPositions(e *lock.Entry, names []string) []int {
+	positions := slices.Repeat([]int{-1}, len(names))
 	for _, earlier := range [][]string{e.Params, e.JSON} {
 		for at, name := range names {
 			was := slices.Index(earlier, name)
-			if free := was < len(names) && !slices.Contains(places, was); free && places[at] < 0 {
-				places[at] = was
+			if free := was < len(names) && !slices.Contains(positions, was); free && positions[at] < 0 {
+				positions[at] = was
 			}
 		}
 	}
-	return places
+	return positions
 }
 
-func someMoved(places []int) bool {
-	for at, was := range places {
+func someMoved(positions []int) bool {
+	for at, was := range positions {
 		if was >= 0 && was != at {
 			return true
 		}
@@ -104,13 +109,13 @@ func someMoved(places []int) bool {
 	return false
 }
 
-// keptNames returns the names in JSON. If some parameters have moved, nothing says which a renamed one was. So it gets a name
-// that none had, and old requests are refused.
-func keptNames(locked, names []string, places []int) (kept []string) {
-	if !someMoved(places) {
+// keptNames returns the parameters' names in JSON. If no parameter has moved, all keep their locked names. Otherwise nothing
+// says which parameter a renamed one was. So it gets a name that none had, and old requests are refused.
+func keptNames(locked, names []string, positions []int) (kept []string) {
+	if !someMoved(positions) {
 		return locked
 	}
-	for at, was := range places {
+	for at, was := range positions {
 		if was >= 0 {
 			kept = append(kept, locked[was])
 		} else {
@@ -120,9 +125,10 @@ func keptNames(locked, names []string, places []int) (kept []string) {
 	return kept
 }
 
-// checkPlaces warns of parameters that have changed places, or may have.
-func (n *numberer) checkPlaces(s *lock.Section, m *Method, places []int) {
-	if someMoved(places) {
+// checkPositions warns of parameters that have changed positions. It also warns if two of one shape have new names, which
+// may hide a swap.
+func (n *numberer) checkPositions(s *lock.Section, m *Method, positions []int) {
+	if someMoved(positions) {
 		if len(s.Entry(m.Name).Arguments) == 0 { // For a stored call it is an error.
 			n.warn(m.Pos, "parameters of method %s of %s have changed places, so calls from another build, by gRPC or with an array would have their arguments mixed up: keep the order, unless there are none", m.Name, s.Title)
 		}
@@ -130,7 +136,7 @@ func (n *numberer) checkPlaces(s *lock.Section, m *Method, places []int) {
 	}
 	renamed := map[string]string{} // by their shapes
 	for at, p := range m.Params {
-		if places[at] >= 0 {
+		if positions[at] >= 0 {
 			continue
 		}
 		shape := n.m.Types.Shape(p.Type)

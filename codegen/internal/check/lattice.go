@@ -10,9 +10,14 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file checks lattices (CRDT types), and works out how generated code makes their codecs. A lattice is one of three
+// things: a type of package crdt, a struct marked //crdt:lattice whose methods grainc generates, or a handwritten type that
+// has all methods and a decoder. Check calls latticeStructs for the marked structs. checker.variable calls lattice and
+// dotStore for the type arguments of variables. Functions that return a *Lattice return nil after a report.
+
 const crdtPath = load.Module + "/crdt"
 
-// Lattice is a lattice, or a dot store in a map, as its codec is made.
+// Lattice describes how to make the codec of a lattice, or of a dot store in a map.
 type Lattice struct {
 	Go types.Type
 	// Maker is the function of package crdt that makes the codec; "" for one with a decoder alone.
@@ -23,7 +28,7 @@ type Lattice struct {
 	// Args are those of Maker, each a *Type or a *Lattice.
 	Args []any
 	name string // in the lock file
-	was  string // the old name of a type of one's own
+	was  string // the old name of a handwritten type
 	// Struct is set for a struct of this package that is marked as a lattice.
 	Struct *LatticeStruct
 }
@@ -43,10 +48,10 @@ type LatticeField struct {
 	Var       *types.Var
 	Lattice   *Lattice
 	Number    uint32
-	JSON      string // as that of a Field
+	JSON      string // as Field.JSON
 }
 
-// What the arguments of a type of package crdt are: e an element or key, v a value, o a value that has an
+// The types of package crdt, with a letter for each type argument: e an element or key, v a value, o a value that has an
 // order, l a lattice, s a dot store.
 var (
 	crdtLattices = map[string]string{
@@ -65,7 +70,7 @@ var (
 // latticeStructs reads the structs that are marked as lattices.
 func (c *checker) latticeStructs() {
 	for _, t := range load.TypeNames(c.program.Fset, c.p.Types) {
-		if !c.notes.lattice(t.Pos()) {
+		if !c.directives.lattice(t.Pos()) {
 			continue
 		}
 		s, isStruct := t.Type().Underlying().(*types.Struct)
@@ -81,7 +86,7 @@ func (c *checker) latticeStructs() {
 			c.report(t.Pos(), "%s is marked //crdt:lattice and has no fields: give it some, such as Name *crdt.Register[string]", t.Name())
 			continue
 		}
-		m := &LatticeStruct{Name: t.Name(), Was: c.notes.was(t.Pos()), Type: t, Handwritten: map[string]bool{}}
+		m := &LatticeStruct{Name: t.Name(), Was: c.directives.was(t.Pos()), Type: t, Handwritten: map[string]bool{}}
 		c.handwritten(m, named)
 		c.m.Lattices = append(c.m.Lattices, m)
 		c.structs[named] = m
@@ -112,15 +117,16 @@ func (c *checker) latticeFields(m *LatticeStruct, s *types.Struct) {
 		if tag, ok := reflect.StructTag(s.Tag(i)).Lookup("crdt"); ok {
 			c.report(f.Pos(), "the tag crdt:%q of field %s of the lattice %s means nothing: remove it; fields have their numbers from the lock file, and keep them over a rename by //grain:was", tag, f.Name(), m.Name)
 		}
-		if l := c.part(f.Pos(), fmt.Sprintf("field %s of the lattice %s", f.Name(), m.Name), f.Type()); l != nil {
-			m.Fields = append(m.Fields, &LatticeField{Name: f.Name(), Was: c.notes.was(f.Pos()), Var: f, Lattice: l, JSON: jsonTag(s.Tag(i))})
+		if l := c.nestedLattice(f.Pos(), fmt.Sprintf("field %s of the lattice %s", f.Name(), m.Name), f.Type()); l != nil {
+			m.Fields = append(m.Fields, &LatticeField{Name: f.Name(), Was: c.directives.was(f.Pos()), Var: f, Lattice: l, JSON: jsonTag(s.Tag(i))})
 		}
 	}
 }
 
-// part is lattice for what is inside of another. A change of that is made in the name of whoever makes the
-// other's, so it has to say what it is there; one that is a variable by itself is changed as it stands.
-func (c *checker) part(pos token.Pos, what string, t types.Type) *Lattice {
+// nestedLattice is lattice for a lattice inside of another one. It must also have the method Effect, because its changes are
+// made in the name of whoever changes the outer lattice. A lattice that is a variable by itself needs no Effect: it is
+// changed directly.
+func (c *checker) nestedLattice(pos token.Pos, what string, t types.Type) *Lattice {
 	l := c.lattice(pos, what, t)
 	if l == nil || l.Struct != nil || hasEffect(types.Unalias(t)) {
 		return l
@@ -145,21 +151,22 @@ func hasEffect(t types.Type) bool {
 		same(f.Signature().Results(), []types.Type{t, types.Universe.Lookup("error").Type()})
 }
 
-// handwritten notes, or reports, methods that would be written.
+// handwritten notes the methods of a marked struct that grainc would generate and the package has already. It reports those
+// that the package may not override.
 func (c *checker) handwritten(m *LatticeStruct, named *types.Named) {
 	for _, method := range load.LatticeMethods(m.Name, "crdt") {
 		for f := range named.Methods() {
 			if f.Name() != method.Name || c.isGenerated(f.Pos()) {
 				continue
 			}
-			if m.Handwritten[method.Name] = true; !method.Own {
+			if m.Handwritten[method.Name] = true; !method.Overridable {
 				c.report(f.Pos(), "method %s of %s is one that grainc writes for a struct marked //crdt:lattice: remove it, or the mark and write all of crdt.Lattice by hand", f.Name(), m.Name)
 			}
 		}
 	}
 }
 
-// cycle returns the way from a struct to another, "" if there is none.
+// cycle returns the path of fields by which m contains to, "" if there is none.
 func (m *LatticeStruct) cycle(to *LatticeStruct, seen map[*LatticeStruct]bool) string {
 	if seen[m] {
 		return ""
@@ -191,7 +198,7 @@ func (l *Lattice) structs(all []*LatticeStruct) []*LatticeStruct {
 	return all
 }
 
-// lattice returns how the codec of a lattice is made, one of package crdt or one's own; nil after a report.
+// lattice checks that t is a lattice, of package crdt or of the application, and returns how its codec is made.
 func (c *checker) lattice(pos token.Pos, what string, t types.Type) *Lattice {
 	t = types.Unalias(t)
 	if b, ok := t.Underlying().(*types.Basic); ok && b.Kind() == types.Invalid {
@@ -208,8 +215,8 @@ func (c *checker) lattice(pos token.Pos, what string, t types.Type) *Lattice {
 	return c.ownLattice(pos, what, p, n)
 }
 
-// store does it for a dot store, which is what an ORMap holds.
-func (c *checker) store(pos token.Pos, what string, t types.Type) *Lattice {
+// dotStore is lattice for a dot store, which is what an ORMap holds under each key.
+func (c *checker) dotStore(pos token.Pos, what string, t types.Type) *Lattice {
 	t = types.Unalias(t)
 	if _, n := pointed(t); n != nil && n.Obj().Pkg().Path() == crdtPath {
 		if args, known := crdtStores[n.Obj().Name()]; known {
@@ -254,6 +261,7 @@ func (c *checker) latticeFix(t types.Type) string {
 	return fmt.Sprintf("use *crdt.Register[%s] for what is written as a whole, or another type of package crdt", c.show(t))
 }
 
+// crdtLattice reads t, a pointer to the type n of package crdt. args has its letters from crdtLattices or crdtStores.
 func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types.Named, args string) *Lattice {
 	name := n.Obj().Name()
 	l := &Lattice{Go: t, Maker: name + "Codec", name: name}
@@ -266,9 +274,9 @@ func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types
 		in := fmt.Sprintf("%s, in %s", what, c.show(n))
 		switch kind {
 		case 'l', 's':
-			read := c.part
+			read := c.nestedLattice
 			if kind == 's' {
-				read = c.store
+				read = c.dotStore
 			}
 			part := read(pos, in, of)
 			if part == nil {
@@ -286,7 +294,7 @@ func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types
 		if kind == 'e' {
 			part = c.element(pos, in, of)
 		} else {
-			part = c.stored(pos, in, of)
+			part = c.storedType(pos, in, of)
 		}
 		if part == nil {
 			return nil
@@ -296,11 +304,11 @@ func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types
 	return l
 }
 
-// LatticeShape is what is locked of a lattice, as Shape is of a type. The framework's lattices are called as words says, if it
-// has their names.
-func (ts *Types) LatticeShape(l *Lattice, words map[string]string) string {
+// LatticeShape is what is locked of a lattice, as Shape is of a type. renamedTypes is usually nil. Otherwise a lattice of
+// the framework whose name is a key of it gets the new name: see numbered.misrenamed.
+func (ts *Types) LatticeShape(l *Lattice, renamedTypes map[string]string) string {
 	name := l.name
-	if to, renamed := words[name]; renamed && !l.isOwn() {
+	if to, renamed := renamedTypes[name]; renamed && !l.isOwn() {
 		name = to
 	}
 	var shapes []string
@@ -309,7 +317,7 @@ func (ts *Types) LatticeShape(l *Lattice, words map[string]string) string {
 		case *Type:
 			shapes = append(shapes, ts.Shape(a))
 		case *Lattice:
-			shapes = append(shapes, ts.LatticeShape(a, words))
+			shapes = append(shapes, ts.LatticeShape(a, renamedTypes))
 		}
 	}
 	if len(shapes) == 0 {
@@ -329,7 +337,8 @@ func (l *Lattice) Class() string {
 // isOwn says whether the application has declared the lattice.
 func (l *Lattice) isOwn() bool { return l.From != nil && l.From.Path() != crdtPath }
 
-// ownLattice is one of somebody's own: it has the methods of crdt.Lattice, and beside it stands its decoder.
+// ownLattice reads a lattice of the application. It is a marked struct, or it has the methods of crdt.Lattice and its
+// package has a function DecodeT for it.
 func (c *checker) ownLattice(pos token.Pos, what string, t *types.Pointer, n *types.Named) *Lattice {
 	l := &Lattice{Go: t, Decoder: "Decode" + load.Upper(n.Obj().Name()), From: n.Obj().Pkg(), Struct: c.structs[n]}
 	l.name = strings.ReplaceAll(types.TypeString(n, func(p *types.Package) string {
@@ -341,7 +350,7 @@ func (c *checker) ownLattice(pos token.Pos, what string, t *types.Pointer, n *ty
 	if l.Struct != nil {
 		return l
 	}
-	l.was = c.notes.was(n.Obj().Pos())
+	l.was = c.directives.was(n.Obj().Pos())
 	if lacking := missingMethod(t); lacking != "" {
 		fix := fmt.Sprintf("it lacks func (%s) %s", c.show(t), lacking)
 		_, isStruct := n.Underlying().(*types.Struct)

@@ -8,8 +8,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// lifecycle reports methods that a silo would call if they were called or declared as it looks for them, and
-// passes over in silence as they are.
+// This file finds mistakes in grains that the compiler accepts and a silo would ignore in silence. OnActivate, OnDeactivate,
+// HandOver and TakeOver are optional methods, so one with a typo or another signature would never be called. checker.impl
+// runs these checks for each implementation. The file also checks how grains.Implements and grains.Keyed are embedded.
+
+// lifecycle reports an OnActivate or an OnDeactivate of t that is misspelt, has another signature, or has a value receiver.
+// of is the grain interface of t.
 func (c *checker) lifecycle(t *types.TypeName, of *types.Named) {
 	for method := range types.NewMethodSet(types.NewPointer(t.Type())).Methods() {
 		f, ok := method.Obj().(*types.Func)
@@ -18,7 +22,7 @@ func (c *checker) lifecycle(t *types.TypeName, of *types.Named) {
 		}
 		name := nearLifecycle(f.Name())
 		if o, _, _ := types.LookupFieldOrMethod(of, false, f.Pkg(), f.Name()); name == "" || o != nil && f.Name() != name {
-			continue // a method of the interface may be called what it is
+			continue // a method of the grain interface may have any name
 		}
 		got := strings.TrimPrefix(c.show(f.Signature()), "func")
 		_, pointer := f.Signature().Recv().Type().(*types.Pointer)
@@ -31,8 +35,8 @@ func (c *checker) lifecycle(t *types.TypeName, of *types.Named) {
 	}
 }
 
-// handsOver reports a HandOver or a TakeOver that no silo would call: with another signature, with a receiver
-// that is a copy, spelt otherwise, or one without the other.
+// handsOver reports a HandOver or a TakeOver that no silo would call: with another signature, with a value receiver, with
+// other capitals, or one without the other. The two carry a grain's memory to its next silo when it moves.
 func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 	wants := map[string]string{"HandOver": "(ctx context.Context) ([]byte, error)", "TakeOver": "(ctx context.Context, memory []byte) error"}
 	got := map[string]token.Pos{}
@@ -42,7 +46,7 @@ func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 			continue
 		}
 		if o, _, _ := types.LookupFieldOrMethod(of, false, f.Pkg(), f.Name()); o != nil {
-			continue // a method of the interface may be called what it is
+			continue // a method of the grain interface may have any name
 		}
 		for name, want := range wants {
 			if !strings.EqualFold(f.Name(), name) {
@@ -52,7 +56,7 @@ func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 			_, pointer := f.Signature().Recv().Type().(*types.Pointer)
 			switch {
 			case f.Pkg() != c.p.Types:
-			case f.Name() != name || !handSignature(name, f.Signature()):
+			case f.Name() != name || !isHandOverSignature(name, f.Signature()):
 				c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s%s", f.Name(), strings.TrimPrefix(c.show(f.Signature()), "func"), t.Name(), t.Name(), name, want)
 			case !pointer:
 				c.report(f.Pos(), "method %s of %s gets a copy of the grain: it should be func (*%s) %s%s", name, t.Name(), t.Name(), name, want)
@@ -66,8 +70,8 @@ func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 	}
 }
 
-// handSignature says whether s is that of HandOver or TakeOver.
-func handSignature(name string, s *types.Signature) bool {
+// isHandOverSignature says whether s is that of HandOver or TakeOver.
+func isHandOverSignature(name string, s *types.Signature) bool {
 	params, results := s.Params(), s.Results()
 	if s.Variadic() || params.Len() == 0 || !isContext(params.At(0).Type()) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
 		return false
@@ -80,8 +84,8 @@ func handSignature(name string, s *types.Signature) bool {
 
 func isBytes(t types.Type) bool { return types.Identical(t, types.NewSlice(types.Typ[types.Byte])) }
 
-// nearLifecycle returns the method of the lifecycle that a name is, or is most likely meant to be; "" for none.
-// Of names that are not exported only those count that differ in capitals alone: others are one's own helpers.
+// nearLifecycle returns "OnActivate" or "OnDeactivate" if name is that, or most likely a typo of it; else "". A name that
+// does not begin with "On" counts only if it differs in capitals alone: others are the application's helpers.
 func nearLifecycle(name string) string {
 	lower := strings.ToLower(name)
 	best, least := "", 3

@@ -10,6 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
+// This file handles //grain:migrate. Check reads the functions (migrations). A function names no state or variable, so
+// Model.Number works out where it applies (migrate). If the shape of a stored value differs from the locked one, it looks
+// for a chain of functions from the locked shape to the present type. The shapes of earlier versions are kept in a section
+// "versions of …" of the lock file, so later builds find the same chain. The result is a History, from which package emit
+// makes the codec.
+
 // Migration is a function with //grain:migrate. It converts a stored value to its next version.
 type Migration struct {
 	Func     *types.Func
@@ -26,7 +32,7 @@ type History struct {
 	Steps []*Migration
 }
 
-// Back is in how many earlier versions a value is written too.
+// Back returns in how many earlier versions a value is written too: the number of last steps that have a way back.
 func (h History) Back() (n uint32) {
 	for _, step := range slices.Backward(h.Steps) {
 		if step.Back == nil {
@@ -48,7 +54,7 @@ func (c *checker) migrations() {
 	slices.SortFunc(funcs, func(a, b *types.Func) int { return load.InSource(c.program.Fset, a.Pos(), b.Pos()) })
 	var backs []*Migration
 	for _, f := range funcs {
-		one := c.notes.find(f.Pos(), "//grain:", "migrate")
+		one := c.directives.find(f.Pos(), "//grain:", "migrate")
 		if one == nil {
 			continue
 		}
@@ -73,35 +79,37 @@ func (c *checker) migrations() {
 	}
 }
 
-// migration reads one function; nil after a report.
+// migration reads one function. It returns nil after a report.
 func (c *checker) migration(f *types.Func) *Migration {
 	sig := f.Signature()
 	if sig.Params().Len() != 1 || sig.Results().Len() != 1 || sig.Variadic() || sig.TypeParams().Len() > 0 {
 		c.report(f.Pos(), "the migration %s must take one value and return one: func %[1]s(old PersonV1) Person", f.Name())
 		return nil
 	}
-	from := c.stored(f.Pos(), "the argument of "+f.Name(), sig.Params().At(0).Type())
-	to := c.stored(f.Pos(), "the result of "+f.Name(), sig.Results().At(0).Type())
+	from := c.storedType(f.Pos(), "the argument of "+f.Name(), sig.Params().At(0).Type())
+	to := c.storedType(f.Pos(), "the result of "+f.Name(), sig.Results().At(0).Type())
 	if from == nil || to == nil {
 		return nil
 	}
 	return &Migration{Func: f, From: from, To: to}
 }
 
-// versioned is a place whose values migrations may convert.
+// versioned is a stored value that migrations may convert: a state, an event, the data of a saga, a signal, or the values of
+// a variable. t is its present type, and migrate fills in *history.
 type versioned struct {
 	t       *Type
 	history *History
-	// before and after stand around the type in the locked shape. What stands after it is derived, and may change.
-	before, after string
-	called        string // in //grain:dropped version
-	bitsBefore    int    // how many integers stand before the type
-	forGood       bool   // old values are never rewritten, so no version can be dropped
+	// before and after surround the type in the locked shape. A journal's after names its folded state, which may change.
+	before, after  string
+	called         string // its name in "//grain:dropped version N of NAME"
+	bitsBefore     int    // how many integers stand before the type
+	neverRewritten bool   // old values are never rewritten, so no version can be dropped
 }
 
 func (v *versioned) shape(ts *Types, t *Type) string { return v.before + ts.Shape(t) + v.after }
 
-// migrate finds the migrations of a place. Its earlier types are in a section of their own, each under its version.
+// migrate finds the migrations of one, an entry of s, and fills in its History. If they explain a changed shape, it updates
+// the entry, so that Take accepts the new shape. Earlier shapes are in a section of their own, numbered by version.
 func (n *numberer) migrate(s *lock.Section, one numbered) {
 	v, e := one.versioned, s.Entry(one.name)
 	*v.history = History{Oldest: 1}
@@ -117,6 +125,7 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 		return // Take refuses a change
 	}
 	earlier, oldest := n.f.Section(title), v.t
+	// First, record the versions that this build adds. count is the number of earlier versions that were locked before.
 	count := uint32(len(earlier.Entries))
 	for k, step := range steps {
 		kept := &lock.Entry{Number: count + uint32(k) + 1, Shape: n.m.Types.Shape(step.From)}
@@ -129,6 +138,7 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 		}
 		earlier.Entries = append(earlier.Entries, kept)
 	}
+	// Then go back through the locked versions, for as long as a function migrates from each.
 	for ; count > 0; count-- {
 		at := slices.IndexFunc(earlier.Entries, func(e *lock.Entry) bool { return e.Number == count })
 		if at < 0 {
@@ -146,11 +156,12 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 	for k, step := range steps {
 		version := count + uint32(k) + 1
 		step.used = true
-		n.kept(fmt.Sprintf("version %d of %s", version, v.called))
-		n.takeOne(earlier, v.called+": ", numbered{pos: step.Func.Pos(), name: fmt.Sprint("version", version), shape: n.m.Types.Shape(step.From), bits: bitsOf(step.From)})
+		n.refuseStaleDrop(fmt.Sprintf("version %d of %s", version, v.called))
+		n.assignNumber(earlier, v.called+": ", numbered{pos: step.Func.Pos(), name: fmt.Sprint("version", version), shape: n.m.Types.Shape(step.From), bits: bitsOf(step.From)})
 	}
+	// Versions that no function reads any more must have been dropped.
 	for _, gone := range earlier.Missing() {
-		if name := fmt.Sprintf("version %d of %s", gone.Number, v.called); v.forGood {
+		if name := fmt.Sprintf("version %d of %s", gone.Number, v.called); v.neverRewritten {
 			n.report(one.pos, "the migration from %s is gone, and a variable's values are never rewritten, so those of %s could not be read: keep the function and its type%s", gone.Shape, name, orMove)
 		} else if !n.isDropped(name) {
 			n.report(one.pos, "the migration from %s is gone, so values of %s could not be read: keep the function and its type until no such value is left (siloctl migrations says when), then write //grain:dropped %[2]s", gone.Shape, name)
@@ -158,10 +169,11 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 	}
 }
 
-// step returns the migration to a type from one that fits; nil if there is none.
+// step returns the migration whose result has the type to, and whose argument has a type for which fits is true. It returns
+// nil if there is none, and reports a second one.
 func (n *numberer) step(to *Type, fits func(*Type) bool) (found *Migration) {
 	for _, m := range n.m.Migrations {
-		if m.To != to || !fits(m.From) || n.m.isIdle(m) {
+		if m.To != to || !fits(m.From) || n.m.isUndetectable(m) {
 			continue
 		}
 		if found != nil {
@@ -174,7 +186,8 @@ func (n *numberer) step(to *Type, fits func(*Type) bool) (found *Migration) {
 	return found
 }
 
-// steps returns the migrations that lead to a type from one that fits. It returns nil if there are none, or none is needed.
+// steps returns a chain of migrations that begins at a type for which fits is true, and ends at to. It returns nil if there
+// is none, or if to fits already. seen ends cycles.
 func (n *numberer) steps(to *Type, fits func(*Type) bool, seen []*Type) []*Migration {
 	if fits(to) || slices.Contains(seen, to) {
 		return nil
@@ -183,7 +196,7 @@ func (n *numberer) steps(to *Type, fits func(*Type) bool, seen []*Type) []*Migra
 		return []*Migration{last}
 	}
 	for _, m := range n.m.Migrations {
-		if m.To == to && !n.m.isIdle(m) {
+		if m.To == to && !n.m.isUndetectable(m) {
 			if before := n.steps(m.From, fits, append(seen, to)); before != nil {
 				return append(before, m)
 			}
@@ -192,15 +205,18 @@ func (n *numberer) steps(to *Type, fits func(*Type) bool, seen []*Type) []*Migra
 	return nil
 }
 
-// isIdle says whether the lock file shows both types of a migration alike, and so cannot tell whether it is due.
-func (m *Model) isIdle(one *Migration) bool { return m.Types.Shape(one.From) == m.Types.Shape(one.To) }
+// isUndetectable says whether both types of a migration have the same shape. The lock file then cannot tell whether the
+// migration is due.
+func (m *Model) isUndetectable(one *Migration) bool {
+	return m.Types.Shape(one.From) == m.Types.Shape(one.To)
+}
 
-// idleMigrations reports the migrations that would never run.
-func (n *numberer) idleMigrations() {
+// reportUnusedMigrations reports the migrations that would never run.
+func (n *numberer) reportUnusedMigrations() {
 	for _, m := range n.m.Migrations {
 		from, to := n.m.Types.show(m.From.Go), n.m.Types.show(m.To.Go)
 		switch {
-		case n.m.isIdle(m):
+		case n.m.isUndetectable(m):
 			n.report(m.Func.Pos(), "%s would never run: %s and %s are stored alike, so nothing could tell them apart: make the new type a struct with another name", m.Func.Name(), from, to)
 		case m.used:
 		case n.f.IsNew():
@@ -215,7 +231,8 @@ func (n *numberer) idleMigrations() {
 	}
 }
 
-// folds computes the fingerprints of the folds of journals: of the method, of what it calls, and of both types with their numbers.
+// folds computes a fingerprint for each journal: of its method Fold, of what that calls, and of the types of state and event
+// with their field numbers. A silo uses a snapshot of the state only if a fold with the same fingerprint has made it.
 func (c *checker) folds() {
 	for _, i := range c.m.Impls {
 		for _, s := range i.States {
@@ -227,7 +244,7 @@ func (c *checker) folds() {
 			if !ok {
 				continue // which the type-checker has reported
 			}
-			code := c.normal()
+			code := c.normalizer()
 			code.typ(s.Folded)
 			code.object(fold)
 			s.Fold = hash64([]byte(code.finish()))

@@ -1,5 +1,3 @@
-// Package check turns a type-checked package into the model that is written out, and says, with the fix,
-// everything that stands in the way.
 package check
 
 import (
@@ -12,13 +10,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file declares the model: what grainc has read of one package, as plain data. Check fills it. Model.Number adds the
+// numbers, the names in JSON, the histories and the fingerprints of interfaces. Packages emit and client read it. In all
+// these types, Name is the name in Go, Was is the former name from //grain:was, and Number is the number from the lock file.
+// Types that belong to one feature, such as Saga and Stream, are declared in that feature's file.
+
 // Model is what grainc knows of one package.
 type Model struct {
-	checker *checker // that has made it
+	checker *checker // the one that has made the model
 
 	Package    *load.Package
 	Fset       *token.FileSet
-	Prefix     string // of kinds
+	Prefix     string // of the names of kinds: "wine" in "wine.User"
 	Interfaces []*Interface
 	Observers  []*Interface // without a key; their kind is their name in JSON
 	Impls      []*Impl
@@ -63,7 +66,7 @@ type Interface struct {
 	Key     types.Type
 	Pos     token.Pos
 	Methods []*Method
-	// Reentrant says that all its methods are.
+	// Reentrant says that all its methods are reentrant.
 	Reentrant bool
 	Version   uint32
 	// Fingerprint and Lineage are known once there are numbers.
@@ -83,9 +86,9 @@ type Method struct {
 	Traits
 	Limits Limits
 	Params []Param // without the context
-	Result *Type   // nil for an error alone; of a stream its elements
+	Result *Type   // nil if it returns only an error; for an iterator, the type of its elements
 	Number uint32
-	JSON   []string // the names of the parameters there
+	JSON   []string // the names of the parameters in JSON
 	// wasStored says that the method was durable or a reminder once, so that calls of it may still wait.
 	wasStored bool
 }
@@ -104,14 +107,14 @@ type Impl struct {
 	Iface         types.Type
 	Local         *Interface // nil if the interface is another package's
 	Kind          string
-	Hosted        string // the kind in the cluster: an interface of another package may have a //grain:kind
+	ClusterKind   string // the kind in the cluster: an interface of another package may have a //grain:kind
 	Key           types.Type
 	Constructor   *types.Func
 	States        []*State
 	Receives      []*Receiver
 	IdleAfter     time.Duration
 	Workers       int
-	Label         string // that silos need to have the grains; "" for none
+	Label         string // the label that a silo needs to host the grains; "" for none
 	PreferLocal   bool
 	LeastLoadedOf int
 	WithLedger    bool
@@ -121,10 +124,10 @@ type Impl struct {
 
 // State is a field of transactional state, of durable state, or a journal.
 type State struct {
-	Durable   bool
+	Durable   bool          // a grains.State or a journal, as opposed to a txn.State
 	Event     *Type         // of a journal
-	Folded    types.Type    // the same: what has the method Fold
-	Fold      uint64        // the same: the fingerprint of that method
+	Folded    types.Type    // of a journal: the type that has the method Fold
+	Fold      uint64        // of a journal: the fingerprint of that method
 	History   History       // of Type, or of a journal's Event
 	Expire    time.Duration // after its last write; 0: never
 	Name, Was string
@@ -133,25 +136,26 @@ type State struct {
 	Number    uint32
 }
 
-// ErrorDef is an error that keeps its identity.
+// ErrorDef is an error that callers can recognise with errors.Is or errors.As after a remote call.
 type ErrorDef struct {
 	Name   string
 	Was    string
 	Pos    token.Pos
 	Type   *Type // nil for a package-level variable
 	Number uint32
-	JSON   string // its name there
+	JSON   string // its name in JSON
 }
 
 // Variable is a package-level variable.Var or variable.Family.
 type Variable struct {
-	Name   string // of the Go variable
-	Called string // its declared name
-	Pos    token.Pos
-	Key    types.Type // nil for a single variable
-	Func   string     // that makes the kind: SetKind
+	Name         string // of the Go variable
+	DeclaredName string // in the cluster
+	Pos          token.Pos
+	Key          types.Type // nil for a single variable
+	Func         string     // the function of package variable that makes its wire.Kind, such as "SetKind"
+	// Codecs are the types whose codecs Func takes: of elements, keys or values.
 	Codecs []*Type
-	// Lattices are what comes after the codecs: those of lattices.
+	// Lattices are the lattices whose codecs Func takes after those.
 	Lattices []*Lattice
 	History  History // of Values
 	Global   bool
@@ -167,24 +171,24 @@ func (v *Variable) Values() *Type {
 
 // Node is a package-level flow.Node.
 type Node struct {
-	Name        string
-	Called      string
-	Pos         token.Pos
-	Elem        *Type
-	Index       *Index // nil for a node that people have declared
-	Paged       bool   // it is made by OrderBy or StoreBy
-	Fingerprint uint64
-	functions   []string // normal form of the source of its functions and of what they call
+	Name         string
+	DeclaredName string
+	Pos          token.Pos
+	Elem         *Type
+	Index        *Index // nil unless grainc generates the node for //grain:indexed
+	Paged        bool   // it is made by OrderBy or StoreBy
+	Fingerprint  uint64
+	functions    []string // the source text of its functions and of what they call
 }
 
 // Code hashes what a variable, a node or an index computes, by its name in Go. Call it once there are numbers.
 func (m *Model) Code(name string) uint64 { return m.checker.code(name) }
 
-// Rule is a package-level process.
+// Rule is a package-level dataflow.Rule, such as a process or a trigger.
 type Rule struct {
-	Name   string
-	Called string
-	Pos    token.Pos
+	Name         string
+	DeclaredName string
+	Pos          token.Pos
 }
 
 // Class is how a type is encoded.
@@ -219,19 +223,19 @@ func (c Class) Number() bool { return c >= Bool && c <= Float64 }
 // Scalar says whether package wire has a ready codec.
 func (c Class) Scalar() bool { return c >= Bool && c <= Bytes || c == Time }
 
-// Type is a type that travels or is stored.
+// Type describes how a Go type that is sent or stored is encoded.
 type Type struct {
 	Go        types.Type
 	Class     Class
 	Name      string // unique in the generated file; part of the names of its functions
 	Elem, Key *Type
-	Ref       types.Type // the type of the key, of a reference
+	Ref       types.Type // for a reference to a grain, the type of its key
 	Len       int64
 	Fields    []*Field
 	// Unknown is the field of a struct that keeps unknown fields, "" for none.
 	Unknown   string
-	Mutable   bool
-	Recursive bool
+	Mutable   bool // a plain copy would share memory with the original
+	Recursive bool // the type contains itself
 	// Was is the old name of a struct.
 	Was string
 	Pos token.Pos
@@ -243,7 +247,7 @@ type Field struct {
 	Pos       token.Pos
 	Type      *Type
 	Number    uint32
-	JSON      string // its name there; until it has a number, what its tag says
+	JSON      string // its name in JSON; before Model.Number, the name in its tag
 }
 
 // InModule says whether a package belongs to the module that code is generated for.

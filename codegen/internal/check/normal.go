@@ -13,34 +13,39 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// normal writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in the
-// order in which they are met, fields go by their place and their number, and constants by their value. What other modules declare
+// This file writes Go code in a normal form: text that stays the same when the code is only renamed, moved or reformatted.
+// Only hashes of that text are used. checker.code makes one for each variable and node, so that nodes of different builds
+// can tell whether they compute the same. checker.folds makes one for each journal. A caller writes the roots with typ,
+// object and node. finish then adds all functions and package-level variables of the module that the roots lead to.
+
+// normalizer writes code in a form without the names that the module has chosen. Functions, types and variables are numbered in the
+// order in which they are met, fields go by their position and their number, and constants by their value. What other modules declare
 // keeps its name. Where the code can see names after all, they are added: see exposure.
 //
 // Devices compare hashes of this form with those of silos that are generated years later. Do not change it without need.
-type normal struct {
+type normalizer struct {
 	c    *checker
 	text strings.Builder
 	info *types.Info // of the code that is being written
 
-	objects map[token.Pos]int // functions, variables and labels, by where they are declared
-	pending []types.Object    // functions and package-level variables that are still to be written
-	types   typeutil.Map      // of named types and type parameters to their numbers
-	named   []*types.Named    // of the module, in the order in which they were met
-	fields  map[*types.Var]int
+	objects map[token.Pos]int  // functions, variables and labels, by where they are declared
+	pending []types.Object     // functions and package-level variables that are still to be written
+	types   typeutil.Map       // of named types and type parameters to their numbers
+	named   []*types.Named     // of the module, in the order in which they were met
+	fields  map[*types.Var]int // the position of each field in its struct
 
 	exposure
 }
 
-func (c *checker) normal() *normal {
-	return &normal{c: c, info: c.p.Info, objects: map[token.Pos]int{}, fields: map[*types.Var]int{}, exposure: newExposure()}
+func (c *checker) normalizer() *normalizer {
+	return &normalizer{c: c, info: c.p.Info, objects: map[token.Pos]int{}, fields: map[*types.Var]int{}, exposure: newExposure()}
 }
 
-func (n *normal) put(format string, args ...any) { fmt.Fprintf(&n.text, format+" ", args...) }
+func (n *normalizer) put(format string, args ...any) { fmt.Fprintf(&n.text, format+" ", args...) }
 
 // finish writes all that was referred to, and returns the whole form.
-func (n *normal) finish() string {
-	for n.exposed(); len(n.pending) > 0; n.exposed() {
+func (n *normalizer) finish() string {
+	for n.writeExposed(); len(n.pending) > 0; n.writeExposed() {
 		for len(n.pending) > 0 {
 			o := n.pending[0]
 			n.pending = n.pending[1:]
@@ -51,7 +56,7 @@ func (n *normal) finish() string {
 }
 
 // ours says whether the source of a package is a part of the form. The framework is not, also in its own module.
-func (n *normal) ours(p *types.Package) bool {
+func (n *normalizer) ours(p *types.Package) bool {
 	if p == nil || n.c.program.Source[p.Path()] == nil {
 		return false
 	}
@@ -60,8 +65,8 @@ func (n *normal) ours(p *types.Package) bool {
 	return p == n.c.p.Types || !framework || top != "crdt" && top != "grains" && top != "txn"
 }
 
-// number returns that of what is declared at pos, and whether it is met for the first time.
-func (n *normal) number(pos token.Pos) (number int, first bool) {
+// number returns the number of what is declared at pos, and whether it is met for the first time.
+func (n *normalizer) number(pos token.Pos) (number int, first bool) {
 	number, met := n.objects[pos]
 	if !met {
 		number = len(n.objects)
@@ -71,7 +76,7 @@ func (n *normal) number(pos token.Pos) (number int, first bool) {
 }
 
 // declaration writes a function or a package-level variable.
-func (n *normal) declaration(o types.Object) {
+func (n *normalizer) declaration(o types.Object) {
 	p := n.c.program.Source[o.Pkg().Path()]
 	n.info = p.Info
 	n.put("\ndeclare %d", n.objects[o.Pos()])
@@ -94,7 +99,7 @@ func (n *normal) declaration(o types.Object) {
 	}
 }
 
-func (n *normal) function(sig *types.Signature, body *ast.BlockStmt) {
+func (n *normalizer) function(sig *types.Signature, body *ast.BlockStmt) {
 	if recv := sig.Recv(); recv != nil {
 		n.typ(recv.Type())
 		n.number(recv.Pos())
@@ -112,8 +117,9 @@ func (n *normal) function(sig *types.Signature, body *ast.BlockStmt) {
 	n.node(body)
 }
 
-// object writes a use of something that has a name.
-func (n *normal) object(o types.Object) {
+// object writes a use of something that has a name. A function or a package-level variable of the module is queued for
+// finish.
+func (n *normalizer) object(o types.Object) {
 	if f, ok := o.(*types.Func); ok {
 		if recv := f.Signature().Recv(); recv != nil && types.IsInterface(recv.Type()) {
 			n.dispatched[f.Name()] = true
@@ -142,7 +148,7 @@ func (n *normal) object(o types.Object) {
 }
 
 // node writes a part of a function.
-func (n *normal) node(x ast.Node) {
+func (n *normalizer) node(x ast.Node) {
 	if e, ok := x.(ast.Expr); ok {
 		switch tv := n.info.Types[e]; {
 		case tv.Value != nil:
@@ -174,7 +180,7 @@ func (n *normal) node(x ast.Node) {
 		n.typ(n.info.TypeOf(x))
 		n.parts(reflect.ValueOf(x.Elts))
 	case *ast.CallExpr:
-		n.called(x)
+		n.noteCall(x)
 		n.put("call %t", x.Ellipsis.IsValid())
 		n.parts(reflect.ValueOf(x).Elem())
 	default:
@@ -183,7 +189,7 @@ func (n *normal) node(x ast.Node) {
 	}
 }
 
-func (n *normal) ident(id *ast.Ident) {
+func (n *normalizer) ident(id *ast.Ident) {
 	o := n.info.ObjectOf(id)
 	switch {
 	case id.Name == "_":
@@ -192,7 +198,7 @@ func (n *normal) ident(id *ast.Ident) {
 		number, _ := n.number(id.Pos())
 		n.put("#%d", number)
 	default:
-		n.referred(id, o)
+		n.noteReference(id, o)
 		n.object(o)
 		for t := range n.info.Instances[id].TypeArgs.Types() {
 			n.typ(t)
@@ -201,7 +207,7 @@ func (n *normal) ident(id *ast.Ident) {
 }
 
 // parts writes what a piece of syntax consists of, but for positions and comments. A part that is absent leaves a mark.
-func (n *normal) parts(v reflect.Value) {
+func (n *normalizer) parts(v reflect.Value) {
 	switch x := v.Interface().(type) {
 	case token.Pos, *ast.CommentGroup:
 	case token.Token, bool:
@@ -231,8 +237,8 @@ func (n *normal) parts(v reflect.Value) {
 	}
 }
 
-// typ writes a type. Two named types of one structure stay two.
-func (n *normal) typ(t types.Type) {
+// typ writes a type. Two named types with the same structure get different numbers.
+func (n *normalizer) typ(t types.Type) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:
 		n.put("%s", types.Typ[t.Kind()].Name())
@@ -271,7 +277,7 @@ func (n *normal) typ(t types.Type) {
 	}
 }
 
-func (n *normal) components(t types.Type) {
+func (n *normalizer) components(t types.Type) {
 	for _, part := range componentsOf(t) {
 		n.typ(part)
 	}
@@ -303,7 +309,7 @@ func componentsOf(t types.Type) (all []types.Type) {
 }
 
 // meet writes the number of a type, and says whether it is met for the first time.
-func (n *normal) meet(t types.Type) (first bool) {
+func (n *normalizer) meet(t types.Type) (first bool) {
 	number, met := n.types.At(t).(int)
 	if !met {
 		number = n.types.Len()
@@ -313,7 +319,7 @@ func (n *normal) meet(t types.Type) (first bool) {
 	return !met
 }
 
-func (n *normal) namedType(t *types.Named) {
+func (n *normalizer) namedType(t *types.Named) {
 	if !n.meet(t) {
 		return
 	}
@@ -342,7 +348,7 @@ func (n *normal) namedType(t *types.Named) {
 func isFlowType(t *types.Named) bool { return t.Obj().Pkg().Path() == flowPath }
 
 // structType writes a struct. known has the numbers of its fields, if it is stored or sent.
-func (n *normal) structType(s *types.Struct, known *Type) {
+func (n *normalizer) structType(s *types.Struct, known *Type) {
 	n.put("struct %d", s.NumFields())
 	for i := range s.NumFields() {
 		f := s.Field(i)

@@ -11,8 +11,14 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// Number gives everything its number from the lock file, which it brings up to date. Previous is the code that was
-// generated last, if there is any. Where there is a problem that is no warning, numbers and file are not to be used.
+// This file has Model.Number, the second pass, which grainc calls after Check has found no errors. It first applies the
+// renames to the lock file (renames.go). Then, for each section, it lists what the source declares as values of type
+// numbered, and passes them to assignNumbers. That keeps the number of a known name, gives a new name a new number, and
+// reports a changed shape or a narrower integer. At the end Number reports what the lock file has and the source lacks
+// (dropped.go).
+
+// Number gives everything its number from the lock file f, which it brings up to date in memory. previous is the code that
+// was generated last, or "". If there are problems other than warnings, use neither the numbers nor f.
 func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	n := numberer{m: m, f: f, servedJSON: strings.Contains(previous, "func "+load.SchemaFunc+"(")}
 	if f.Format < lock.Format {
@@ -22,18 +28,18 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 		n.group(i)
 		n.place(i)
 	}
-	n.sections()
-	n.cures = n.renamed()
+	n.renameSections()
+	n.likelyRenames = n.guessRenames()
 	for _, i := range m.Interfaces {
 		n.iface(i)
 	}
 	for _, o := range m.Observers {
 		n.observer(o)
 	}
-	n.migrated, n.moved, n.sent = reach(m.migratedTypes()), reach(m.variableTypes()), reach(m.sentTypes())
+	n.migrated, n.inVariables, n.sent = reach(m.migratedTypes()), reach(m.variableTypes()), reach(m.sentTypes())
 	n.stored = reach(slices.Concat(m.migratedTypes(), m.variableTypes(), m.storedCallTypes()))
 	for _, t := range m.Types.All {
-		n.named(t)
+		n.namedType(t)
 	}
 	for _, l := range m.Lattices {
 		n.lattice(l)
@@ -47,8 +53,8 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	n.fileStores()
 	n.sagas()
 	n.errors()
-	n.orphans()
-	n.idleMigrations()
+	n.reportOrphans()
+	n.reportUnusedMigrations()
 	if !n.failed() {
 		m.checker.folds()
 		for _, i := range m.Interfaces {
@@ -64,41 +70,45 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	return n.problems
 }
 
+// numberer is the state of Model.Number.
 type numberer struct {
 	m        *Model
 	f        *lock.File
 	problems []load.Problem
-	// cures are structs and interfaces that were most likely renamed without a comment: new names by old ones.
-	cures map[string]string
-	// stored and sent are the types that are part of something stored, and of a call. All others are only derived.
+	// likelyRenames are structs and interfaces that were most likely renamed without a comment: new names by old ones.
+	likelyRenames map[string]string
+	// stored are the types that are part of something stored, sent those that are part of a call. All others are derived.
 	stored, sent map[*Type]bool
-	// migrated and moved are the stored types that a migration can change, and those of variables.
-	migrated, moved map[*Type]bool
-	// words are the types that this run has renamed in all shapes: new names by old ones.
-	words map[string]string
+	// migrated are the stored types that a migration can change. inVariables are those that variables hold.
+	migrated, inVariables map[*Type]bool
+	// renamedTypes are the types that renameSections has renamed in all locked shapes: new names by old ones.
+	renamedTypes map[string]string
 	// lost are the kinds whose loss has been reported.
 	lost []string
 	// servedJSON says that the previous code had names in JSON, so clients may depend on them.
 	servedJSON bool
 }
 
-// numbered is something that has a number in a section.
+// numbered is one declaration that gets an entry in a section of the lock file, with the advice for reports about it.
 type numbered struct {
 	pos              token.Pos
 	name, was, shape string
-	bits             []int
-	ordered          []bool // of each of bits: replicas compare the integer, so all must be able to decode it
-	fix              string // of a shape that has changed
-	ways             string // other fixes, which also serve a narrower integer: ", or …"
-	number           *uint32
-	// garbled is what this run's renames have made of the locked shape, if it has words that are no names of types.
-	garbled string
+	bits             []int   // the widths of the integers in shape
+	ordered          []bool  // of each of bits: replicas compare the integer, so all must be able to decode it
+	fix              string  // what to advise if the shape has changed
+	otherFixes       string  // other fixes, which also serve a narrower integer: ", or …"
+	number           *uint32 // where the number goes; may be nil
+	// misrenamed is shape after renamedTypes were applied to words in it that are no names of the application's types, such
+	// as Set or the name of a stream. Renaming replaces words blindly, so a locked shape that equals misrenamed has not
+	// changed, and is restored.
+	misrenamed string
 	// derived says that no value outlives a build, so the shape may change.
 	derived bool
 	// versioned is set if migrations may change the shape.
 	versioned *versioned
 }
 
+// another returns the advice to leave a declaration as it was, and to add a second one.
 func another(what, name string) string {
 	return fmt.Sprintf("leave it as it was and add a %s under another name, say %s2", what, name)
 }
@@ -115,7 +125,7 @@ func (n *numberer) failed() bool {
 	return slices.ContainsFunc(n.problems, func(p load.Problem) bool { return !p.Warning })
 }
 
-// position is where a problem is shown. What has no declaration any more is shown at the top of the package.
+// position returns where a problem is shown. A problem without a position is shown at the package clause of the first file.
 func (m *Model) position(pos token.Pos) token.Position {
 	if !pos.IsValid() && len(m.Package.Files) > 0 {
 		pos = m.Package.Files[0].Package
@@ -123,7 +133,7 @@ func (m *Model) position(pos token.Pos) token.Position {
 	return m.Fset.Position(pos)
 }
 
-// iface numbers the methods of an interface.
+// iface locks the kind and the key of an interface, and numbers its methods.
 func (n *numberer) iface(i *Interface) {
 	s := n.f.Section("interface " + i.Name)
 	n.kind(s, i)
@@ -137,7 +147,7 @@ func (n *numberer) iface(i *Interface) {
 	for _, method := range i.Methods {
 		all = append(all, n.method(method))
 	}
-	if !n.take(s, "method "+i.Name+".", all) {
+	if !n.assignNumbers(s, "method "+i.Name+".", all) {
 		return
 	}
 	for _, method := range i.Methods {
@@ -149,14 +159,14 @@ func (n *numberer) iface(i *Interface) {
 		}
 	}
 	n.jsonParams(s, i.Methods)
-	n.gone(i.Pos, s, "method", i.Name+".", isStoredCall)
+	n.reportRemoved(i.Pos, s, "method", i.Name+".", isStoredCall)
 }
 
 func (n *numberer) method(m *Method) numbered {
 	return numbered{pos: m.Pos, name: m.Name, was: m.Was, shape: n.m.signature(m), bits: bitsOf(m.types()...), fix: another("method", m.Name), number: &m.Number}
 }
 
-// arguments keeps the arguments of a stored call in their order.
+// arguments locks the order of the arguments of a stored call, by their names.
 func (n *numberer) arguments(i *Interface, m *Method, e *lock.Entry) {
 	if len(m.Params) < 2 || !m.Durable && len(e.Arguments) == 0 {
 		return
@@ -174,7 +184,7 @@ func (n *numberer) arguments(i *Interface, m *Method, e *lock.Entry) {
 	e.Arguments = names
 }
 
-// reordered says whether a name has changed its place between two lists.
+// reordered says whether a name has different positions in two lists.
 func reordered(before, after []string) bool {
 	for i, name := range before {
 		if at := slices.Index(after, name); at >= 0 && at != i {
@@ -184,12 +194,12 @@ func reordered(before, after []string) bool {
 	return false
 }
 
-// named numbers the fields of a struct, and locks what any other recursive type is made of.
-func (n *numberer) named(t *Type) {
+// namedType numbers the fields of a struct. For any other named recursive type, it locks the definition.
+func (n *numberer) namedType(t *Type) {
 	title, derived := n.m.Types.Title(t), !n.stored[t] && !n.sent[t]
 	if t.Class != Struct && t.isNamedInLock() {
-		made := numbered{pos: t.Pos, name: "definition", shape: n.m.Types.unfolded(t), bits: bitsOf(t.Key, t.Elem), fix: another("type", title), ways: n.ways(t), derived: derived}
-		n.take(n.f.Section("type "+title), "type "+title+": its ", []numbered{made})
+		made := numbered{pos: t.Pos, name: "definition", shape: n.m.Types.unfolded(t), bits: bitsOf(t.Key, t.Elem), fix: another("type", title), otherFixes: n.otherFixes(t), derived: derived}
+		n.assignNumbers(n.f.Section("type "+title), "type "+title+": its ", []numbered{made})
 	}
 	if t.Class != Struct || len(t.Fields) == 0 && !n.f.Has("struct "+title) {
 		return
@@ -200,25 +210,26 @@ func (n *numberer) named(t *Type) {
 		fields = append(fields, jsonField{f.Pos, f.Name, &f.JSON})
 		all = append(all, numbered{
 			pos: f.Pos, name: f.Name, was: f.Was, shape: n.m.Types.Shape(f.Type), bits: bitsOf(f.Type), number: &f.Number, derived: derived,
-			fix: another("field", f.Name), ways: n.ways(t),
+			fix: another("field", f.Name), otherFixes: n.otherFixes(t),
 		})
 	}
 	s := n.f.Section("struct " + title)
-	if n.take(s, "field "+title+".", all) && n.stored[t] {
-		n.gone(t.Pos, s, "field", title+".", nil)
+	if n.assignNumbers(s, "field "+title+".", all) && n.stored[t] {
+		n.reportRemoved(t.Pos, s, "field", title+".", nil)
 	}
 	n.jsonNames(s, fields)
 }
 
-// ways says how what holds a type can get another one.
-func (n *numberer) ways(t *Type) (ways string) {
+// otherFixes returns the advice on how a stored value that contains t can change its type: by a migration, or by a move to
+// another variable.
+func (n *numberer) otherFixes(t *Type) (otherFixes string) {
 	if n.migrated[t] {
-		ways += orMigrateAround
+		otherFixes += orMigrateAround
 	}
-	if n.moved[t] {
-		ways += orMove
+	if n.inVariables[t] {
+		otherFixes += orMove
 	}
-	return ways
+	return otherFixes
 }
 
 func (n *numberer) errors() {
@@ -234,7 +245,7 @@ func (n *numberer) errors() {
 		all = append(all, numbered{pos: e.Pos, name: e.Name, was: e.Was, shape: shape, fix: "give the new error another name", number: &e.Number})
 	}
 	s := n.f.Section("errors")
-	n.take(s, "error ", all)
+	n.assignNumbers(s, "error ", all)
 	n.jsonErrors(s)
 }
 
@@ -250,10 +261,10 @@ func (n *numberer) lattice(l *LatticeStruct) {
 		all = append(all, numbered{
 			pos: field.Var.Pos(), name: field.Name, was: field.Was, shape: n.m.Types.LatticeShape(field.Lattice, nil), bits: bitsOf(field.Lattice.types()...),
 			ordered: field.Lattice.ordered(),
-			fix:     another("field", field.Name), ways: orMove, number: &field.Number, garbled: n.m.Types.LatticeShape(field.Lattice, n.words),
+			fix:     another("field", field.Name), otherFixes: orMove, number: &field.Number, misrenamed: n.m.Types.LatticeShape(field.Lattice, n.renamedTypes),
 		})
 	}
-	if !n.take(s, "field "+l.Name+".", all) {
+	if !n.assignNumbers(s, "field "+l.Name+".", all) {
 		return
 	}
 	n.jsonNames(s, fields)
@@ -265,8 +276,9 @@ func (n *numberer) lattice(l *LatticeStruct) {
 	slices.SortFunc(l.Fields, func(a, b *LatticeField) int { return int(a.Number) - int(b.Number) })
 }
 
-// take gives everything in a section its number, and says whether the names could be told.
-func (n *numberer) take(s *lock.Section, what string, all []numbered) bool {
+// assignNumbers applies the renames of all, the declarations of the section s, and gives each its number. what begins their
+// names in reports. It returns false, and numbers nothing, if renames conflict so that names cannot be matched with entries.
+func (n *numberer) assignNumbers(s *lock.Section, what string, all []numbered) bool {
 	var renames []lock.Rename
 	for _, one := range all {
 		renames = append(renames, lock.Rename{Name: one.name, Was: one.was})
@@ -274,7 +286,7 @@ func (n *numberer) take(s *lock.Section, what string, all []numbered) bool {
 	errs, told := s.Rename(renames), true
 	for k, err := range errs {
 		if err != nil {
-			n.refused(all[k].pos, what, all[k].name, err)
+			n.reportRenameError(all[k].pos, what, all[k].name, err)
 			told = told && errors.As(err, new(*lock.Unknown))
 		}
 	}
@@ -285,12 +297,14 @@ func (n *numberer) take(s *lock.Section, what string, all []numbered) bool {
 		if errs[k] != nil {
 			continue
 		}
-		n.takeOne(s, what, one)
+		n.assignNumber(s, what, one)
 	}
 	return true
 }
 
-func (n *numberer) takeOne(s *lock.Section, what string, one numbered) {
+// assignNumber gives one declaration its number. It reports a changed shape or width, unless a migration covers the change
+// or the value is derived.
+func (n *numberer) assignNumber(s *lock.Section, what string, one numbered) {
 	const unlessUnused = "(or, if nothing ever was, delete its line in " + lock.Name + ")"
 	if one.versioned != nil {
 		n.migrate(s, one)
@@ -305,7 +319,7 @@ func (n *numberer) takeOne(s *lock.Section, what string, one numbered) {
 		if _, _, narrows := locked.Narrowed(one.bits); locked.Shape != one.shape || narrows && n.f.Format == lock.Format {
 			locked.Retired, locked = true, nil
 		}
-	case one.garbled != "" && locked.Shape == one.garbled:
+	case one.misrenamed != "" && locked.Shape == one.misrenamed:
 		locked.Shape = one.shape
 	}
 	number, err := s.Take(one.name, one.shape)
@@ -314,21 +328,22 @@ func (n *numberer) takeOne(s *lock.Section, what string, one numbered) {
 	}
 	e := s.Entry(one.name)
 	if changed := (*lock.Changed)(nil); errors.As(err, &changed) {
-		n.report(one.pos, "%s%s was %s and is now %s, so what was sent or stored before could not be read: %s %s", what, one.name, changed.Locked, changed.Declared, n.cure(changed, one.fix+one.ways), unlessUnused)
+		n.report(one.pos, "%s%s was %s and is now %s, so what was sent or stored before could not be read: %s %s", what, one.name, changed.Locked, changed.Declared, n.changeAdvice(changed, one.fix+one.otherFixes), unlessUnused)
 		return
 	}
 	if n.f.Format < lock.Format { // such a file has neither widths nor earlier names
 		e.Remember(one.was)
 	} else if was, now, narrows := e.Narrowed(one.bits); locked != nil && narrows {
-		n.report(one.pos, "%s%s had an integer of %d bits, which now has %d, so a larger value that was sent or stored before could not be read: keep the width%s %s", what, one.name, was, now, one.ways, unlessUnused)
+		n.report(one.pos, "%s%s had an integer of %d bits, which now has %d, so a larger value that was sent or stored before could not be read: keep the width%s %s", what, one.name, was, now, one.otherFixes, unlessUnused)
 		return
 	} else if locked != nil && widensOrdered(e, one) {
-		n.report(one.pos, "%s%s has a wider integer in a MaxRegister or a MinRegister, which an old build could not compare: keep the width%s %s", what, one.name, one.ways, unlessUnused)
+		n.report(one.pos, "%s%s has a wider integer in a MaxRegister or a MinRegister, which an old build could not compare: keep the width%s %s", what, one.name, one.otherFixes, unlessUnused)
 		return
 	}
 	e.SetBits(one.bits)
 }
 
+// widensOrdered says whether an integer that replicas compare has more bits now than e has locked.
 func widensOrdered(e *lock.Entry, one numbered) bool {
 	for i, ordered := range one.ordered {
 		if ordered && i < len(e.Bits) && e.Bits[i] < one.bits[i] {

@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file handles observer interfaces: interfaces that embed grains.Observer, whose methods are callbacks that nobody
+// waits for. Check calls checker.observer for each type of the package. Model.Number calls numberer.observer. An observer is
+// an Interface of the model without a key, and its methods have no results.
+
 // observer reads one observer interface.
 func (c *checker) observer(t *types.TypeName) {
 	if !types.IsInterface(t.Type()) || !load.IsObserver(t.Type()) {
@@ -25,7 +29,7 @@ func (c *checker) observer(t *types.TypeName) {
 		c.report(t.Pos(), "%s embeds both grains.Keyed and grains.Observer: a grain is called and answers, an observer is told; declare two interfaces", t.Name())
 		return
 	}
-	o := &Interface{Name: t.Name(), Was: c.notes.was(t.Pos()), Type: t.Type(), Pos: t.Pos()}
+	o := &Interface{Name: t.Name(), Was: c.directives.was(t.Pos()), Type: t.Type(), Pos: t.Pos()}
 	for _, f := range c.methods(named) {
 		if m := c.observerMethod(o, f); m != nil {
 			o.Methods = append(o.Methods, m)
@@ -58,7 +62,7 @@ func (c *checker) observerMethod(o *Interface, f *types.Func) *Method {
 	if len(c.problems) > before {
 		return nil
 	}
-	m := &Method{Name: f.Name(), Was: c.notes.was(f.Pos()), Pos: pos}
+	m := &Method{Name: f.Name(), Was: c.directives.was(f.Pos()), Pos: pos}
 	for n := 1; n < sig.Params().Len(); n++ {
 		v := sig.Params().At(n)
 		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})
@@ -76,7 +80,7 @@ func (n *numberer) observer(o *Interface) {
 		all = append(all, n.method(method))
 	}
 	s := n.f.Section("observer " + o.Name)
-	n.take(s, "method "+o.Name+".", all)
+	n.assignNumbers(s, "method "+o.Name+".", all)
 	n.jsonParams(s, o.Methods)
 	if s.Kind == "" { // Clients name the interface when they observe, so a rename keeps this.
 		var taken []string

@@ -9,15 +9,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file handles the rooms of package presence, in which clients show each other a value, such as a cursor. The checker
+// reads a declaration, and the numberer locks its key and value. The describer adds the room to the schema table as a grain
+// interface. Its methods and messages are copied by hand from grains/presence/kind.go, and must stay equal to those.
+
 const presencePath = load.Module + "/grains/presence"
 
 // Room is a package-level presence.Room or presence.Family.
 type Room struct {
-	Name   string // of the Go variable
-	Called string
-	Pos    token.Pos
-	Value  *Type
-	Key    types.Type // nil for a single room
+	Name         string // of the Go variable
+	DeclaredName string
+	Pos          token.Pos
+	Value        *Type
+	Key          types.Type // nil for a single room
 }
 
 // room reads a Room, and returns its declared name.
@@ -26,7 +30,7 @@ func (c *checker) room(v *types.Var, call *ast.CallExpr) string {
 	if of == nil {
 		return ""
 	}
-	value := c.stored(v.Pos(), "the value of "+v.Name(), of)
+	value := c.storedType(v.Pos(), "the value of "+v.Name(), of)
 	if value == nil {
 		return called
 	}
@@ -39,17 +43,18 @@ func (c *checker) room(v *types.Var, call *ast.CallExpr) string {
 			break
 		}
 	}
-	c.m.Rooms = append(c.m.Rooms, &Room{Name: v.Name(), Called: called, Pos: v.Pos(), Value: value, Key: key})
+	c.m.Rooms = append(c.m.Rooms, &Room{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value, Key: key})
 	return called
 }
 
-// rooms locks keys and values, because two builds meet in a room. Nothing is stored, so a room may go.
+// rooms locks keys and values, because clients of two builds may meet in a room. Nothing is stored, so a room may be removed
+// freely.
 func (n *numberer) rooms() {
 	for _, r := range n.m.Rooms {
-		s := n.f.Section("room " + r.Called)
-		fix := another("room", r.Called)
+		s := n.f.Section("room " + r.DeclaredName)
+		fix := another("room", r.DeclaredName)
 		n.key(r.Pos, s, r.Key, fix)
-		n.take(s, "room "+r.Called+": its ", []numbered{{pos: r.Pos, name: "value", shape: n.m.Types.Shape(r.Value), fix: fix}})
+		n.assignNumbers(s, "room "+r.DeclaredName+": its ", []numbered{{pos: r.Pos, name: "value", shape: n.m.Types.Shape(r.Value), fix: fix}})
 	}
 	for _, s := range n.f.Unused("room ") {
 		n.f.Remove(s)
@@ -67,7 +72,7 @@ func (d describer) room(r *Room) {
 	d.table.Types[peer] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("ID", "string", "Principal", "string", "Value", value)}
 	d.table.Types[news] = wire.TypeSchema{Class: "struct", Fields: fieldsOf("Version", "uint64", "Whole", "bool", "Peers", listOf(peer), "Gone", listOf("string"))}
 	traits := wire.Traits{ReadOnly: true}
-	s := wire.InterfaceSchema{Name: r.Called, Is: wire.IsGrain, Ref: r.Name, KeyFields: keyFields(r.Key), Methods: []wire.MethodSchema{
+	s := wire.InterfaceSchema{Name: r.DeclaredName, Is: wire.IsGrain, Ref: r.Name, KeyFields: keyFields(r.Key), Methods: []wire.MethodSchema{
 		{Number: 1, Name: "Show", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64", "value", value)},
 		{Number: 2, Name: "Hide", Traits: traits, Args: fieldsOf("member", "string", "number", "uint64")},
 		{Number: 3, Name: "Watch", Traits: traits, Args: fieldsOf("member", "string", "after", "uint64"), Result: news},

@@ -8,11 +8,14 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file warns of a //grain:readonly method whose body writes a state or a variable. Check calls readOnly once. It goes
+// by the names of the framework's methods that the body mentions.
+
 // writes are the methods of variables' handles that change the variable.
 var writes = []string{"Add", "Assign", "Change", "Disable", "Enable", "Give", "Join", "Mutate", "Remove", "Set", "Take", "Update"}
 
-// readOnly warns of methods that say that they change nothing, and in whose bodies something is changed. What they do
-// by way of other functions is not looked at: it may depend on their arguments.
+// readOnly inspects the body of each read-only method. It does not follow calls of other functions: what those do may depend
+// on their arguments.
 func (c *checker) readOnly() {
 	for _, i := range c.m.Impls {
 		if i.Local == nil { // the directives are in the source of another package
@@ -35,7 +38,7 @@ func (c *checker) readOnly() {
 	}
 }
 
-// changes looks for what the body of a method changes.
+// changes warns of each write in the body of a read-only method.
 func (c *checker) changes(method string, body *ast.BlockStmt) {
 	ast.Inspect(body, func(n ast.Node) bool {
 		sel, ok := n.(*ast.SelectorExpr)
@@ -58,7 +61,7 @@ func (c *checker) changes(method string, body *ast.BlockStmt) {
 	})
 }
 
-// isHandle says whether t is what a variable is read and written by.
+// isHandle says whether t is a handle: a type of package variable through which a variable is read and written.
 func isHandle(t types.Type) bool {
 	if ptr, ok := types.Unalias(t).(*types.Pointer); ok {
 		t = ptr.Elem()

@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file handles references to grains, which are values of grain interfaces. A reference is encoded as its key, and makes
+// its calls as whoever has received it. So it may be in arguments and results, but in nothing that is stored or shared.
+
 // grainInterface returns the declared type of a grain interface, nil for any other type.
 func grainInterface(t types.Type) *types.Named {
 	if !types.IsInterface(t) {
@@ -20,7 +23,7 @@ func grainInterface(t types.Type) *types.Named {
 }
 
 // fillReference makes k a reference to a grain.
-func (ts *Types) fillReference(k *Type) *refusal {
+func (ts *Types) fillReference(k *Type) *encodingError {
 	n := grainInterface(k.Go)
 	if n == nil || n.TypeArgs().Len() > 0 {
 		return refuse("a reference to a grain is of a declared interface without type parameters, and %s is none: declare it under a name of its own", ts.show(k.Go))
@@ -30,7 +33,7 @@ func (ts *Types) fillReference(k *Type) *refusal {
 	return nil
 }
 
-// noReferences refuses references to grains in what is kept or shared: each calls as whom it was given to.
+// noReferences reports a reference to a grain inside of t, and says whether there is none.
 func (c *checker) noReferences(pos token.Pos, what string, t *Type) bool {
 	found := referenceIn(t, map[*Type]bool{})
 	if found == nil {

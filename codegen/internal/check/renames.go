@@ -11,11 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// sections renames the sections of what has an old name, and what shapes call it.
-func (n *numberer) sections() {
+// This file handles //grain:was above types. Model.Number calls renameSections before it gives any number. That renames the
+// sections of the lock file, and the same names inside of all locked shapes. Fields and methods are renamed later, by
+// assignNumbers. The rest of the file makes advice. guessRenames finds types that seem to be renamed without the directive,
+// so that the report of a changed shape can suggest it.
+
+// renameSections renames the sections of the structs, interfaces, observers and lattices that have a //grain:was. It also
+// replaces their old names in all shapes.
+func (n *numberer) renameSections() {
 	var renames []lock.Rename
 	var at []token.Pos
-	words := map[string]string{}
+	renamedTypes := map[string]string{}
 	rename := func(prefix, name, was string, pos token.Pos, frees bool) {
 		renames, at = append(renames, lock.Rename{Name: prefix + name, Was: wasTitle(prefix, was), Frees: frees}), append(at, pos)
 	}
@@ -23,7 +29,7 @@ func (n *numberer) sections() {
 	for _, m := range n.m.Migrations {
 		earlier = append(earlier, m.From)
 	}
-	migrated := reach(earlier) // their names go to the new versions
+	migrated := reach(earlier) // a new version of a struct may take over the name of the earlier one at once
 	for _, t := range n.m.Types.All {
 		if t.Class == Struct {
 			rename("struct ", n.m.Types.Title(t), oldTitle(n.m.Types.Title(t), t.Was), t.Pos, migrated[t])
@@ -40,7 +46,7 @@ func (n *numberer) sections() {
 	}
 	for _, l := range n.m.allLattices() {
 		if l.was != "" {
-			words[oldTitle(l.name, l.was)] = l.name
+			renamedTypes[oldTitle(l.name, l.was)] = l.name
 		}
 	}
 	made, errs := n.f.RenameSections(renames)
@@ -49,20 +55,20 @@ func (n *numberer) sections() {
 		old, isStruct := strings.CutPrefix(one.Was, "struct ")
 		still := slices.ContainsFunc(renames, func(o lock.Rename) bool { return o.Name == one.Was })
 		if isStruct && errors.As(errs[k], new(*lock.Unknown)) && !still {
-			words[old] = strings.TrimPrefix(one.Name, "struct ")
+			renamedTypes[old] = strings.TrimPrefix(one.Name, "struct ")
 		}
 	}
 	for _, one := range made {
 		prefix, name, _ := strings.Cut(one.Name, " ")
 		was, _, _ := strings.Cut(strings.TrimPrefix(one.Was, prefix+" "), "[")
-		words[was], _, _ = strings.Cut(name, "[")
+		renamedTypes[was], _, _ = strings.Cut(name, "[")
 	}
-	n.words = words
-	n.f.RenameWords(words)
+	n.renamedTypes = renamedTypes
+	n.f.RenameWords(renamedTypes)
 	for k, err := range errs {
-		// A struct may not have been sent before.
+		// Only an interface must have had a section: a struct may never have been sent or stored.
 		if strings.HasPrefix(renames[k].Name, "interface ") || !errors.As(err, new(*lock.Unknown)) {
-			n.refused(at[k], "", renames[k].Name, err)
+			n.reportRenameError(at[k], "", renames[k].Name, err)
 		}
 	}
 }
@@ -83,8 +89,8 @@ func (n *numberer) interfaceWas(i *Interface) string {
 	return ""
 }
 
-// refused reports a rename that cannot be.
-func (n *numberer) refused(pos token.Pos, what, name string, err error) {
+// reportRenameError reports an error of package lock about the //grain:was of name. It does nothing if err is nil.
+func (n *numberer) reportRenameError(pos token.Pos, what, name string, err error) {
 	// Titles of sections begin with what they are.
 	bare := func(title string) string { return title[strings.LastIndexByte(title, ' ')+1:] }
 	unknown, kept, twice, both, swapped := (*lock.Unknown)(nil), (*lock.Kept)(nil), (*lock.Twice)(nil), (*lock.Both)(nil), (*lock.Swapped)(nil)
@@ -108,10 +114,10 @@ func (n *numberer) refused(pos token.Pos, what, name string, err error) {
 	}
 }
 
-// renamed finds structs and interfaces that the lock file does not have, where it has exactly one of the same
-// shape that is not declared any more.
-func (n *numberer) renamed() map[string]string {
-	cures := map[string]string{}
+// guessRenames returns new names by old ones. A struct or an interface that the lock file lacks counts as renamed if the
+// file has exactly one with the same entries that is no longer declared.
+func (n *numberer) guessRenames() map[string]string {
+	likelyRenames := map[string]string{}
 	find := func(prefix string, declared map[string][]string) {
 		for name, lines := range declared {
 			if n.f.Has(prefix+name) || len(lines) == 0 {
@@ -133,7 +139,7 @@ func (n *numberer) renamed() map[string]string {
 				}
 			}
 			if len(candidates) == 1 {
-				cures[candidates[0]] = name
+				likelyRenames[candidates[0]] = name
 			}
 		}
 	}
@@ -156,7 +162,7 @@ func (n *numberer) renamed() map[string]string {
 	}
 	find("struct ", structs)
 	find("interface ", interfaces)
-	return cures
+	return likelyRenames
 }
 
 func wasTitle(prefix, was string) string {
@@ -166,8 +172,8 @@ func wasTitle(prefix, was string) string {
 	return prefix + was
 }
 
-// oldTitle is the title of what had the name was where it is title now: in the same package, and with the same
-// type arguments.
+// oldTitle returns title with was as the name of its type. The package and the type arguments stay. It returns "" if was is
+// "".
 func oldTitle(title, was string) string {
 	if was == "" {
 		return ""
@@ -179,14 +185,15 @@ func oldTitle(title, was string) string {
 	return base[:strings.LastIndexByte(base, '.')+1] + was + args
 }
 
-// cure is what to do about a shape that has changed: to say that a type was renamed, where that is all.
-func (n *numberer) cure(changed *lock.Changed, fix string) string {
-	if lock.RenameWords(changed.Locked, n.cures) != changed.Declared {
+// changeAdvice returns the advice for a shape that has changed. If likelyRenames explain the whole change, it first advises
+// to declare those renames, and then gives fix.
+func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
+	if lock.RenameWords(changed.Locked, n.likelyRenames) != changed.Declared {
 		return fix
 	}
 	var steps []string
-	for _, old := range slices.Sorted(maps.Keys(n.cures)) {
-		name := n.cures[old]
+	for _, old := range slices.Sorted(maps.Keys(n.likelyRenames)) {
+		name := n.likelyRenames[old]
 		if lock.RenameWords(changed.Locked, map[string]string{old: name}) != changed.Locked {
 			steps = append(steps, renameAdvice(old, name))
 		}

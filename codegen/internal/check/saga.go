@@ -11,13 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file reads the declarations of sagas and of their signals; checker.variables calls saga for each. Unfinished runs
+// find their steps by name, so the steps of a version must not change. The checker reads their names from the source as far
+// as it can, and numberer.sagas (stored.go) locks them.
+
 // Saga is a package-level txn.SagaOf.
 type Saga struct {
-	Name    string // of the Go variable
-	Called  string
-	Pos     token.Pos
-	Data    *Type
-	History History
+	Name         string // of the Go variable
+	DeclaredName string
+	Pos          token.Pos
+	Data         *Type
+	History      History
 	// Versions are those whose steps can be read in the declaration.
 	Versions []SagaVersion
 }
@@ -31,15 +35,15 @@ type SagaVersion struct {
 
 // Signal is a package-level txn.SignalOf.
 type Signal struct {
-	Name    string // of the Go variable
-	Called  string
-	Pos     token.Pos
-	Value   *Type
-	History History
+	Name         string // of the Go variable
+	DeclaredName string
+	Pos          token.Pos
+	Value        *Type
+	History      History
 }
 
-// chain returns the call with which x.A().B() begins, and the calls of methods behind it, in order.
-func (c *checker) chain(call *ast.CallExpr) (first *ast.CallExpr, methods []*ast.CallExpr) {
+// callChain splits x().A().B() into its first call and the calls of methods that follow, in order.
+func (c *checker) callChain(call *ast.CallExpr) (first *ast.CallExpr, methods []*ast.CallExpr) {
 	for {
 		f := callee(c.p.Info, call)
 		sel, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
@@ -66,7 +70,7 @@ func (c *checker) ofTxn(call *ast.CallExpr) string {
 
 // saga reads a txn.SagaOf or a txn.SignalOf, and returns a name that is unique in the cluster.
 func (c *checker) saga(v *types.Var, call *ast.CallExpr) string {
-	first, methods := c.chain(call)
+	first, methods := c.callChain(call)
 	what := c.ofTxn(first)
 	if what != "Saga" && what != "Signal" {
 		c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
@@ -80,13 +84,13 @@ func (c *checker) saga(v *types.Var, call *ast.CallExpr) string {
 		c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), called)
 	}
 	if args, ok := load.Is(v.Type(), txnPath, "SignalOf"); ok {
-		if value := c.stored(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
-			c.m.Signals = append(c.m.Signals, &Signal{Name: v.Name(), Called: called, Pos: v.Pos(), Value: value})
+		if value := c.storedType(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
+			c.m.Signals = append(c.m.Signals, &Signal{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value})
 		}
 		return "signal:" + called
 	}
 	args, _ := load.Is(v.Type(), txnPath, "SagaOf")
-	s := &Saga{Name: v.Name(), Called: called, Pos: v.Pos(), Data: c.stored(v.Pos(), "the data of "+v.Name(), args[0])}
+	s := &Saga{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Data: c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
 	present := uint64(1)
 	for _, m := range methods {
 		switch name := c.ofTxn(m); {
@@ -104,7 +108,7 @@ func (c *checker) saga(v *types.Var, call *ast.CallExpr) string {
 	return "saga:" + called
 }
 
-// number is the value of a constant, 0 for anything else.
+// number returns the value of an integer constant, 0 for anything else.
 func (c *checker) number(e ast.Expr) uint64 {
 	value := c.p.Info.Types[e].Value
 	if value == nil {
@@ -114,8 +118,8 @@ func (c *checker) number(e ast.Expr) uint64 {
 	return n
 }
 
-// sagaVersion reads the steps that follow the first argument of a call. What only the running program knows is left to the
-// silos, which compare the steps with those of each run.
+// sagaVersion adds a version to s, whose steps are the arguments of call after the first. It adds nothing if the number or a
+// step cannot be read from the source. Silos check that case: they compare the steps with those of each run.
 func (c *checker) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 	var labels []string
 	for _, arg := range call.Args[1:] {
@@ -126,13 +130,13 @@ func (c *checker) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 	}
 }
 
-// stepLabel returns the sort and the name of a step, "" if they cannot be read.
+// stepLabel returns the sort and the name of a step, such as "call pay"; "" if they cannot be read.
 func (c *checker) stepLabel(e ast.Expr) string {
 	call := c.callOf(e)
 	if call == nil {
 		return ""
 	}
-	first, methods := c.chain(call)
+	first, methods := c.callChain(call)
 	sort, name := c.ofTxn(first), ""
 	if sort != "Step" && sort != "Call" && sort != "Await" || len(first.Args) == 0 {
 		return ""
@@ -166,6 +170,7 @@ func (c *checker) callOf(e ast.Expr) *ast.CallExpr {
 	return call
 }
 
+// firstText returns the first argument of a call if that is a constant string, and else "".
 func (c *checker) firstText(call *ast.CallExpr) string {
 	if len(call.Args) > 0 {
 		if value := c.p.Info.Types[call.Args[0]].Value; value != nil && value.Kind() == constant.String {

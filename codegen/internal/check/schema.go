@@ -12,31 +12,37 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// Schema returns the table of what the package stores and sends, without its Imports. The model has its numbers from that file.
+// This file makes the schema table, a wire.Schema: a description, as data, of all that a package stores and sends. grainc
+// calls Model.Schema after Model.Number, and package emit prints the result as the function GrainSchema. Silos read it to
+// convert values to and from JSON, and to show stored values. The table refers to types by name. The describer adds a type
+// to table.Types when it first meets it, and returns that name.
+
+// Schema returns the table of what the package stores and sends, without its Imports. f is the lock file that Number has
+// updated.
 func (m *Model) Schema(f *lock.File) *wire.Schema {
 	d := describer{m, f, &wire.Schema{Package: m.Package.Path, Types: map[string]wire.TypeSchema{}}}
 	for _, i := range m.Impls {
 		d.grain(i)
 	}
 	for _, v := range m.Variables {
-		d.kind(v.Called, wire.IsVariable, v.Key, d.variable(v))
+		d.kind(v.DeclaredName, wire.IsVariable, v.Key, d.variable(v))
 	}
 	for _, s := range m.Streams {
-		d.kind(s.Called, wire.IsStream, s.Key, d.versions(wire.PartSchema{Is: wire.IsEvent}, s.Elem, s.History))
+		d.kind(s.DeclaredName, wire.IsStream, s.Key, d.versions(wire.PartSchema{Is: wire.IsEvent}, s.Elem, s.History))
 	}
 	for _, n := range m.Nodes {
-		d.kind(n.Called, wire.IsView, nil, wire.PartSchema{Is: wire.IsValue, Types: []string{d.typ(n.Elem)}})
+		d.kind(n.DeclaredName, wire.IsView, nil, wire.PartSchema{Is: wire.IsValue, Types: []string{d.typ(n.Elem)}})
 		d.table.Kinds[len(d.table.Kinds)-1].Paged = n.Paged
 	}
 	for _, r := range m.Rules {
-		d.kind(r.Called, wire.IsProcess, nil)
+		d.kind(r.DeclaredName, wire.IsProcess, nil)
 	}
 	for _, s := range m.Sagas {
 		parts := []wire.PartSchema{d.versions(wire.PartSchema{Is: wire.IsData}, s.Data, s.History)}
 		for _, signal := range m.Signals {
-			parts = append(parts, d.versions(wire.PartSchema{Is: wire.IsSignal, Name: signal.Called}, signal.Value, signal.History))
+			parts = append(parts, d.versions(wire.PartSchema{Is: wire.IsSignal, Name: signal.DeclaredName}, signal.Value, signal.History))
 		}
-		d.kind("saga:"+s.Called, wire.IsSaga, types.Typ[types.String], parts...)
+		d.kind("saga:"+s.DeclaredName, wire.IsSaga, types.Typ[types.String], parts...)
 	}
 	for _, i := range m.Interfaces {
 		d.iface("interface ", i, wire.InterfaceSchema{Name: i.Kind, Is: wire.IsGrain, Ref: i.Name, Key: keyForm(i.Key), KeyFields: keyFields(i.Key)})
@@ -96,12 +102,14 @@ func (m *Model) Queried() bool {
 	return len(m.Variables)+len(m.Nodes) > 0 && slices.ContainsFunc(m.Package.Types.Imports(), isQuery)
 }
 
+// describer fills the schema table from a numbered model and its lock file.
 type describer struct {
 	m     *Model
 	f     *lock.File
 	table *wire.Schema
 }
 
+// kind adds a kind of grains, a variable, a view or the like. parts describe what it stores. key is nil if it has none.
 func (d describer) kind(name string, is wire.Sort, key types.Type, parts ...wire.PartSchema) {
 	k := wire.KindSchema{Name: name, Is: is, KeyFields: keyFields(key), Parts: parts}
 	if key != nil {
@@ -140,6 +148,7 @@ func (d describer) iface(section string, i *Interface, s wire.InterfaceSchema) {
 	d.table.Interfaces = append(d.table.Interfaces, s)
 }
 
+// part describes the entry name of a section as a part of a kind, without its types.
 func (d describer) part(is wire.Sort, title, name string) wire.PartSchema {
 	f := d.field(title, name, "")
 	return wire.PartSchema{Is: is, Number: f.Number, Name: name, Was: f.Was, Retired: f.Retired}
@@ -148,7 +157,7 @@ func (d describer) part(is wire.Sort, title, name string) wire.PartSchema {
 func (d describer) grain(i *Impl) {
 	var parts []wire.PartSchema
 	for _, s := range i.States {
-		p := d.part(wire.IsTxnState, "state "+i.Hosted, s.Name)
+		p := d.part(wire.IsTxnState, "state "+i.ClusterKind, s.Name)
 		switch {
 		case s.Event != nil:
 			p.Is = wire.IsJournal
@@ -166,7 +175,7 @@ func (d describer) grain(i *Impl) {
 			parts = append(parts, p)
 		}
 	}
-	d.kind(i.Hosted, wire.IsGrain, i.Key, parts...)
+	d.kind(i.ClusterKind, wire.IsGrain, i.Key, parts...)
 }
 
 // variable describes the value of a variable: its whole type, in each version.
@@ -181,7 +190,7 @@ func (d describer) variable(v *Variable) wire.PartSchema {
 	return p
 }
 
-// versions gives a part the types of all its versions.
+// versions gives a part the types of all its versions, the oldest first. A version that was dropped has "".
 func (d describer) versions(p wire.PartSchema, t *Type, h History) wire.PartSchema {
 	p.Types, p.Back = make([]string, h.Oldest-1), h.Back()
 	for _, step := range h.Steps {
@@ -191,7 +200,7 @@ func (d describer) versions(p wire.PartSchema, t *Type, h History) wire.PartSche
 	return p
 }
 
-// typ returns the name of a type in the table, which it adds the type to. No type has the name "".
+// typ adds t to the table, and returns its name there. It returns "" for nil, which is the name of no type.
 func (d describer) typ(t *Type) string {
 	if t == nil {
 		return ""
@@ -215,6 +224,7 @@ func (d describer) typ(t *Type) string {
 	return name
 }
 
+// unfolded is typ, but describes the structure of a named recursive type.
 func (d describer) unfolded(t *Type) string {
 	switch t.Class {
 	case Int:
@@ -243,7 +253,8 @@ func (d describer) unfolded(t *Type) string {
 	return d.m.Types.Shape(t)
 }
 
-// made adds a type that is made of others. Its name is theirs, with three texts before, between and after them.
+// made adds a type that is made of the types of, and returns its name. That is their names, with before, between and after
+// around them.
 func (d describer) made(before, between, after string, s wire.TypeSchema, of ...*Type) string {
 	for _, t := range of {
 		s.Of = append(s.Of, d.typ(t))

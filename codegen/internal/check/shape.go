@@ -6,8 +6,12 @@ import (
 	"strings"
 )
 
-// Shape is what is locked of a type: how it is encoded, so that renaming a Go type of a scalar changes
-// nothing. A struct is named, and its fields are locked apart.
+// This file makes shapes: the texts by which the lock file describes types, such as "map[string][]Order". The numberer
+// compares the present shape of a field or a method with the locked one, to find incompatible changes. All signed integers
+// have the shape "int". Their widths are locked apart (bitsOf), because an integer may become wider.
+
+// Shape returns how t is encoded, as text. The Go name of a scalar is no part of it, so a rename changes nothing. A struct
+// appears by its name, and its fields are locked in a section of their own.
 func (ts *Types) Shape(t *Type) string {
 	if t.Recursive {
 		if _, ok := t.Go.(*types.Named); ok {

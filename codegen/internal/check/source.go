@@ -14,25 +14,32 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// source gathers a function of a graph and what it calls in the module, as they are written, and reports what they must not use.
-// Comments and layout are left out. For a form without names, see normal.
-type source struct {
+// This file computes the two hashes by which silos and devices tell whether two builds compute the same view. The
+// fingerprint hashes the text of a node's functions, so it changes with every rename. sourceCollector gathers that text for
+// checker.nodeArg, and Check calls fingerprints. The code hashes the normal form (normal.go), which survives renames.
+// Package emit asks for it through Model.Code. At run time the codes are compared if both sides have one, and else the
+// fingerprints: see wire.Build.
+
+// sourceCollector gathers the text of a function of a graph, and of all that it calls in the module, without comments and
+// layout. On the way it reports the variables that they must not use: see captures.
+type sourceCollector struct {
 	c       *checker
-	node    string
-	within  string // the called function that is being read
-	at      token.Pos
+	node    string    // the Go name of the node, for reports
+	within  string    // the called function that is being read
+	at      token.Pos // where to report what is wrong in another package; may be NoPos
 	seen    map[*types.Func]bool
 	pending []*types.Func
 	texts   []string
 }
 
-func (s *source) literal(p *load.Package, lit *ast.FuncLit) string {
+// literal checks a function literal, and returns its text.
+func (s *sourceCollector) literal(p *load.Package, lit *ast.FuncLit) string {
 	s.captures(p, lit, token.NoPos)
 	return s.print(lit)
 }
 
-// call notes a function that is called.
-func (s *source) call(f *types.Func) {
+// call queues a function of the module for rest, once.
+func (s *sourceCollector) call(f *types.Func) {
 	f = f.Origin()
 	if f.Pkg() == nil || s.seen[f] || s.c.program.Source[f.Pkg().Path()] == nil {
 		return
@@ -41,8 +48,8 @@ func (s *source) call(f *types.Func) {
 	s.pending = append(s.pending, f)
 }
 
-// rest reads what is called, transitively, and returns all texts sorted.
-func (s *source) rest() []string {
+// rest reads the queued functions and all that they call, and returns the collected texts, sorted.
+func (s *sourceCollector) rest() []string {
 	for len(s.pending) > 0 {
 		f := s.pending[0]
 		s.pending = s.pending[1:]
@@ -79,7 +86,7 @@ func declarationOf(p *load.Package, f *types.Func) *ast.FuncDecl {
 	return nil
 }
 
-func (s *source) print(n ast.Node) string {
+func (s *sourceCollector) print(n ast.Node) string {
 	var b strings.Builder
 	// An empty file set takes the line breaks of the source away.
 	if err := (&printer.Config{Mode: printer.RawFormat}).Fprint(&b, token.NewFileSet(), n); err != nil {
@@ -88,19 +95,19 @@ func (s *source) print(n ast.Node) string {
 	return strings.Join(strings.Fields(b.String()), " ")
 }
 
-// code returns the hash of the normal form of a package-level variable, node or index, by its name in Go. It is called when fields
-// have their numbers. What is upstream is added where graphs are compiled.
+// code returns the hash of the normal form of a package-level variable, node or index, by its name in Go. Fields must have
+// their numbers. The hash does not cover upstream nodes: these are added at run time, when the graph is compiled.
 func (c *checker) code(name string) uint64 {
-	n := c.normal()
+	n := c.normalizer()
 	if at := slices.IndexFunc(c.m.Nodes, func(n *Node) bool { return n.Name == name && n.Index != nil }); at >= 0 {
 		x := c.m.Nodes[at].Index
-		n.put("index %d %t %d", x.Kept.Number, x.Kept.Durable, x.Migrations())
-		for _, step := range x.Kept.History.Steps {
+		n.put("index %d %t %d", x.IndexedState.Number, x.IndexedState.Durable, x.Migrations())
+		for _, step := range x.IndexedState.History.Steps {
 			n.object(step.Func)
 		}
 		n.typ(c.m.Nodes[at].Elem.Go)
 		for _, column := range x.Columns {
-			n.put("%d %t", numberOf(x.Kept.Type, column.Field), column.Time)
+			n.put("%d %t", numberOf(x.IndexedState.Type, column.Field), column.Time)
 		}
 		return hash64([]byte(n.finish()))
 	}
@@ -124,11 +131,11 @@ func (c *checker) code(name string) uint64 {
 
 // Migrations is how often the type of the indexed state was migrated. It is known once there are numbers.
 func (x *Index) Migrations() uint64 {
-	return uint64(max(x.Kept.History.Oldest, 1)-1) + uint64(len(x.Kept.History.Steps))
+	return uint64(max(x.IndexedState.History.Oldest, 1)-1) + uint64(len(x.IndexedState.History.Steps))
 }
 
-// fingerprints computes those of all nodes: of their functions as they are written, and of the shape of their elements. Silos and
-// devices whose generated code has no codes compare these, so the same source must give the same fingerprint for ever.
+// fingerprints gives each node its fingerprint: a hash of the text of its functions, and of the shape of its elements. Silos
+// and devices whose generated code has no codes compare these, so the same source must give the same fingerprint for ever.
 func (c *checker) fingerprints() {
 	for _, n := range c.m.Nodes {
 		h := sha256.New()

@@ -10,7 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
-// This file locks all that a cluster stores under a name: states, subscriptions, variables, streams, views, processes and sagas.
+// This file locks all that a cluster stores under a name: states, subscriptions, variables, streams, views, processes and
+// sagas. Model.Number calls the numberer's methods here. Each gets a section of the lock file, describes what is stored as
+// values of type numbered, and lets assignNumbers (numbers.go) compare them with the file. The file begins with helpers that
+// say which types are stored and which are sent. That decides which changes of a struct are allowed.
 
 const (
 	orMigrate = ", or write a //grain:migrate function from the old stored type to a new struct"
@@ -52,7 +55,8 @@ func (m *Model) variableTypes() (all []*Type) {
 	return all
 }
 
-// storedCallTypes returns the types of the calls that wait. The methods have their numbers.
+// storedCallTypes returns the types in the calls of durable and reminder methods. Call it after the methods are numbered,
+// which sets wasStored.
 func (m *Model) storedCallTypes() (all []*Type) {
 	for _, i := range m.Interfaces {
 		for _, method := range i.Methods {
@@ -103,12 +107,13 @@ func (s *State) Stored() *Type {
 // isStored says whether calls of the method wait in the ledger.
 func (m *Method) isStored() bool { return m.Durable || m.Reminder || m.wasStored }
 
+// isStoredCall is isStored for a method's entry in the lock file.
 func isStoredCall(e *lock.Entry) bool {
 	traits := strings.Fields(e.Traits)
 	return e.Stored || slices.Contains(traits, "durable") || slices.Contains(traits, "reminder")
 }
 
-// Class is the function that declares the variable: Set, Map, Of.
+// Class returns the name of the function that declares the variable, such as "Set", "Map" or "Of".
 func (v *Variable) Class() string {
 	return strings.TrimSuffix(strings.TrimSuffix(v.Func, "By"), "Kind")
 }
@@ -173,10 +178,10 @@ func (l *Lattice) ordered() (all []bool) {
 
 // states numbers the states of an implementation.
 func (n *numberer) states(i *Impl) {
-	if len(i.States) == 0 && !n.f.Has("state "+i.Hosted) {
+	if len(i.States) == 0 && !n.f.Has("state "+i.ClusterKind) {
 		return
 	}
-	s, of := n.f.Section("state "+i.Hosted), i.interfaceName()+"."
+	s, of := n.f.Section("state "+i.ClusterKind), i.interfaceName()+"."
 	var all []numbered
 	for _, state := range i.States {
 		v := &versioned{t: state.Stored(), history: &state.History, called: of + state.Name}
@@ -190,36 +195,36 @@ func (n *numberer) states(i *Impl) {
 		one.was, one.number = state.Was, &state.Number
 		all = append(all, one)
 	}
-	if n.take(s, "state "+i.Name+".", all) {
-		n.gone(i.Pos, s, "state", of, nil)
+	if n.assignNumbers(s, "state "+i.Name+".", all) {
+		n.reportRemoved(i.Pos, s, "state", of, nil)
 	}
 }
 
 // ofVersions returns what is locked of a value that migrations may convert.
 func (n *numberer) ofVersions(v *versioned, pos token.Pos, name, fix string) numbered {
-	return numbered{pos: pos, name: name, shape: v.shape(n.m.Types, v.t), bits: bitsOf(v.t), fix: fix, ways: orMigrate, versioned: v}
+	return numbered{pos: pos, name: name, shape: v.shape(n.m.Types, v.t), bits: bitsOf(v.t), fix: fix, otherFixes: orMigrate, versioned: v}
 }
 
 func (i *Impl) interfaceName() string { return types.Unalias(i.Iface).(*types.Named).Obj().Name() }
 
 // subscriptions locks the methods that receive events. A method's position in its stream is stored under its first name.
 func (n *numberer) subscriptions(i *Impl) {
-	if len(i.Receives) == 0 && !n.f.Has("subscriptions "+i.Hosted) {
+	if len(i.Receives) == 0 && !n.f.Has("subscriptions "+i.ClusterKind) {
 		return
 	}
-	s, of := n.f.Section("subscriptions "+i.Hosted), i.interfaceName()+"."
+	s, of := n.f.Section("subscriptions "+i.ClusterKind), i.interfaceName()+"."
 	var all []numbered
 	for _, r := range i.Receives {
-		if n.f.Format < lock.Format && r.Was != "" { // such a file has no subscriptions, so the directive is believed
-			_, _ = s.Take(r.Was, r.Called)
+		if n.f.Format < lock.Format && r.Was != "" { // such a file has no subscriptions, so trust the //grain:was
+			_, _ = s.Take(r.Was, r.DeclaredName)
 		}
 		fix := fmt.Sprintf("give the method for the new stream another name, and write //grain:dropped subscription %s%s", of, r.Method)
-		all = append(all, numbered{pos: r.Pos, name: r.Method, was: r.Was, shape: r.Called, fix: fix, garbled: lock.RenameWords(r.Called, n.words)})
+		all = append(all, numbered{pos: r.Pos, name: r.Method, was: r.Was, shape: r.DeclaredName, fix: fix, misrenamed: lock.RenameWords(r.DeclaredName, n.renamedTypes)})
 	}
-	if !n.take(s, "the stream of "+i.Name+".", all) {
+	if !n.assignNumbers(s, "the stream of "+i.Name+".", all) {
 		return
 	}
-	n.gone(i.Pos, s, "subscription", of, nil)
+	n.reportRemoved(i.Pos, s, "subscription", of, nil)
 	methods := map[string]string{} // by first name
 	for _, r := range i.Receives {
 		r.First = r.Method
@@ -239,52 +244,54 @@ func (n *numberer) shared() {
 		n.variable(v)
 	}
 	for _, stream := range n.m.Streams {
-		s := n.f.Section("stream " + stream.Called)
+		s := n.f.Section("stream " + stream.DeclaredName)
 		const fix = "declare a stream with another name"
 		n.key(stream.Pos, s, stream.Key, fix)
-		v := &versioned{t: stream.Elem, history: &stream.History, called: stream.Called}
-		n.take(s, "stream "+stream.Called+": its ", []numbered{n.ofVersions(v, stream.Pos, "event", fix)})
+		v := &versioned{t: stream.Elem, history: &stream.History, called: stream.DeclaredName}
+		n.assignNumbers(s, "stream "+stream.DeclaredName+": its ", []numbered{n.ofVersions(v, stream.Pos, "event", fix)})
 		n.plainEvents(stream)
 	}
 	for _, node := range n.m.Nodes {
 		element := numbered{pos: node.Pos, name: "element", shape: n.m.Types.Shape(node.Elem), derived: true}
-		n.take(n.f.Section("view "+node.Called), "", []numbered{element})
+		n.assignNumbers(n.f.Section("view "+node.DeclaredName), "", []numbered{element})
 	}
 	for _, r := range n.m.Rules {
-		n.f.Section("process " + r.Called).Bare = true
+		n.f.Section("process " + r.DeclaredName).KeepEmpty = true
 	}
 }
 
-// variable locks a variable. Its values may be migrated.
+// variable locks the key and the type of a variable, and whether it is global. The values of a map, a register or a list may
+// be migrated, but only with a way back.
 func (n *numberer) variable(v *Variable) {
-	s, value := n.f.Section("variable "+v.Called), v.Value()
+	s, value := n.f.Section("variable "+v.DeclaredName), v.Value()
 	n.global(v, s)
 	n.key(v.Pos, s, v.Key, "declare a variable with another name beside it")
 	one := numbered{
 		pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),
-		fix: "keep the type", ways: orMove,
-		garbled: n.m.Types.LatticeShape(value, n.words),
+		fix: "keep the type", otherFixes: orMove,
+		misrenamed: n.m.Types.LatticeShape(value, n.renamedTypes),
 	}
 	if t := v.Values(); t != nil {
 		before := strings.TrimSuffix(one.shape, n.m.Types.Shape(t)+"]")
-		one.versioned = &versioned{t: t, history: &v.History, before: before, after: "]", called: v.Called, bitsBefore: len(one.bits) - len(bitsOf(t)), forGood: true}
+		one.versioned = &versioned{t: t, history: &v.History, before: before, after: "]", called: v.DeclaredName, bitsBefore: len(one.bits) - len(bitsOf(t)), neverRewritten: true}
 		if locked := s.Entry(one.name); locked != nil && strings.HasPrefix(locked.Shape, before) {
-			one.ways = orMigrate + orMove
+			one.otherFixes = orMigrate + orMove
 		}
 	}
-	n.take(s, "variable "+v.Called+": its ", []numbered{one})
+	n.assignNumbers(s, "variable "+v.DeclaredName+": its ", []numbered{one})
 	for _, step := range v.History.Steps {
 		if step.Back == nil {
-			n.report(step.Func.Pos(), "%s migrates the values of variable %s, which old silos and devices must go on reading: write a //grain:migrate back function from %s to %s", step.Func.Name(), v.Called, n.m.Types.show(step.To.Go), n.m.Types.show(step.From.Go))
+			n.report(step.Func.Pos(), "%s migrates the values of variable %s, which old silos and devices must go on reading: write a //grain:migrate back function from %s to %s", step.Func.Name(), v.DeclaredName, n.m.Types.show(step.To.Go), n.m.Types.show(step.From.Go))
 		}
 	}
 }
 
-// plainEvents refuses migrations of events that are stored as they are, without a place for their version.
+// plainEvents refuses migrations of events that are strings or bytes. These are stored as they are, without a version
+// number.
 func (n *numberer) plainEvents(s *Stream) {
 	for _, step := range s.History.Steps {
 		if isPlainEvent(step.From) || isPlainEvent(step.To) {
-			n.report(step.Func.Pos(), "%s migrates the events of stream %s from or to a text or bytes, which are stored without a version: declare a stream with another name", step.Func.Name(), s.Called)
+			n.report(step.Func.Pos(), "%s migrates the events of stream %s from or to a text or bytes, which are stored without a version: declare a stream with another name", step.Func.Name(), s.DeclaredName)
 		}
 	}
 }
@@ -345,22 +352,22 @@ func keyFields(key types.Type) (names []string) {
 // sagas locks what runs store: the types of their data and signals, and the steps of each version.
 func (n *numberer) sagas() {
 	for _, s := range n.m.Sagas {
-		data := &versioned{t: s.Data, history: &s.History, called: "saga:" + s.Called}
+		data := &versioned{t: s.Data, history: &s.History, called: "saga:" + s.DeclaredName}
 		all := []numbered{n.ofVersions(data, s.Pos, "data", "declare a saga with another name")}
-		section := n.f.Section("saga " + s.Called)
+		section := n.f.Section("saga " + s.DeclaredName)
 		for _, v := range s.Versions {
 			name := fmt.Sprint("version", v.Number)
 			fix := fmt.Sprintf("give the new steps .Version(%d), and say with .Finishes(%d, …) or .Moves(%d, …) what becomes of unfinished runs", v.Number+1, v.Number, v.Number)
 			if locked := section.Entry(name); locked != nil {
 				fix = renamedSteps(locked.Shape, v.Steps) + fix
 			}
-			all = append(all, numbered{pos: v.Pos, name: name, shape: v.Steps, fix: fix, garbled: lock.RenameWords(v.Steps, n.words)})
+			all = append(all, numbered{pos: v.Pos, name: name, shape: v.Steps, fix: fix, misrenamed: lock.RenameWords(v.Steps, n.renamedTypes)})
 		}
-		n.take(section, "saga "+s.Called+": ", all)
+		n.assignNumbers(section, "saga "+s.DeclaredName+": ", all)
 	}
 	for _, s := range n.m.Signals {
-		value := &versioned{t: s.Value, history: &s.History, called: "signal:" + s.Called}
-		n.take(n.f.Section("signal "+s.Called), "signal "+s.Called+": ", []numbered{n.ofVersions(value, s.Pos, "value", "declare a signal with another name")})
+		value := &versioned{t: s.Value, history: &s.History, called: "signal:" + s.DeclaredName}
+		n.assignNumbers(n.f.Section("signal "+s.DeclaredName), "signal "+s.DeclaredName+": ", []numbered{n.ofVersions(value, s.Pos, "value", "declare a signal with another name")})
 	}
 }
 

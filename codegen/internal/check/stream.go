@@ -11,16 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file reads streams of published events, and the methods of grains that receive them with //grain:subscribe.
+// checker.variables calls streamDeclaration for each stream. checker.impl calls receivers, which checks that the keys and
+// the events of the stream fit the grain and the method. stored.go locks both. Methods that return an iterator are also
+// called streams; they are in traits.go.
+
 const streamPath = load.Module + "/grains/stream"
 
 // Stream is a package-level stream.Stream or stream.Family.
 type Stream struct {
-	Name    string // of the Go variable
-	Called  string
-	Pos     token.Pos
-	Elem    *Type
-	Key     types.Type // nil for a stream without keys
-	History History
+	Name         string // of the Go variable
+	DeclaredName string
+	Pos          token.Pos
+	Elem         *Type
+	Key          types.Type // nil for a stream without keys
+	History      History
 }
 
 // Receiver is a method that is called with the events of a stream.
@@ -28,26 +33,27 @@ type Receiver struct {
 	Method, Was string
 	Pos         token.Pos
 	// First is the name that the method had first. Its position in the stream is stored under it.
-	First  string
-	Stream *types.Var
-	Called string // the stream's declared name, or its variable's if its source is another module's
-	Keyed  bool
-	Limits Limits
+	First        string
+	Stream       *types.Var
+	DeclaredName string // of the stream; the name of its Go variable if it is another module's
+	Keyed        bool
+	Limits       Limits
 }
 
-// events reads a stream.Stream or stream.Family, and returns its declared name.
-func (c *checker) events(v *types.Var, call *ast.CallExpr) string {
+// streamDeclaration reads a stream.Stream or stream.Family, and returns its declared name.
+func (c *checker) streamDeclaration(v *types.Var, call *ast.CallExpr) string {
 	called, key, of := c.keyedDeclaration(v, call, "stream", "stream", "sales")
 	if of == nil {
 		return ""
 	}
-	if elem := c.stored(v.Pos(), "an event of "+v.Name(), of); elem != nil {
-		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), Called: called, Pos: v.Pos(), Elem: elem, Key: key})
+	if elem := c.storedType(v.Pos(), "an event of "+v.Name(), of); elem != nil {
+		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Elem: elem, Key: key})
 	}
 	return called
 }
 
-// keyedDeclaration reads pkg.Of[E]("name"), or pkg.By[K] of that. Of is E, or nil after a report.
+// keyedDeclaration reads pkg.Of[E]("name"), or pkg.By[K] of that, for streams and rooms. It returns the name, K or nil, and
+// E. E is nil if the declaration cannot be read. noun and example are for reports.
 func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, example string) (called string, key, of types.Type) {
 	args := types.Unalias(v.Type()).(*types.Named).TypeArgs()
 	if of = args.At(args.Len() - 1); args.Len() > 1 {
@@ -68,6 +74,8 @@ func (c *checker) keyedDeclaration(v *types.Var, call *ast.CallExpr, pkg, noun, 
 	return called, key, of
 }
 
+// isStreamName says whether name has at most 64 letters, digits, hyphens and underscores. Rooms, sagas and stores of files
+// have the same rule.
 func isStreamName(name string) bool {
 	return len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 }
@@ -75,7 +83,7 @@ func isStreamName(name string) bool {
 // receivers reads the methods of an implementation that are called with events.
 func (c *checker) receivers(m *Impl, named *types.Named) {
 	for f := range named.Methods() {
-		one := c.notes.argument(f.Pos(), "subscribe")
+		one := c.directives.argument(f.Pos(), "subscribe")
 		if one == nil {
 			continue
 		}
@@ -101,12 +109,13 @@ func (c *checker) receivers(m *Impl, named *types.Named) {
 			continue
 		}
 		m.Receives = append(m.Receives, &Receiver{
-			Method: f.Name(), Was: c.notes.was(f.Pos()), Pos: f.Pos(), Stream: v, Called: c.streamCalled(v), Keyed: !single, Limits: limits,
+			Method: f.Name(), Was: c.directives.was(f.Pos()), Pos: f.Pos(), Stream: v, DeclaredName: c.streamCalled(v), Keyed: !single, Limits: limits,
 		})
 	}
 }
 
-// streamCalled returns the name that a stream is declared with: the first text in its declaration.
+// streamCalled returns the declared name of a stream, which is the first constant string in its declaration. Without the
+// source, or without such a string, it returns the name of the Go variable.
 func (c *checker) streamCalled(v *types.Var) string {
 	p := c.program.Source[v.Pkg().Path()]
 	if p == nil || p.Info == nil {

@@ -10,10 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file reads the directives that take no more than a value: the traits and limits of a method, the version and the kind
+// of an interface, and the times of //grain:idle and //grain:expire. It also recognises methods that return an iterator,
+// which have the trait Stream. checker.method, checker.iface and checker.impl call it. Each function reports a wrong value,
+// and an absent directive gives the default.
+
 // maxIdle is the longest time that //grain:idle may say: a year.
 const maxIdle = 365 * 24 * time.Hour
 
-// Traits are what the directives of a method, and its form, say of it.
+// Traits say how a method is called. Each is set by the directive of its name, but Stream: that says that the method returns
+// an iterator.
 type Traits struct{ ReadOnly, Reentrant, OneWay, Idempotent, Reminder, Durable, Stream bool }
 
 // Names lists the traits by the names of their fields in package wire.
@@ -40,10 +46,10 @@ func (t Traits) directives() []string {
 	return names
 }
 
-// traits reads the directives above a method of i. What contradicts itself is reported by conflicts, once
-// it is known what the method returns.
+// traits reads the directives above a method of i. conflicts reports contradictions later, once the method's results are
+// known.
 func (c *checker) traits(i *Interface, f *types.Func) Traits {
-	has := func(word string) bool { return c.notes.has(f.Pos(), "//grain:", word) }
+	has := func(word string) bool { return c.directives.has(f.Pos(), "//grain:", word) }
 	return Traits{
 		ReadOnly: has("readonly"), Reentrant: has("reentrant") || i.Reentrant, OneWay: has("oneway"), Idempotent: has("idempotent"), Reminder: has("reminder"), Durable: has("durable"),
 	}
@@ -55,12 +61,13 @@ type Limits struct {
 	Tries   int
 }
 
-// limits reads these directives above a method. Handler says that silos call it by themselves.
+// limits reads //grain:timeout and //grain:tries above a method. handler says that silos call the method by themselves: it
+// is durable, a reminder or subscribed. Other methods must not have limits.
 func (c *checker) limits(pos token.Pos, handler bool) (l Limits) {
-	timeout, tries := c.notes.argument(pos, "timeout"), c.notes.argument(pos, "tries")
+	timeout, tries := c.directives.argument(pos, "timeout"), c.directives.argument(pos, "tries")
 	for _, one := range []*directive{timeout, tries} {
 		if one != nil && !handler {
-			c.report(one.pos, "%s belongs directly above %s: the caller's context bounds other calls", one.word, aHandler)
+			c.report(one.pos, "%s belongs directly above %s: the caller's context bounds other calls", one.spec, aHandler)
 			return l
 		}
 	}
@@ -108,10 +115,10 @@ func (c *checker) conflicts(pos token.Pos, full string, m *Method) {
 	}
 }
 
-// stream returns T where a method returns an iter.Seq2[T, error] alone, nil where it returns none; what is nearly
-// one is reported.
-func (c *checker) stream(pos token.Pos, full string, results *types.Tuple) types.Type {
-	if !hasStream(results) {
+// iteratorElement returns T if a method's only result is an iter.Seq2[T, error], and else nil. It reports any other form of
+// iterator.
+func (c *checker) iteratorElement(pos token.Pos, full string, results *types.Tuple) types.Type {
+	if !returnsIterator(results) {
 		return nil
 	}
 	if form := hiddenSequence(results.At(0).Type()); len(form) == 2 {
@@ -133,12 +140,13 @@ func (c *checker) stream(pos token.Pos, full string, results *types.Tuple) types
 	return nil
 }
 
-// hasStream says whether the first result is a sequence.
-func hasStream(results *types.Tuple) bool {
+// returnsIterator says whether the first result is an iterator of any form, allowed or not.
+func returnsIterator(results *types.Tuple) bool {
 	return results.Len() > 0 && (isSequence(results.At(0).Type()) || len(hiddenSequence(results.At(0).Type())) == 2)
 }
 
-// hiddenSequence returns what a function type takes that ranges over it as an iter.Seq2 does, and is not called that.
+// hiddenSequence returns the parameter types of yield if t has the form func(yield func(…) bool), but is neither iter.Seq
+// nor iter.Seq2. It returns nil for any other type.
 func hiddenSequence(t types.Type) (form []types.Type) {
 	s, ok := t.Underlying().(*types.Signature)
 	if !ok || isSequence(t) || s.Params().Len() != 1 || s.Results().Len() != 0 {
@@ -162,7 +170,7 @@ func isSequence(t types.Type) bool {
 
 // version reads the version of an interface, 0 without one.
 func (c *checker) version(pos token.Pos) uint32 {
-	one := c.notes.argument(pos, "version")
+	one := c.directives.argument(pos, "version")
 	if one == nil {
 		return 0
 	}
@@ -173,10 +181,11 @@ func (c *checker) version(pos token.Pos) uint32 {
 	return uint32(n)
 }
 
-// kind is the name that silos know the grains of an interface by, which may be one of another package.
+// kind returns the name by which silos know the grains of an interface: that in its //grain:kind, or package.Interface. The
+// interface may be another package's.
 func (c *checker) kind(of *types.TypeName) string {
 	own := load.Prefix(of.Pkg()) + "." + of.Name()
-	one := c.notes.argument(of.Pos(), "kind")
+	one := c.directives.argument(of.Pos(), "kind")
 	if one == nil {
 		return own
 	}
@@ -191,7 +200,7 @@ func (c *checker) kind(of *types.TypeName) string {
 
 // idle reads how long grains of an implementation are kept without calls, 0 for as long as the silo says.
 func (c *checker) idle(pos token.Pos) time.Duration {
-	one := c.notes.argument(pos, "idle")
+	one := c.directives.argument(pos, "idle")
 	if one == nil {
 		return 0
 	}
@@ -208,7 +217,7 @@ func (c *checker) idle(pos token.Pos) time.Duration {
 // expire reads how long a state is kept after its last write, 0 for ever.
 func (c *checker) expire(pos token.Pos) time.Duration {
 	const day = 24 * time.Hour
-	one := c.notes.argument(pos, "expire")
+	one := c.directives.argument(pos, "expire")
 	if one == nil {
 		return 0
 	}

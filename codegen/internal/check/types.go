@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file decides how each Go type is encoded, or why it cannot be. The checker calls Types.Of for every type that is sent
+// or stored. Of classifies the type and, recursively, its parts, and keeps one *Type for each, so pointers can be compared.
+// Check calls finish at the end, which marks the recursive and the mutable types. The file also gives each type a unique
+// name, from which package emit makes names such as appendSliceOfOrder.
+
 // Types is the set of types that need codecs.
 type Types struct {
 	pkg   *types.Package
@@ -23,38 +28,42 @@ type Types struct {
 	entries map[string]*Type
 }
 
-// refusal says why a type cannot be encoded, and what to do. The path leads to the culprit.
-type refusal struct {
+// encodingError says why a type cannot be encoded, and what to do. path has the fields that lead to the part at fault.
+type encodingError struct {
 	path string
 	text string
 }
 
-func (r *refusal) Error() string {
+func (r *encodingError) Error() string {
 	if r.path == "" {
 		return r.text
 	}
 	return r.path + ": " + r.text
 }
 
-func (r *refusal) in(step string) *refusal {
+// in returns the error with step before its path.
+func (r *encodingError) in(step string) *encodingError {
 	if r == nil {
 		return nil
 	}
 	if r.path == "" {
-		return &refusal{step, r.text}
+		return &encodingError{step, r.text}
 	}
-	return &refusal{step + "." + strings.TrimPrefix(r.path, "."), r.text}
+	return &encodingError{step + "." + strings.TrimPrefix(r.path, "."), r.text}
 }
 
-func refuse(format string, args ...any) *refusal { return &refusal{text: fmt.Sprintf(format, args...)} }
+func refuse(format string, args ...any) *encodingError {
+	return &encodingError{text: fmt.Sprintf(format, args...)}
+}
 
 // Of returns the type, or why it cannot be encoded.
-func (ts *Types) Of(t types.Type) (*Type, *refusal) {
+func (ts *Types) Of(t types.Type) (*Type, *encodingError) {
 	t = types.Unalias(t)
 	if k, ok := ts.known.At(t).(*Type); ok {
 		return k, nil
 	}
 	k := &Type{Go: t, Pos: token.NoPos}
+	// Known before it is filled, so that a recursive type finds itself.
 	ts.known.Set(t, k)
 	if r := ts.fill(k); r != nil {
 		ts.known.Delete(t)
@@ -66,7 +75,7 @@ func (ts *Types) Of(t types.Type) (*Type, *refusal) {
 }
 
 // fill finds out how k is encoded.
-func (ts *Types) fill(k *Type) *refusal {
+func (ts *Types) fill(k *Type) *encodingError {
 	if n, ok := k.Go.(*types.Named); ok {
 		k.Pos = n.Obj().Pos()
 		if n.Obj().Pkg() == nil { // error, comparable
@@ -81,7 +90,8 @@ func (ts *Types) fill(k *Type) *refusal {
 	return ts.fillUnderlying(k)
 }
 
-func (ts *Types) fillNamed(k *Type, n *types.Named) (*refusal, bool) {
+// fillNamed handles the named types that are special or refused. Its second result is false if the underlying type decides.
+func (ts *Types) fillNamed(k *Type, n *types.Named) (*encodingError, bool) {
 	pkg, name := n.Obj().Pkg(), n.Obj().Name()
 	shown := ts.show(n)
 	if pkg.Path() == "time" && name == "Time" {
@@ -100,7 +110,7 @@ func (ts *Types) fillNamed(k *Type, n *types.Named) (*refusal, bool) {
 	return nil, false
 }
 
-func (ts *Types) fillUnderlying(k *Type) *refusal {
+func (ts *Types) fillUnderlying(k *Type) *encodingError {
 	shown := ts.show(k.Go)
 	switch u := k.Go.Underlying().(type) {
 	case *types.Basic:
@@ -129,7 +139,7 @@ func (ts *Types) fillUnderlying(k *Type) *refusal {
 		if what, fix := notAnElement(u.Key(), nil); what != "" {
 			return refuse("the key of %s %s: %s", shown, what, fix)
 		}
-		var r *refusal
+		var r *encodingError
 		if k.Key, r = ts.Of(u.Key()); r != nil {
 			return r.in("[key]")
 		}
@@ -160,6 +170,7 @@ func (ts *Types) fillUnderlying(k *Type) *refusal {
 	return refuse("%s cannot be encoded", shown)
 }
 
+// getter returns the name of the generated function GetX for a grain interface, as show has written it.
 func getter(shown string) string {
 	if i := strings.LastIndexByte(shown, '.'); i >= 0 {
 		return shown[:i+1] + "Get" + load.Upper(shown[i+1:])
@@ -167,7 +178,7 @@ func getter(shown string) string {
 	return "Get" + load.Upper(shown)
 }
 
-func fillBasic(k *Type, u *types.Basic, shown string) *refusal {
+func fillBasic(k *Type, u *types.Basic, shown string) *encodingError {
 	switch {
 	case u.Info()&types.IsBoolean != 0:
 		k.Class = Bool
@@ -191,13 +202,13 @@ func fillBasic(k *Type, u *types.Basic, shown string) *refusal {
 	return nil
 }
 
-func (ts *Types) elem(k *Type, t types.Type) *refusal {
-	var r *refusal
+func (ts *Types) elem(k *Type, t types.Type) *encodingError {
+	var r *encodingError
 	k.Elem, r = ts.Of(t)
 	return r
 }
 
-func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *refusal {
+func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *encodingError {
 	k.Class = Struct
 	if _, ok := k.Go.(*types.Named); !ok && u.NumFields() > 0 {
 		return refuse("a struct without a name has no place for its numbers in the lock file: declare a type for it")
@@ -270,7 +281,7 @@ func isProto(t types.Type) bool {
 }
 
 // Element returns the type of an element of a graph: pairs and entries are encoded by package flow.
-func (ts *Types) Element(t types.Type) (*Type, *refusal) {
+func (ts *Types) Element(t types.Type) (*Type, *encodingError) {
 	t = types.Unalias(t)
 	args, isEntry := load.Is(t, flowPath, "Entry")
 	class := Entry
@@ -297,7 +308,7 @@ func (ts *Types) Element(t types.Type) (*Type, *refusal) {
 	return k, nil
 }
 
-// notAnElement says why t cannot be (part of) an element of a set or a key of a map.
+// notAnElement says why t cannot be (part of) an element of a set or a key of a map, and the fix. Both are "" if it can.
 func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
 	t = types.Unalias(t)
 	if slices.ContainsFunc(seen, func(s types.Type) bool { return types.Identical(s, t) }) {
@@ -378,6 +389,7 @@ func reaches(from, to *Type, seen map[*Type]bool) bool {
 	return false
 }
 
+// parts returns the types that t is directly made of.
 func parts(t *Type) []*Type {
 	var all []*Type
 	if t.Key != nil {
@@ -407,6 +419,7 @@ func (ts *Types) name(t types.Type) string {
 	return ts.free(ts.mangle(t), types.TypeString(t, nil))
 }
 
+// free reserves a name for the thing that id identifies: base, or base with a number if something else has that.
 func (ts *Types) free(base, id string) string {
 	name := base
 	for i := 2; ts.names[name] != "" && ts.names[name] != id; i++ {
@@ -416,8 +429,8 @@ func (ts *Types) free(base, id string) string {
 	return name
 }
 
-// MethodName makes a name of a method that no other method of the package has, and that, behind args or method, is
-// neither a type's nor the stub's of one of those interfaces: that of Empty is emptyRef.
+// MethodName returns a name for the method m of i, which package emit puts behind "args" and "method". The results clash
+// with no other method, with no type, and with no stub of the interfaces in all. The stub of Empty is emptyRef, for example.
 func (ts *Types) MethodName(all []*Interface, i *Interface, m *Method) string {
 	for _, other := range all {
 		ts.free(load.Upper(other.Name)+"Ref", "stub "+other.Name)
@@ -432,6 +445,7 @@ func (ts *Types) MethodName(all []*Interface, i *Interface, m *Method) string {
 	return name
 }
 
+// mangle turns a type into an identifier, such as MapOfStringToOrder. The result may not be unique.
 func (ts *Types) mangle(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:

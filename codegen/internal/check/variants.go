@@ -9,6 +9,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file splits a model by build constraints. Generated code must not name a declaration in a build that lacks it, such
+// as an implementation in a file with //go:build !js. So grainc calls Variants after Model.Number, and generates one file
+// for each variant. With n different constraints there are up to 2ⁿ variants: each constraint holds or fails, and a variant
+// leaves out what is declared under those that fail.
+
 // maxConstraints bounds the different build constraints of what generated code names. Each doubles the number of files.
 const maxConstraints = 4
 
@@ -36,6 +41,7 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 		return nil, []load.Problem{{Pos: m.position(token.NoPos), Text: "what grainc generates code for is declared under more than four different build constraints: use fewer, or several packages"}}
 	}
 	var variants []Variant
+	// Bit n of failing says that all[n] does not hold.
 	for failing := range 1 << len(all) {
 		v := Variant{Model: m.without(func(c constraint.Expr) bool { return failing>>at(c)&1 == 1 })}
 		for n, c := range all {
@@ -51,7 +57,8 @@ func (m *Model) Variants() ([]Variant, []load.Problem) {
 	return variants, nil
 }
 
-// without returns the model without what is declared under a constraint that fails. It asks about each constraint.
+// without returns a copy of the model without what is declared under a constraint for which fails is true. It calls fails
+// for every constraint that it meets, so Variants also uses it to collect them.
 func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 	lacks := func(at ...token.Pos) (lacking bool) {
 		for _, pos := range at {
@@ -107,19 +114,20 @@ func (i *Impl) names() []token.Pos {
 	return at
 }
 
-// names is the same of a node. An index needs the type of its state, and not the implementation.
+// names returns where the declarations are that the generated code of a node names. An index needs the type of its state,
+// and not the implementation.
 func (n *Node) names() (at []token.Pos) {
 	if n.Index == nil {
 		return []token.Pos{n.Pos}
 	}
-	for t := range reach([]*Type{n.Index.Kept.Type, n.Elem}) {
+	for t := range reach([]*Type{n.Index.IndexedState.Type, n.Elem}) {
 		at = append(at, t.Pos)
 	}
 	slices.Sort(at)
-	return n.Index.Kept.History.names(at...)
+	return n.Index.IndexedState.History.names(at...)
 }
 
-// names adds the migrations to some positions.
+// names appends the positions of the migration functions to at.
 func (h History) names(at ...token.Pos) []token.Pos {
 	for _, step := range h.Steps {
 		if at = append(at, step.Func.Pos()); step.Back != nil {

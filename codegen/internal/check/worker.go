@@ -8,19 +8,23 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file handles //grain:worker, which makes an implementation a stateless worker. A call of such a grain runs on the
+// silo that makes it, in any of several activations of its key. checker.impl calls both functions.
+
 // maxWorkers is the largest number that //grain:worker may say.
 const maxWorkers = 1000
 
-// workers reads how many activations of a stateless worker may run at a time; 0: it is none.
+// workers reads how many activations of a key may run at a time on a silo. It returns 0 for an implementation that is no
+// worker.
 func (c *checker) workers(pos token.Pos) int {
-	one := c.notes.argument(pos, "worker")
+	one := c.directives.argument(pos, "worker")
 	if one == nil {
 		return 0
 	}
 	n, err := strconv.Atoi(one.arg)
 	if err != nil || n < 1 || n > maxWorkers {
 		c.report(one.pos, "//grain:worker %s: it says how many activations of a key may run at a time on a silo, from 1 to %d: //grain:worker 8", one.arg, maxWorkers)
-		return 1 // whatever else is wrong is said too
+		return 1 // still a worker, so that its other faults are reported too
 	}
 	return n
 }
@@ -36,9 +40,9 @@ func (c *checker) stateless(t *types.TypeName, m *Impl, of *types.Named) {
 	}
 	for _, f := range c.methods(of) {
 		switch full := c.show(of) + "." + f.Name(); {
-		case hasStream(f.Signature().Results()):
+		case returnsIterator(f.Signature().Results()):
 			c.report(t.Pos(), "method %s returns an iterator, and %s is a //grain:worker: an iterator is read by several calls, which would reach different activations: %s", full, m.Name, fix)
-		case c.notes.find(f.Pos(), "//grain:", "reminder") != nil, c.notes.find(f.Pos(), "//grain:", "durable") != nil:
+		case c.directives.find(f.Pos(), "//grain:", "reminder") != nil, c.directives.find(f.Pos(), "//grain:", "durable") != nil:
 			c.report(t.Pos(), "method %s is called by what the grain has stored, and %s is a //grain:worker, which stores nothing: %s", full, m.Name, fix)
 		}
 	}

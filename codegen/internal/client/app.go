@@ -1,5 +1,3 @@
-// Package client writes what clients of Silo.API are made from: TypeScript, and an OpenAPI document. Both describe the JSON
-// of package transcode. They are written from the model, because the schema table has no comments and no names of Go variables.
 package client
 
 import (
@@ -16,20 +14,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file has what the TypeScript and the OpenAPI document share. New copies the models, without what the patterns of
+// -serve leave out. names gives out unique names, since several packages go into one file. The functions at the end say how
+// a Go type appears in JSON.
+
 // App is what clients see of some packages.
 type App struct {
 	packages []*check.Model
-	docs     map[token.Pos]string
+	docs     map[token.Pos]string // doc comments, by the positions of their names
 }
 
-// New describes packages whose models have their numbers. Serve has patterns as silo.APIConfig.Serve; none stands for all.
+// New describes the packages of models, which must have their numbers. serve has patterns as in silo.APIConfig.Serve.
+// Without patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
 	a, f := &App{docs: comments(program)}, filter{serve, make([]bool, len(serve))}
 	for _, m := range models {
 		for _, i := range m.Impls {
 			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
 			named := slices.ContainsFunc(models, func(m *check.Model) bool { return m.Package.Types == of })
-			if !named && f.serves(i.Hosted, "*") {
+			if !named && f.serves(i.ClusterKind, "*") {
 				return nil, fmt.Errorf("%s implements an interface of %s: name that package too", m.Package.Path, of.Path())
 			}
 		}
@@ -41,13 +44,13 @@ func New(program *load.Program, models []*check.Model, serve []string) (*App, er
 	return a, nil
 }
 
-// filter leaves out what an API does not serve.
+// filter leaves out what an API does not serve. used says which patterns have matched, so that New can refuse the others.
 type filter struct {
 	patterns []string
 	used     []bool
 }
 
-// serves says whether a pattern names a kind, or one of some methods of it. "*" stands for any method.
+// serves says whether a pattern matches the whole kind, or names one of these methods of it. The method "*" stands for any.
 func (f filter) serves(kind string, methods ...string) bool {
 	served := len(f.patterns) == 0
 	for n, pattern := range f.patterns {
@@ -60,6 +63,7 @@ func (f filter) serves(kind string, methods ...string) bool {
 	return served
 }
 
+// apply returns a copy of the model with only what is served. Reminder methods are never served.
 func (f filter) apply(m check.Model) *check.Model {
 	var interfaces []*check.Interface
 	for _, i := range m.Interfaces {
@@ -70,12 +74,12 @@ func (f filter) apply(m check.Model) *check.Model {
 		}
 	}
 	m.Interfaces = interfaces
-	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.Called) })
-	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.Called) })
-	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.Called, "*") })
-	m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return f.serves(r.Called, "*") })
-	m.FileStores = keep(m.FileStores, func(s *check.FileStore) bool { return f.serves(s.Called) || f.serves("files:"+s.Called) })
-	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.Called, "*") })
+	m.Variables = keep(m.Variables, func(v *check.Variable) bool { return f.serves(v.DeclaredName) })
+	m.Nodes = keep(m.Nodes, func(n *check.Node) bool { return f.serves(n.DeclaredName) })
+	m.Streams = keep(m.Streams, func(s *check.Stream) bool { return f.serves(s.DeclaredName, "*") })
+	m.Rooms = keep(m.Rooms, func(r *check.Room) bool { return f.serves(r.DeclaredName, "*") })
+	m.FileStores = keep(m.FileStores, func(s *check.FileStore) bool { return f.serves(s.DeclaredName) || f.serves("files:"+s.DeclaredName) })
+	m.Sagas = keep(m.Sagas, func(s *check.Saga) bool { return f.serves("saga:"+s.DeclaredName, "*") })
 	// A struct and the pointer to it are one error.
 	m.Errors = slices.CompactFunc(slices.Clone(m.Errors), func(a, b *check.ErrorDef) bool { return a.JSON == b.JSON })
 	return &m
@@ -104,12 +108,13 @@ func (taken names) claim(candidates ...string) string {
 
 var notInName = regexp.MustCompile(`[^\pL\p{Nd}_]`)
 
-// claimIn is claim for a declaration of a package, whose name helps out.
+// claimIn is claim for a declaration of a package. If its name is taken, the package's name goes before it: ShopUser.
 func (taken names) claimIn(pkg, name string) string {
 	return taken.claim(load.Upper(name), load.Upper(notInName.ReplaceAllString(pkg, ""))+load.Upper(name))
 }
 
-// declared returns the Go type of what clients declare under a name: a struct, or a type that contains itself.
+// declared says whether t gets a declaration of its own in the output, as a struct or a recursive type does. It also returns
+// its Go type.
 func declared(t *check.Type) (*types.Named, bool) {
 	n, isNamed := t.Go.(*types.Named)
 	return n, isNamed && !isObserverRef(t) && (t.Class == check.Struct || t.Recursive)
@@ -124,7 +129,8 @@ func (taken names) claimType(t *check.Type) string {
 	return taken.claimIn(n.Obj().Pkg().Name(), n.Obj().Name())
 }
 
-// identity is equal for the types of several packages that are the same in JSON. Each lock file has its own names for a struct.
+// identity returns a key under which the models of several packages share one declaration of a type. It includes the fields'
+// names in JSON, because each package's lock file may have other names for the same struct.
 func identity(t *check.Type) string {
 	id, seen := []string{types.TypeString(t.Go, nil)}, map[*check.Type]bool{nil: true}
 	for queue := []*check.Type{t}; len(queue) > 0; queue = queue[1:] {

@@ -19,7 +19,7 @@ func comments(program *load.Program) map[token.Pos]string {
 			}
 		}
 	}
-	var above *ast.CommentGroup // a declaration of one thing
+	var above *ast.CommentGroup // the comment of the enclosing declaration, if that declares only one thing
 	visit := func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:

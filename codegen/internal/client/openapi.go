@@ -16,6 +16,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file makes the OpenAPI document. App.OpenAPI starts from the fixed components in components.json, and adds the routes
+// of each package. Each grain interface, variable, view, stream, saga and store of files is a resource, with a tag and a
+// path prefix. Its requests are values of type operation, which resource.route turns into JSON. openapi_types.go makes the
+// schemas. The routes are listed here by hand, so they must follow those of Silo.API.
+
 // components are those of every document.
 //
 //go:embed components.json
@@ -23,7 +28,7 @@ var components []byte
 
 type object = map[string]any
 
-// document is an OpenAPI document that is being written.
+// document is an OpenAPI document that is being written. Its exported fields are the JSON.
 type document struct {
 	OpenAPI    string            `json:"openapi"`
 	Info       object            `json:"info"`
@@ -93,17 +98,17 @@ func (d *document) add(m *check.Model) {
 		}
 	}
 	for _, v := range m.Variables {
-		r := d.resource(m.Prefix, v.Name, docs[v.Pos], "/variables/"+url.PathEscape(v.Called))
+		r := d.resource(m.Prefix, v.Name, docs[v.Pos], "/variables/"+url.PathEscape(v.DeclaredName))
 		r.variable(v)
 		r.variableQuery(v)
 	}
 	for _, n := range m.Nodes {
-		r := d.resource(m.Prefix, n.Name, docs[n.Pos], "/views/"+url.PathEscape(n.Called))
+		r := d.resource(m.Prefix, n.Name, docs[n.Pos], "/views/"+url.PathEscape(n.DeclaredName))
 		r.view(n)
 		r.viewQuery(n)
 	}
 	for _, s := range m.Streams {
-		r := d.resource(m.Prefix, s.Name, docs[s.Pos], "/streams/"+url.PathEscape(s.Called)).keyed(s.Key)
+		r := d.resource(m.Prefix, s.Name, docs[s.Pos], "/streams/"+url.PathEscape(s.DeclaredName)).keyed(s.Key)
 		r.post("", "Publish", operation{body: d.schema(s.Elem)})
 		r.get("", "Events", operation{
 			params: []object{query("after", typed("string"), `A position, "start" or "now". The default is "now".`)},
@@ -111,13 +116,14 @@ func (d *document) add(m *check.Model) {
 		})
 	}
 	for _, s := range m.Sagas {
-		d.resource(m.Prefix, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.Called)).with("id", "The id of the run.").orInQuery().saga(s, m.Signals)
+		d.resource(m.Prefix, s.Name, docs[s.Pos], "/sagas/"+url.PathEscape(s.DeclaredName)).with("id", "The id of the run.").orInQuery().saga(s, m.Signals)
 	}
 	for _, f := range m.FileStores {
 		d.fileStore(m.Prefix, f)
 	}
 }
 
+// call returns the operation that calls a method of a grain.
 func (d *document) call(m *check.Method) operation {
 	o := operation{doc: d.app.docs[m.Pos], later: m.OneWay || m.Durable}
 	if len(m.Params) > 0 {
@@ -138,7 +144,8 @@ func (d *document) call(m *check.Method) operation {
 	return o
 }
 
-// resource is a kind, with the beginning of its paths.
+// resource is a kind, with the beginning of its paths and the parameters in that. Its methods with and keyed return changed
+// copies.
 type resource struct {
 	*document
 	tag, path string
@@ -165,13 +172,14 @@ func (r resource) keyed(key types.Type) resource {
 	return r.with("key", "Keys are "+emit.KeyText(key)+".").orInQuery()
 }
 
-// orInQuery adds the parameter that stands for the one in the path, if that is "-".
+// orInQuery adds the query parameter that gives the key if the path has "-" in its position.
 func (r resource) orInQuery() resource {
 	r.params = append(r.params, component("parameters", "Key"))
 	return r
 }
 
-// watchable is said in words. With a second type of content, generated clients would ask for events in every read.
+// watchable tells of server-sent events in a description only. With a second content type, generated clients would ask for
+// events in every read.
 const watchable = "With `Accept: text/event-stream` the value and its changes come as server-sent events."
 
 func (r resource) variable(v *check.Variable) {
@@ -219,11 +227,12 @@ func (r resource) saga(s *check.Saga, signals []*check.Signal) {
 		r.post("/"+verb, load.Upper(verb), operation{})
 	}
 	for _, signal := range signals {
-		r.post("/signals/"+url.PathEscape(signal.Called), "Signal"+load.Upper(signal.Name), operation{doc: r.app.docs[signal.Pos], body: r.schema(signal.Value)})
+		r.post("/signals/"+url.PathEscape(signal.DeclaredName), "Signal"+load.Upper(signal.Name), operation{doc: r.app.docs[signal.Pos], body: r.schema(signal.Value)})
 	}
 }
 
-// operation is one request. Its schemas may be nil.
+// operation describes one route. body, result and events are the schemas of the request, of the response and of its
+// server-sent events. Each may be nil.
 type operation struct {
 	doc                  string
 	params               []object
@@ -254,6 +263,8 @@ func (r resource) session() []object {
 	}}
 }
 
+// route adds an operation to the document, under the resource's path with path behind it. The status of success follows from
+// what o returns.
 func (r resource) route(verb, path, name string, o operation) {
 	status, response := "200", object{"description": "OK"}
 	switch {

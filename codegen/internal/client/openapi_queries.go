@@ -6,7 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
 )
 
-// This file describes the routes of queries. It has only their POST, whose body generated clients can give a type.
+// This file describes the routes /queries/NAME, which filter, order and page the rows of a set, a map or a view.
+// document.add calls it for each variable and view. It describes only their POST, because generated clients can give its
+// body a type.
 
 func (r resource) variableQuery(v *check.Variable) {
 	l := writable(v)
@@ -16,13 +18,13 @@ func (r resource) variableQuery(v *check.Variable) {
 	switch v.Class() { // not that of l: a query cannot read a variable.Of
 	case "Set", "RWSet", "GSet", "Map":
 		rows, _ := r.latticeSchemas(l)
-		r.path = "/queries/" + url.PathEscape(v.Called)
+		r.path = "/queries/" + url.PathEscape(v.DeclaredName)
 		r.keyed(v.Key).queryOf(rows)
 	}
 }
 
 func (r resource) viewQuery(n *check.Node) {
-	r.path = "/queries/" + url.PathEscape(n.Called)
+	r.path = "/queries/" + url.PathEscape(n.DeclaredName)
 	rows := array(r.schema(n.Elem))
 	if n.Elem.Class != check.Entry {
 		r.queryOf(rows)

@@ -6,6 +6,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file makes the JSON Schemas of the OpenAPI document, for Go types and for the values and changes of variables. They
+// must describe the JSON of package transcode. A declared type becomes a component, to which other schemas refer.
+// typescript_types.go and typescript_lattices.go do the same for TypeScript.
+
 // schema returns a new JSON Schema of a type.
 func (d *document) schema(t *check.Type) object {
 	if _, ok := declared(t); ok {
@@ -24,6 +28,7 @@ func (d *document) declare(t *check.Type) string {
 	return d.declared[id]
 }
 
+// unfolded returns the schema of t itself, even if t is a declared type.
 func (d *document) unfolded(t *check.Type) object {
 	switch t.Class {
 	case check.Bool:
@@ -65,7 +70,7 @@ func (d *document) unfolded(t *check.Type) object {
 	return d.members(t)
 }
 
-// members requires all members, because answers have them all.
+// members returns the schema of an object. It requires all members, because responses have them all.
 func (d *document) members(t *check.Type) object {
 	properties, required := object{}, []string(nil)
 	for _, f := range members(t) {
@@ -90,7 +95,8 @@ func integer(t *check.Type) object {
 	}
 }
 
-// variableSchemas returns the schema of a variable's value, and the members of a write. These are nil if only grains change it.
+// variableSchemas returns the schema of a variable's value, and the members of a write. change is nil if clients cannot
+// write the variable.
 func (d *document) variableSchemas(v *check.Variable) (value, change object) {
 	if l := writable(v); l != nil {
 		return d.latticeSchemas(l)
@@ -98,6 +104,8 @@ func (d *document) variableSchemas(v *check.Variable) (value, change object) {
 	return object{}, nil
 }
 
+// latticeSchemas is variableSchemas for a writable lattice, or for a dot store, which is what an ORMap holds. A struct of
+// lattices has a member for each field.
 func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 	first := func() object { return d.schema(l.Args[0].(*check.Type)) }
 	signed, unsigned := component("schemas", "Int64"), component("schemas", "Uint64")
@@ -134,13 +142,14 @@ func (d *document) latticeSchemas(l *check.Lattice) (value, change object) {
 		return typed("boolean"), object{"set": typed("boolean")}
 	}
 	values, changes, names := object{}, object{}, []string(nil)
-	for _, f := range shownParts(l.Struct) {
+	for _, f := range jsonFields(l.Struct) {
 		value, change = d.latticeSchemas(f.Lattice)
 		values[f.JSON], changes[f.JSON], names = value, record(change), append(names, f.JSON)
 	}
 	return record(values, names...), changes
 }
 
+// splices returns the schema of the edits of a text or a list. unit is what their positions count.
 func splices(insert object, unit string) object {
 	at, remove := position("How many "+unit+" come before it. The default is all."), position("How many "+unit+" it removes.")
 	return described(array(record(object{"at": at, "remove": remove, "insert": insert})), "They are made one after another.")

@@ -13,6 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file makes the TypeScript module. For each package, App.TypeScript prints the interfaces of grains and observers, a
+// constant for each variable, view, stream, room, store of files and saga, and the errors. Each constant is a call of the
+// runtime, which is imported as $, with codecs as its arguments. typescript_types.go gives the types and codecs, and
+// declares a struct when it is first used.
+
 // pure lets bundlers drop a declaration that a page does not use.
 const pure = "/* @__PURE__ */ "
 
@@ -20,8 +25,8 @@ const pure = "/* @__PURE__ */ "
 var keywords = strings.Fields(`arguments await catch class debugger delete do enum eval export extends false finally function implements in
 	instanceof let new null private protected public static super this throw true try typeof void while with yield`)
 
-// script is a TypeScript file that is being written.
-type script struct {
+// tsFile is a TypeScript file that is being written.
+type tsFile struct {
 	*App
 	taken      names
 	interfaces map[types.Type]string // the names of grain and observer interfaces
@@ -32,7 +37,7 @@ type script struct {
 
 // TypeScript returns a module with the types and references of the packages, for the runtime @martinelli/client.
 func (a *App) TypeScript() []byte {
-	s := &script{App: a, taken: names{}, interfaces: map[types.Type]string{}, declared: map[string]string{}}
+	s := &tsFile{App: a, taken: names{}, interfaces: map[types.Type]string{}, declared: map[string]string{}}
 	for _, global := range []string{"AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array"} {
 		s.taken[global] = true
 	}
@@ -49,7 +54,8 @@ func (a *App) TypeScript() []byte {
 	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String())
 }
 
-func (s *script) calls(m *check.Model) {
+// calls declares the grain interfaces and the observer interfaces of a package.
+func (s *tsFile) calls(m *check.Model) {
 	for _, i := range m.Interfaces {
 		name, key, methods := s.interfaces[i.Type], keyForm(i.Key), s.methods(i)
 		fmt.Fprintf(&s.references, "export const %s: $.Grain<%s, %[1]s> = %[3]s$.grain(%s, %s, %s);\n", name, key.typ, pure, quote(i.Kind), key.codec, methods)
@@ -60,8 +66,9 @@ func (s *script) calls(m *check.Model) {
 	}
 }
 
-// methods declares an interface, and returns the function that describes its methods.
-func (s *script) methods(i *check.Interface) string {
+// methods declares an interface. It returns the source of a function that gives the runtime the names and codecs of its
+// methods.
+func (s *tsFile) methods(i *check.Interface) string {
 	var signatures, table strings.Builder
 	taken := names{"then": true} // await would call it
 	for _, m := range i.Methods {
@@ -95,8 +102,8 @@ func (s *script) methods(i *check.Interface) string {
 	return "() => ({\n" + table.String() + "})"
 }
 
-// data declares variables, views, streams and sagas.
-func (s *script) data(m *check.Model) {
+// data declares variables, views, streams, rooms, stores of files and sagas.
+func (s *tsFile) data(m *check.Model) {
 	export := func(pos token.Pos, name string, key types.Type, value string) {
 		if key != nil {
 			value = call("by", keyForm(key).codec, value)
@@ -110,32 +117,32 @@ func (s *script) data(m *check.Model) {
 		export(n.Pos, n.Name, nil, s.view(n))
 	}
 	for _, e := range m.Streams {
-		export(e.Pos, e.Name, e.Key, call("stream", quote(e.Called), s.form(e.Elem).codec))
+		export(e.Pos, e.Name, e.Key, call("stream", quote(e.DeclaredName), s.form(e.Elem).codec))
 	}
 	for _, r := range m.Rooms {
-		export(r.Pos, r.Name, r.Key, call("presence", quote(r.Called), s.form(r.Value).codec))
+		export(r.Pos, r.Name, r.Key, call("presence", quote(r.DeclaredName), s.form(r.Value).codec))
 	}
 	for _, f := range m.FileStores {
-		export(f.Pos, f.Name, f.Key, call("file", quote(f.Called)))
+		export(f.Pos, f.Name, f.Key, call("file", quote(f.DeclaredName)))
 	}
 	for _, saga := range m.Sagas {
 		var signals []string
 		for _, signal := range m.Signals {
-			signals = append(signals, property(signal.Called)+": "+s.form(signal.Value).codec)
+			signals = append(signals, property(signal.DeclaredName)+": "+s.form(signal.Value).codec)
 		}
-		export(saga.Pos, saga.Name, nil, call("saga", quote(saga.Called), s.form(saga.Data).codec, braced(signals, ", ")))
+		export(saga.Pos, saga.Name, nil, call("saga", quote(saga.DeclaredName), s.form(saga.Data).codec, braced(signals, ", ")))
 	}
 }
 
-// makers are the runtime's functions for the variables without parts.
-var makers = map[string]string{
+// runtimeFuncs names the runtime's function for each class of variable that is not composed of other lattices.
+var runtimeFuncs = map[string]string{
 	"Set": "set", "RWSet": "set", "GSet": "growingSet", "Map": "mapVariable", "Register": "register", "MVRegister": "multiRegister",
 	"Counter": "counter", "GCounter": "counter", "BoundedCounter": "boundedCounter", "EWFlag": "flag", "DWFlag": "flag",
 	"Text": "text", "List": "list", "MovableList": "movableList",
 }
 
-func (s *script) variable(v *check.Variable) string {
-	maker, args := makers[v.Class()], []string{quote(v.Called)}
+func (s *tsFile) variable(v *check.Variable) string {
+	maker, args := runtimeFuncs[v.Class()], []string{quote(v.DeclaredName)}
 	switch {
 	case writable(v) == nil:
 		return call("readOnly", args[0], "$.json")
@@ -151,11 +158,13 @@ func (s *script) variable(v *check.Variable) string {
 	return call(maker, args...)
 }
 
-func (s *script) view(n *check.Node) string {
+// view returns the expression for a view. One whose elements have keys can also be read by key, with group. A paged one is
+// read only by key.
+func (s *tsFile) view(n *check.Node) string {
 	byGroup := func(maker string) string {
-		return call("by", s.form(n.Elem.Key).codec, call(maker, quote(n.Called), s.form(n.Elem.Elem).codec))
+		return call("by", s.form(n.Elem.Key).codec, call(maker, quote(n.DeclaredName), s.form(n.Elem.Elem).codec))
 	}
-	switch whole := call("view", quote(n.Called), s.form(n.Elem).codec); {
+	switch whole := call("view", quote(n.DeclaredName), s.form(n.Elem).codec); {
 	case n.Paged:
 		return byGroup("query")
 	case n.Elem.Class == check.Entry:
@@ -165,8 +174,8 @@ func (s *script) view(n *check.Node) string {
 	}
 }
 
-// errors declares errors. That of a struct has the name of its type.
-func (s *script) errors(m *check.Model) {
+// errors declares errors. The constant for an error struct has the name of its type.
+func (s *tsFile) errors(m *check.Model) {
 	for _, e := range m.Errors {
 		var name, value string
 		if t := errorStruct(e); t != nil {
@@ -179,7 +188,7 @@ func (s *script) errors(m *check.Model) {
 	}
 }
 
-func (s *script) comment(indent string, pos token.Pos) string {
+func (s *tsFile) comment(indent string, pos token.Pos) string {
 	switch text := strings.ReplaceAll(s.docs[pos], "*/", `*\/`); {
 	case text == "":
 		return ""
@@ -190,6 +199,7 @@ func (s *script) comment(indent string, pos token.Pos) string {
 	}
 }
 
+// call returns a call of a function of the runtime.
 func call(function string, args ...string) string {
 	return "$." + function + "(" + strings.Join(args, ", ") + ")"
 }

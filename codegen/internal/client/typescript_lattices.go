@@ -2,8 +2,11 @@ package client
 
 import "github.com/martinelli-go/martinelli/codegen/internal/check"
 
-// latticeCodecs returns the codecs of a writable lattice's value, and of its writes. TypeScript infers their types.
-func (s *script) latticeCodecs(l *check.Lattice, indent string) (value, change string) {
+// latticeCodecs returns two TypeScript expressions for a writable lattice: the codec of its value, and the codec of a write.
+// TypeScript infers their types. tsFile.variable calls it for composed variables, such as an ORMap or a struct of lattices,
+// and it calls itself for their parts. A write is an object with some of the listed members, such as add and remove. indent
+// is for the lines of nested structs. document.latticeSchemas describes the same JSON for OpenAPI.
+func (s *tsFile) latticeCodecs(l *check.Lattice, indent string) (value, change string) {
 	arg := func(i int) string { return s.form(l.Args[i].(*check.Type)).codec }
 	firsts := func() string { return call("array", arg(0)) }
 	entries := func(of string) string { return call("entries", arg(0), of) }
@@ -38,7 +41,7 @@ func (s *script) latticeCodecs(l *check.Lattice, indent string) (value, change s
 	case "EWFlag", "DWFlag", "FlagStore":
 		return "$.boolean", someOf("set: $.boolean")
 	}
-	for _, f := range shownParts(l.Struct) {
+	for _, f := range jsonFields(l.Struct) {
 		name := indent + "  " + property(f.JSON) + ": "
 		part, write := s.latticeCodecs(f.Lattice, indent+"  ")
 		value, change = value+name+part+",\n", change+name+write+",\n"

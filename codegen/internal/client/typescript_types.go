@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
+// This file maps Go types to TypeScript. For each it gives a form: the TypeScript type, and an expression for the runtime's
+// codec that converts it from and to JSON. typescript.go calls tsFile.form. A struct or a recursive type X is declared on
+// first use, with its codec in the constant $X. All other types are written out where they are used.
+
 // form is a Go type in TypeScript: its type there, and the expression for its codec.
 type form struct{ typ, codec string }
 
@@ -22,7 +26,8 @@ var basicForms = map[check.Class]form{
 	check.Error: {"$.ErrorValue | null", "$.errorValue"},
 }
 
-func (s *script) form(t *check.Type) form {
+// form returns the form of t, and declares t first if it needs a declaration.
+func (s *tsFile) form(t *check.Type) form {
 	if _, ok := declared(t); !ok {
 		return s.unfolded(t)
 	}
@@ -34,7 +39,7 @@ func (s *script) form(t *check.Type) form {
 	return form{s.declared[id], "$" + s.declared[id]}
 }
 
-func (s *script) declare(name string, t *check.Type) {
+func (s *tsFile) declare(name string, t *check.Type) {
 	var typ, codec string
 	if t.Class == check.Struct {
 		for _, field := range members(t) {
@@ -50,7 +55,8 @@ func (s *script) declare(name string, t *check.Type) {
 	fmt.Fprintf(&s.types, "\n%sexport %s\nconst $%s: $.Codec<%[3]s> = %s%s;\n", s.comment("", t.Pos), typ, name, pure, codec)
 }
 
-func (s *script) unfolded(t *check.Type) form {
+// unfolded returns the form of t written out, without a declaration of its own.
+func (s *tsFile) unfolded(t *check.Type) form {
 	switch t.Class {
 	case check.Int, check.Uint:
 		if kind := t.Go.Underlying().(*types.Basic).Kind(); kind == types.Int64 || kind == types.Uint64 {
@@ -87,7 +93,7 @@ func (s *script) unfolded(t *check.Type) form {
 	return basicForms[t.Class]
 }
 
-func (s *script) mapForm(t *check.Type) form {
+func (s *tsFile) mapForm(t *check.Type) form {
 	key, value := s.form(t.Key), s.form(t.Elem)
 	switch typ := "Map<" + key.typ + ", " + value.typ + ">"; {
 	case isInteger(t.Key):
@@ -100,7 +106,9 @@ func (s *script) mapForm(t *check.Type) form {
 	return form{"Record<string, " + value.typ + ">", call("record", value.codec)}
 }
 
-func (s *script) objectForm(t *check.Type) form {
+// objectForm returns the form of an observer reference, or of an object without a declaration: an entry, a pair or an empty
+// struct.
+func (s *tsFile) objectForm(t *check.Type) form {
 	if isObserverRef(t) {
 		name := "never"
 		if o := t.Observer(); o != nil {

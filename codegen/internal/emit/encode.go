@@ -9,6 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
 )
 
+// This file prints the functions that encode, decode and copy the application's types, in the wire format of protobuf. Other
+// files call need for a type, and File later calls encoders, which empties that queue. A type T gets appendT and readT,
+// which work on the fields of a message and call each other for nested types, and cloneT if it is mutable. encodeT and
+// decodeT wrap the first two for codecs. A nested message is appended behind one spare byte, and wire.Sealed then fills in
+// its length. Functions of recursive types count their depth, which package wire limits.
+
 // need notes that t needs the functions appendT, readT and, if it is mutable, cloneT.
 func (e *emitter) need(t *check.Type) {
 	if e.functions[t] {
@@ -18,7 +24,7 @@ func (e *emitter) need(t *check.Type) {
 	e.queue = append(e.queue, t)
 }
 
-// needEncode notes that t needs encodeT, needDecode that it needs decodeT.
+// needEncode notes that t needs encodeT, and returns that name. needDecode does the same for decodeT.
 func (e *emitter) needEncode(t *check.Type) string {
 	e.need(t)
 	e.encodes[t] = true
@@ -31,7 +37,7 @@ func (e *emitter) needDecode(t *check.Type) string {
 	return "decode" + t.Name
 }
 
-// encoders writes the functions of all types that need them.
+// encoders writes the functions of all queued types, which may queue more, and valueErrorTable if any of them needs it.
 func (e *emitter) encoders() {
 	for len(e.queue) > 0 || e.valueErrors {
 		if len(e.queue) == 0 {
@@ -55,7 +61,8 @@ func (e *emitter) encoders() {
 	}
 }
 
-// structFunctions writes the functions of a struct. With codec it returns an expression for its codec.
+// structFunctions writes the functions of a struct, whose Go type is typ. codec says that t holds the arguments of a method.
+// It then also writes encodeT and decodeT, and returns an expression for the codec.
 func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string {
 	e.p("func append%s(b []byte, v *%s%s) []byte {", e.declareFuncs(t), typ, e.enter(t))
 	e.nest(t)
@@ -83,7 +90,7 @@ func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string 
 	if !codec {
 		return ""
 	}
-	e.whole(t, typ, true, true)
+	e.entryPoints(t, typ, true, true)
 	clone := ""
 	if t.Mutable {
 		clone = ", Clone: clone" + t.Name // arguments are not recursive
@@ -91,17 +98,17 @@ func (e *emitter) structFunctions(t *check.Type, typ string, codec bool) string 
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), typ, t.Name, t.Name, clone)
 }
 
-// wholes writes the functions that encode and decode values for codecs and maps.
-func (e *emitter) wholes() {
+// allEntryPoints writes the functions that encode and decode values for codecs and maps.
+func (e *emitter) allEntryPoints() {
 	for _, t := range e.m.Types.All {
 		if e.encodes[t] || e.decodes[t] {
-			e.whole(t, e.typ(t.Go), e.encodes[t], e.decodes[t])
+			e.entryPoints(t, e.typ(t.Go), e.encodes[t], e.decodes[t])
 		}
 	}
 }
 
-// whole writes encodeT and decodeT.
-func (e *emitter) whole(t *check.Type, typ string, encode, decode bool) {
+// entryPoints writes encodeT and decodeT.
+func (e *emitter) entryPoints(t *check.Type, typ string, encode, decode bool) {
 	if encode {
 		v := "v"
 		if t.Class == check.Struct {
@@ -134,8 +141,8 @@ func (e *emitter) declareFuncs(t *check.Type) string {
 	return t.Name
 }
 
-// goName is a field's name in Go: structs of arguments have generated names, and their fields' names are
-// the parameters', for errors to show.
+// goName returns a field's name in Go. In a struct of arguments that is A1, A2 and so on: there, f.Name is the parameter's
+// name, which errors show.
 func goName(t *check.Type, f *check.Field, args bool) string {
 	if !args {
 		return f.Name
@@ -143,27 +150,28 @@ func goName(t *check.Type, f *check.Field, args bool) string {
 	return fmt.Sprintf("A%d", f.Number)
 }
 
-// part is a field of a message, as the decoder needs it.
-type part struct {
+// messageField is a field of a message, as the decoder needs it. target is the Go expression that it is read into, and path
+// is its name in errors.
+type messageField struct {
 	number uint32
 	target string
 	path   string
 	typ    *check.Type
 }
 
-func fieldsOf(t *check.Type, args bool) []part {
-	var all []part
+func fieldsOf(t *check.Type, args bool) []messageField {
+	var all []messageField
 	for _, f := range t.Fields {
 		path := f.Name
 		if !args {
 			path = t.Name + "." + f.Name
 		}
-		all = append(all, part{f.Number, "v." + goName(t, f, args), path, f.Type})
+		all = append(all, messageField{f.Number, "v." + goName(t, f, args), path, f.Type})
 	}
 	return all
 }
 
-// valueFunctions writes the functions of a type that is no struct: field 1 of a message.
+// valueFunctions writes the functions of a type that is no struct. Its value is field 1 of a message.
 func (e *emitter) valueFunctions(t *check.Type) {
 	typ := e.typ(t.Go)
 	e.p("func append%s(b []byte, v %s%s) []byte {", e.declareFuncs(t), typ, e.enter(t))
@@ -171,7 +179,7 @@ func (e *emitter) valueFunctions(t *check.Type) {
 	e.appendField(1, "v", t)
 	e.p("return b\n}\n")
 	e.inside = nil
-	e.readFunction(t, typ, []part{{1, "*v", t.Name, t}})
+	e.readFunction(t, typ, []messageField{{1, "*v", t.Name, t}})
 	if t.Mutable {
 		e.p("func clone%s(v %s%s) %s {", t.Name, typ, e.enter(t), typ)
 		e.nest(t)
@@ -197,7 +205,7 @@ func (e *emitter) protoFunctions(t *check.Type) {
 	e.p("func append%s(b []byte, v %s) []byte {", name, typ)
 	e.appendField(1, "v", t)
 	e.p("return b\n}\n")
-	e.readFunction(t, typ, []part{{1, "*v", name, t}})
+	e.readFunction(t, typ, []messageField{{1, "*v", name, t}})
 	e.p("func clone%s(v %s) %s {\nif v == nil {\nreturn nil\n}\nreturn %s.CloneOf(v)\n}\n", name, typ, typ, proto)
 }
 
@@ -223,8 +231,8 @@ func wireType(t *check.Type) uint64 {
 
 func tag(number uint32, typ uint64) uint64 { return uint64(number)<<3 | typ }
 
-// head writes the bytes of a tag, as arguments of append.
-func head(number uint32, typ uint64) string {
+// tagBytes writes the bytes of a tag, as arguments of append.
+func tagBytes(number uint32, typ uint64) string {
 	var all []string
 	for _, c := range binary.AppendUvarint(nil, tag(number, typ)) {
 		all = append(all, fmt.Sprintf("%#02x", c))
@@ -232,12 +240,13 @@ func head(number uint32, typ uint64) string {
 	return strings.Join(all, ", ")
 }
 
-// appendField writes the statements that append a field.
+// appendField writes the statements that append v, an expression of type t, as the field number. Zero values are mostly left
+// out.
 func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 	w := e.wire()
-	h := head(number, wireType(t))
+	h := tagBytes(number, wireType(t))
 	size := len(strings.Split(h, ","))
-	// message writes the element el, whose length is known when it is written.
+	// message appends v, of type el, as a nested message, and fills in its length afterwards.
 	message := func(el *check.Type, v string) {
 		e.p("b = %s.Sealed(%s, len(b)+%d)", w, e.appended(el, "append(b, "+h+", 0)", v), size+1)
 	}
@@ -278,7 +287,7 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 		}
 		switch {
 		case t.Elem.Class.Number():
-			pack := fmt.Sprintf("b = %s.Sealed(%s.Pack%ss(append(b, %s, 0), %s), len(b)+%d)", w, w, verb(t.Elem), h, slice, size+1)
+			pack := fmt.Sprintf("b = %s.Sealed(%s.Pack%ss(append(b, %s, 0), %s), len(b)+%d)", w, w, scalarName(t.Elem), h, slice, size+1)
 			if t.Class == check.Slice || t.Len == 0 {
 				pack = fmt.Sprintf("if len(%s) > 0 {\n%s\n}", v, pack)
 			}
@@ -295,12 +304,12 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 	}
 }
 
-// ready says whether a value of t that stands alone is encoded by package wire.
-func ready(t *check.Type) bool { return t.Class.Scalar() || t.Class == check.Ref }
+// hasWireCodec says whether a value of t that stands alone is encoded by package wire.
+func hasWireCodec(t *check.Type) bool { return t.Class.Scalar() || t.Class == check.Ref }
 
 // appended returns an expression that appends v, a variable of type t, to b.
 func (e *emitter) appended(t *check.Type, b, v string) string {
-	if ready(t) {
+	if hasWireCodec(t) {
 		return e.put(t) + "(" + b + ", " + v + ")"
 	}
 	e.need(t)
@@ -314,8 +323,8 @@ func (e *emitter) appended(t *check.Type, b, v string) string {
 	return "append" + t.Name + "(" + b + ", " + v + e.deeper(t) + ")"
 }
 
-// enter begins a function that encodes or copies a value of t. Those of recursive types count how deep they are:
-// enter returns their parameter for that, and nest writes the statement that checks it.
+// enter begins a function that encodes or copies a value of t. For a recursive type it returns the parameter that counts the
+// depth, and else "". nest writes the statement that checks that parameter.
 func (e *emitter) enter(t *check.Type) string {
 	if !t.Recursive {
 		return ""
@@ -330,7 +339,7 @@ func (e *emitter) nest(t *check.Type) {
 	}
 }
 
-// deeper writes the last argument of a function of t that enter has begun.
+// deeper returns the depth argument for a call of appendT or cloneT; "" if t is not recursive.
 func (e *emitter) deeper(t *check.Type) string {
 	switch {
 	case !t.Recursive:
@@ -350,7 +359,7 @@ func (e *emitter) put(t *check.Type) string {
 		if t.Class == check.Time {
 			return e.wire() + ".PutTime"
 		}
-		return fmt.Sprintf("%s.Put%s[%s]", e.wire(), verb(t), e.typ(t.Go))
+		return fmt.Sprintf("%s.Put%s[%s]", e.wire(), scalarName(t), e.typ(t.Go))
 	}
 	e.need(t)
 	switch {
@@ -362,7 +371,7 @@ func (e *emitter) put(t *check.Type) string {
 	return "append" + t.Name
 }
 
-// take returns the function that decodes a value of t that stands alone, within the function of in.
+// take returns the function that decodes a value of t that stands alone. in is the type whose readT is being written.
 func (e *emitter) take(t, in *check.Type) string {
 	if t.Class == check.Ref {
 		return e.ref(t) + ".Take"
@@ -371,7 +380,7 @@ func (e *emitter) take(t, in *check.Type) string {
 		if t.Class == check.Time {
 			return e.wire() + ".TakeTime"
 		}
-		return fmt.Sprintf("%s.Take%s[%s]", e.wire(), verb(t), e.typ(t.Go))
+		return fmt.Sprintf("%s.Take%s[%s]", e.wire(), scalarName(t), e.typ(t.Go))
 	}
 	if t.Recursive && in.Recursive {
 		e.need(t)
@@ -380,9 +389,9 @@ func (e *emitter) take(t, in *check.Type) string {
 	return e.needDecode(t)
 }
 
-// read writes the statement that reads a value of t, which stands alone in the field at hand, into the variable v.
+// read writes the statement that reads the current field, a message that holds a t, into the variable v. in is as for take.
 func (e *emitter) read(t, in *check.Type, v string) {
-	if ready(t) {
+	if hasWireCodec(t) {
 		e.p("%s = %s.ReadMessage(&r, %s)", v, e.wire(), e.take(t, in))
 		return
 	}
@@ -405,8 +414,9 @@ func address(v string) string {
 	return "&" + v
 }
 
-// readFunction writes readT. That of a recursive type counts how deep it is.
-func (e *emitter) readFunction(t *check.Type, typ string, fields []part) {
+// readFunction writes readT: a loop over the fields of a message, with a case for each tag. The elements of an array are
+// collected in a slice, and copied at the end. For a recursive type, readT counts its depth.
+func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField) {
 	w := e.wire()
 	names := e.declare("fieldsOf" + t.Name)
 	e.p("var %s = %s.Fields{", names, w)
@@ -420,7 +430,7 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []part) {
 	} else {
 		e.p("func read%s(b []byte, v *%s) error {", t.Name, typ)
 	}
-	var arrays []part
+	var arrays []messageField
 	for _, f := range fields {
 		if f.typ.Class == check.Array {
 			arrays = append(arrays, f)
@@ -465,37 +475,38 @@ func deref(v string) string {
 }
 
 // readNumber writes the statements that read one number of a list.
-func (e *emitter) readNumber(f part) {
+func (e *emitter) readNumber(f messageField) {
 	t, v := f.typ.Elem, f.target
 	if f.typ.Class == check.Array {
-		v = e.arrayPart(f)
+		v = e.arrayBuffer(f)
 	}
 	one := ""
 	switch t.Class {
 	case check.Int, check.Uint:
-		one = fmt.Sprintf("%s.Read%s[%s](&r)", e.wire(), verb(t), e.typ(t.Go))
+		one = fmt.Sprintf("%s.Read%s[%s](&r)", e.wire(), scalarName(t), e.typ(t.Go))
 	default:
-		one = converted(t, e.typ(t.Go), "r."+verb(t)+"()")
+		one = converted(t, e.typ(t.Go), "r."+scalarName(t)+"()")
 	}
 	e.p("%s = append(%s, %s)", v, v, one)
 }
 
-// arrayPart refuses what an array has no room for, and returns the slice that its elements are gathered in.
-func (e *emitter) arrayPart(f part) string {
+// arrayBuffer writes a check that the array f has room for another element. It returns the slice that collects the elements.
+func (e *emitter) arrayBuffer(f messageField) string {
 	v := fmt.Sprintf("a%d", f.number)
 	e.p("if len(%s) >= %d {\nr.Refuse(%q)\nbreak\n}", v, f.typ.Len, fmt.Sprintf("more than %d elements", f.typ.Len))
 	return v
 }
 
-// readField writes the statements that read a field. What may come in parts is read into what there is.
-func (e *emitter) readField(f part, in *check.Type) {
+// readField writes the statements that read a field. As in protobuf, a field may occur several times: messages are then
+// merged, and lists grow.
+func (e *emitter) readField(f messageField, in *check.Type) {
 	t, w, v := f.typ, e.wire(), f.target
 	typ := func() string { return e.typ(t.Go) }
 	switch t.Class {
 	case check.Bool, check.Float32, check.Float64:
-		e.p("%s = %s", v, converted(t, typ(), "r."+verb(t)+"()"))
+		e.p("%s = %s", v, converted(t, typ(), "r."+scalarName(t)+"()"))
 	case check.Int, check.Uint:
-		e.p("%s = %s.Read%s[%s](&r)", v, w, verb(t), typ())
+		e.p("%s = %s.Read%s[%s](&r)", v, w, scalarName(t), typ())
 	case check.String:
 		e.p("%s = %s", v, converted(t, typ(), "r.Text()"))
 	case check.Bytes:
@@ -518,18 +529,18 @@ func (e *emitter) readField(f part, in *check.Type) {
 		switch {
 		case t.Elem.Class == check.Time:
 			e.p("*%s = %s.ReadTime(&r, *%s)", v, w, v)
-		case ready(t.Elem):
+		case hasWireCodec(t.Elem):
 			e.p("*%s = %s.ReadPart(&r, *%s, %s)", v, w, v, e.take(t.Elem, in))
 		default:
 			e.read(t.Elem, in, "*"+v)
 		}
 	case check.Slice, check.Array:
 		if t.Class == check.Array {
-			v = e.arrayPart(f)
+			v = e.arrayBuffer(f)
 		}
 		switch {
 		case t.Elem.Class.Number():
-			e.p("%s = %s.Read%ss(&r, %s)", v, w, verb(t.Elem), v)
+			e.p("%s = %s.Read%ss(&r, %s)", v, w, scalarName(t.Elem), v)
 		case t.Elem.Class == check.String:
 			e.p("%s = append(%s.Room(&r, %s), %s)", v, w, v, converted(t.Elem, e.typ(t.Elem.Go), "r.Text()"))
 		default:
@@ -541,9 +552,9 @@ func (e *emitter) readField(f part, in *check.Type) {
 	}
 }
 
-// converted writes a conversion to a type, unless it is that which package wire gives.
+// converted returns v converted to typ, unless package wire returns that type already.
 func converted(t *check.Type, typ, v string) string {
-	if strings.ToLower(verb(t)) == typ {
+	if strings.ToLower(scalarName(t)) == typ {
 		return v
 	}
 	return typ + "(" + v + ")"
@@ -562,7 +573,8 @@ func (e *emitter) clone(t *check.Type) string {
 	return "clone" + t.Name
 }
 
-// cloned writes a copy of v. What has no function of its own is copied in place.
+// cloned returns an expression for a deep copy of v. Slices, maps and pointers that are not recursive need no function of
+// their own.
 func (e *emitter) cloned(t *check.Type, v string) string {
 	switch t.Class {
 	case check.Slice, check.Map, check.Pointer:

@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/check"
 )
 
+// This file prints the code for //grain:indexed. An index is a dataflow source with one row for each grain. File calls
+// indexes for its declarations, XRow and XIndex. The list of Shared gets its kind from indexKind.
+
 // indexes writes the sources that states of grains feed, and the types of their rows.
 func (e *emitter) indexes() {
 	for _, n := range e.m.Nodes {
@@ -19,11 +22,12 @@ func (e *emitter) indexes() {
 		e.p("// %s is what is indexed of the state %s of one grain.", row, x.State.Name())
 		e.p("%s", x.Row(x.Impl.Key, e.typ))
 		e.p("// %s is a source of graphs. It has a row for each grain that has stored that state.", e.declare(n.Name))
-		e.p("var %s = %s.Input[%s](%q)\n", n.Name, e.use(flowPath, "flow"), row, n.Called)
+		e.p("var %s = %s.Input[%s](%q)\n", n.Name, e.use(flowPath, "flow"), row, n.DeclaredName)
 	}
 }
 
-// indexKind writes an index into the list of Shared.
+// indexKind writes the entry of an index in the list of Shared. It names the grain's state, and has a function that makes a
+// row from a key and a state.
 func (e *emitter) indexKind(n *check.Node) {
 	x := n.Index
 	values := []string{"key"}
@@ -43,7 +47,7 @@ func (e *emitter) indexKind(n *check.Node) {
 		methods = fmt.Sprintf(", %s.%sMethods()...", e.use(of.Pkg().Path(), of.Pkg().Name()), of.Name())
 	}
 	e.p("%s.NewIndex(%s, %s, %#016x, %[1]s.Index{Grain: %[5]q, State: %d, Durable: %t}, %s,",
-		e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint+x.Migrations(), x.Impl.Kind, x.Kept.Number, x.Kept.Durable, e.storedCodec(x.Kept.Type, x.Kept.History))
+		e.wire(), n.Name, e.codec(n.Elem), n.Fingerprint+x.Migrations(), x.Impl.Kind, x.IndexedState.Number, x.IndexedState.Durable, e.storedCodec(x.IndexedState.Type, x.IndexedState.History))
 	e.p("func(key %s, state %s) %sRow { return %[3]sRow{%s} }%s).WithCode(%#016x),",
 		e.typ(x.Impl.Key), e.typ(x.Of), x.Name, strings.Join(values, ", "), methods, e.m.Code(n.Name))
 }

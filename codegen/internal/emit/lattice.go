@@ -7,6 +7,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file prints the code for structs marked //crdt:lattice. Each gets a crdt.Layout, which lists its fields with their
+// numbers and codecs. Every generated method is one call of that layout. load.LatticeMethods lists the methods.
+
 func (e *emitter) crdt() string { return e.use(crdtPath, "crdt") }
 
 // lattice writes the methods of a struct of lattices.

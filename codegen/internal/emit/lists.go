@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file prints the two lists through which an application registers a package. Shared has what clients need too:
+// variables, streams, rooms, views and sagas. Grains adds what only silos host: implementations of grains, dataflow rules
+// and stores of files. File calls lists. The second half of the file prints what these lists and the methods refer to: the
+// tables that give errors their numbers, and a variable codecT for each type that codec was asked for.
+
 // lists writes the functions Grains and Shared.
 func (e *emitter) lists() {
 	names := e.depNames()
@@ -59,7 +64,8 @@ func (e *emitter) lists() {
 	e.p("}\n")
 }
 
-// shared writes the list of variables, streams and operators.
+// shared writes a slice literal with the kinds of variables, streams, rooms and operators, between the texts before and
+// after.
 func (e *emitter) shared(before, after string) {
 	e.p("%s[]%s.Kind{", before, e.grains())
 	for _, v := range e.m.Variables {
@@ -89,7 +95,7 @@ func (e *emitter) shared(before, after string) {
 	e.p("}%s", after)
 }
 
-// depNames gives the parameters of Grains names that hide nothing.
+// depNames returns the names of the parameters of Grains. A name that would shadow another gets underscores.
 func (e *emitter) depNames() []string {
 	for _, d := range e.m.Deps {
 		e.typ(d.Type) // so that all imports have their names
@@ -106,7 +112,8 @@ func (e *emitter) depNames() []string {
 	return names
 }
 
-// kind writes how a silo makes and calls an implementation.
+// kind writes the wire.Kind of an implementation: its options, a function that makes an activation and attaches its states,
+// and its methods. names are from depNames.
 func (e *emitter) kind(i *check.Impl, names []string) {
 	var options []string
 	if i.IdleAfter > 0 {
@@ -197,8 +204,8 @@ func (e *emitter) errorTable(name string, keep func(*check.ErrorDef) bool) {
 	e.p("}}\n")
 }
 
-// valueTable writes the table for errors inside values. It leaves out the structs that hold errors
-// themselves: their encoders refer to the table, so it cannot refer to them.
+// valueTable writes the table for errors inside values. It leaves out the error structs that hold errors themselves. Their
+// encoders refer to the table, so an entry for them would be an initialization cycle.
 func (e *emitter) valueTable() {
 	e.declare("valueErrorTable")
 	e.p("// valueErrorTable is that of errors inside values.")
@@ -221,7 +228,7 @@ func holdsError(t *check.Type, seen map[*check.Type]bool) bool {
 	return false
 }
 
-// tableName is what encoders of errors refer to.
+// tableName returns the expression for the table with which errors inside values are encoded, and notes that it is needed.
 func (e *emitter) tableName() string {
 	if len(e.m.Errors) == 0 {
 		return "nil"
@@ -230,7 +237,7 @@ func (e *emitter) tableName() string {
 	return "valueErrorTable"
 }
 
-// codec returns an expression for the codec of t.
+// codec returns the name of the variable that holds the codec of t, and notes that it is needed.
 func (e *emitter) codec(t *check.Type) string {
 	name := "codec" + t.Name
 	if _, ok := e.codecs[name]; !ok {
@@ -240,7 +247,7 @@ func (e *emitter) codec(t *check.Type) string {
 		case t.Class == check.Entry || t.Class == check.Pair:
 			e.codec(t.Key)
 			e.codec(t.Elem)
-		case !ready(t):
+		case !hasWireCodec(t):
 			e.needEncode(t)
 			e.needDecode(t)
 		}
@@ -279,7 +286,7 @@ func (e *emitter) codecValue(t *check.Type) string {
 	case t.Class == check.Time:
 		return e.wire() + ".TimeCodec()"
 	case t.Class.Scalar():
-		return fmt.Sprintf("%s.%sCodec[%s]()", e.wire(), verb(t), e.typ(t.Go))
+		return fmt.Sprintf("%s.%sCodec[%s]()", e.wire(), scalarName(t), e.typ(t.Go))
 	}
 	clone := ""
 	if t.Mutable {
@@ -288,8 +295,8 @@ func (e *emitter) codecValue(t *check.Type) string {
 	return fmt.Sprintf("%s.Codec[%s]{Append: encode%s, Decode: decode%s%s}", e.wire(), e.typ(t.Go), t.Name, t.Name, clone)
 }
 
-// verb is the part of the names of package wire's functions that says the class of a scalar.
-func verb(t *check.Type) string {
+// scalarName is the part of the names of package wire's functions that says the class of a scalar.
+func scalarName(t *check.Type) string {
 	return map[check.Class]string{
 		check.Bool: "Bool", check.Int: "Int", check.Uint: "Uint", check.Float32: "Float32", check.Float64: "Float64",
 		check.String: "String", check.Bytes: "Bytes", check.Time: "Time",

@@ -8,7 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// observer writes the reference to an observer, and how one is made.
+// observer writes the code of an observer interface L. That is the type LRef, whose methods send one-way calls; a
+// wire.ObserverMethod for each method, which dispatches them; and ObserveL, which registers an observer and returns its
+// LRef.
 func (e *emitter) observer(o *check.Interface) {
 	ref, observe := e.declare(o.Name+"Ref"), e.declare("Observe"+load.Upper(o.Name))
 	ctx := e.use("context", "context")

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
+// This file prints the .proto file of grainc's flag -proto: a service for each grain interface, and a message for each type.
+// It must describe exactly the bytes that the encoders of encode.go write. Proto prints the services. These ask for
+// messages, which are printed on first use into texts, and appended to the file sorted by name.
+
 // protoHead says how another language makes a call with the messages of the file.
 const protoHead = `//
 // These messages are what the encoders in grain_gen.go write and read. A call of a method is the message
@@ -37,8 +41,7 @@ const protoHead = `//
 // A field that is left out is zero. Strings are UTF-8; bytes of a stated length have it, or are left out.
 `
 
-// wellKnown are the protobuf messages that come with every protobuf compiler, by the path of their Go
-// package; their files are named as the last element, without "pb".
+// wellKnown maps the Go packages of the messages that come with every protobuf compiler to their .proto files.
 var wellKnown = map[string]string{
 	"google.golang.org/protobuf/types/known/durationpb":  "google/protobuf/duration.proto",
 	"google.golang.org/protobuf/types/known/timestamppb": "google/protobuf/timestamp.proto",
@@ -49,6 +52,7 @@ var wellKnown = map[string]string{
 	"google.golang.org/protobuf/types/known/wrapperspb":  "google/protobuf/wrappers.proto",
 }
 
+// protoEmitter is the state of Proto.
 type protoEmitter struct {
 	m       *check.Model
 	lock    *lock.File
@@ -142,7 +146,7 @@ func KeyText(k types.Type) string {
 func (e *protoEmitter) request(i *check.Interface, m *check.Method) string {
 	name := i.Name + load.Upper(m.Name) + "Request"
 	if len(m.Params) == 1 {
-		return e.alone(m.Params[0].Type, name, m.Params[0].Name)
+		return e.valueMessage(m.Params[0].Type, name, m.Params[0].Name)
 	}
 	t := &check.Type{Class: check.Struct, Name: name}
 	for n, p := range m.Params {
@@ -163,12 +167,12 @@ func (e *protoEmitter) response(i *check.Interface, m *check.Method) string {
 		e.named[t] = e.claim(name)
 		return e.message(t)
 	}
-	return e.alone(m.Result, name, "value")
+	return e.valueMessage(m.Result, name, "value")
 }
 
-// alone returns the message of a value that is by itself in a request or a response: that of a struct or a
-// reference, or one of its own with the value as field 1.
-func (e *protoEmitter) alone(t *check.Type, name, field string) string {
+// valueMessage returns the message for a request or a response that is a single value. A struct or a reference has its own
+// message. Any other value becomes field 1, called field, of a new message called name.
+func (e *protoEmitter) valueMessage(t *check.Type, name, field string) string {
 	if t.Class == check.Struct || t.Class == check.Ref {
 		return e.message(t)
 	}
@@ -326,8 +330,8 @@ func (e *protoEmitter) errorMessage() string {
 		fmt.Sprintf("  string text = 1;\n  repeated uint64 framework = 2 [packed = false];\n  repeated %s known = 3;\n  repeated %s in_doubt = 4;\n  repeated %s call = 5;\n", known, block, block))
 }
 
-// foreign returns a protobuf message that is declared elsewhere: as itself where every compiler has it, else
-// as bytes, which is the same on the wire.
+// foreign returns the field type for a protobuf message that is declared elsewhere. A well-known message is imported. Any
+// other is described as bytes, which is the same on the wire.
 func (e *protoEmitter) foreign(t *check.Type) (text, comment string) {
 	o := types.Unalias(t.Go.(*types.Pointer).Elem()).(*types.Named).Obj()
 	if path := wellKnown[o.Pkg().Path()]; path != "" {
@@ -337,7 +341,7 @@ func (e *protoEmitter) foreign(t *check.Type) (text, comment string) {
 	return "bytes", "an encoded message, in Go " + o.Pkg().Name() + "." + o.Name()
 }
 
-// errors says which number stands for which error.
+// errors returns a comment that says which number stands for which error.
 func (e *protoEmitter) errors() string {
 	if len(e.m.Errors) == 0 || len(e.m.Interfaces) == 0 {
 		return ""
@@ -368,7 +372,8 @@ func snake(name string) string {
 	return strings.ToLower(b.String())
 }
 
-// ASCII is a name with what protobuf does not know in names written out.
+// ASCII makes a name fit for protobuf. Characters beyond ASCII, and a leading underscore, become their code, such as U00E4.
+// Other punctuation becomes "_".
 func ASCII(name string) string {
 	var b strings.Builder
 	for i, r := range name {

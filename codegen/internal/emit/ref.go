@@ -10,7 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// reference writes how references to grains of i travel and parse.
+// This file prints the code that lets references to grains be arguments and results. Each interface gets a wire.RefType,
+// which encodes a reference as its key, and the function ParseX. A received reference must make its calls through the
+// receiver's wire.Engine. So each type that contains references gets a function bindT, which walks a value and binds them.
+// bind queues such a function, and File calls binders to print them.
+
+// reference writes the wire.RefType of i and ParseX. For an exported interface it adds XRefType, for other packages.
 func (e *emitter) reference(i *check.Interface) {
 	ref, parse := e.declare("ref"+load.Upper(i.Name)), e.declare("Parse"+load.Upper(i.Name))
 	e.p("var %s = %s.RefType[%s]{", ref, e.wire(), i.Name)
@@ -31,7 +36,8 @@ func (e *emitter) reference(i *check.Interface) {
 	e.p("func %s() *%s.RefType[%s] { return &%s }\n", typ, e.wire(), i.Name, ref)
 }
 
-// keyCheck returns an expression that parses the text of a key, "" where every text is one.
+// keyCheck returns an expression that parses the text of a key. It returns "" for a string key, for which every text is
+// valid.
 func (e *emitter) keyCheck(k types.Type) string {
 	switch u := k.Underlying().(type) {
 	case *types.Basic:
@@ -45,7 +51,7 @@ func (e *emitter) keyCheck(k types.Type) string {
 	return e.keyCodec(k) + ".Parse(key)"
 }
 
-// ref returns the variable that says how references of type t travel.
+// ref returns the name of the variable that holds the wire.RefType of t.
 func (e *emitter) ref(t *check.Type) string {
 	n := types.Unalias(t.Go).(*types.Named)
 	if n.Obj().Pkg() == e.m.Package.Types {
@@ -74,7 +80,7 @@ func (e *emitter) foreignRefs() {
 	}
 }
 
-// bind returns the function that gives the references in a t an engine, "" where there are none.
+// bind returns the name of bindT, and queues that function. It returns "" if t contains no references.
 func (e *emitter) bind(t *check.Type) string {
 	if !t.HoldsRef() {
 		return ""
@@ -96,7 +102,7 @@ func (e *emitter) binders() {
 	}
 }
 
-// binder writes the function of one type. With args t is the struct of a method's arguments.
+// binder writes bindT. args says that t is the struct of a method's arguments.
 func (e *emitter) binder(t *check.Type, typ string, args bool) {
 	e.p("func bind%s(e %s.Engine, v %s) %s {", t.Name, e.wire(), typ, typ)
 	switch t.Class {

@@ -2,7 +2,8 @@ package emit
 
 import "github.com/martinelli-go/martinelli/codegen/internal/check"
 
-// reminder writes the functions that have a method called by a schedule.
+// reminder writes two functions for the method F of the interface X, which has //grain:reminder. SetXF stores a schedule by
+// which silos call the method, and ClearXF removes it.
 func (e *emitter) reminder(i *check.Interface, m *check.Method) {
 	ctx, ref := e.use("context", "context"), "to"
 	if ofRef(i) != "r.Ref" { // the stub does not embed its reference

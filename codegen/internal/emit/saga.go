@@ -7,7 +7,8 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// sagas writes a list of kinds for each saga, as arguments.
+// sagas writes a call of txn.SagaKinds for each saga, as arguments of the slices.Concat in Shared. Each saga gets the codecs
+// of all signals of the package, and its table of errors.
 func (e *emitter) sagas() {
 	table := "nil"
 	if len(e.m.Errors) > 0 {

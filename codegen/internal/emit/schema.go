@@ -11,6 +11,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has two parts. The first prints the schema table, which check.Model.Schema has made, as a Go literal in the
+// function GrainSchema. Zero fields are left out: the helpers return "" for them. The second part, from storedCodec on,
+// prints the codecs of stored types that have migrations. Such a codec wraps that of the oldest version in one wire.Migrated
+// for each step.
+
 // schema writes the function that returns the package's schema table.
 func (e *emitter) schema(s *wire.Schema) {
 	w := e.wire()
@@ -27,7 +32,7 @@ func (e *emitter) schema(s *wire.Schema) {
 	if e.m.Queried() { // Package graintest learns from this what Shared has.
 		imports = append(imports, fmt.Sprintf("{Package: %q}", load.QueryPath))
 	}
-	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // those of other build constraints
+	errors := slices.DeleteFunc(slices.Clone(s.Errors), func(f wire.FieldSchema) bool { // leave out the errors that this variant of the package lacks
 		return !slices.ContainsFunc(e.m.Errors, func(d *check.ErrorDef) bool { return d.Number == f.Number })
 	})
 	for _, field := range []string{list("Imports", "*"+w+".Schema", imports), e.kindSchemas(s.Kinds), e.interfaceSchemas(s.Interfaces), e.fieldSchemas("Errors", errors)} {

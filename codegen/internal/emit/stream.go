@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file prints the code for streams of published events: their entries in the list of Shared, and the handlers of
+// methods with //grain:subscribe in the list of Grains. lists.go calls it.
+
 func (e *emitter) stream() string { return e.use(load.Module+"/grains/stream", "stream") }
 
 // streams writes the kinds of streams that grains publish to.
@@ -26,8 +29,8 @@ func (e *emitter) streams() {
 	}
 }
 
-// receives writes what comes before the kind of an implementation whose methods receive events, and returns what comes
-// after it.
+// receives opens a call of stream.Subscribed around the kind of an implementation, if it has subscribed methods. It returns
+// the rest of that call, with the handlers, which the caller prints after the kind.
 func (e *emitter) receives(i *check.Impl) (ends string) {
 	if len(i.Receives) == 0 {
 		return ""

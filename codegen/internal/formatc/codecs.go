@@ -13,8 +13,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// scalars says for each kind how a value is written behind its tag, how it is written with its tag unless it is zero, and
-// which method of wire.Field reads it.
+// This file prints format_gen.go. run calls codecs once for each package. Each message gets the encoder putName and the
+// decoder takeName, and the wrappers that its options append and decode ask for. put prints the code that writes one field,
+// and take the code that reads one. Their branches are the options that doc.go explains. In the printed code, v is the
+// message, b its bytes, f the wire.Field that was read last, and c the third parameter.
+
+// scalars has, for each kind of field, its wire type and three templates. value appends a value behind its tag. field
+// appends tag and value unless the value is zero; it is "" where package wire has no such function. read is the method of
+// wire.Field that reads the value.
 var scalars = map[string]struct {
 	typ                protowire.Type
 	value, field, read string
@@ -45,6 +51,7 @@ func (s *schema) codecs() []byte {
 	if body == "" {
 		return nil
 	}
+	// Package wire has messages too, and cannot import itself.
 	if s.pkg.Path() == module+"grains/wire" {
 		body = regexp.MustCompile(`\bwire\.`).ReplaceAllString(body, "")
 	}
@@ -76,7 +83,8 @@ func (s *schema) goType(t types.Type) string {
 	})
 }
 
-// call writes a call of a function, or of the method ".M" of the argument at self.
+// call returns a call of function with args. If function is ".M", it returns a call of the method M of args[self], with the
+// other arguments.
 func call(function string, self int, args ...string) string {
 	if function[0] == '.' {
 		function = args[self] + function
@@ -88,7 +96,7 @@ func call(function string, self int, args ...string) string {
 // given is the type of the decoder's third parameter, if it has one.
 func (m *message) given() string { return cmp.Or(m.options["given"], m.options["with"]) }
 
-// third writes a third parameter or argument, if there is a type for it.
+// third returns ", text" as a third parameter or argument, with c for an empty text. It returns "" if typ is "".
 func third(typ, text string) string {
 	if typ == "" {
 		return ""
@@ -96,6 +104,7 @@ func third(typ, text string) string {
 	return ", " + cmp.Or(text, "c")
 }
 
+// wrappers prints the method of the option append, and the function of the option decode.
 func (s *schema) wrappers(m *message) {
 	t := s.goType(m.typ)
 	if name, ptr := strings.CutPrefix(m.options["append"], "*"); name != "" {
@@ -119,7 +128,8 @@ func (s *schema) wrappers(m *message) {
 	}
 }
 
-// signature writes the name of a message, and the parameters of its encoder or decoder. Type parameters must allow any type.
+// signature returns the name of a message, followed by the parameters of its encoder or decoder. with is the type of the
+// third parameter, or "". Type parameters must allow any type.
 func (s *schema) signature(m *message, with string) string {
 	name, t := m.name, s.goType(m.typ)
 	if at := strings.Index(t, "["); at >= 0 {
@@ -141,6 +151,8 @@ func (s *schema) encoder(m *message) {
 	s.line("return b\n}")
 }
 
+// put prints the statements that append one field. It first opens the conditions and the loop that the options ask for, and
+// closes them at the end.
 func (s *schema) put(f *field) {
 	x, number, scalar := "v."+f.path, fmt.Sprint(f.number), scalars[f.kind()]
 	if f.id != "" {
@@ -217,12 +229,14 @@ func (s *schema) decoder(m *message) {
 	s.line("return err\n}")
 }
 
+// refuse prints, if needed, a statement that returns an error when condition holds.
 func (s *schema) refuse(needed bool, condition, text string, args ...string) {
 	if needed {
 		s.line("if %s {\nreturn f.Errorf(%q, %s)\n}", condition, text, strings.Join(args, ", "))
 	}
 }
 
+// take prints the decoder's case for one field: first the checks and the allocations, then the assignment.
 func (s *schema) take(f *field) {
 	x := "v." + f.path
 	if f.has("known") {

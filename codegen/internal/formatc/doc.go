@@ -69,4 +69,10 @@
 //	get=F            a value or an element: F(f) (X, error)
 //	put=F, add=F     the whole field or list: F(b, number, x) []byte, F(x, f) (X, error)
 //	write=F, read=F  with the message: F(b, number, v) []byte, F(v, f) error; "-" does nothing. With type, the path may be any name
+//
+// # How it works
+//
+// Formatc serves the framework's own formats; grainc is the generator for applications. "make generate" runs it. main.go
+// finds and loads the packages. schema.go parses the tags and directives of one package into a schema, which is its list of
+// messages. From that, codecs.go prints the Go file, and proto.go prints the description, which is the .proto file.
 package main

@@ -19,6 +19,10 @@ import (
 	"strings"
 )
 
+// This file has the command and its loader. run takes the directories that it is given, or all that have pb tags or
+// directives. It loads each package, makes its schema, and writes, removes or with -check only compares the two generated
+// files.
+
 const (
 	module    = "github.com/martinelli-go/martinelli/"
 	goFile    = "format_gen.go"
@@ -95,12 +99,14 @@ type loader struct {
 	sources map[string]*source
 }
 
+// source is a loaded package.
 type source struct {
 	fset  *token.FileSet
 	pkg   *types.Package
 	files []*ast.File
 }
 
+// Import implements types.Importer. It refuses all packages outside of the module but time, so their types stay invalid.
 func (l *loader) Import(path string) (*types.Package, error) {
 	if s := l.sources[path]; s != nil {
 		return s.pkg, nil

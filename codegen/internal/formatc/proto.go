@@ -10,6 +10,10 @@ import (
 	"strings"
 )
 
+// This file prints format_gen.proto, which describes a package's messages with their Go comments. run calls description once
+// for each package. The codecs do not depend on it. It documents the formats, and golden_test.go reads the golden bytes by
+// it with the protobuf library.
+
 // description returns the .proto file, or nil. It is proto2, where a zero may be written and a string may hold any bytes.
 func (s *schema) description() []byte {
 	imports := map[string]bool{}
@@ -43,6 +47,7 @@ func protoPackage(p *types.Package) string {
 	return "martinelli." + strings.ReplaceAll(strings.TrimPrefix(p.Path(), module), "/", ".")
 }
 
+// protoType returns the label and the type of a field. It adds the package of a foreign message to imports.
 func (s *schema) protoType(f *field, imports map[string]bool) string {
 	t, list := strings.CutPrefix(cmp.Or(f.options["type"], f.kind()), "[]")
 	switch pkg, name, foreign := strings.Cut(t, "."); {
@@ -63,11 +68,12 @@ func (s *schema) protoType(f *field, imports map[string]bool) string {
 
 var wordEnd = regexp.MustCompile(`([a-z0-9])([A-Z])|\.`)
 
+// name returns the field's name in the description: its option name, or its path in snake case.
 func (f *field) name() string {
 	return cmp.Or(f.options["name"], strings.ToLower(wordEnd.ReplaceAllString(f.path, "${1}_$2")))
 }
 
-// constants lists the named values of an enumeration.
+// constants lists the named values of an enumeration, which is a named uint8. It returns "" for other types.
 func constants(t types.Type) string {
 	named, ok := t.(*types.Named)
 	if !ok || !types.Identical(t.Underlying(), types.Typ[types.Uint8]) {

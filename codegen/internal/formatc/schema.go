@@ -13,12 +13,19 @@ import (
 	"strings"
 )
 
+// This file parses the pb tags and the //pb: directives of one package; doc.go has their syntax. newSchema first turns both
+// into one list of words for each message. A word that begins with a digit is a field, and any other is an option. parse
+// then makes the fields from those words, and resolve finds their Go types. Errors are collected in schema.err, which run
+// checks after codecs.go and proto.go have printed the schema.
+
 const (
+	// The known options. A field takes over the inherited ones from its message.
 	inherited      = "always copy cast loose"
 	messageOptions = inherited + " described append decode wrap order grow before check unknown vet with given"
 	fieldOptions   = inherited + " zigzag fixed clamp positive omitzero omitempty known pass if has max limit once counted roomy meter as type name enc dec get put add write read"
 )
 
+// options maps the names of options to their values. An option without a value has "on".
 type options map[string]string
 
 func (o options) has(name string) bool { return o[name] != "" }
@@ -29,7 +36,7 @@ type schema struct {
 	messages []*message
 	docs     map[token.Pos]string      // of the fields of structs
 	imports  map[string]*types.Package // by name
-	inlined  map[types.Type]bool       // and held by no field
+	inlined  map[types.Type]bool       // structs with the tag "inline" that no field holds as a message
 	out      strings.Builder
 	err      error
 }
@@ -39,10 +46,11 @@ type message struct {
 	name, doc string
 	pos       token.Pos
 	typ       types.Type // nil if it is only described
-	words     []string   // of its directives
+	words     []string   // of its tags and directives
 	fields    []*field   // in the order of writing
 }
 
+// field is one numbered field of a message. path leads to it from the message's Go struct, such as "Root.Client".
 type field struct {
 	options
 	of        *message
@@ -91,7 +99,8 @@ func newSchema(src *source) *schema {
 	return s
 }
 
-// structs makes a message of each declared type, and returns them by their comments.
+// structs makes a message of each struct type, and returns them by their doc comments. newSchema drops those without tags or
+// directives.
 func (s *schema) structs() map[*ast.CommentGroup]*message {
 	byDoc := map[*ast.CommentGroup]*message{}
 	for _, file := range s.files {
@@ -138,6 +147,8 @@ func (s *schema) tags(t types.Type, prefix string) (words []string) {
 	return words
 }
 
+// lookup returns the type that a directive names, in this package or an imported one. It returns nil for "-", and after an
+// error.
 func (s *schema) lookup(m *message, name string) types.Type {
 	scope := s.pkg.Scope()
 	if pkg, rest, _ := strings.Cut(name, "."); rest != "" && s.imports[pkg] != nil {
@@ -152,6 +163,7 @@ func (s *schema) lookup(m *message, name string) types.Type {
 	return nil
 }
 
+// set applies one word, NAME or NAME=VALUE, to o. known lists the names that are allowed.
 func (s *schema) set(m *message, o options, known, word string) {
 	name, value, _ := strings.Cut(word, "=")
 	if !slices.Contains(strings.Fields(known), name) {
@@ -162,6 +174,7 @@ func (s *schema) set(m *message, o options, known, word string) {
 	}
 }
 
+// parse gives m its options and its fields, the latter in the order of writing.
 func (s *schema) parse(m *message, words []string) {
 	m.options = options{}
 	var fields []string
@@ -195,7 +208,7 @@ func (s *schema) parse(m *message, words []string) {
 	slices.SortFunc(m.fields, func(f, g *field) int { return cmp.Or(f.rank()-g.rank(), f.number-g.number) })
 }
 
-// rank is the place of the field in the option order.
+// rank returns the index of the range in the message's option order that has the field. Fields in no range come last.
 func (f *field) rank() int {
 	spans := strings.Split(f.of.options["order"], ",")
 	for i, span := range spans {
@@ -208,7 +221,7 @@ func (f *field) rank() int {
 	return len(spans)
 }
 
-// resolve follows the path of a field to its type.
+// resolve follows the path of a field to its type, and notes whether that is a list, a pointer or a part of a wire.ID.
 func (s *schema) resolve(f *field) {
 	t := cmp.Or[types.Type](f.of.typ, types.Typ[types.Invalid])
 	for step := range strings.SplitSeq(f.path, ".") {

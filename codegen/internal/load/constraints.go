@@ -13,6 +13,10 @@ import (
 	"strings"
 )
 
+// This file finds the build constraint of each declaration in a target, from the name of its file and its //go:build line.
+// loader.check stores them in Package.Constraints. Package check splits its model by them into variants, each with a
+// generated file of its own, so that generated code compiles in every build. The names of those files are defined here too.
+
 // VariantFile is the name of the generated file for the nth way in which build constraints can hold, from 1 on.
 func VariantFile(n int) string {
 	if n == 1 {
@@ -26,8 +30,9 @@ var generatedName = regexp.MustCompile(`\bgrain_gen(\.\d+)?\.go\b`)
 // IsGenerated says whether a path, or a text with one, names a Go file that grainc writes.
 func IsGenerated(path string) bool { return generatedName.MatchString(path) }
 
-// constraintsOf returns the build constraints of the declarations in some files, by the positions of their names. A name that
-// one of the ignored files declares too has none: it is taken to be there in every build.
+// constraintsOf returns the build constraints of the declarations in files, by the positions of their names. ignored are the
+// paths of the files that this build leaves out. A name that one of those declares too gets no constraint: it is taken to be
+// there in every build.
 func constraintsOf(fset *token.FileSet, files []*ast.File, ignored []string) map[token.Pos]constraint.Expr {
 	elsewhere := map[string]bool{}
 	for _, name := range ignored {
@@ -113,7 +118,7 @@ func And(a, b constraint.Expr) constraint.Expr {
 // Not returns the opposite of a constraint.
 func Not(c constraint.Expr) constraint.Expr {
 	if not, ok := c.(*constraint.NotExpr); ok {
-		return not.X // two negations in a row are no constraint
+		return not.X // the syntax of constraints forbids !!
 	}
 	return &constraint.NotExpr{X: c}
 }

@@ -7,6 +7,10 @@ import (
 	"slices"
 )
 
+// This file recognises the framework's types in go/types: grain interfaces, their implementations, and the package-level
+// variables that declare something to the cluster. The stub (stub.go) and package check both use these functions, so they
+// agree on what gets generated code. Types are matched by package path and name.
+
 // named returns the origin's package path and name of a named type, and its type arguments.
 func named(t types.Type) (pkg, name string, args *types.TypeList) {
 	n, ok := types.Unalias(t).(*types.Named)
@@ -83,8 +87,8 @@ func InSource(fset *token.FileSet, a, b token.Pos) int {
 	return x.Offset - y.Offset
 }
 
-// Prefix is what kinds of a package are qualified with: its name, or for a command the last element of
-// its path.
+// Prefix returns the first part of the names of a package's kinds, "wine" in "wine.User". It is the package's name, or for a
+// command the last element of its path.
 func Prefix(pkg *types.Package) string {
 	if pkg.Name() == "main" {
 		return path.Base(pkg.Path())
@@ -92,7 +96,7 @@ func Prefix(pkg *types.Package) string {
 	return pkg.Name()
 }
 
-// Dependency is a parameter of Grains.
+// Dependency is a parameter of a grain's constructor, and so of the generated function Grains.
 type Dependency struct {
 	Name string
 	Type types.Type
@@ -121,7 +125,8 @@ func Lower(s string) string {
 	return s
 }
 
-// IsShared says whether a package-level variable of that type belongs in Shared.
+// IsShared says whether a package-level variable of that type belongs in the generated function Shared, which lists what
+// clients need too.
 func IsShared(t types.Type) bool {
 	p, n, _ := named(t)
 	return p == variablePath && (n == "Var" || n == "Family") || p == flowPath && n == "Node" || IsStream(t) || IsRoom(t) || IsSaga(t)
@@ -157,7 +162,7 @@ func IsFileStore(t types.Type) bool {
 	return ok
 }
 
-// IsRule says whether a package-level variable of that type is a process.
+// IsRule says whether a package-level variable of that type is a dataflow.Rule, such as a process or a trigger.
 func IsRule(t types.Type) bool {
 	_, ok := Is(t, dataflowPath, "Rule")
 	return ok

@@ -8,6 +8,11 @@ import (
 	"strings"
 )
 
+// This file finds the indexes of grains. //grain:indexed above a state, or above fields of its struct, makes a dataflow
+// source with one row for each grain. Application code uses the generated names XIndex and XRow, so the stub must declare
+// them before the package can be type-checked (indexStub). Package check validates the same Index values, and package emit
+// prints the real declarations.
+
 // IndexedDirective stands above a state of a grain, or above fields of its struct, that graphs are to read.
 const IndexedDirective = "//grain:indexed"
 
@@ -24,11 +29,11 @@ type Index struct {
 type Column struct {
 	Name  string
 	Type  types.Type
-	Field *types.Var // that is marked; the state itself if all of it is the column
+	Field *types.Var // the marked field, or the state if that is marked as a whole
 	Time  bool       // a time.Time, which the row has as microseconds
 }
 
-// Indexes returns those of an implementation of a grain.
+// Indexes returns the indexes of an implementation of a grain; nil for any other type.
 func Indexes(p *Package, impl *types.TypeName) (all []Index) {
 	iface, ok := Implemented(impl.Type())
 	if !ok {
@@ -78,7 +83,7 @@ func indexed(p *Package, field *types.Var) (found bool) {
 	return found
 }
 
-// Clash returns a column whose name the row has already.
+// Clash returns a column that is called Key, or has the name of the first column, and whether there is one.
 func (x Index) Clash() (Column, bool) {
 	for i, c := range x.Columns {
 		if c.Name == "Key" || i > 0 && c.Name == x.Columns[0].Name {

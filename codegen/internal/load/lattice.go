@@ -7,9 +7,13 @@ import (
 	"strings"
 )
 
+// This file lists what grainc generates for a struct marked //crdt:lattice: the methods that make it a CRDT, NewS and
+// DecodeS. The stub declares them with bodies that panic (latticeStub). Package emit prints the real methods from the same
+// list, and package check reports clashes with it.
+
 const crdtPath = Module + "/crdt"
 
-// LatticeDirective stands above a struct of lattices that is to be one.
+// LatticeDirective marks a struct whose fields are lattices. grainc makes the struct a lattice too.
 const LatticeDirective = "//crdt:lattice"
 
 // latticeStructs returns the names of the structs that are marked as lattices, in the order of the source.
@@ -47,16 +51,16 @@ func marked(doc *ast.CommentGroup, directive string) bool {
 	return false
 }
 
-// LatticeMethod is a method that is written for a struct of lattices S: what follows its name, and the call
-// of a crdt.Layout that does its work, l.Name(args).
+// LatticeMethod is a generated method of a struct of lattices. Signature is what follows its name. Its body calls a method
+// of crdt.Layout with Args. Doc is its comment after the name, or "" for a default.
 type LatticeMethod struct {
 	Name, Signature, Args string
 	Doc                   string
-	// Own says that people may write it themselves.
-	Own bool
+	// Overridable says that the package may declare the method itself. It is then not generated.
+	Overridable bool
 }
 
-// LatticeMethods are those of a struct called s; crdt is the name of the package where they are written.
+// LatticeMethods returns the methods of a struct called s. crdt is the name under which the file imports package crdt.
 func LatticeMethods(s, crdt string) []LatticeMethod {
 	of := func(signature string) string {
 		return strings.NewReplacer("$S", "*"+s, "$crdt", crdt).Replace(signature)
@@ -72,8 +76,8 @@ func LatticeMethods(s, crdt string) []LatticeMethod {
 		{Name: "Digest", Signature: "() []byte", Args: "s"},
 		{Name: "Since", Signature: of("(digest []byte) ($S, error)"), Args: "s, digest", Doc: "returns what a replica with that Digest lacks."},
 		{Name: "Parts", Signature: of("() []$S"), Args: "s"},
-		{Name: "String", Signature: "() string", Args: "s", Own: true},
-		{Name: "MarshalJSON", Signature: "() ([]byte, error)", Args: "s", Own: true, Doc: "is for reading, there is no way back."},
+		{Name: "String", Signature: "() string", Args: "s", Overridable: true},
+		{Name: "MarshalJSON", Signature: "() ([]byte, error)", Args: "s", Overridable: true, Doc: "is for reading, there is no way back."},
 		{Name: "Append", Signature: "(b []byte) []byte", Args: "b, s", Doc: "appends the canonical encoding."},
 		{Name: "EncodedSize", Signature: "() int", Args: "s"},
 		{Name: "Observe", Signature: of("(draft $S, now int64) $S"), Args: "s, draft, now"},
@@ -82,10 +86,10 @@ func LatticeMethods(s, crdt string) []LatticeMethod {
 }
 
 // latticeStub declares what is generated for the marked structs.
-func latticeStub(p *Package, sketch *types.Package, qualify func(string) string, declare func(name, rest string)) string {
+func latticeStub(p *Package, firstPass *types.Package, qualify func(string) string, declare func(name, rest string)) string {
 	var b strings.Builder
 	for _, name := range latticeStructs(p.Files) {
-		t, ok := sketch.Scope().Lookup(name).(*types.TypeName)
+		t, ok := firstPass.Scope().Lookup(name).(*types.TypeName)
 		if !ok {
 			continue
 		}

@@ -1,11 +1,3 @@
-// Package load reads and type-checks the packages that grainc looks at, as if what it is about to write
-// were there already.
-//
-// The generated file of a package is never read: it may be absent, old or broken. In its place stands a
-// stub that declares the names which people may refer to (GetX, Key, Grains, Shared), derived from a
-// first, tolerant type-check. A second type-check then reports what is really wrong. All packages of the
-// main module are checked from source, since they may depend on each other's generated names; all others
-// come from export data.
 package load
 
 import (
@@ -25,6 +17,11 @@ import (
 
 	"golang.org/x/tools/go/packages"
 )
+
+// This file has Load, which works in three steps. It lists the packages and their dependencies with go/packages. It has the
+// go command build export data for the imports from other modules. Then it parses and type-checks the packages of the main
+// module, dependencies first, each twice: without and with its stub (stub.go). It runs go/types itself, because go/packages
+// would read the generated files.
 
 const (
 	// GeneratedFile is the name of what grainc writes into a package.
@@ -72,7 +69,7 @@ type Package struct {
 	Types       *types.Package
 	Info        *types.Info
 	Problems    []Problem
-	// Unparsed says that a file is no Go.
+	// Unparsed says that a file has a syntax error.
 	Unparsed bool
 	// TypeErrors are what the type-checker said. In a package that has nothing to do with grains they
 	// are the compiler's business.
@@ -88,11 +85,12 @@ type Program struct {
 	Source map[string]*Package
 }
 
+// loader is the state of Load.
 type loader struct {
 	ctx   context.Context
 	dir   string
 	fset  *token.FileSet
-	files map[string]string // of export data, by package path
+	files map[string]string // the files of export data, by package path
 	// exports imports packages of other modules.
 	exports types.Importer
 	listed  map[string]*packages.Package
@@ -185,7 +183,8 @@ func (l *loader) listExports(paths []string) error {
 
 func fromSource(p *packages.Package) bool { return p.Module != nil && p.Module.Main }
 
-// check parses and type-checks one package, whose dependencies have been.
+// check parses and type-checks one package. Its dependencies must have been checked before. Type errors inside of the stub
+// are dropped.
 func (l *loader) check(listed *packages.Package, target bool) error {
 	p := &Package{Path: listed.PkgPath, Name: listed.Name, Target: target}
 	l.program.Source[p.Path] = p
@@ -217,9 +216,9 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 	if target {
 		p.Constraints = constraintsOf(l.fset, p.Files, listed.IgnoredFiles)
 	}
-	sketch, _, _ := l.typeCheck(listed, p.Files, true)
+	firstPass, _, _ := l.typeCheck(listed, p.Files, true)
 	files := p.Files
-	stub, err := l.stub(p, sketch)
+	stub, err := l.stub(p, firstPass)
 	if err != nil {
 		return err
 	}
@@ -230,7 +229,7 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 	p.Types, p.Info, problems = l.typeCheck(listed, files, false)
 	generated := false
 	for _, problem := range problems {
-		// What goes on with an error before it, indented, goes where that went.
+		// An indented message continues the error before it, and is kept or dropped with that.
 		generated = IsGenerated(problem.Pos.Filename) || generated && strings.HasPrefix(problem.Text, "\t")
 		if !generated {
 			p.TypeErrors = append(p.TypeErrors, problem)
@@ -239,8 +238,8 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 	return nil
 }
 
-// listingErrors keeps what go list said, except about what type-checking will say better, and about the
-// generated file.
+// listingErrors adds the errors of go list to p.Problems. It leaves out compile errors, which the type-check reports better,
+// and errors about generated files.
 func (l *loader) listingErrors(listed *packages.Package, p *Package) {
 	for _, e := range listed.Errors {
 		compiling := e.Kind == packages.TypeError || strings.HasPrefix(e.Msg, "# ") ||
@@ -263,6 +262,7 @@ func newInfo() *types.Info {
 	}
 }
 
+// typeCheck returns a package even if it has errors. If tolerant is set, it skips the bodies of functions.
 func (l *loader) typeCheck(listed *packages.Package, files []*ast.File, tolerant bool) (*types.Package, *types.Info, []Problem) {
 	var problems []Problem
 	info := newInfo()

@@ -20,13 +20,14 @@ func IsObserver(t types.Type) bool {
 	return false
 }
 
-// observerStub declares what is generated for observer interfaces.
-func (l *loader) observerStub(sketch *types.Package, qualify types.Qualifier, declare func(name, rest string)) string {
+// observerStub returns the part of the stub for observer interfaces. For an interface L, it has the type LRef with the
+// methods of L, and the function ObserveL.
+func (l *loader) observerStub(firstPass *types.Package, qualify types.Qualifier, declare func(name, rest string)) string {
 	var b strings.Builder
 	name := func(path string) string { return qualify(types.NewPackage(path, "")) }
-	for _, t := range TypeNames(l.fset, sketch) {
+	for _, t := range TypeNames(l.fset, firstPass) {
 		ref := t.Name() + "Ref"
-		if !IsObserver(t.Type()) || generic(t) || sketch.Scope().Lookup(ref) != nil {
+		if !IsObserver(t.Type()) || generic(t) || firstPass.Scope().Lookup(ref) != nil {
 			continue
 		}
 		fmt.Fprintf(&b, "type %s struct { %s.ObserverRef }\n", ref, name(Module+"/grains/wire"))

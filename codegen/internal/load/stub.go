@@ -11,12 +11,18 @@ import (
 	"strings"
 )
 
-// stub returns a file that declares what people may refer to of the generated code, nil where there is
-// nothing to generate. Names that the package declares itself are left out, for the check to report.
-func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
+// This file makes the stub: a stand-in for grain_gen.go, in memory, with which a package type-checks before its code is
+// generated. loader.check calls stub between its two type-checks. stub looks for grain interfaces, implementations and the
+// like in the result of the first, prints the declarations that application code may use, and parses that text. Their
+// signatures must match what package emit generates. Imports get names that end in "_", so they do not clash with the
+// package's own names.
+
+// stub returns the stub of p, or nil if there is nothing to generate. firstPass is p after the tolerant type-check. Names
+// that the package declares itself are left out, so that grainc can report the clash later.
+func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 	imports := map[string]string{} // path to name
 	qualify := func(o *types.Package) string {
-		if o == sketch {
+		if o == firstPass {
 			return ""
 		}
 		if imports[o.Path()] == "" {
@@ -31,12 +37,12 @@ func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
 	imports[grainsPath] = "grains_"
 	var b strings.Builder
 	declare := func(name, rest string) {
-		if sketch.Scope().Lookup(name) == nil {
+		if firstPass.Scope().Lookup(name) == nil {
 			fmt.Fprintf(&b, "func %s%s\n", name, rest)
 		}
 	}
 	hasInterface := false
-	for _, t := range TypeNames(l.fset, sketch) {
+	for _, t := range TypeNames(l.fset, firstPass) {
 		if k, ok := KeyOf(t.Type()); ok && types.IsInterface(t.Type()) && !generic(t) {
 			hasInterface = true
 			declare("Get"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, %s) %s { panic(0) }", types.TypeString(k, qualify), t.Name()))
@@ -60,26 +66,26 @@ func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
 			fmt.Fprintf(&b, "func (*%s) Key() %s { panic(0) }\n", t.Name(), types.TypeString(k, qualify))
 		}
 	}
-	methods := latticeStub(p, sketch, func(path string) string { return qualify(types.NewPackage(path, "")) }, declare)
+	methods := latticeStub(p, firstPass, func(path string) string { return qualify(types.NewPackage(path, "")) }, declare)
 	b.WriteString(methods)
-	observers := l.observerStub(sketch, qualify, declare)
+	observers := l.observerStub(firstPass, qualify, declare)
 	b.WriteString(observers)
-	if HasLists(sketch) {
+	if HasLists(firstPass) {
 		var params []string
-		for _, d := range dependencies(l, sketch) {
+		for _, d := range dependencies(l, firstPass) {
 			params = append(params, types.TypeString(d.Type, qualify))
 		}
 		declare("Grains", fmt.Sprintf("(%s) []grains_.Kind { panic(0) }", strings.Join(params, ", ")))
 		declare("Shared", "() []grains_.Kind { panic(0) }")
 	}
-	if hasInterface || observers != "" || HasLists(sketch) {
+	if hasInterface || observers != "" || HasLists(firstPass) {
 		declare(SchemaFunc, fmt.Sprintf("() *%s.Schema { panic(0) }", qualify(types.NewPackage(Module+"/grains/wire", ""))))
 	}
 	if b.Len() == 0 {
 		return nil, nil
 	}
 	var head strings.Builder
-	fmt.Fprintf(&head, "package %s\n", sketch.Name())
+	fmt.Fprintf(&head, "package %s\n", firstPass.Name())
 	for _, path := range slices.Sorted(maps.Keys(imports)) {
 		fmt.Fprintf(&head, "import %s %q\n", imports[path], path)
 	}
@@ -92,7 +98,7 @@ func (l *loader) stub(p *Package, sketch *types.Package) (*ast.File, error) {
 	return f, nil
 }
 
-// IsTicked says whether a method has the form of one that is called by a schedule.
+// IsTicked says whether a method has the form of a reminder: two parameters, the second a wire.Tick, and one result.
 func IsTicked(s *types.Signature) bool {
 	if s.Params().Len() != 2 || s.Results().Len() != 1 {
 		return false

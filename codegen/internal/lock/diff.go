@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Diff says in lines for people what is different from what Parse read: what was added, removed, renamed,
-// and what was refused; nothing for a file that was empty.
-//
-//	interface Account: + 4 Freeze ()
-//	interface Account: - 3 Close (): removed; its number is not used again
-//	interface Account: 1 Deposit is now called Put
+// This file says how a lock file has changed since Parse, in lines that grainc prints for the developer. Parse leaves a copy
+// of each section and entry in its field was, and Diff compares with those. It is called after package check has taken all
+// numbers, also if that has failed.
+
+// Diff returns a line for each thing that was added, removed, renamed or refused since Parse. It returns nothing for a file
+// that was empty.
 func (f *File) Diff() []string {
 	var lines []string
 	if f.IsNew() {
@@ -82,7 +82,7 @@ func (s *Section) diff() []string {
 			if len(e.was.JSON) > 1 && !slices.Equal(e.was.JSON, e.JSON) {
 				say("%d %s now takes (%s) in JSON", e.Number, e.Name, strings.Join(e.JSON, ", "))
 			}
-			if was.Key != "" && e.taken {
+			if was.Key != "" && e.taken { // the oldest files have neither keys nor directives
 				s.traits(e, say)
 			}
 		}

@@ -1,25 +1,3 @@
-// Package lock keeps the numbers that generated code sends and stores, in a file beside it.
-//
-// The file is text, one section for each thing that is stored or has numbers (an interface, a struct, the state of a
-// grain, a variable, a stream, the errors of a package), one line for each number:
-//
-//	interface User
-//		lineage 0x8a2c0f1d5b3e7a94
-//		version 3
-//		kind wine.User
-//		key string
-//		1 Balance () int // readonly; bits 32; was Credit
-//		2 Purchase (string) Order // retired
-//
-// Notes stand behind a shape: the directives of a method, whether its calls were stored once, the arguments of a stored
-// call, the widths of integers unless all have 64 bits, earlier names, names in JSON, and those of renamed parameters.
-// A file of format 1 has only the directives, and
-// no kinds, variables, streams, views, processes or subscriptions. The oldest files have no keys and no directives either.
-//
-// The lineage of an interface is the fingerprint that it had when its first numbers were given: interfaces of
-// one lineage can talk.
-//
-// A number is never given to anything else: what was removed stays as a retired line, or as a dropped section.
 package lock
 
 import (
@@ -30,13 +8,18 @@ import (
 	"strings"
 )
 
+// This file has a lock file in memory, and gives out its numbers. The caller asks for each section that the source declares
+// (File.Section), and takes each of its entries by name (Section.Take). Both leave marks. What has no mark afterwards was
+// removed from the source: Unused and Missing list it. File.String (text.go) writes unmarked entries of a marked section as
+// retired, and unmarked sections as they were.
+
 // Name is the name of the file.
 const Name = "grain_gen.lock"
 
-// Format is that of the files that are written.
+// Format is the format version of the files that are written.
 const Format = 2
 
-// Entry is one number.
+// Entry is one numbered line of a section: a method, a field, a state or an error, for example.
 type Entry struct {
 	Number  uint32
 	Name    string
@@ -44,20 +27,21 @@ type Entry struct {
 	Retired bool
 	// Traits are the directives of a method, as they stand in the file.
 	Traits string
-	// Stored says that calls of a method may wait, though its directives no longer say so.
+	// Stored says that a method was durable or a reminder once, so stored calls of it may still wait.
 	Stored bool
 	// Arguments are the names of the parameters of a method whose calls are stored.
 	Arguments []string
 	// Bits are the widths of the integers in Shape, in order; nil if all have 64.
 	Bits []int
-	// JSON are names in JSON: of an error, of the parameters of a method, or of a field unless its first name gives it.
+	// JSON are names in JSON: of an error, of a method's parameters, or of a field if its name there is not the default.
 	JSON []string
 	// Params are the names of the parameters in Go, in lower camel case; nil while they are those in JSON.
 	Params []string
 	// Was are the earlier names, the first one first.
 	Was   []string
-	taken bool
-	// was is what the file said, nil for a new number; refused is the shape that was declared instead.
+	taken bool // Take was called for it
+	// was is the entry as Parse read it, nil for a new one. refused is the shape that Take was given, if that is not the
+	// locked one.
 	was     *Entry
 	refused string
 }
@@ -80,22 +64,24 @@ type Section struct {
 	Global bool
 	// Dropped says that the package has declared this as dropped. Its data may still be stored.
 	Dropped bool
-	// Bare says that the section is written even if it has no line.
-	Bare bool
-	// asked says that the package has this. used also says that its numbers that are not taken were removed.
+	// KeepEmpty says that the section is written even if it has no line.
+	KeepEmpty bool
+	// File.Section sets both. asked says that the package declares the section. used says that its entries that are not
+	// taken count as removed; a failed Rename clears it.
 	asked, used bool
 	was         *Section // what the file said of it, without entries; nil for a new one
 }
 
 // File is a lock file.
 type File struct {
-	// Format is that of the text that was read. An empty text has the present one.
+	// Format is the format version of the text that was read. An empty text counts as the present version.
 	Format   int
 	sections map[string]*Section
 	removed  []string // titles
 }
 
-// Section returns the section of that title, which is made if it is not there.
+// Section returns the section of that title, which it makes if there is none. It marks the section as declared, and as no
+// longer dropped.
 func (f *File) Section(title string) *Section {
 	s := f.sections[title]
 	if s == nil {
@@ -106,7 +92,7 @@ func (f *File) Section(title string) *Section {
 	return s
 }
 
-// Peek returns the section of that title without using it; nil if there is none.
+// Peek returns the section of that title without marking it; nil if there is none.
 func (f *File) Peek(title string) *Section { return f.sections[title] }
 
 // Unused returns the sections with that prefix that nothing has asked for, sorted.
@@ -171,7 +157,7 @@ func (f *File) RenameWords(words map[string]string) {
 		}
 	}
 	for _, s := range instances {
-		if f.sections[s.Title] == nil || s.was != nil && s.was.Title != s.Title { // what was renamed has the data
+		if f.sections[s.Title] == nil || s.was != nil && s.was.Title != s.Title { // if two get one title, the renamed one has the data and wins
 			f.sections[s.Title] = s
 		}
 	}
@@ -216,7 +202,8 @@ func (e *Changed) Error() string {
 	return fmt.Sprintf("%s of %q was %s and is now %s, under the same number %d", e.Name, e.Section, e.Locked, e.Declared, e.Number)
 }
 
-// Take returns the number of name, a new one if it has none. The error is a *Changed.
+// Take marks the entry of that name as declared, and returns its number. An unknown name gets a new number. The error is a
+// *Changed.
 func (s *Section) Take(name, shape string) (uint32, error) {
 	e := s.Entry(name)
 	if e == nil {
@@ -231,7 +218,7 @@ func (s *Section) Take(name, shape string) (uint32, error) {
 	return e.Number, nil
 }
 
-// Entry returns the number that has that name and is not retired; nil if there is none.
+// Entry returns the entry that has that name and is not retired; nil if there is none.
 func (s *Section) Entry(name string) *Entry {
 	for _, e := range s.Entries {
 		if e.Name == name && !e.Retired {
@@ -298,7 +285,7 @@ func (f *File) sorted() []*Section {
 }
 
 func (s *Section) empty() bool {
-	return len(s.Entries) == 0 && s.Lineage == 0 && s.Key == "" && !s.Bare
+	return len(s.Entries) == 0 && s.Lineage == 0 && s.Key == "" && !s.KeepEmpty
 }
 
 // Empty says whether the file holds no number.

@@ -6,10 +6,15 @@ import (
 	"strings"
 )
 
-// Rename is what a declaration says of its old name: Was, "" for nothing.
+// This file applies //grain:was: it moves an entry, or a whole section, from its old name to its new one, so that it keeps
+// its numbers. Package check calls it with all declarations at once, before it takes their numbers. The directive may stay
+// in the source after the lock file has the new name. So the function renames must tell a rename that is done from one that
+// is due, also in a chain. Where it cannot, it returns one of the errors below, and moves nothing.
+
+// Rename is one declaration: its Name, and the old name Was from its //grain:was, or "".
 type Rename struct {
 	Name, Was string
-	// Frees says that something new may have the old name at once.
+	// Frees allows a new declaration to have the old name at once, as the next version of a migrated struct does.
 	Frees bool
 }
 
@@ -20,32 +25,32 @@ func (e *Unknown) Error() string {
 	return fmt.Sprintf("the lock file has no %s in %q", e.Was, e.Section)
 }
 
-// Kept is the error of a rename from a name that something else has still.
+// Kept is the error of a rename whose old name is still declared, and is not renamed itself.
 type Kept struct{ Was string }
 
 func (e *Kept) Error() string { return e.Was + " is there still" }
 
-// Twice is the error of a rename from a name that another declaration says it had, too.
+// Twice is the error of a rename whose old name the declaration Other claims too.
 type Twice struct{ Was, Other string }
 
 func (e *Twice) Error() string { return fmt.Sprintf("%s is what %s was called, too", e.Was, e.Other) }
 
-// Swapped is the error of renames that go round: what they say looks the same before and after.
+// Swapped is the error of renames that form a cycle. The lock file would have the same names before and after, so nothing
+// could tell whether they were made.
 type Swapped struct{ Names []string }
 
 func (e *Swapped) Error() string { return strings.Join(e.Names, ", ") + " change names" }
 
-// Both is the error of a rename where both names have numbers, and the old one is not declared any more: it may
-// be done with, or not.
+// Both is the error of a rename where both names have entries, and the old one is no longer declared. Nothing tells whether
+// the rename was made before.
 type Both struct{ Name, Was string }
 
 func (e *Both) Error() string { return fmt.Sprintf("both %s and %s are there", e.Name, e.Was) }
 
-// Rename gives the numbers of old names to new ones, all at once: where B was A and C was B, each keeps its own
-// number. A rename is done, and nothing, where the new name has a number and nobody takes it away.
-//
-// The declarations are all of the section; there is an error for each that cannot be, nil for the others: an
-// *Unknown, a *Kept, a *Twice, a *Both or a *Swapped.
+// Rename gives the entries of old names to the new ones, all at once: if B was A and C was B, each keeps its own number. A
+// rename counts as made before if the new name has an entry that no other rename takes away. declared must be all
+// declarations of the section. The result has an error, or nil, for each: an *Unknown, a *Kept, a *Twice, a *Both or a
+// *Swapped.
 func (s *Section) Rename(declared []Rename) []error {
 	moves, errs := renames(declared, func(name string) bool { return s.Entry(name) != nil }, true)
 	from := make([]*Entry, len(moves))
@@ -62,7 +67,7 @@ func (s *Section) Rename(declared []Rename) []error {
 			continue
 		}
 		if err != nil {
-			s.used = false // what cannot be says nothing of the rest: nothing is removed
+			s.used = false // the caller takes no numbers now, so no entry may count as removed
 		}
 	}
 	return errs
@@ -98,7 +103,8 @@ func (f *File) RenameSections(declared []Rename) (made []Rename, errs []error) {
 
 var errUnknown = fmt.Errorf("unknown")
 
-// renames finds which renames are still to be made. With retire, what is not declared goes.
+// renames returns the renames that are still to be made, and an error or nil for each declaration. locked says whether the
+// file has a name. retire says that names which are no longer declared will be retired: only then is Both an error.
 func renames(declared []Rename, locked func(string) bool, retire bool) (moves []Rename, errs []error) {
 	errs = make([]error, len(declared))
 	index := map[string]int{}
@@ -106,7 +112,8 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 		index[d.Name] = n
 	}
 	pending := make([]bool, len(declared))
-	// A name with a number has another one's only if its own is taken away, so each round may find more.
+	// A rename is pending if its old name is locked, and its new name is free or is freed by another pending rename. So each
+	// round may find more.
 	for more := true; more; {
 		more = false
 		for n, d := range declared {
@@ -124,8 +131,8 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 		if d.Was == "" || d.Was == d.Name {
 			continue
 		}
-		if ring := ringOf(declared, index, n); ring != nil {
-			errs[n] = &Swapped{ring}
+		if cycle := cycleOf(declared, index, n); cycle != nil {
+			errs[n] = &Swapped{cycle}
 			continue
 		}
 		keeper, declaredStill := index[d.Was]
@@ -152,18 +159,19 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 	return moves, errs
 }
 
-// ringOf returns the names that change places with that of n, itself first; nil for none.
-func ringOf(declared []Rename, index map[string]int, n int) []string {
-	ring := []string{declared[n].Name}
-	for at := n; len(ring) <= len(declared); {
+// cycleOf follows the old names from declared[n]. If they lead back to it, cycleOf returns the names on the way, its own
+// first, and else nil.
+func cycleOf(declared []Rename, index map[string]int, n int) []string {
+	cycle := []string{declared[n].Name}
+	for at := n; len(cycle) <= len(declared); {
 		next, ok := index[declared[at].Was]
 		if !ok || declared[at].Was == "" {
 			return nil
 		}
 		if next == n {
-			return ring
+			return cycle
 		}
-		ring, at = append(ring, declared[next].Name), next
+		cycle, at = append(cycle, declared[next].Name), next
 	}
 	return nil
 }

@@ -8,6 +8,11 @@ import (
 	"strings"
 )
 
+// This file parses and prints the text of a lock file; doc.go shows the format. grainc calls Parse before it numbers a
+// package, and String afterwards. People merge and edit the file, so Parse checks for conflict markers and for numbers given
+// twice, and its errors say how to repair the line. String sorts sections by title and entries by number, so its output is
+// stable.
+
 const (
 	header = `# Numbers that travel between silos and are stored. Written by grainc: keep this file under version
 # control. A number is never used again: what was removed stays as a retired line.
@@ -27,7 +32,7 @@ type Error struct {
 
 func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Reason) }
 
-// Parse reads a lock file; an empty text is an empty one. The error is an *Error.
+// Parse reads a lock file. An empty text gives an empty File. The error is an *Error.
 func Parse(text string) (*File, error) {
 	f := &File{Format: 1, sections: map[string]*Section{}}
 	var section *Section
@@ -45,7 +50,7 @@ func Parse(text string) (*File, error) {
 			if f.sections[trimmed] != nil {
 				err = fmt.Errorf("%q is there twice: merge the two", trimmed)
 			}
-			section = &Section{Title: trimmed, Bare: true}
+			section = &Section{Title: trimmed, KeepEmpty: true}
 			f.sections[trimmed] = section
 		case section == nil:
 			err = fmt.Errorf("a number before the first section")
@@ -129,6 +134,7 @@ func (s *Section) parseEntry(line string) error {
 	return e.parseNotes(notes)
 }
 
+// parseNotes reads what follows " // " in an entry. A note without a known first word is the directives of a method.
 func (e *Entry) parseNotes(notes string) error {
 	for note := range strings.SplitSeq(notes, "; ") {
 		switch word, rest, _ := strings.Cut(note, " "); word {
@@ -203,7 +209,7 @@ func (s *Section) write(b *strings.Builder) {
 	}
 }
 
-// escaped returns names without what would end them in a note. A tag may hold anything.
+// escaped escapes names, so that no space or semicolon in them ends a note. A JSON tag may hold anything.
 func escaped(names []string) (all []string) {
 	for _, name := range names {
 		all = append(all, url.PathEscape(name))

@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file tests whole calls: through the generated stub, the encoders and the dispatch, into an implementation and back.
+// The implementations of the random packages have no logic: each method calls Do, Give or Stream. tester.call puts a
+// scriptedCall into the context, which tells those functions what to return and records what they got. It then compares both
+// sides, and checks that they share no memory. engine and activation are minimal fakes of a silo.
+
 // engine hosts kinds, and sends every call through the encoders if it is remote. It is for one goroutine.
 type engine struct {
 	wire.Engine
@@ -26,7 +31,8 @@ func newEngine(kinds []wire.Kind) *engine {
 	return e
 }
 
-// Call makes c.
+// Call activates the grain if necessary, and runs the invocation c on it: directly, or if e.remote is set, through its
+// encoded form.
 func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 	kind := e.kinds[to.Kind()].Grain()
 	impl := e.active[to]
@@ -46,6 +52,7 @@ func (e *engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 	return c.DecodeResult(reply)
 }
 
+// activation is what a grain needs of its silo. Apart from streams, it does nothing.
 type activation struct {
 	*engine
 	streams *wire.Streams
@@ -86,32 +93,35 @@ func (activation) Change(_ context.Context, d wire.Draft) error {
 	return nil
 }
 
-// turn is one call: what the method got, and what it is to give.
-type turn struct {
+// scriptedCall is one test call. The method records its name, its grain's key and its arguments in method, key and got. The
+// other fields say what it is to return.
+type scriptedCall struct {
 	method  string
 	key     any
 	got     []any
 	result  reflect.Value
 	results []reflect.Value // of a stream
-	errs    []error         // beside them
+	errs    []error         // one for each of results
 	err     error
 }
 
-type turnKey struct{}
+type scriptedCallKey struct{}
 
-func (t *turn) begin(method string, key any, args []any) { t.method, t.key, t.got = method, key, args }
+func (t *scriptedCall) begin(method string, key any, args []any) {
+	t.method, t.key, t.got = method, key, args
+}
 
 // Do is the body of a method that returns an error alone, Give that of one with a result, Stream that of a stream.
 // key is the grain's, args are all that the method got.
 func Do(ctx context.Context, method string, key any, args ...any) error {
-	t := ctx.Value(turnKey{}).(*turn)
+	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
 	t.begin(method, key, args)
 	return t.err
 }
 
 // Give is the body of a method with a result.
 func Give[R any](ctx context.Context, method string, key any, args ...any) (r R, err error) {
-	t := ctx.Value(turnKey{}).(*turn)
+	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
 	t.begin(method, key, args)
 	if t.err == nil {
 		reflect.ValueOf(&r).Elem().Set(t.result)
@@ -121,7 +131,7 @@ func Give[R any](ctx context.Context, method string, key any, args ...any) (r R,
 
 // Stream is the body of a method that returns a stream.
 func Stream[R any](ctx context.Context, method string, key any, args ...any) iter.Seq2[R, error] {
-	t := ctx.Value(turnKey{}).(*turn)
+	t := ctx.Value(scriptedCallKey{}).(*scriptedCall)
 	t.begin(method, key, args)
 	return func(yield func(R, error) bool) {
 		for n, one := range t.results {
@@ -136,8 +146,8 @@ func Stream[R any](ctx context.Context, method string, key any, args ...any) ite
 	}
 }
 
-// call calls a method of an interface through its stub, on this node and over the wire.
-func (t *tryer) call(ref Ref, n int) {
+// call calls the nth method of an interface through its stub: once locally, and twice through the encoders.
+func (t *tester) call(ref Ref, n int) {
 	iface := reflect.TypeOf(ref.Get).Out(0)
 	method := iface.Method(n)
 	if method.Name == "GrainID" {
@@ -150,8 +160,8 @@ func (t *tryer) call(ref Ref, n int) {
 		if t.engine.kinds[stub.Interface().(wire.Referrer).GrainID().Kind()].Grain() == nil {
 			return // it is implemented in another package
 		}
-		now := &turn{}
-		ctx := context.WithValue(context.Background(), turnKey{}, now)
+		now := &scriptedCall{}
+		ctx := context.WithValue(context.Background(), scriptedCallKey{}, now)
 		args := []reflect.Value{reflect.ValueOf(ctx)}
 		for p := range method.Type.NumIn() - 1 {
 			args = append(args, t.any(method.Type.In(p+1)))
@@ -169,7 +179,7 @@ func (t *tryer) call(ref Ref, n int) {
 			}
 			out := stub.Method(n).Call(args)
 			err, _ := out[outs-1].Interface().(error)
-			t.how = t.called("returned", false)
+			t.transfer = t.called("returned", false)
 			if path := t.differentErrors(now.err, err, true); path != "" {
 				t.fail("the method returns %v, and the call %v: they differ in %s", now.err, err, path)
 			}
@@ -183,7 +193,7 @@ func (t *tryer) call(ref Ref, n int) {
 		if now.method != method.Name {
 			t.fail("the call is one of %q", now.method)
 		}
-		t.same(key, reflect.ValueOf(now.key), how{text: "taken as the key of a grain", encoded: true})
+		t.same(key, reflect.ValueOf(now.key), transfer{text: "taken as the key of a grain", encoded: true})
 		if len(now.got) != len(args)-1 {
 			t.fail("the method got %d arguments of %d", len(now.got), len(args)-1)
 		}
@@ -200,16 +210,16 @@ func (t *tryer) call(ref Ref, n int) {
 	}
 }
 
-// called is how for what went along with a call.
-func (t *tryer) called(what string, passed bool) how {
+// called returns the transfer for a value that went along with the present call.
+func (t *tester) called(what string, passed bool) transfer {
 	if t.engine.remote {
 		what += " over the wire"
 	}
-	return how{text: what, encoded: t.engine.remote, passed: passed}
+	return transfer{text: what, encoded: t.engine.remote, passed: passed}
 }
 
-// stream reads a whole stream, or a part of it.
-func (t *tryer) stream(now *turn, seq reflect.Value) {
+// stream scripts random elements and errors, reads them from the iterator seq, and compares. Sometimes it stops early.
+func (t *tester) stream(now *scriptedCall, seq reflect.Value) {
 	element := seq.Type().In(0).In(0)
 	for range t.r.IntN(30) {
 		err := error(nil)
@@ -227,7 +237,7 @@ func (t *tryer) stream(now *turn, seq reflect.Value) {
 		if n == len(now.results) {
 			t.fail("the stream has another element: %v (%v)", in[0], err)
 		}
-		t.how = t.called("an element of a stream", false)
+		t.transfer = t.called("an element of a stream", false)
 		if path := t.differentErrors(now.errs[n], err, true); path != "" {
 			t.fail("element %d of the stream is the error %v and arrives as %v: they differ in %s", n, now.errs[n], err, path)
 		}
@@ -242,8 +252,8 @@ func (t *tryer) stream(now *turn, seq reflect.Value) {
 	}
 }
 
-// any makes a value.
-func (t *tryer) any(of reflect.Type) reflect.Value {
+// any makes a random value of a type.
+func (t *tester) any(of reflect.Type) reflect.Value {
 	t.left = 30
 	v := reflect.New(of).Elem()
 	t.fill(v, 0)

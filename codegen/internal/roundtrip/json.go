@@ -13,10 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// place is where a type occurs: in the Args, the Result or the Element of a method.
-type place struct{ kind, method, part string }
+// This file tests the JSON form of values, which package transcode makes from the generated schema table. codecTester calls
+// inJSON for each valid encoding, and hostileInJSON for damaged ones. With a Detour, each JSON value also passes through
+// another process, which decodes and encodes it with generated code of its own language.
 
-func (p place) typeIn(t *transcode.Table) *transcode.Type {
+// typeUse is where a type occurs: in the Args, the Result or the Element of a method.
+type typeUse struct{ kind, method, part string }
+
+func (p typeUse) typeIn(t *transcode.Table) *transcode.Type {
 	m := t.Kind(p.kind).Method(p.method)
 	if p.part == "Args" {
 		return m.Args
@@ -26,14 +30,14 @@ func (p place) typeIn(t *transcode.Table) *transcode.Type {
 
 // inJSON fails unless an encoding comes back from JSON byte for byte: as it was written, with its members in another order, and
 // after the detour.
-func (c *coder) inJSON(encoded []byte) {
+func (c *codecTester) inJSON(encoded []byte) {
 	text, err := c.json.ToJSON(nil, encoded)
 	if err != nil || !json.Valid(text) {
 		c.fail("%x is in JSON %s: %v", encoded, text, err)
 	}
 	forms := [][]byte{text, c.shuffled(text)}
 	if c.p.Detour != nil {
-		back, err := c.p.Detour.pass(c.place, text)
+		back, err := c.p.Detour.pass(c.typeUse, text)
 		if err != nil {
 			c.fail("%s does not come back from the detour: %v", text, err)
 		}
@@ -48,7 +52,7 @@ func (c *coder) inJSON(encoded []byte) {
 }
 
 // shuffled returns the same JSON value with white space, and with the members of its objects in a random order.
-func (c *coder) shuffled(text []byte) []byte {
+func (c *codecTester) shuffled(text []byte) []byte {
 	var parts [][]byte
 	var err error
 	switch text[0] {
@@ -72,8 +76,8 @@ func (c *coder) shuffled(text []byte) []byte {
 	return fmt.Appendf(nil, "%c %s %c", text[0], bytes.Join(parts, []byte(" ,\r\n")), text[len(text)-1])
 }
 
-// hostileInJSON fails if bytes that nobody vouches for give broken JSON.
-func (c *coder) hostileInJSON(b []byte) {
+// hostileInJSON fails if arbitrary bytes are accepted and give invalid JSON.
+func (c *codecTester) hostileInJSON(b []byte) {
 	if text, err := c.json.ToJSON(nil, b); err == nil && !json.Valid(text) {
 		c.fail("%x is in JSON %s", b, text)
 	}
@@ -107,7 +111,7 @@ func StartDetour(name string, args ...string) (*Detour, error) {
 // Close waits for the program's end.
 func (d *Detour) Close() error { return errors.Join(d.in.Close(), d.cmd.Wait()) }
 
-func (d *Detour) pass(at place, value []byte) ([]byte, error) {
+func (d *Detour) pass(at typeUse, value []byte) ([]byte, error) {
 	if _, err := fmt.Fprintf(d.in, "[%q,%q,%q,%s]\n", at.kind, at.method, at.part, value); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,3 @@
-// Package roundtrip sends random values through the encoders that grainc generates, and through the calls that use
-// them, and says where what comes back is not what the documentation of grainc promises. It is for grainc's own
-// tests: it looks at all types by reflection, so that one body serves whatever was generated.
 package roundtrip
 
 import (
@@ -16,13 +13,18 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has Package.Run, and the tests of a single codec. Run finds the codecs by reflection, in the generated
+// wire.Method values. For each random value, codecTester.value checks that it survives encoding, that the encoding is
+// deterministic, that the decoded value does not alias its input, that unknown fields do no harm, and that a clone shares no
+// memory. It then feeds the decoder damaged bytes, which must never make it panic.
+
 // Package is what there is to try of one package, or of several that share no errors.
 type Package struct {
 	Name     string
 	Handlers []wire.Handler
 	Kinds    []wire.Kind
 	Refs     []Ref
-	// Sentinels are the variables Err…, Structs one value of each form of error struct.
+	// Sentinels are the variables Err…. Structs has a value of each error struct, in each form (T or *T) that is an error.
 	Sentinels, Structs []error
 	Schema             *wire.Schema
 	// Detour gets each value in JSON, unless it is nil.
@@ -32,28 +34,28 @@ type Package struct {
 // Ref is the generated functions GetX and ParseX of an interface X.
 type Ref struct{ Get, Parse any }
 
-// tryer tries one package.
-type tryer struct {
+// tester is the state of Package.Run.
+type tester struct {
 	r      *rand.Rand
 	p      Package
 	caller wire.AtCaller
 	engine *engine
 	table  *transcode.Table
-	// refs are the functions by the type of the interface.
-	refs map[reflect.Type]Ref
-	left int // values that fill may still make
-	how  how // what is compared has gone through
+	// refs has GetX and ParseX, by the type of the interface X.
+	refs     map[reflect.Type]Ref
+	left     int      // values that fill may still make
+	transfer transfer // of the values that are being compared
 }
 
-// failure is what a tryer panics with.
+// failure is what a tester panics with when a check fails.
 type failure struct{ text string }
 
-func (t *tryer) fail(format string, args ...any) { panic(failure{fmt.Sprintf(format, args...)}) }
+func (t *tester) fail(format string, args ...any) { panic(failure{fmt.Sprintf(format, args...)}) }
 
-// Run tries that many values for each encoder of p, and calls for each method of Kinds. The refs are those of all
-// interfaces, of imported packages too. The error says what is wrong where; equal seeds try equal values.
+// Run tests each codec of p with that many random values, and calls each method that Kinds implement. refs are those of all
+// interfaces, of imported packages too. The error says what is wrong where. Equal seeds give equal values.
 func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
-	t := &tryer{r: rand.New(rand.NewPCG(seed, 1)), p: p, engine: newEngine(p.Kinds), table: transcode.New(p.Schema), refs: map[reflect.Type]Ref{}}
+	t := &tester{r: rand.New(rand.NewPCG(seed, 1)), p: p, engine: newEngine(p.Kinds), table: transcode.New(p.Schema), refs: map[reflect.Type]Ref{}}
 	t.caller = wire.NewCaller(t.engine)
 	at := ""
 	defer func() {
@@ -82,7 +84,7 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 		for _, part := range [][2]string{{"Args", "BindArgs"}, {"Result", "BindResult"}, {"Element", "BindElement"}} {
 			if codec := m.FieldByName(part[0]); codec.IsValid() {
 				at = fmt.Sprintf("%s of %s.%s", part[0], info.Of.Kind, info.Name)
-				t.codec(place{info.Of.Kind, info.Name, part[0]}, codec, m.FieldByName(part[1]), values)
+				t.codec(typeUse{info.Of.Kind, info.Name, part[0]}, codec, m.FieldByName(part[1]), values)
 			}
 		}
 	}
@@ -100,27 +102,27 @@ func (p Package) Run(seed uint64, values int, refs []Ref) (err error) {
 	return nil
 }
 
-// coder calls one codec, whose type is not known.
-type coder struct {
-	*tryer
-	place                    place
+// codecTester tests one codec. It does not know the codec's type, so it calls its functions by reflection.
+type codecTester struct {
+	*tester
+	typeUse                  typeUse
 	json                     *transcode.Type
 	typ                      reflect.Type
 	append, dec, clone, bind reflect.Value
 }
 
-func (c *coder) encode(b []byte, v reflect.Value) []byte {
+func (c *codecTester) encode(b []byte, v reflect.Value) []byte {
 	return c.append.Call([]reflect.Value{reflect.ValueOf(b), v})[0].Bytes()
 }
 
-func (c *coder) decode(b []byte) (reflect.Value, error) {
+func (c *codecTester) decode(b []byte) (reflect.Value, error) {
 	out := c.dec.Call([]reflect.Value{reflect.ValueOf(b)})
 	err, _ := out[1].Interface().(error)
 	return out[0], err
 }
 
 // mustDecode decodes what was encoded, and binds it.
-func (c *coder) mustDecode(b []byte, v reflect.Value) reflect.Value {
+func (c *codecTester) mustDecode(b []byte, v reflect.Value) reflect.Value {
 	got, err := c.decode(b)
 	if err != nil {
 		c.fail("%x, which %+v is encoded as, is not decoded: %v", b, v, err)
@@ -128,17 +130,18 @@ func (c *coder) mustDecode(b []byte, v reflect.Value) reflect.Value {
 	return c.bound(got)
 }
 
-func (c *coder) bound(v reflect.Value) reflect.Value {
+func (c *codecTester) bound(v reflect.Value) reflect.Value {
 	if c.bind.IsNil() {
 		return v
 	}
 	return c.bind.Call([]reflect.Value{reflect.ValueOf(c.engine), v})[0]
 }
 
-func (t *tryer) codec(at place, codec, bind reflect.Value, values int) {
-	c := &coder{
-		tryer: t, append: codec.FieldByName("Append"), dec: codec.FieldByName("Decode"), clone: codec.FieldByName("Clone"), bind: bind,
-		place: at, json: at.typeIn(t.table),
+// codec tests one wire.Codec. bind is the function that binds the references in its values, and is nil if they have none.
+func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
+	c := &codecTester{
+		tester: t, append: codec.FieldByName("Append"), dec: codec.FieldByName("Decode"), clone: codec.FieldByName("Clone"), bind: bind,
+		typeUse: at, json: at.typeIn(t.table),
 	}
 	c.typ = c.dec.Type().Out(0)
 	if mutable(c.typ, nil) == c.clone.IsNil() {
@@ -160,10 +163,10 @@ func (t *tryer) codec(at place, codec, bind reflect.Value, values int) {
 }
 
 // value tries one value.
-func (c *coder) value(v reflect.Value) {
+func (c *codecTester) value(v reflect.Value) {
 	b := c.encode(nil, v)
 	got := c.mustDecode(b, v)
-	c.same(v, got, how{text: "decoded", encoded: true})
+	c.same(v, got, transfer{text: "decoded", encoded: true})
 	if again := c.encode(nil, v); !bytes.Equal(b, again) {
 		c.fail("%+v is encoded as %x and as %x", v, b, again)
 	}
@@ -178,10 +181,10 @@ func (c *coder) value(v reflect.Value) {
 	for n := range scribbled {
 		scribbled[n] ^= 0xff
 	}
-	c.same(v, got, how{text: "decoded from bytes that changed later", encoded: true})
+	c.same(v, got, transfer{text: "decoded from bytes that changed later", encoded: true})
 	unknown := protowire.AppendString(protowire.AppendTag(bytes.Clone(b), 7777, protowire.BytesType), "of a newer sender")
 	got = c.mustDecode(unknown, v)
-	c.same(v, got, how{text: "decoded with an unknown field", encoded: true})
+	c.same(v, got, transfer{text: "decoded with an unknown field", encoded: true})
 	want := b
 	if keepsUnknown(c.typ) {
 		want = unknown
@@ -212,13 +215,13 @@ func keepsUnknown(t reflect.Type) bool {
 	return false
 }
 
-func (c *coder) clones(v reflect.Value, b []byte) {
+func (c *codecTester) clones(v reflect.Value, b []byte) {
 	if c.clone.IsNil() {
 		return
 	}
 	copied := c.clone.Call([]reflect.Value{v})[0]
 	// A copy is what the receiver of a local call gets, and is bound in place.
-	c.same(v, c.bound(copied), how{text: "copied"})
+	c.same(v, c.bound(copied), transfer{text: "copied"})
 	if path := shared(v, copied, 0); path != "" {
 		c.fail("a copy of %+v has %s in common with it", v, path)
 	}
@@ -227,8 +230,8 @@ func (c *coder) clones(v reflect.Value, b []byte) {
 	}
 }
 
-// hostile tries bytes that nobody vouches for: they give an error and no value, or a value that round-trips.
-func (c *coder) hostile(b []byte) {
+// hostile decodes arbitrary bytes. They must give an error and a zero value, or a value that round-trips.
+func (c *codecTester) hostile(b []byte) {
 	defer func() {
 		if e := recover(); e != nil {
 			if f, ok := e.(failure); ok {
@@ -255,7 +258,8 @@ func (c *coder) hostile(b []byte) {
 	}
 }
 
-func (t *tryer) mutate(b []byte) []byte {
+// mutate damages b in one to three positions.
+func (t *tester) mutate(b []byte) []byte {
 	for range 1 + t.r.IntN(3) {
 		if len(b) == 0 {
 			break
@@ -274,8 +278,8 @@ func (t *tryer) mutate(b []byte) []byte {
 	return b
 }
 
-// noise is bytes that look like fields, or like nothing.
-func (t *tryer) noise() (b []byte) {
+// noise returns random bytes that look more or less like protobuf fields.
+func (t *tester) noise() (b []byte) {
 	for range t.r.IntN(6) {
 		typ := protowire.Type(t.r.IntN(6))
 		b = protowire.AppendTag(b, protowire.Number(1+t.r.IntN(4)), typ)
@@ -291,8 +295,8 @@ func (t *tryer) noise() (b []byte) {
 	return b
 }
 
-// keys tries the text of references.
-func (t *tryer) keys(ref Ref) {
+// keys checks that ParseX gives back a reference from the text that it prints as.
+func (t *tester) keys(ref Ref) {
 	for range 5 {
 		a := t.reference(ref)
 		out := reflect.ValueOf(ref.Parse).Call([]reflect.Value{reflect.ValueOf(t.caller), reflect.ValueOf(idOf(a).String())})
@@ -303,7 +307,7 @@ func (t *tryer) keys(ref Ref) {
 }
 
 // reference makes a reference with a random key.
-func (t *tryer) reference(ref Ref) reflect.Value {
+func (t *tester) reference(ref Ref) reflect.Value {
 	get := reflect.ValueOf(ref.Get)
 	key := reflect.New(get.Type().In(1)).Elem()
 	t.left = max(t.left, 10)

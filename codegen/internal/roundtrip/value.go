@@ -13,14 +13,19 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file makes random values of any type that grainc can encode (fill), and compares a value with what has arrived of it
+// (same, differ). The comparison follows what grainc documents, so it is not plain equality: empty slices and maps must
+// arrive as nil, encoded times in UTC, and errors with their text and identity. shared finds memory that an original and its
+// copy have in common.
+
 var (
 	timeType  = reflect.TypeFor[time.Time]()
 	errorType = reflect.TypeFor[error]()
 	refType   = reflect.TypeFor[wire.Referrer]()
 	protoType = reflect.TypeFor[*durationpb.Duration]()
-	// What this keeps is looked at where unknown fields are, and nowhere else.
+	// Fields of this type are neither filled nor compared. codecTester.value tests unknown fields.
 	unknownType = reflect.TypeFor[wire.Unknown]()
-	zoneForFun  = time.FixedZone("far", 5*3600+1800)
+	farZone     = time.FixedZone("far", 5*3600+1800)
 )
 
 func idOf(ref reflect.Value) wire.ID { return ref.Interface().(wire.Referrer).GrainID() }
@@ -34,13 +39,13 @@ func mutable(t reflect.Type, seen []reflect.Type) bool {
 	})
 }
 
-func (t *tryer) holdsRef(of reflect.Type, seen []reflect.Type) bool { return reaches(of, seen, isRef) }
+func (t *tester) holdsRef(of reflect.Type, seen []reflect.Type) bool { return reaches(of, seen, isRef) }
 
 func holdsError(t reflect.Type, seen []reflect.Type) bool {
 	return reaches(t, seen, func(t reflect.Type) bool { return t == errorType })
 }
 
-// reaches says whether a type that does is t, or a part of it.
+// reaches says whether does is true of t, or of a type that t is made of.
 func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) bool {
 	for _, s := range seen {
 		if s == t {
@@ -71,7 +76,7 @@ func reaches(t reflect.Type, seen []reflect.Type, does func(reflect.Type) bool) 
 	return false
 }
 
-func (t *tryer) bytes(n int) []byte {
+func (t *tester) bytes(n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(t.r.Uint32())
@@ -80,7 +85,7 @@ func (t *tryer) bytes(n int) []byte {
 }
 
 // number is small, large, or anything.
-func (t *tryer) number() uint64 {
+func (t *tester) number() uint64 {
 	n := t.r.Uint64() >> t.r.IntN(64)
 	if t.r.IntN(2) == 0 {
 		return -n
@@ -88,7 +93,7 @@ func (t *tryer) number() uint64 {
 	return n
 }
 
-func (t *tryer) text() string {
+func (t *tester) text() string {
 	switch t.r.IntN(4) {
 	case 0:
 		return ""
@@ -99,7 +104,7 @@ func (t *tryer) text() string {
 }
 
 // fill sets v to a random value. Nested ones become smaller, so that recursive types end.
-func (t *tryer) fill(v reflect.Value, depth int) {
+func (t *tester) fill(v reflect.Value, depth int) {
 	if t.left--; t.r.IntN(8) == 0 {
 		return
 	}
@@ -176,22 +181,22 @@ func (t *tryer) fill(v reflect.Value, depth int) {
 	}
 }
 
-func (t *tryer) time() time.Time {
+func (t *tester) time() time.Time {
 	switch t.r.IntN(5) {
 	case 0:
 		return time.Now() // with a monotonic reading
 	case 1:
-		return time.Time{}.In(zoneForFun)
+		return time.Time{}.In(farZone)
 	case 2:
 		return time.Unix(0, 0)
 	case 3:
 		return time.Unix(int64(t.number())>>8, int64(t.r.IntN(1e9))).UTC()
 	}
-	return time.Unix(t.r.Int64N(4e9), int64(t.r.IntN(1e9))).In(zoneForFun)
+	return time.Unix(t.r.Int64N(4e9), int64(t.r.IntN(1e9))).In(farZone)
 }
 
 // err makes an error, of the package or of others.
-func (t *tryer) err(depth int) error {
+func (t *tester) err(depth int) error {
 	n := t.r.IntN(3)
 	switch {
 	case n == 0 && len(t.p.Sentinels) > 0:
@@ -210,26 +215,26 @@ func (t *tryer) err(depth int) error {
 	return errors.New(t.text())
 }
 
-// same fails unless got is what the documentation says becomes of want.
-func (t *tryer) same(want, got reflect.Value, how how) {
-	t.how = how
+// same fails unless got is what want should have become by that transfer.
+func (t *tester) same(want, got reflect.Value, transfer transfer) {
+	t.transfer = transfer
 	if path := t.differ(want, got, false); path != "" {
-		t.fail("%v differs when %s, in %s:\nwant %+v\ngot  %+v", want.Type(), how.text, path, want, got)
+		t.fail("%v differs when %s, in %s:\nwant %+v\ngot  %+v", want.Type(), transfer.text, path, want, got)
 	}
 }
 
-// how says what a value has gone through.
-type how struct {
+// transfer says what a value has gone through.
+type transfer struct {
 	text string
-	// encoded: times are in UTC. Errors inside of values are not copied by a call that is not encoded.
+	// encoded says that the value was encoded, so its times must be in UTC, and the fields of its errors are compared.
 	encoded bool
-	// passed: references are the receiver's.
+	// passed says that the value was an argument. Its references are then the receiver's, so only their IDs must be equal.
 	passed bool
 }
 
 // differ returns the path to where two values differ, "" where they are the same. What is inside of an error that
 // a method returned is decoded with another table than what is inside of values.
-func (t *tryer) differ(want, got reflect.Value, inError bool) string {
+func (t *tester) differ(want, got reflect.Value, inError bool) string {
 	switch {
 	case want.Type() != got.Type():
 		return fmt.Sprintf("the type, %v and %v", want.Type(), got.Type())
@@ -237,7 +242,7 @@ func (t *tryer) differ(want, got reflect.Value, inError bool) string {
 		return ""
 	case want.Type() == timeType:
 		a, b := want.Interface().(time.Time), got.Interface().(time.Time)
-		if !a.Equal(b) || t.how.encoded && (b.Location() != time.UTC || b != b.Round(0)) {
+		if !a.Equal(b) || t.transfer.encoded && (b.Location() != time.UTC || b != b.Round(0)) {
 			return fmt.Sprintf("the time, %v and %v", a, b)
 		}
 		return ""
@@ -256,7 +261,7 @@ func (t *tryer) differ(want, got reflect.Value, inError bool) string {
 		if want.Interface() == got.Interface() {
 			return ""
 		}
-		if !t.how.passed || want.IsNil() || got.IsNil() || idOf(want) != idOf(got) {
+		if !t.transfer.passed || want.IsNil() || got.IsNil() || idOf(want) != idOf(got) {
 			return fmt.Sprintf("the reference, %v and %v", want, got)
 		}
 	case reflect.Float32, reflect.Float64:
@@ -312,8 +317,9 @@ func (t *tryer) differ(want, got reflect.Value, inError bool) string {
 	return ""
 }
 
-// differentErrors compares an error with what arrives of it.
-func (t *tryer) differentErrors(want, got error, returned bool) string {
+// differentErrors compares an error with what arrives of it, and returns the difference or "". returned says that a method
+// returned the error. An error inside of a value keeps only its text if its struct holds errors itself.
+func (t *tester) differentErrors(want, got error, returned bool) string {
 	if want == nil || got == nil {
 		if (want == nil) != (got == nil) {
 			return fmt.Sprintf("an error, %v and %v", want, got)
@@ -337,7 +343,7 @@ func (t *tryer) differentErrors(want, got error, returned bool) string {
 		if !errors.As(got, found.Interface()) {
 			return fmt.Sprintf("an error that is a %v", form)
 		}
-		if !t.how.encoded {
+		if !t.transfer.encoded {
 			return ""
 		}
 		return t.differ(reflect.ValueOf(want), found.Elem(), false)

@@ -8,12 +8,16 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
+// This file handles //grain:place, which says on which silos the grains of an implementation are activated. Usually a hash
+// of its key gives a grain its slot. With "local" and "least-loaded", the first call chooses the slot instead. The checker
+// reads the directive. The numberer locks which of these two ways a kind uses.
+
 // maxLabel is how long the label of //grain:place may be, in bytes. Silos tell each other which they lack.
 const maxLabel = 100
 
 // place reads on which silos the grains of an implementation may be.
 func (c *checker) place(t *types.TypeName, m *Impl) {
-	one := c.notes.argument(t.Pos(), "place")
+	one := c.directives.argument(t.Pos(), "place")
 	if one == nil {
 		return
 	}
@@ -53,21 +57,23 @@ func (c *checker) label(one *directive, label string, m *Impl) {
 	}
 }
 
-// place keeps a kind from changing between slots by hash and slots by choice. Silos of the two builds would each activate
-// the same grain. It looks at the file before anything of this run is in it.
+// place refuses a change between slots by hash and slots that the first call chooses. Silos of the two builds would each
+// activate the same grain. It must be called before Number has added the kind's other sections to the lock file: see
+// wasPlaced.
 func (n *numberer) place(i *Impl) {
-	title := "place " + i.Hosted
+	title := "place " + i.ClusterKind
 	chooses, chose := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
 	if (chose || n.wasPlaced(i)) && chooses != chose {
 		how := map[bool]string{false: "by a hash", true: "by their first call"}
 		n.report(i.Pos, "grains of %s were placed %s and are now placed %s, so two builds would look for a grain on different silos: keep //grain:place as it was, and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, how[chose], how[chooses], lock.Name)
 	}
 	if chooses {
-		n.take(n.f.Section(title), "placement ", []numbered{{pos: i.Pos, name: "slot", shape: "chosen", fix: "restore it"}})
+		n.assignNumbers(n.f.Section(title), "placement ", []numbered{{pos: i.Pos, name: "slot", shape: "chosen", fix: "restore it"}})
 	}
 }
 
-// wasPlaced says whether the file knows the grains from an earlier run.
+// wasPlaced says whether the lock file has the states or the interface of the grains, so that an earlier build has placed
+// them.
 func (n *numberer) wasPlaced(i *Impl) bool {
-	return n.f.Has("state "+i.Hosted) || i.Local != nil && n.f.Has("interface "+i.Local.Name)
+	return n.f.Has("state "+i.ClusterKind) || i.Local != nil && n.f.Has("interface "+i.Local.Name)
 }

@@ -7,6 +7,11 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
+// This file warns of a trap in dataflow graphs. Views are sets, so a sum, a count or a fold sees equal elements only once.
+// An upstream Map, FlatMap or Union, or a list or a text as a source, can give equal elements, and then contributions are
+// lost. The application says what it means by marking an input with flow.All (count each contribution) or flow.Once.
+// checker.node calls warnOfDuplicates for each node. It searches upstream for such an operator with no mark between.
+
 // ofFlow returns the call of a function of package flow that e is, and the function's name; "" if e is none.
 func ofFlow(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
 	if call, ok := ast.Unparen(e).(*ast.CallExpr); ok && len(call.Args) > 0 {
@@ -17,6 +22,7 @@ func ofFlow(info *types.Info, e ast.Expr) (*ast.CallExpr, string) {
 	return nil, ""
 }
 
+// takesAll says whether the input of the operator op may be marked with flow.All.
 func takesAll(op string) bool { return op == "CountBy" || op == "SumBy" || op == "AverageBy" }
 
 // unmarked returns an input of the operator op without the flow.All or flow.Once around it.
@@ -31,12 +37,12 @@ func (c *checker) unmarked(op string, input ast.Expr) ast.Expr {
 	return ast.Unparen(call.Args[0])
 }
 
-// merged warns if equal elements may come to the operator op, which declares v and would count them once.
-func (c *checker) merged(v *types.Var, op string, call *ast.CallExpr) {
+// warnOfDuplicates warns if equal elements may reach the operator op, which declares v and would count them once.
+func (c *checker) warnOfDuplicates(v *types.Var, op string, call *ast.CallExpr) {
 	if !takesAll(op) && op != "FoldBy" || len(call.Args) < 2 {
 		return
 	}
-	s := merges{c: c, seen: map[way]bool{}}
+	s := duplicateSearch{c: c, seen: map[searchState]bool{}}
 	l, found := s.find(c.p, call.Args[1], reader{v.Name(), op, call.Args[1]})
 	if !found {
 		return
@@ -49,38 +55,40 @@ func (c *checker) merged(v *types.Var, op string, call *ast.CallExpr) {
 	c.warn(call.Args[1].Pos(), "the %s %s counts equal elements once, and %s may give it equal ones: %s", l.op, l.name, l.merger, fix)
 }
 
-// merges searches upstream of a sum, in the packages of this module.
-type merges struct {
+// duplicateSearch searches upstream of a sum, in the packages of this module.
+type duplicateSearch struct {
 	c    *checker
-	seen map[way]bool
+	seen map[searchState]bool
 }
 
-// reader is an operator that counts the elements of an input once. It is zero where flow.All counts them.
+// reader is the nearest downstream operator that counts equal elements of its input once. name is its Go variable. The zero
+// reader stands for flow.All, which counts them all.
 type reader struct {
 	name, op string
 	input    ast.Expr
 }
 
-type way struct {
+// searchState is a node that the search has visited, and whether it was read through flow.All.
+type searchState struct {
 	node *ast.CallExpr
 	all  bool
 }
 
-// loss is where contributions may get lost.
+// loss is a finding: merger describes the operator or the source that may give equal elements to the reader.
 type loss struct {
 	reader
 	merger string
 }
 
 // find looks for a loss between the sources and r, which reads the node e of package p.
-func (s merges) find(p *load.Package, e ast.Expr, r reader) (loss, bool) {
+func (s duplicateSearch) find(p *load.Package, e ast.Expr, r reader) (loss, bool) {
 	name := types.ExprString(e)
 	p, call, op := s.declared(p, e)
 	all := r == reader{}
-	if call == nil || s.seen[way{call, all}] {
+	if call == nil || s.seen[searchState{call, all}] {
 		return loss{}, false
 	}
-	s.seen[way{call, all}] = true
+	s.seen[searchState{call, all}] = true
 	inputs, once := call.Args[1:], false
 	switch op {
 	case "All":
@@ -115,7 +123,7 @@ func (s merges) find(p *load.Package, e ast.Expr, r reader) (loss, bool) {
 }
 
 // declared follows package-level variables from e to a call of package flow. The call is nil if there is none to be read.
-func (s merges) declared(p *load.Package, e ast.Expr) (*load.Package, *ast.CallExpr, string) {
+func (s duplicateSearch) declared(p *load.Package, e ast.Expr) (*load.Package, *ast.CallExpr, string) {
 	for seen := map[types.Object]bool{}; ; {
 		if sel, ok := ast.Unparen(e).(*ast.SelectorExpr); ok {
 			e = sel.Sel
