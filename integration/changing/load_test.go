@@ -40,18 +40,18 @@ func (u *user) String() string { return fmt.Sprintf("%s of version %d", u.name, 
 type load struct {
 	t *testing.T
 	// fresh is how long a reader may lag, and a call may take.
-	fresh time.Duration
-	pause atomic.Int64 // between two rounds
-	lanes []*lane
-	users []*user // changed only between rounds
+	fresh   time.Duration
+	pause   atomic.Int64 // between two rounds
+	workers []*boardWorker
+	users   []*user // changed only between rounds
 
 	calls, failed, stale atomic.Int64
 	end                  chan struct{}
 	running              sync.WaitGroup
 }
 
-// lane is the work on one board.
-type lane struct {
+// boardWorker is the work on one board.
+type boardWorker struct {
 	*load
 	model
 	key    string
@@ -67,7 +67,7 @@ func newLoad(t *testing.T, fresh time.Duration) *load {
 	l := &load{t: t, fresh: fresh, end: make(chan struct{})}
 	l.pause.Store(int64(shortPause))
 	for i := range uint64(boards) {
-		l.lanes = append(l.lanes, &lane{
+		l.workers = append(l.workers, &boardWorker{
 			load: l, model: model{board.NewBoard(), map[string]task{}}, key: fmt.Sprint("board-", i),
 			random: rand.New(rand.NewPCG(i, i)), turn: make(chan struct{}, 1),
 		})
@@ -77,7 +77,7 @@ func newLoad(t *testing.T, fresh time.Duration) *load {
 
 // start begins the rounds, and returns the function that ends them.
 func (l *load) start() (stop func()) {
-	for _, one := range l.lanes {
+	for _, one := range l.workers {
 		l.running.Go(one.run)
 	}
 	return sync.OnceFunc(func() {
@@ -88,7 +88,7 @@ func (l *load) start() (stop func()) {
 
 // between does something while no round runs.
 func (l *load) between(do func()) {
-	for _, one := range l.lanes {
+	for _, one := range l.workers {
 		one.turn <- struct{}{}
 		defer func() { <-one.turn }()
 	}
@@ -98,12 +98,12 @@ func (l *load) between(do func()) {
 // more waits for some more rounds on each board. It ends the test after a failure, which would only cause more.
 func (l *load) more(rounds int64) {
 	var goals []int64
-	for _, one := range l.lanes {
+	for _, one := range l.workers {
 		goals = append(goals, one.rounds.Load()+rounds)
 	}
 	look := time.NewTicker(time.Duration(l.pause.Load()) / 2)
 	defer look.Stop()
-	for i, one := range l.lanes {
+	for i, one := range l.workers {
 		for one.rounds.Load() < goals[i] && !l.t.Failed() {
 			<-look.C
 		}
@@ -113,7 +113,7 @@ func (l *load) more(rounds int64) {
 	}
 }
 
-func (l *lane) run() {
+func (l *boardWorker) run() {
 	for !l.t.Failed() {
 		l.turn <- struct{}{}
 		l.round()
@@ -127,7 +127,7 @@ func (l *lane) run() {
 	}
 }
 
-func (l *lane) round() {
+func (l *boardWorker) round() {
 	writer := l.users[l.random.IntN(len(l.users))]
 	l.write(writer)
 	task := ""
@@ -143,7 +143,7 @@ func (l *lane) round() {
 }
 
 // call counts a call, and its failure.
-func (l *lane) call(u *user, what string, do func(context.Context) error) (ok bool) {
+func (l *boardWorker) call(u *user, what string, do func(context.Context) error) (ok bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), l.fresh)
 	defer cancel()
 	l.calls.Add(1)
@@ -156,7 +156,7 @@ func (l *lane) call(u *user, what string, do func(context.Context) error) (ok bo
 }
 
 // write changes each variable, and the model.
-func (l *lane) write(u *user) {
+func (l *boardWorker) write(u *user) {
 	change := func(what string, do func(context.Context) error) {
 		l.call(u, what, func(ctx context.Context) error {
 			if u.caller != nil { // its nearest replica changes when a silo stops
@@ -189,10 +189,10 @@ func (l *lane) write(u *user) {
 	l.Labels[label] = true
 }
 
-func (l *lane) oneOf(all ...string) string { return all[l.random.IntN(len(all))] }
+func (l *boardWorker) oneOf(all ...string) string { return all[l.random.IntN(len(all))] }
 
 // plan changes the state and the journal of a task, and returns its key.
-func (l *lane) plan(u *user) string {
+func (l *boardWorker) plan(u *user) string {
 	n := len(l.tasks)
 	if n == mostTasks {
 		n = l.random.IntN(busyTasks)
@@ -212,7 +212,7 @@ func (l *lane) plan(u *user) string {
 }
 
 // ask calls a grain, which must be right at once.
-func (l *lane) ask(u *user, key string) (got board.Task) {
+func (l *boardWorker) ask(u *user, key string) (got board.Task) {
 	if l.call(u, "ask a task", func(ctx context.Context) (err error) {
 		got, err = u.Task(ctx, u.caller, key)
 		return err
@@ -223,7 +223,7 @@ func (l *lane) ask(u *user, key string) (got board.Task) {
 }
 
 // look waits until a user's variables, view and query are fresh.
-func (l *lane) look(u *user) {
+func (l *boardWorker) look(u *user) {
 	await(l, u, "read the variables", l.shownBy(u.Version()), func(ctx context.Context) (board.Board, error) { return u.Read(ctx, u.place, l.key) })
 	if u.blind {
 		return
@@ -235,7 +235,7 @@ func (l *lane) look(u *user) {
 }
 
 // await reads until it gets what is wanted. No read may fail meanwhile.
-func await[T any](l *lane, u *user, what string, want T, read func(context.Context) (T, error)) {
+func await[T any](l *boardWorker, u *user, what string, want T, read func(context.Context) (T, error)) {
 	began := time.Now()
 	for pause := 5 * time.Millisecond; !l.t.Failed(); pause = min(2*pause, 200*time.Millisecond) {
 		var got T

@@ -72,7 +72,7 @@ func deploy(t *testing.T, m machines, fresh time.Duration) *deployment {
 		d.devices[i] = d.open(i, v1.Build, true)
 		d.users = append(d.users, d.devices[i])
 	}
-	for _, l := range d.lanes {
+	for _, l := range d.workers {
 		for range mostTasks + 3*busyTasks {
 			l.plan(d.client)
 		}
@@ -108,7 +108,7 @@ func (d *deployment) open(i int, b board.Build, online bool) *user {
 
 func (d *deployment) hold(u *user) {
 	n := u.place.(*edge.Node)
-	for _, l := range d.lanes {
+	for _, l := range d.workers {
 		l.call(u, "hold a board", func(ctx context.Context) error { return n.Hold(ctx, u.Held(n, l.key)...) })
 	}
 }
@@ -130,7 +130,7 @@ func (d *deployment) throughAllBuilds(mixed func()) {
 // useTags waits for the move of the labels, and lets the second version use the new variable.
 func (d *deployment) useTags() {
 	d.between(func() {
-		await(d.lanes[0], d.client, "find all labels moved", 0, func(ctx context.Context) (int, error) { return v2.Unmoved(ctx, d.client.caller) })
+		await(d.workers[0], d.client, "find all labels moved", 0, func(ctx context.Context) (int, error) { return v2.Unmoved(ctx, d.client.caller) })
 		for _, u := range d.users {
 			u.Build = v2.Moved
 		}
@@ -157,8 +157,8 @@ func (d *deployment) upgrade(b board.Build, mixed func()) {
 	d.between(func() { old.blind = true }) // its graph ends with the last silo of its build
 	d.replaceSilo(2, b)
 	d.between(func() {
-		await(d.lanes[0], old, "be told that its view has ended", true, func(ctx context.Context) (bool, error) {
-			_, err := old.Load(ctx, old.place, d.lanes[0].key)
+		await(d.workers[0], old, "be told that its view has ended", true, func(ctx context.Context) (bool, error) {
+			_, err := old.Load(ctx, old.place, d.workers[0].key)
 			return errors.As(err, new(*dataflow.BuildError)), nil
 		})
 		d.users = slices.DeleteFunc(d.users, func(u *user) bool { return u == old })
@@ -182,14 +182,14 @@ func (d *deployment) replaceDevice(i int, b board.Build) {
 		old := d.devices[i]
 		d.close(old)
 		offline := d.open(i, old.Build, false)
-		for _, l := range d.lanes {
+		for _, l := range d.workers {
 			l.write(offline)
 		}
 		assert.NotEmpty(d.t, offline.place.(*edge.Node).Pending())
 		d.close(offline)
 		d.devices[i] = d.open(i, b, true)
 		d.users[slices.Index(d.users, old)] = d.devices[i]
-		for _, l := range d.lanes {
+		for _, l := range d.workers {
 			for _, u := range d.users {
 				l.look(u)
 			}
@@ -202,10 +202,10 @@ func (d *deployment) replaceDevice(i int, b board.Build) {
 func (d *deployment) compare(b board.Build) {
 	for _, u := range d.devices {
 		n := u.place.(*edge.Node)
-		d.lanes[0].call(u, "hand in its changes", n.Flush)
+		d.workers[0].call(u, "hand in its changes", n.Flush)
 		assert.Empty(d.t, n.Refused(), u)
 	}
-	for _, l := range d.lanes {
+	for _, l := range d.workers {
 		for _, u := range d.users {
 			l.look(u)
 		}
@@ -220,7 +220,7 @@ func (d *deployment) compare(b board.Build) {
 		}
 	}
 	// Equal values are not enough: replicas that differ in their bytes would be repaired for ever.
-	await(d.lanes[0], d.client, "find the hashes of all replicas equal", true, func(ctx context.Context) (bool, error) {
+	await(d.workers[0], d.client, "find the hashes of all replicas equal", true, func(ctx context.Context) (bool, error) {
 		hashes, err := d.client.place.(*cluster.Client).Audit(ctx)
 		distinct := map[string]bool{}
 		for _, of := range hashes {

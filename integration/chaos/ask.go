@@ -18,8 +18,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// askCommand, as the first argument, makes the program a client with a place of its own in the fabric, so that
-// it can be kept from silos; it is not for people.
+// This file has clients that are child processes. Each has its own number in the fabric, so the proxies can keep it from
+// some silos; the clients in the parent always reach all. ask is the child's side, and childClient the parent's. The parent
+// writes each operation to the child's stdin as a line of JSON, and records the reply in the history.
+
+// askCommand, as the first argument, makes the program such a client. Only the parent process uses it.
 const askCommand = "ask"
 
 // question is what such a client is asked to do; reply is what came of it. Each is a line of JSON.
@@ -38,7 +41,7 @@ type reply struct {
 	Result  txn.Result    `json:"result,omitempty"` // of an inquiry
 }
 
-// ask does operations that stdin names, all at once, until it ends or ctx does.
+// ask performs the operations that it reads from stdin, concurrently, until stdin ends.
 func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	flags := flag.NewFlagSet(askCommand, flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -65,7 +68,7 @@ func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	for in := json.NewDecoder(stdin); ; {
 		var q question
 		if err := in.Decode(&q); err != nil || q.Operation == nil {
-			return nil // who asked has gone
+			return nil // the parent has gone
 		}
 		go func() { // ends with the operation's deadline, or with the process
 			bounded, cancel := context.WithTimeout(ctx, q.Within)
@@ -84,13 +87,13 @@ func ask(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			fmt.Fprintf(stdout, "%s\n", line) // who does not hear it counts it as unanswered
+			fmt.Fprintf(stdout, "%s\n", line) // if this fails, the parent counts the call as unanswered
 		}()
 	}
 }
 
-// outsider is such a client, as its parent sees it. Its methods may be called from any goroutine.
-type outsider struct {
+// childClient is such a client, as its parent sees it. Its methods may be called from any goroutine.
+type childClient struct {
 	place   int
 	proc    *process
 	history *history
@@ -100,22 +103,22 @@ type outsider struct {
 	waiting map[int64]chan reply // each with room for one
 }
 
-// outside starts a client at a place in the fabric, and returns when it is connected.
-func (r *run) outside(ctx context.Context, place int) (*outsider, error) {
-	o := &outsider{place: place, history: r.history, waiting: map[int64]chan reply{}}
+// startChildClient starts a client at a place in the fabric, and returns when it is connected.
+func (r *run) startChildClient(ctx context.Context, place int) (*childClient, error) {
+	o := &childClient{place: place, history: r.history, waiting: map[int64]chan reply{}}
 	log := filepath.Join(r.dir, fmt.Sprintf("client-%d.log", place))
 	var err error
 	if o.proc, err = spawn(log, o.hear, askCommand, "--place", fmt.Sprint(place), "--silos", r.join(), "--mutate", r.mutate, "--tunings", r.tunings); err != nil {
 		return nil, fmt.Errorf("start client %d: %w", place, err)
 	}
-	r.outsiders = append(r.outsiders, o)
+	r.childClients = append(r.childClients, o)
 	if _, err := o.proc.Hear(ctx, startWithin); err != nil {
 		return nil, fmt.Errorf("client %d is not connected (its log is %s): %w", place, log, err)
 	}
 	return o, nil
 }
 
-func (o *outsider) hear(line []byte) {
+func (o *childClient) hear(line []byte) {
 	var a reply
 	if json.Unmarshal(line, &a) != nil {
 		return
@@ -134,7 +137,7 @@ var errSilent = errors.New("the client did not answer")
 
 // call has an operation done and writes it down. The times are those of this process, a little longer than
 // the client's own.
-func (o *outsider) call(op *operation, within time.Duration) error {
+func (o *childClient) call(op *operation, within time.Duration) error {
 	o.history.begin(op, within)
 	waits := make(chan reply, 1)
 	o.mu.Lock()
@@ -169,8 +172,8 @@ func (o *outsider) call(op *operation, within time.Duration) error {
 	}
 }
 
-// reaches lets the client reach some silos alone, from now on: no silos, all.
-func (o *outsider) reaches(r *run, silos ...int) {
+// reaches lets the client connect only to the given silos from now on. Without arguments it reaches all.
+func (o *childClient) reaches(r *run, silos ...int) {
 	for s := 1; s <= len(r.silos); s++ {
 		open := len(silos) == 0
 		for _, to := range silos {

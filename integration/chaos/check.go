@@ -10,7 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
-// violation is something that must never be.
+// This file names all checks, and has those of deadlines and of single activation. run.check calls them after the script,
+// with the history of the clients and the turns from the silos' journals. A register.Life identifies one activation. The end
+// of the file measures goodput, for runSeed.
+
+// violation is a failure of one check.
 type violation struct {
 	Check  check  `json:"check"`
 	Detail string `json:"detail"`
@@ -79,22 +83,22 @@ func answered(ops []*operation, still []stall) (bad []violation) {
 	return bad
 }
 
-// stretch is the time between the first and the last turn of an activation that counted.
-type stretch struct {
+// activePeriod is the time between the first and the last turn of an activation that counted.
+type activePeriod struct {
 	first, last register.Turn // by begin, and by end
 }
 
-func (s stretch) life() register.Life { return s.first.Life }
+func (s activePeriod) life() register.Life { return s.first.Life }
 
-// activations checks the journal beside the history. A plain turn counts if its client took the answer: then
-// all turns of one activation that count must lie before all of the next one's. Intervals are whole
-// turns, from before the method's first instruction to after its last: that is what an activation holds.
-// Times are told from began on.
+// activations checks that two activations of a grain never served at the same time. It compares the journals with the
+// history. A plain turn counts only if its client accepted the answer. All such turns of one activation must end before the
+// first one of the next activation begins. A turn lasts from before the method's first instruction until after its last.
+// Messages give times relative to began.
 func activations(turns []register.Turn, ops []*operation, began int64) (bad []violation) {
-	stretches := stretchesOf(turns, ops)
+	periods := activePeriodsOf(turns, ops)
 	at := func(t int64) string { return fmt.Sprintf("%.4f s", time.Duration(t-began).Seconds()) }
-	for _, key := range slices.Sorted(maps.Keys(stretches)) {
-		all := slices.SortedFunc(maps.Values(stretches[key]), func(a, b *stretch) int { return cmp.Compare(a.first.Start, b.first.Start) })
+	for _, key := range slices.Sorted(maps.Keys(periods)) {
+		all := slices.SortedFunc(maps.Values(periods[key]), func(a, b *activePeriod) int { return cmp.Compare(a.first.Start, b.first.Start) })
 		for i := 1; i < len(all); i++ {
 			a, b := all[i-1], all[i]
 			if b.first.Start >= a.last.End {
@@ -112,27 +116,27 @@ func activations(turns []register.Turn, ops []*operation, began int64) (bad []vi
 	return bad
 }
 
-// stretchesOf gathers the plain turns that count.
-func stretchesOf(turns []register.Turn, ops []*operation) map[register.Key]map[register.Life]*stretch {
+// activePeriodsOf returns the period of each activation, by grain. Only touches whose answer a client accepted count.
+func activePeriodsOf(turns []register.Turn, ops []*operation) map[register.Key]map[register.Life]*activePeriod {
 	taken := map[register.Op]register.Life{}
 	for _, o := range ops {
 		if o.Kind == register.Touch && o.Outcome == done {
 			taken[o.ID] = o.Seen.By
 		}
 	}
-	stretches := map[register.Key]map[register.Life]*stretch{}
+	periods := map[register.Key]map[register.Life]*activePeriod{}
 	for _, t := range turns {
 		if life, ok := taken[t.Op]; t.Kind != register.Touch || !t.Effective || !ok || life != t.Life {
 			continue
 		}
-		of := stretches[t.Key]
+		of := periods[t.Key]
 		if of == nil {
-			of = map[register.Life]*stretch{}
-			stretches[t.Key] = of
+			of = map[register.Life]*activePeriod{}
+			periods[t.Key] = of
 		}
 		s := of[t.Life]
 		if s == nil {
-			s = &stretch{t, t}
+			s = &activePeriod{t, t}
 			of[t.Life] = s
 		}
 		if t.Start < s.first.Start {
@@ -142,7 +146,7 @@ func stretchesOf(turns []register.Turn, ops []*operation) map[register.Key]map[r
 			s.last = t
 		}
 	}
-	return stretches
+	return periods
 }
 
 // commits checks the order in which writes were committed, which their sequence numbers tell: each is made
@@ -178,8 +182,8 @@ func commits(turns []register.Turn) (bad []violation) {
 	return bad
 }
 
-// relays checks the order in which registers took what others relay: once one has taken something of an
-// activation's successor, nothing of that activation is taken there any more.
+// relays checks that calls from an outdated activation are rejected. Once a register has accepted a relay from a grain's
+// newer activation, it must accept none from the older one.
 func relays(turns []register.Turn) (bad []violation) {
 	type way struct{ from, to register.Key }
 	byWay := map[way][]register.Turn{}
@@ -229,7 +233,7 @@ func blame(all []violation, began int64, faults []span) {
 	}
 }
 
-// goodput is what is left of the quiet rate in the worst window.
+// goodput compares the rate of successful calls in the worst window with the rate before the first fault.
 type goodput struct {
 	Quiet   float64 `json:"quiet"` // successful operations a second, before the first fault
 	Windows int     `json:"windows"`

@@ -18,6 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file controls the silo processes from the parent: it starts, kills, stops and signals them. A member is one silo with
+// its directory and log, and outlives its processes. Here a run is one start of such a process. The child's side, and the
+// lines that the two exchange, are in serve.go.
+
 const (
 	// startWithin is how long a silo may take to serve.
 	startWithin = 30 * time.Second
@@ -44,7 +48,7 @@ type member struct {
 	runs int
 	// damaged is the byte that was changed in what it has stored, until the silo refuses that: then it may end.
 	damaged atomic.Pointer[flip]
-	inLane  atomic.Int64 // attempts that have had the lane, in all runs; only counted with placed grains
+	inLane  atomic.Int64 // attempts that ran serially, over all starts; only counted with placed grains
 }
 
 // process is one run.
@@ -150,7 +154,8 @@ func (s *member) journals() []string {
 	return all
 }
 
-// take returns the run, which the caller ends, or *misbehaved.
+// take detaches the process from the member and returns it. The caller must end it. The error is *misbehaved if the process
+// has ended by itself.
 func (s *member) take() (*process, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +182,7 @@ func (s *member) kill() error {
 	return nil
 }
 
-// crash ends the run, if there is one, and however that is. It says whether there was one.
+// crash kills the process, and reports whether it was still running.
 func (s *member) crash() bool { return s.kill() == nil }
 
 // excused says whether the silo may end by itself: something was changed in what it has stored.
@@ -248,7 +253,7 @@ func (s *member) stopInTurn(kind register.Kind) error {
 
 var errNoTurn = errors.New("no turn began to stop in")
 
-// alive is *misbehaved if the run has ended.
+// alive returns *misbehaved if the process has ended by itself, and else nil.
 func (s *member) alive() error {
 	p := s.current()
 	if p == nil {
@@ -262,7 +267,7 @@ func (s *member) alive() error {
 	}
 }
 
-// reason is the last that the silo has said, and what Go has, if it ended for that.
+// reason returns why the silo has ended, from its log: the first line of a panic or a fatal error, or else the last line.
 func (s *member) reason() string {
 	b, err := os.ReadFile(s.log)
 	if err != nil {

@@ -15,8 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
-// remains is what is there when all is over.
-type remains struct {
+// This file checks that variables and accounts lose nothing and count nothing twice. After the script, run.check waits for
+// the replicas to converge, reads the final values, and compares them with the history. An operation that succeeded must
+// have had its effect, one that was refused must not, and one of unknown outcome may have.
+
+// finalState is what is there when all is over.
+type finalState struct {
 	sets     map[string][]int64
 	counts   map[string]int64
 	balances map[string]int64
@@ -30,9 +34,9 @@ type remains struct {
 // convergeWithin is how long replicas may take to be equal once all silos are up and nobody writes.
 const convergeWithin = 30 * time.Second
 
-// read waits until replicas are equal, and reads everything. The error is that nobody could be asked; what
-// differs is for the check to find.
-func (r *remains) read(ctx context.Context, l *load) error {
+// read waits until the replicas are equal, and reads everything. It fails only if it cannot read. Replicas that still differ
+// are reported by check.
+func (r *finalState) read(ctx context.Context, l *load) error {
 	c := l.clients[0]
 	ctx, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
@@ -72,7 +76,7 @@ func (r *remains) read(ctx context.Context, l *load) error {
 	return nil
 }
 
-func (r *remains) values(ctx context.Context, c *cluster.Client) error {
+func (r *finalState) values(ctx context.Context, c *cluster.Client) error {
 	r.sets, r.counts = map[string][]int64{}, map[string]int64{}
 	r.balances, r.journals, r.sent = map[string]int64{}, map[string][]string{}, map[string]int64{}
 	r.marked = map[string][]int64{}
@@ -146,7 +150,7 @@ func apartAmongMany(replicas map[string]map[string]map[string]uint64) (differ []
 }
 
 // check compares what is there with what clients know.
-func (r *remains) check(ops []*operation, silos int) (bad []violation) {
+func (r *finalState) check(ops []*operation, silos int) (bad []violation) {
 	if differ := apart(r.replicas); len(differ) > 0 || len(r.replicas) != silos {
 		bad = append(bad, found(checkConvergence, "%v after silos were up and nobody wrote for %v; %d of %d silos were asked", differ, convergeWithin, len(r.replicas), silos))
 	}
@@ -159,7 +163,7 @@ func (r *remains) check(ops []*operation, silos int) (bad []violation) {
 // checkSets: what surely was added, and nobody tried to remove, is there; what nobody tried to add is not.
 // An element that somebody has removed may be there: a replica that had not heard of it has nothing to
 // remove.
-func (r *remains) checkSets(ops []*operation) (bad []violation) {
+func (r *finalState) checkSets(ops []*operation) (bad []violation) {
 	type element struct {
 		key  string
 		item int64
@@ -196,7 +200,7 @@ func (r *remains) checkSets(ops []*operation) (bad []violation) {
 }
 
 // checkCounters: each count has been made once; one of unknown fate once or not at all.
-func (r *remains) checkCounters(ops []*operation) (bad []violation) {
+func (r *finalState) checkCounters(ops []*operation) (bad []violation) {
 	least, most := map[string]int64{}, map[string]int64{}
 	for _, o := range ops {
 		if o.Kind != count {
@@ -219,7 +223,7 @@ func (r *remains) checkCounters(ops []*operation) (bad []violation) {
 }
 
 // checkTransfers compares money, the senders' journals and their counters, which one block changes.
-func (r *remains) checkTransfers(ops []*operation) (bad []violation) {
+func (r *finalState) checkTransfers(ops []*operation) (bad []violation) {
 	byNote := map[string]*operation{}
 	for _, o := range ops {
 		if o.Kind == transfer {

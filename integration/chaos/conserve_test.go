@@ -9,7 +9,7 @@ import (
 )
 
 // kept is a history, and what it leaves behind.
-func kept() ([]*operation, *remains) {
+func kept() ([]*operation, *finalState) {
 	op := func(id int64, k register.Kind, key string, out outcome) *operation {
 		return &operation{ID: register.Op(id), Kind: k, Key: key, Item: id, Amount: 1, Outcome: out}
 	}
@@ -25,7 +25,7 @@ func kept() ([]*operation, *remains) {
 	same := func() map[string]map[string]uint64 {
 		return map[string]map[string]uint64{"chaos.added": {"v": 1}, "chaos.counted": {"v": 2}}
 	}
-	return ops, &remains{
+	return ops, &finalState{
 		sets:     map[string][]int64{"v": {1}},
 		counts:   map[string]int64{"v": 1},
 		balances: map[string]int64{"a": deposit - 230, "b": deposit + 230},
@@ -39,41 +39,41 @@ func TestWhatIsLostOrMadeTwice(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
-		spoil func(ops []*operation, r *remains)
+		spoil func(ops []*operation, r *finalState)
 		want  check
 	}{
-		{"all is well", func([]*operation, *remains) {}, ""},
-		{"what is unknown was done", func(_ []*operation, r *remains) { r.sets["v"], r.counts["v"] = []int64{1, 2}, 2 }, ""},
-		{"what was removed came back", func(_ []*operation, r *remains) { r.sets["v"] = []int64{1, 4} }, ""},
-		{"an add is lost", func(_ []*operation, r *remains) { r.sets["v"] = nil }, checkSets},
-		{"an element is there twice", func(_ []*operation, r *remains) { r.sets["v"] = []int64{1, 1} }, checkSets},
-		{"an element that was refused is there", func(_ []*operation, r *remains) { r.sets["v"] = []int64{1, 3} }, checkSets},
-		{"an element from nowhere", func(_ []*operation, r *remains) { r.sets["v"] = []int64{1, 99} }, checkSets},
-		{"a count is lost", func(_ []*operation, r *remains) { r.counts["v"] = 0 }, checkCounters},
-		{"a count is made twice", func(_ []*operation, r *remains) { r.counts["v"] = 3 }, checkCounters},
-		{"money is lost", func(_ []*operation, r *remains) { r.balances["b"]-- }, checkTransfers},
-		{"a transfer is lost", func(_ []*operation, r *remains) {
+		{"all is well", func([]*operation, *finalState) {}, ""},
+		{"what is unknown was done", func(_ []*operation, r *finalState) { r.sets["v"], r.counts["v"] = []int64{1, 2}, 2 }, ""},
+		{"what was removed came back", func(_ []*operation, r *finalState) { r.sets["v"] = []int64{1, 4} }, ""},
+		{"an add is lost", func(_ []*operation, r *finalState) { r.sets["v"] = nil }, checkSets},
+		{"an element is there twice", func(_ []*operation, r *finalState) { r.sets["v"] = []int64{1, 1} }, checkSets},
+		{"an element that was refused is there", func(_ []*operation, r *finalState) { r.sets["v"] = []int64{1, 3} }, checkSets},
+		{"an element from nowhere", func(_ []*operation, r *finalState) { r.sets["v"] = []int64{1, 99} }, checkSets},
+		{"a count is lost", func(_ []*operation, r *finalState) { r.counts["v"] = 0 }, checkCounters},
+		{"a count is made twice", func(_ []*operation, r *finalState) { r.counts["v"] = 3 }, checkCounters},
+		{"money is lost", func(_ []*operation, r *finalState) { r.balances["b"]-- }, checkTransfers},
+		{"a transfer is lost", func(_ []*operation, r *finalState) {
 			r.journals["a"], r.sent["a"] = r.journals["a"][:1], 1
 			r.balances["a"], r.balances["b"] = deposit-110, deposit+110
 		}, checkTransfers},
-		{"a transfer that was said to be aborted has had its effect", func(ops []*operation, r *remains) {
+		{"a transfer that was said to be aborted has had its effect", func(ops []*operation, r *finalState) {
 			r.journals["a"], r.sent["a"] = append(r.journals["a"], noteOf(ops[10])), 3
 			r.balances["a"], r.balances["b"] = deposit-360, deposit+360
 		}, checkTransfers},
-		{"one of unknown fate has", func(ops []*operation, r *remains) {
+		{"one of unknown fate has", func(ops []*operation, r *finalState) {
 			r.journals["a"], r.sent["a"] = append(r.journals["a"], noteOf(ops[12])), 3
 			r.balances["a"], r.balances["b"] = deposit-380, deposit+380
 		}, ""},
-		{"the counter and the journal of one block differ", func(_ []*operation, r *remains) { r.sent["a"] = 3 }, checkTransfers},
-		{"a note from nowhere", func(_ []*operation, r *remains) {
+		{"the counter and the journal of one block differ", func(_ []*operation, r *finalState) { r.sent["a"] = 3 }, checkTransfers},
+		{"a note from nowhere", func(_ []*operation, r *finalState) {
 			r.journals["b"], r.sent["b"] = []string{"99 b a 5"}, 1
 		}, checkTransfers},
-		{"a note in two journals", func(_ []*operation, r *remains) {
+		{"a note in two journals", func(_ []*operation, r *finalState) {
 			r.journals["b"], r.sent["b"] = r.journals["a"][:1], 1
 		}, checkTransfers},
-		{"replicas differ", func(_ []*operation, r *remains) { r.replicas["s2"]["chaos.added"]["v"] = 9 }, checkConvergence},
-		{"a replica lacks a variable", func(_ []*operation, r *remains) { delete(r.replicas["s3"]["chaos.counted"], "v") }, checkConvergence},
-		{"a silo was not asked", func(_ []*operation, r *remains) { delete(r.replicas, "s1") }, checkConvergence},
+		{"replicas differ", func(_ []*operation, r *finalState) { r.replicas["s2"]["chaos.added"]["v"] = 9 }, checkConvergence},
+		{"a replica lacks a variable", func(_ []*operation, r *finalState) { delete(r.replicas["s3"]["chaos.counted"], "v") }, checkConvergence},
+		{"a silo was not asked", func(_ []*operation, r *finalState) { delete(r.replicas, "s1") }, checkConvergence},
 	} {
 		ops, r := kept()
 		c.spoil(ops, r)

@@ -10,8 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the experiment "blocks": callers run transactions over a few lists without a pause and without faults. The
+// checkers in serial.go judge the result. Two scenarios of mutate.go use the same load.
+
 const (
-	// contenders are callers that do not think.
+	// contenders is the number of callers. They make no pause between calls.
 	contenders = 16
 	// contendedLists are few, so that each transaction meets others.
 	contendedLists = 4
@@ -46,8 +49,8 @@ func (c *contentions) sum(r *report.Report) {
 	r.Figure("contended blocks: transactions in a second", float64(n)/c.lasted.Seconds())
 }
 
-// contend makes transactions that read a list, then another one, and append to the first; some, in hundredths, change
-// sets instead, and some of the rest pass through the hottest list.
+// contend runs transactions for the time lasts. Of them, sets per cent change a set. Of the rest, rushing per cent use the
+// hottest list. The others read a list, then a second one, and append to the first.
 func (r *run) contend(ctx context.Context, lasts time.Duration, sets, rushing int) error {
 	began := time.Now()
 	if r.began.IsZero() {

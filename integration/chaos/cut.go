@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the experiment "cut": a network partition between one silo and the two others. The client named one reaches
+// only the isolated silo, and the client named most only the majority. The isolated silo must stop serving grains when its
+// lease ends, and go on serving variables. The majority must take its grains over. After the partition, replicas must
+// converge, and each grain must have one activation. mutate.go uses isolate, heal and agree too.
+
 const (
 	// leaseTime is how long a silo that is cut off may go on with exclusive grains.
 	leaseTime = 2500 * time.Millisecond
@@ -30,13 +35,13 @@ type cuts struct {
 
 // side is what clients have seen of one cut.
 type side struct {
-	who       string // whom it cut off
-	at        int64  // by register.Now
-	cut       []*operation
-	variables []*operation
-	lost      int // adds that a read at the same silo did not show
-	kept      []*operation
-	taken     []*operation
+	who       string        // whom it cut off
+	at        int64         // by register.Now
+	cut       []*operation  // touches of the isolated silo's grains, at that silo
+	variables []*operation  // adds and reads at the isolated silo
+	lost      int           // adds that a read at the same silo did not show
+	kept      []*operation  // touches of the majority's own grains, at the majority
+	taken     []*operation  // touches of the isolated silo's grains, at the majority
 	converged time.Duration // after the healing; negative: not
 	disputed  int           // grains of which not all clients say that the same activation has them
 }
@@ -53,11 +58,11 @@ func cutting(ctx context.Context, e *experiment) error {
 	return c.run(ctx, e, &run{places: 2}, func(r *run) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r.began = time.Now()
-			most, err := r.outside(ctx, silos+1)
+			most, err := r.startChildClient(ctx, silos+1)
 			if err != nil {
 				return err
 			}
-			one, err := r.outside(ctx, silos+2)
+			one, err := r.startChildClient(ctx, silos+2)
 			if err != nil {
 				return err
 			}
@@ -72,7 +77,7 @@ func cutting(ctx context.Context, e *experiment) error {
 }
 
 // round is one cut, which lasts for a while.
-func (c *cuts) round(ctx context.Context, r *run, most, one *outsider, round int, lasts time.Duration) error {
+func (c *cuts) round(ctx context.Context, r *run, most, one *childClient, round int, lasts time.Duration) error {
 	at, err := r.settled(ctx, spreadOver)
 	if err != nil {
 		return err
@@ -114,8 +119,8 @@ func (c *cuts) round(ctx context.Context, r *run, most, one *outsider, round int
 	return context.Cause(ctx)
 }
 
-// isolate cuts a silo off from all others, lets one reach it alone, and most all but it.
-func (r *run) isolate(silo int, most, one *outsider) {
+// isolate cuts a silo off from all others. The client one then reaches only that silo, and the client most only the others.
+func (r *run) isolate(silo int, most, one *childClient) {
 	var others []int
 	for s := 1; s <= silos; s++ {
 		if s != silo {
@@ -130,8 +135,8 @@ func (r *run) isolate(silo int, most, one *outsider) {
 	}
 }
 
-// heal ends that.
-func (r *run) heal(silo int, lose bool, clients ...*outsider) {
+// heal undoes isolate. With lose, the bytes that the proxies held back are dropped.
+func (r *run) heal(silo int, lose bool, clients ...*childClient) {
 	for s := 1; s <= silos; s++ {
 		if s != silo {
 			r.fabric.mend(pair{silo, s}, lose)
@@ -144,7 +149,7 @@ func (r *run) heal(silo int, lose bool, clients ...*outsider) {
 }
 
 // touching touches bystanders in turn, from several goroutines, until stop is closed.
-func touching(stop <-chan struct{}, c *outsider, of []int, callers int) (all []*operation) {
+func touching(stop <-chan struct{}, c *childClient, of []int, callers int) (all []*operation) {
 	var mu sync.Mutex
 	each(callers, func(n int) {
 		for i := n; ; i += callers {
@@ -164,7 +169,7 @@ func touching(stop <-chan struct{}, c *outsider, of []int, callers int) (all []*
 }
 
 // changing adds to sets and reads them, until stop is closed; lost counts what was added and is not read.
-func changing(stop <-chan struct{}, c *outsider, callers int) (all []*operation, lost int) {
+func changing(stop <-chan struct{}, c *childClient, callers int) (all []*operation, lost int) {
 	var mu sync.Mutex
 	each(callers, func(n int) {
 		for i := n; ; i++ {
@@ -190,7 +195,7 @@ func changing(stop <-chan struct{}, c *outsider, callers int) (all []*operation,
 }
 
 // agree waits until replicas are equal and all clients say of each grain that the same activation has it.
-func (r *run) agree(ctx context.Context, most, one *outsider) (converged time.Duration, disputed int) {
+func (r *run) agree(ctx context.Context, most, one *childClient) (converged time.Duration, disputed int) {
 	ctx, cancel := context.WithTimeout(ctx, convergeWithin)
 	defer cancel()
 	begin := time.Now()
@@ -206,7 +211,7 @@ func (r *run) agree(ctx context.Context, most, one *outsider) (converged time.Du
 		each(agreed, func(i int) {
 			direct, err := r.load.probe(i)
 			same := err == nil
-			for _, c := range []*outsider{most, one} {
+			for _, c := range []*childClient{most, one} {
 				o := &operation{Client: -1, Kind: register.Touch, Key: string(bystanderKey(i))}
 				same = same && c.call(o, cutWithin) == nil && o.Seen.By == direct.By
 			}
@@ -221,8 +226,8 @@ func (r *run) agree(ctx context.Context, most, one *outsider) (converged time.Du
 	return converged, disputed
 }
 
-// lastAnswer is how long after the cut an operation was still answered by a result, which counts as none
-// where there were no operations.
+// lastAnswer is how long after the cut the isolated silo returned its last result. Without any operations it is the largest
+// duration, so that the bar is missed.
 func (s *side) lastAnswer() (last time.Duration) {
 	if len(s.cut) == 0 {
 		return math.MaxInt64

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
+// This file has the faults that hit a silo's files: a changed byte, and a power cut. Seeds inject them through run.make, and
+// storage.go has an experiment for each. A damaged silo may end with an error at any later time. It is then removed from the
+// cluster, and started again with an empty directory.
+
 // flip is one byte that was changed in the files of a silo that was down, and what became of it.
 type flip struct {
 	Silo int `json:"silo"`
@@ -32,9 +36,9 @@ func (f flip) String() string {
 // refusedWithin is how long a damaged silo is looked at: it may come upon the damage when it serves.
 const refusedWithin = time.Second
 
-// damage stops a silo, changes one byte of what it has stored, and starts it again. It must have the right data or
-// refuse to serve; then an empty one takes its place. That the data is right is for the checks to find. The silo
-// ends in peace: what it has, others have too, so that nothing is lost with its files.
+// damage stops a silo, changes one byte of its files, and starts it again. The silo must have the right data, which the
+// checkers verify, or refuse to serve. Then an empty silo replaces it. The stop is orderly, so other silos have all its
+// writes, and nothing is lost with its files.
 func (r *run) damage(ctx context.Context, s *member, random uint64, down time.Duration) error {
 	err := s.stop()
 	if err == nil && s.needsItsDirectory() { // only once: a silo that never hands over must still lose writes here
@@ -79,7 +83,8 @@ func (s *member) needsItsDirectory() bool {
 	return strings.LastIndex(log, "keep its directory until it has served again") > strings.LastIndex(log, "this silo serves")
 }
 
-// replace puts an empty silo in the place of one that has refused what it has stored, which it must do in words.
+// replace starts an empty silo instead of one that has refused its damaged files. It is a violation if the old one hangs or
+// crashes instead of ending with an error.
 func (r *run) replace(ctx context.Context, s *member, refusal error) error {
 	hangs := s.crash()
 	f := s.damaged.Swap(nil)
@@ -90,14 +95,14 @@ func (r *run) replace(ctx context.Context, s *member, refusal error) error {
 	return r.startEmpty(ctx, s)
 }
 
-// crashed says whether the last words of a silo are Go's, and not its own.
+// crashed reports whether a result of member.reason is a panic, a fatal error or a signal.
 func crashed(reason string) bool {
 	return strings.HasPrefix(reason, "panic") || strings.HasPrefix(reason, "fatal") || strings.HasPrefix(reason, "SIG")
 }
 
-// nurse replaces silos that come upon a changed byte long after their start, until the load ends. That happens when a
+// replaceDamaged replaces silos that come upon a changed byte long after their start, until the load ends. That happens when a
 // replica of a ledger returns to its old files.
-func (r *run) nurse(ctx context.Context) {
+func (r *run) replaceDamaged(ctx context.Context) {
 	for {
 		select {
 		case <-r.load.stop:
@@ -110,7 +115,7 @@ func (r *run) nurse(ctx context.Context) {
 	}
 }
 
-// replaceEnded is called under r.taking.
+// replaceEnded replaces the damaged silos that have ended. The caller holds r.taking.
 func (r *run) replaceEnded(ctx context.Context) {
 	for _, s := range r.silos {
 		if s.excused() && s.alive() != nil {
@@ -132,7 +137,7 @@ func (r *run) startEmpty(ctx context.Context, s *member) error {
 	return s.start(ctx)
 }
 
-// remove takes the store of a silo out of the cluster for good, as operators do.
+// remove takes the store of a silo out of the cluster for good, as an administrator would.
 func (r *run) remove(ctx context.Context, s *member) error {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()

@@ -10,7 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
-// runSeed disturbs silos under load as the seed says, and checks. The error is that it could not.
+// This file has the script of a seed. disturb starts the load, and injects each fault of the plan (plan.go) at its time,
+// from a goroutine of its own. All faults but delays hold r.taking, so only one of them is active at a time. run.make
+// applies a fault and undoes it; experiments call it too.
+
+// runSeed runs one seed, and checks it. An error means that it could not run; violations are in the result.
 func runSeed(ctx context.Context, r *run) (*result, error) {
 	res, err := r.perform(ctx, r.disturb)
 	if err != nil {
@@ -29,16 +33,16 @@ func (r *run) disturb(ctx context.Context) error {
 		r.load.pace = newPace(r.duration)
 	}
 	return r.underLoad(ctx, func(ctx context.Context) error {
-		r.load.hire(r.seed, rushers, (*caller).rush)
-		r.load.hire(r.seed, raisers, (*caller).raise)
+		r.load.addCallers(r.seed, rushers, (*caller).rush)
+		r.load.addCallers(r.seed, raisers, (*caller).raise)
 		if r.placed {
-			r.load.hire(r.seed, colliders, (*caller).collide)
+			r.load.addCallers(r.seed, colliders, (*caller).collide)
 		}
 		if r.paced {
 			r.load.callers.Go(r.load.deal)
-			r.load.hire(r.seed, strollers, (*caller).stroll)
+			r.load.addCallers(r.seed, pacedCallers, (*caller).runPaced)
 		}
-		r.faulting.Go(func() { r.nurse(ctx) })
+		r.faulting.Go(func() { r.replaceDamaged(ctx) })
 		for _, f := range schedule {
 			if f.Kind == restored {
 				r.prepareCopy(ctx, f)
@@ -111,6 +115,7 @@ func (r *run) inject(ctx context.Context, f fault) {
 	r.spans = append(r.spans, span{begin, time.Since(r.began), f.what()})
 }
 
+// missed records a fault that could not be injected.
 func (r *run) missed(f fault, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -196,8 +201,8 @@ func (r *run) make(ctx context.Context, f fault) error {
 // this.
 const takeoverWithin = takeoverAtMost + time.Second
 
-// kill kills a silo, measures how soon others take its grains over, and starts it again: when they have,
-// else its grains would answer where they were.
+// kill kills a silo, measures how soon the others take its grains over, and starts it again. It starts it only after the
+// takeover, or the grains would answer on the same silo again.
 func (r *run) kill(ctx context.Context, s *member, f fault) error {
 	at := r.locate(ctx, bystanders)
 	who := "silo"

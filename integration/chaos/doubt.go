@@ -11,17 +11,21 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// doubtWithin is the deadline of a block that is to end in doubt: long enough for it to be submitted, and so
-// short that a connection that says nothing is not given up meanwhile, with what is held on it.
+// This file has two scenarios of mutate.go that need a block in doubt. A child client begins the block, while the proxies
+// hold back what it sends to all silos but one. So its commit record does not reach the ledger's leader, and the call times
+// out. A second client asks for the outcome, which aborts the block. Then the held bytes are released. The block must stay
+// aborted, and nobody may have read its writes.
+
+// doubtWithin is the deadline of a block that is to end in doubt. It is long enough for the block to be submitted. It is too
+// short for the client to give up the silent connection, which would drop the held bytes.
 const doubtWithin = 500 * time.Millisecond
 
-// doubtful is a block that a client has begun and submitted, and whose decision is held in the network on its
-// way to the leader of the blocks' log.
-type doubtful struct {
+// blockInDoubt is a block that a client has submitted, and whose commit record the proxies hold back.
+type blockInDoubt struct {
 	*operation
 	r    *run
-	from *outsider // who has begun it
-	by   *outsider // who reaches everybody
+	from *childClient // who has begun it
+	by   *childClient // who reaches everybody
 	cuts []pair
 }
 
@@ -30,19 +34,19 @@ var (
 	errNotAborted = errors.New("who asked was not told that the block is aborted: the script needs that")
 )
 
-// doubt makes the block of an operation end in doubt. The client that begins it reaches one silo alone by then,
-// of which opAt is told, and calls nothing else; nil: nothing can be done there.
-func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*doubtful, error) {
-	d := &doubtful{r: r}
+// doubt makes the block of an operation end in doubt. During the block the client reaches only one silo. opAt returns an
+// operation that calls only grains of that silo, or nil if there is none.
+func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*blockInDoubt, error) {
+	d := &blockInDoubt{r: r}
 	var err error
-	if d.from, err = r.outside(ctx, silos+1); err != nil {
+	if d.from, err = r.startChildClient(ctx, silos+1); err != nil {
 		return nil, err
 	}
-	if d.by, err = r.outside(ctx, silos+2); err != nil {
+	if d.by, err = r.startChildClient(ctx, silos+2); err != nil {
 		return nil, err
 	}
-	// Nobody says who leads that log: the block of a client that reaches the leader commits, and the next one
-	// reaches another silo. Twice, because a machine that is busy may be too slow to submit one.
+	// The ledger's leader is not known here. If the client reaches the leader, the block commits, and the next try uses
+	// another silo. Each silo is tried twice, because a busy machine may be too slow to submit the block.
 	for try := range 2 * silos {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -68,7 +72,7 @@ func (r *run) doubt(ctx context.Context, opAt func(silo int) *operation) (*doubt
 }
 
 // cut holds what the client sends to other silos than one.
-func (d *doubtful) cut(silo int) {
+func (d *blockInDoubt) cut(silo int) {
 	for s := range d.r.silos {
 		if p := (pair{d.from.place, s + 1}); p.To != silo {
 			d.cuts = append(d.cuts, p)
@@ -77,16 +81,16 @@ func (d *doubtful) cut(silo int) {
 	}
 }
 
-func (d *doubtful) mend() {
+func (d *blockInDoubt) mend() {
 	for _, p := range d.cuts {
 		d.r.fabric.mend(p, false)
 	}
 	d.cuts = nil
 }
 
-// arrive commits a block of the client's. Before the cut that says that the client knows the leader and has a
-// connection to it, which is not idle; after it, that what was held has arrived, since that went before.
-func (d *doubtful) arrive() error {
+// arrive commits another block of the same client. Before the cut, that shows that the client knows the leader and has a
+// live connection to it. After the cut, it shows that the held bytes have arrived, because they were sent earlier.
+func (d *blockInDoubt) arrive() error {
 	o := &operation{Client: -1, Kind: register.Read, Key: string(bystanderKey(0)), Own: true}
 	if err := d.from.call(o, answerWithin); err != nil {
 		return fmt.Errorf("a block of client %d, which reaches all silos: %w", d.from.place, err)
@@ -95,7 +99,7 @@ func (d *doubtful) arrive() error {
 }
 
 // ask asks what became of the block, which is aborted by that.
-func (d *doubtful) ask() error {
+func (d *blockInDoubt) ask() error {
 	o := &operation{Client: -1, Kind: inquiry, Key: d.Key, Block: d.Block}
 	if err := d.by.call(o, askWithin); err != nil {
 		return fmt.Errorf("ask what became of block %v: %w", d.Block, err)
@@ -107,8 +111,9 @@ func (d *doubtful) ask() error {
 	return nil
 }
 
-// misread reads, in a block of the register's own, what a block has written that is called aborted by then.
-func (r *run) misread(ctx context.Context) error {
+// readAborted lets a write of a register end in doubt, has it aborted, and then reads the register. The read must not return
+// the aborted value.
+func (r *run) readAborted(ctx context.Context) error {
 	d, err := r.doubt(ctx, func(silo int) *operation {
 		for i := range registers {
 			if key := string(registerKey(i)); r.has(silo, "register.Register", key) {
@@ -130,8 +135,8 @@ func (r *run) misread(ctx context.Context) error {
 	return errors.Join(err, d.arrive())
 }
 
-// misled asks what became of a block whose decision arrives after that.
-func (r *run) misled(ctx context.Context) error {
+// askBeforeCommit asks for the outcome of a transfer before its commit record arrives. The transfer must stay aborted.
+func (r *run) askBeforeCommit(ctx context.Context) error {
 	d, err := r.doubt(ctx, func(silo int) *operation {
 		for i := range accounts {
 			if key := string(accountKey(i)); r.has(silo, "bank.Account", key) {

@@ -19,7 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-// Here are the loads and the check for blocks that run in the lane, and for turns that end when their block is submitted.
+// This file exercises two optimisations of blocks in seeds. Colliders are callers whose transactions conflict, so that a
+// silo switches to serial execution (the lane, in metrics and tunings). Raisers call a tally, to check that a turn with code
+// after its block does not end when the block is submitted. run.disturb starts both.
 
 const (
 	// colliders begin at the same moment. Each makes so many transactions, over the hottest list and one of its neighbours.
@@ -37,8 +39,9 @@ const (
 // placedIn says whether a seed keeps lists, accounts and tallies with their ledgers.
 func (o *options) placedIn(seed uint64) bool { return o.placed || !o.paced && seed%2 == 0 }
 
-// siloTunings are those of the run. With placed grains, a lane that has closed may open again soon: the other callers' blocks
-// close it, and it would usually stay closed for most of a seed. Only a build with the tag faults can change that.
+// siloTunings returns the tunings for the silos. With placed grains it lets a silo return to serial execution soon. The
+// other callers' blocks switch that off, and it would usually stay off for most of a seed. Only a build with the tag faults
+// can change tunings.
 func (r *run) siloTunings() string {
 	if r.placed && faults.Compiled {
 		return "LaneBlocks=64 " + r.tunings
@@ -46,7 +49,8 @@ func (r *run) siloTunings() string {
 	return r.tunings
 }
 
-// collide makes a few transactions between two rushes. Those of a rush wait for other nodes, which would close the lane.
+// collide makes a few transactions between two rushes. Those of a rush wait for other nodes, which would end serial
+// execution.
 func (c *caller) collide() {
 	for c.rest((untilBeat() + beat/2) % beat) {
 		for range collisions {
@@ -56,7 +60,8 @@ func (c *caller) collide() {
 }
 
 // drawCollision makes up a transaction that reads the hottest list and another one of its ledger, and appends to each after
-// the read. They come in either order, so such transactions wound each other. That opens the lane if the lists share a silo.
+// the read. The lists come in either order, so such transactions abort each other. That starts serial execution if the lists
+// share a silo.
 func (w *walks) drawCollision(r *rand.Rand) *operation {
 	ledger := w.ledgerOf(w.key(hottest, 0))
 	var near []int
@@ -87,7 +92,7 @@ func (c *caller) raise() {
 
 // raiseUntil lets raisers call for a moment and, where a check is off, until that is noticed.
 func (r *run) raiseUntil(ctx context.Context) error {
-	r.load.hire(r.seed, raisers, (*caller).raise)
+	r.load.addCallers(r.seed, raisers, (*caller).raise)
 	defer r.load.end()
 	for begin := time.Now(); time.Since(begin) < time.Minute && ctx.Err() == nil; {
 		if hold(ctx, 2*time.Second); r.mutate == "" || len(earlyTurns(r.history.ended())) > 0 {
@@ -108,8 +113,9 @@ func earlyTurns(ops []*operation) (bad []violation) {
 	return bad
 }
 
-// tellLane says each second how many further attempts have had a silo's lane, until ctx ends. A silo may be killed at any time.
-func tellLane(ctx context.Context, metrics http.Handler, stdout io.Writer) {
+// reportSerial runs in a silo's process until ctx ends. Each second it prints how many further attempts ran serially. It
+// does not wait for the end, because the silo may be killed at any time.
+func reportSerial(ctx context.Context, metrics http.Handler, stdout io.Writer) {
 	for told := 0.0; backoff.Sleep(ctx, time.Second); {
 		page := httptest.NewRecorder()
 		metrics.ServeHTTP(page, httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
@@ -125,7 +131,7 @@ func tellLane(ctx context.Context, metrics http.Handler, stdout io.Writer) {
 	}
 }
 
-// hear adds up what tellLane says.
+// hear adds up what reportSerial says.
 func (s *member) hear(line []byte) {
 	if text, ok := strings.CutPrefix(string(line), saysInLane); ok {
 		n, _ := strconv.ParseInt(text, 10, 64) // 0 misses a bar
@@ -133,7 +139,7 @@ func (s *member) hear(line []byte) {
 	}
 }
 
-// sumEarly requires that the check of turns had something to check, and that seeds with placed grains have used the lane.
+// sumEarly requires that the check of turns had something to check, and that seeds with placed grains ran blocks serially.
 func sumEarly(r *report.Report, o *options, results []*result) {
 	requireOfEach(r, "turns of the tally that were checked", results, o.share(shapesPerMinute), func(res *result) int { return res.Raised })
 	placed := slices.DeleteFunc(slices.Clone(results), func(res *result) bool { return !o.placedIn(res.Seed) })

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has what all experiments share. measure (main.go) calls experiment.perform for each chosen phase. The phase's
+// function gives runs.run a script for a new cluster, and then adds its bars to the report.
+
 // phase is a part of the program that --only names.
 type phase struct {
 	name  string
@@ -115,12 +118,12 @@ func rowsOf(lines []string) (rows []report.Row) {
 	return rows
 }
 
-// runs is what the run of an experiment has shown beyond what the experiment looks for. Experiments embed it.
+// runs keeps the result of an experiment's cluster, with the violations of the common checks. Experiments embed it.
 type runs struct {
 	result *result // nil: it could not be done
 }
 
-// run does a script with silos that r says how many there are of, and checks.
+// run starts the cluster that r describes, plays the script, and checks the outcome.
 func (k *runs) run(ctx context.Context, e *experiment, r *run, script func(*run) func(context.Context) error) error {
 	dir, err := os.MkdirTemp(e.results, "chaos-"+e.name+"-")
 	if err != nil {

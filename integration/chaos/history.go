@@ -18,6 +18,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the history: the record of each operation that a client began, with its times and its outcome. Callers call
+// begin before a call and end after it. After the script, run.check closes the history and gives it to the checkers.
+
 // outcome is what became of an operation, as far as its client knows.
 type outcome string
 
@@ -66,8 +69,8 @@ type operation struct {
 	Settled   settled `json:"settled,omitempty"`
 	SettledAt int64   `json:"settledAt,omitempty"`
 
-	// Block is what an inquiry asks about, and Result what it has heard. Of another operation of an outsider
-	// Block is its own, where it is unknown what has become of it.
+	// Block is what an inquiry asks about, and Result what it has heard. For another operation of a childClient,
+	// Block is the operation's own block, if the outcome of that block is unknown.
 	Block  txn.ID     `json:"block,omitzero"`
 	Result txn.Result `json:"result,omitempty"`
 }
@@ -121,8 +124,9 @@ type history struct {
 	dark bool // the silos have no power
 }
 
-// lose says whether the silos have lost power. Nobody answers without; here a process does until it is killed, and the
-// kernel may call a file synced whose file system it has just ended. So what is answered meanwhile is unknown.
+// lose records whether the silos have lost power. After a real power cut nobody answers. Here a process answers until it is
+// killed, and the kernel may report a sync as done on the file system that it has just shut down. So endAs records the
+// answers of that time as unknown.
 func (h *history) lose(power bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -154,7 +158,7 @@ func (h *history) end(o *operation, seen register.Seen, err error) {
 	h.endAs(o, seen, classify(err), text)
 }
 
-// endAs notes what somebody else has found to have become of it.
+// endAs is end for an outcome that is classified already, as in the reply of a childClient.
 func (h *history) endAs(o *operation, seen register.Seen, as outcome, text string) {
 	now := register.Now()
 	h.mu.Lock()

@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the experiment "join". It activates many grains on three silos, starts a fourth, and measures how soon each
+// grain that moves answers there. The method is described at joining. These calls bypass the history.
+
 const (
 	// activeGrains is how many are active when the fourth silo comes.
 	activeGrains = 100_000

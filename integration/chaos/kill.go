@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file has the experiment "kill": how soon the grains of a killed silo answer elsewhere. load.takeover measures that by
+// touching the bystanders that the silo had.
+
 const (
 	// looked is how many grains are looked for when a silo has been killed: a third of them is its own.
 	looked = 900
@@ -23,8 +26,8 @@ type takeovers struct {
 	took map[string][]time.Duration // from the kill to the first answer elsewhere, by "silo" and "leader"
 }
 
-// killing kills a silo under load, the leader of a log, the views' and the blocks' in turn, and another one alternately, and measures for each
-// grain that it held how long it takes until that answers elsewhere.
+// killing kills one silo in each round, under load: the leader of the membership log, another silo, the leader of the
+// ledger, and another silo again.
 func killing(ctx context.Context, e *experiment) error {
 	t := &takeovers{took: map[string][]time.Duration{}}
 	defer func() { t.sum(e.report) }()

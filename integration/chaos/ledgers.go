@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file draws transactions that span a chosen number of ledgers, for --ledgers and --paced. It also requires that each
+// seed has committed some of each span.
+
 // mostLedgers is over how many ledgers a transaction reads and appends.
 const mostLedgers = mostSteps - 1
 

@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
+// This file checks that the history of each register is linearizable, with the library porcupine. run.check calls linear
+// after the script. If a history is not, shortest finds the point at which it goes wrong, for the report.
+
 // asked and told are an operation as the model sees it.
 type asked struct {
 	kind     register.Kind

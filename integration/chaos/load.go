@@ -19,6 +19,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the clients in the parent process, and the callers: goroutines that make one random call after the other
+// until the load ends. Each call goes through load.call, which records it in the history. If the outcome of a block is
+// unknown, the caller asks for it afterwards. The probes at the end of the file find out which silo serves a bystander.
+// Probes have the client number -1, and do not count as load.
+
 const (
 	// clients are nodes of their own; callers are goroutines of theirs.
 	clients          = 3
@@ -75,7 +80,8 @@ type load struct {
 	// impatient callers are every second one, where it is set.
 	impatient bool
 	numbered  int // callers so far
-	// loose is shared by writes to variables outside of blocks. While a fault holds it, callers leave these out.
+	// loose is read-locked by each write to a variable outside of a block. While a fault holds the write lock, callers
+	// skip such writes.
 	loose sync.RWMutex
 }
 
@@ -102,8 +108,8 @@ func (l *load) close() {
 	}
 }
 
-// open fills the accounts and wakes every grain, once n silos share the slots and everybody knows: while slots
-// move, silos that run without a check get it wrong already, and nobody looks.
+// open fills the accounts and activates the registers. It first waits until n silos share the slots. A silo with a safety
+// check switched off could go wrong while slots move, before any checker is watching.
 func (l *load) open(ctx context.Context, n int) error {
 	if err := l.shared(ctx, n); err != nil {
 		return err
@@ -122,8 +128,8 @@ func (l *load) open(ctx context.Context, n int) error {
 	return nil
 }
 
-// shared waits until n silos have each slot where it belongs, in a view that all of them and all clients have. What else
-// an operator would mend, such as a disk that is almost full, is no reason to wait.
+// shared waits until the cluster has n silos, no slot moves, and all silos and clients have the same membership. Other
+// problems, such as a disk that is almost full, are no reason to wait.
 func (l *load) shared(ctx context.Context, n int) error {
 	var problems []string
 	for {
@@ -164,11 +170,11 @@ func (l *load) begin(seed uint64) {
 		l.callers.Go(c.run)
 	}
 	l.numbered = clients * callersPerClient
-	l.hire(seed, clients*walkersPerClient, (*caller).walk)
+	l.addCallers(seed, clients*walkersPerClient, (*caller).walk)
 }
 
-// hire starts n further callers.
-func (l *load) hire(seed uint64, n int, work func(*caller)) {
+// addCallers starts n further callers.
+func (l *load) addCallers(seed uint64, n int, work func(*caller)) {
 	for range n {
 		i := l.numbered
 		l.numbered++
@@ -250,7 +256,7 @@ func (c *caller) settle(o *operation, err error) {
 	for range 4 {
 		ask := &operation{Client: c.number, Kind: inquiry, Key: o.Key, Block: id}
 		if c.load.call(c.client, ask, askWithin) == nil {
-			c.load.history.settle(o, ask.Result) // one that is forgotten nobody knows any more
+			c.load.history.settle(o, ask.Result) // it stays unknown if the silos have forgotten the block
 			return
 		}
 	}

@@ -150,10 +150,10 @@ func TestHistoriesAreWritten(t *testing.T) {
 // Of a seed in which something was strange, it is said where its files are, without a violation too.
 func TestStrangeSeedsSayWhereTheirFilesAre(t *testing.T) {
 	t.Parallel()
-	require.False(t, (&result{Takeover: map[string][]time.Duration{"silo": {takeoverAtMost}}}).strange())
-	require.True(t, (&result{Missed: []string{"no turn began"}}).strange())
+	require.False(t, (&result{Takeover: map[string][]time.Duration{"silo": {takeoverAtMost}}}).worthKeeping())
+	require.True(t, (&result{Missed: []string{"no turn began"}}).worthKeeping())
 	slow := &result{Takeover: map[string][]time.Duration{"silo": {time.Second}, "leader": {takeoverAtMost + 1}}, Dir: "over-there"}
-	require.True(t, slow.strange())
+	require.True(t, slow.worthKeeping())
 	notes := strings.Join(seedsOf(&options{}, []*result{slow}).Notes, "\n")
 	require.Contains(t, notes, "over-there")
 }

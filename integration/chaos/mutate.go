@@ -14,8 +14,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
-// scenario is what shows that a safety check is needed: with the check nothing is found, without it something
-// is, every time.
+// This file tests the checkers themselves. With --mutate the silos run without one safety check (package faults). Each such
+// switch has a scenario, a script that needs the check. The scenario is played twice: with the check there must be no
+// violation, and without it the named checker must report one.
+
+// scenario is a script that shows that one safety check is needed.
 type scenario struct {
 	fault  faults.Fault
 	about  string
@@ -28,20 +31,20 @@ type scenario struct {
 // scenarios are one for each switch.
 var scenarios = []scenario{
 	{faults.Lease, "a silo is cut off for longer than its lease, and a client reaches no other", checkActivations, 2, false,
-		func(ctx context.Context, r *run) error { return r.besieged(ctx, 7*time.Second) }},
+		func(ctx context.Context, r *run) error { return r.isolateFollower(ctx, 7*time.Second) }},
 	{faults.Wait, "a silo is cut off from the others, and a client reaches no other, while its lease still runs", checkActivations, 2, false,
-		func(ctx context.Context, r *run) error { return r.besieged(ctx, 4*time.Second) }},
+		func(ctx context.Context, r *run) error { return r.isolateFollower(ctx, 4*time.Second) }},
 	{faults.Ownership, "a client with a view of its own calls a grain where it is not", checkActivations, 0, false,
-		func(ctx context.Context, r *run) error { return r.astray(ctx) }},
+		func(ctx context.Context, r *run) error { return r.callWrongSilo(ctx) }},
 	{faults.Epoch, "a call of a grain is under way while the grain gets a successor, and arrives after the successor's", checkRelays, 0, false,
 		func(ctx context.Context, r *run) error {
 			// Twice: a connection over which nothing comes for five seconds is given up, with what it held.
-			return errors.Join(r.overtaken(ctx), r.overtaken(ctx))
+			return errors.Join(r.delayRelay(ctx), r.delayRelay(ctx))
 		}},
 	{faults.Reads, "a register is read while it holds what a block has written that never commits", checkLinear, 2, false,
-		func(ctx context.Context, r *run) error { return r.misread(ctx) }},
+		func(ctx context.Context, r *run) error { return r.readAborted(ctx) }},
 	{faults.Outcome, "a block is asked about while its decision is under way, and the decision arrives after the answer", checkTransfers, 2, false,
-		func(ctx context.Context, r *run) error { return r.misled(ctx) }},
+		func(ctx context.Context, r *run) error { return r.askBeforeCommit(ctx) }},
 	{faults.Versions, "blocks read a state, then another one, and change the first, many at once", checkSerial, 0, true,
 		func(ctx context.Context, r *run) error {
 			return r.contendUntil(ctx, 4*time.Second, 0, func() bool { return len(serial(r.history.ended())) > 0 })
@@ -112,14 +115,14 @@ func (s scenario) both(ctx context.Context, e *experiment) error {
 	return nil
 }
 
-// besieged cuts off a silo that does not lead, while one client reaches it alone and another only the two
+// isolateFollower cuts off a silo that does not lead, while one client reaches it alone and another only the two
 // others; both ask for the grains that it has.
-func (r *run) besieged(ctx context.Context, lasts time.Duration) error {
-	most, err := r.outside(ctx, silos+1)
+func (r *run) isolateFollower(ctx context.Context, lasts time.Duration) error {
+	most, err := r.startChildClient(ctx, silos+1)
 	if err != nil {
 		return err
 	}
-	one, err := r.outside(ctx, silos+2)
+	one, err := r.startChildClient(ctx, silos+2)
 	if err != nil {
 		return err
 	}
@@ -157,8 +160,8 @@ func owned(at map[int]int64, silo int) (all []int) {
 	return all
 }
 
-// astray calls a grain at a silo that has not got it, in between calls that go where it is.
-func (r *run) astray(ctx context.Context) error {
+// callWrongSilo calls a grain at a silo that has not got it, in between calls that go where it is.
+func (r *run) callWrongSilo(ctx context.Context) error {
 	at, err := r.settled(ctx, spreadOver)
 	if err != nil {
 		return err
@@ -187,9 +190,9 @@ func (r *run) astray(ctx context.Context) error {
 // errNoSuccessor: nobody took a grain over.
 var errNoSuccessor = errors.New("no other silo took the grain over in time")
 
-// overtaken lets a grain's call be under way from the last moment of its silo's lease until the grain has a
-// successor that has made the same call.
-func (r *run) overtaken(ctx context.Context) error {
+// delayRelay holds back a call that a grain makes just before its silo's lease ends. It releases the call when the grain's
+// new activation on another silo has made the same call. The receiver must reject the old one.
+func (r *run) delayRelay(ctx context.Context) error {
 	at, err := r.settled(ctx, spreadOver)
 	if err != nil {
 		return err
@@ -256,7 +259,7 @@ func (r *run) contendUntil(ctx context.Context, lasts time.Duration, sets int, n
 
 // unmarked says whether a set does not hold what the blocks that changed it have left.
 func (r *run) unmarked(ctx context.Context) bool {
-	rest := &remains{}
+	rest := &finalState{}
 	return r.load.readLists(ctx) == nil && rest.read(ctx, r.load) == nil && len(rest.checkMarks(r.history.ended())) > 0
 }
 

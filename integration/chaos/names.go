@@ -10,9 +10,11 @@ import (
 	"strings"
 )
 
-// Silos know each other by names, which each process resolves for itself: silo a finds silo b at an
-// address at which the proxy of that pair listens. So the silos' lists agree, and the proxy knows who
-// dials, without a silo that knows of it.
+// This file sends the traffic between silos through the proxies, without the silos knowing. All silos use the same host
+// names, but each process installs its own resolver, a small DNS server in memory. Silo a resolves the name of silo b to the
+// address of the proxy for the pair (a, b). So that proxy knows who dials.
+
+// domain ends the host names of all silos.
 const domain = ".chaos"
 
 // nameOf is the host name of a silo, from 1.

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the load of --paced, which commits a required number of transactions at an even rate. load.deal puts tokens
+// into pace.turns at that rate, and faster while the load is behind after a fault. Each paced caller makes one transaction
+// for each token that it takes.
+
 // The bar of a paced load: so many seeds of that length, each with so many committed transactions over lists.
 const (
 	pacedSeeds  = 20
@@ -17,30 +21,30 @@ const (
 )
 
 const (
-	// strollers make the paced transactions, over cold lists. They are many, because a fault stops each that meets it.
-	strollers = 192
+	// pacedCallers make the paced transactions, over cold lists. They are many, because a fault stops each that meets it.
+	pacedCallers = 192
 	// margin is how much more than required a seed aims at.
 	margin = 1.2
 	// catchUp is in what time a load tries to make up for a fault. The next one may follow at once, and transactions cost
 	// the less, the more of them share a write to the disk.
 	catchUp = 2 * time.Second
-	// dealEvery is how often strollers are sent off. Those that go together share writes to the disk.
+	// dealEvery is how often tokens are given out. Transactions that begin together share writes to the disk.
 	dealEvery = 250 * time.Millisecond
 	// slower is how much longer the other callers think.
 	slower = 8
 )
 
-// strolls are over how many ledgers strollers go, in hundredths.
-var strolls = [mostLedgers]int{80, 11, 4, 3, 2}
+// spanShares says how many per cent of the paced transactions span one ledger, two, and so on.
+var spanShares = [mostLedgers]int{80, 11, 4, 3, 2}
 
 // pace sets the rate of a load by what it has to commit, so that several clusters can share a machine. Nil is no pace.
 type pace struct {
 	lasts time.Duration
-	turns chan struct{} // one for each transaction to begin. What no stroller is free for is dropped
+	turns chan struct{} // one for each transaction to begin. Tokens that do not fit are dropped
 }
 
 func newPace(lasts time.Duration) *pace {
-	return &pace{lasts: lasts, turns: make(chan struct{}, strollers)}
+	return &pace{lasts: lasts, turns: make(chan struct{}, pacedCallers)}
 }
 
 // blocksIn is how many transactions a seed of some length has to commit.
@@ -72,7 +76,7 @@ func (p *pace) walkersRest(r *rand.Rand) time.Duration {
 	return (untilBeat() + beat/2) % beat
 }
 
-// deal gives strollers their turns, until the load ends.
+// deal gives out tokens until the load ends.
 func (l *load) deal() {
 	tick := time.NewTicker(dealEvery)
 	defer tick.Stop()
@@ -93,8 +97,8 @@ func (l *load) deal() {
 	}
 }
 
-// stroll makes a transaction at each turn that it gets.
-func (c *caller) stroll() {
+// runPaced makes a transaction for each token that it gets.
+func (c *caller) runPaced() {
 	for {
 		select {
 		case <-c.load.stop:
@@ -102,8 +106,8 @@ func (c *caller) stroll() {
 		case <-c.load.pace.turns:
 		}
 		span := 1
-		for n := c.random.IntN(100); n >= strolls[span-1]; span++ {
-			n -= strolls[span-1]
+		for n := c.random.IntN(100); n >= spanShares[span-1]; span++ {
+			n -= spanShares[span-1]
 		}
 		c.do(c.load.walks.drawAcross(c.random, coldPlaces(c.random)[:4+4*span], span))
 	}

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file turns an operation into calls of grains and variables. The callers in the parent and the child clients both use
+// it. Transactions over lists go to transact, in walk.go.
+
 // perform does what an operation says, through a client. What an inquiry finds is left in the operation.
 func perform(ctx context.Context, c *cluster.Client, o *operation) (seen register.Seen, err error) {
 	if len(o.Steps) > 0 {

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the experiment "placement". No silo runs. It applies commands to the state machine of the membership,
+// view.Registry, and counts how evenly keys are spread, and how many move when a silo joins or is removed.
+
 const (
 	// placedKeys is how many keys are dealt out.
 	placedKeys  = 100_000
@@ -20,7 +23,7 @@ const (
 	settlings = 5
 )
 
-// placed counts what a registry of silos with consecutive ports deals out, by itself: no silo runs.
+// placed runs the experiment. Its silos have consecutive ports.
 func placed(_ context.Context, e *experiment) error {
 	w, err := newWorld()
 	if err != nil {

@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 )
 
+// This file draws the faults of a seed, and their times, before the load begins; disturb.go injects them. A seed starts with
+// a quiet time without faults. Then come one or more series of faults, each followed by a calm in which goodput is measured.
+// The same seed always gives the same plan.
+
 // kind is a kind of fault.
 type kind string
 

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the two experiments with planned stops, "drain" and "rolling". Both stop silos by SIGTERM under load.
+// Afterwards they pick the calls of that time from the history, and judge their failures and latencies.
+
 const (
 	// mostDrainTail is how many times the quiet p99 that of a drain may be.
 	mostDrainTail = 5

@@ -13,6 +13,10 @@ import (
 	"time"
 )
 
+// This file has the TCP proxies between the processes; names.go makes the processes dial them. Faults act on one direction:
+// cut holds its bytes back until mend, slow delays them, and shut refuses connections. Each connection is a relay, with one
+// pump for each direction.
+
 // pair names a direction: what from sends to to, on whichever of their connections, whoever dialled it.
 type pair struct {
 	From int `json:"from"`

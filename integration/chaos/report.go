@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
+// This file turns the results of all seeds into the report. measure calls sumSeeds once. Besides zero violations, the bars
+// require enough operations and faults of each kind, so that a seed cannot pass by doing little.
+
 // What is required of a minute; shorter and longer runs are held against their part of it.
 const (
 	checkedPerMinute = 20_000

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
+// This file has the fault "restore": a silo is started with an older copy of its directory, and must refuse to serve.
+// run.disturb calls prepareCopy before the first fault, so that the copy is taken copyAge before it is needed.
+
 // copyAge is how old a copy is at least when it is restored. Silos tell each other every two seconds how far they are, but
 // not while other faults pause them or cut them off.
 const copyAge = 11 * time.Second
@@ -25,7 +28,7 @@ type oldCopy struct {
 	err  error
 }
 
-// prepareCopy has the copy taken in time that a fault will restore.
+// prepareCopy starts a goroutine that copies the silo's directory, copyAge before the fault f.
 func (r *run) prepareCopy(ctx context.Context, f fault) {
 	if r.copies == nil {
 		r.copies = map[time.Duration]*oldCopy{}
@@ -97,8 +100,9 @@ func (r *run) restore(ctx context.Context, s *member, f fault) error {
 	return err
 }
 
-// onceReplicated ends a silo when all replicas have the writes at the level One. Those promise one disk, and this silo
-// will lose its disk. Blocks and saves go on meanwhile, because they promise more.
+// onceReplicated pauses the writes at the level One, waits until all replicas have the earlier ones, and calls end. Such a
+// write is only promised to be on one disk, and this silo will lose its disk. Blocks and saves go on meanwhile, because they
+// promise more.
 func (r *run) onceReplicated(ctx context.Context, end func() error) error {
 	r.load.loose.Lock()
 	defer r.load.loose.Unlock()

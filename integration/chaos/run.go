@@ -23,6 +23,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
 )
 
+// This file has the life of one cluster, which seeds and experiments share. run.perform starts the proxies, silos and
+// clients, and plays a script. Then it runs all checkers over the history, the journals and the final values, and stops
+// everything. The rest of the file has helpers for scripts.
+
 // silos is how many found the cluster.
 const silos = 3
 
@@ -55,8 +59,9 @@ type result struct {
 	Dir        string                     `json:"dir,omitempty"`
 }
 
-// strange says whether somebody will want to know why: a fault could not be made, or a takeover took too long.
-func (r *result) strange() bool {
+// worthKeeping reports whether the files of a run are needed even without a violation: a fault could not be made, or a
+// takeover took too long.
+func (r *result) worthKeeping() bool {
 	for _, took := range r.Takeover {
 		if len(took) > 0 && slices.Max(took) > takeoverAtMost {
 			return true
@@ -74,29 +79,29 @@ type run struct {
 	tunings  string        // for tuning.Set
 	balances bool          // slots move by load
 	ledgers  int           // silo.Config.Ledgers; 0: one
-	spare    int           // silos that have a place and are started by the script
+	spare    int           // silos beyond the three founders
 	joined   int           // of those, the ones that run from the beginning
 	zones    []string      // of the silos, in their order; nil: they have none
-	places   int           // of clients beyond those
+	places   int           // how many child clients the fabric has room for
 	paced    bool          // see pace
 	placed   bool          // see hosted
 	power    bool          // all may lose it at once
 	dir      string
 	say      func(format string, args ...any)
 
-	fabric    *fabric
-	disk      *baddisk.Image // nil: silos keep their data in dir
-	silos     []*member
-	addrs     []string // by name
-	history   *history
-	load      *load
-	outsiders []*outsider
-	began     time.Time
-	overtime  time.Duration // of the load, beyond duration
-	ops       []*operation  // all, once the script is over
+	fabric       *fabric
+	disk         *baddisk.Image // nil: silos keep their data in dir
+	silos        []*member
+	addrs        []string // by name
+	history      *history
+	load         *load
+	childClients []*childClient
+	began        time.Time
+	overtime     time.Duration // of the load, beyond duration
+	ops          []*operation  // all, once the script is over
 
 	faulting sync.WaitGroup
-	taking   sync.Mutex                 // held by the fault that takes silos away: with one of three away, two agree
+	taking   sync.Mutex                 // held by the fault that takes silos away, so that only one does at a time
 	asked    atomic.Uint64              // how often a leader to be killed was asked for
 	copies   map[time.Duration]*oldCopy // by the At of their faults; set before the first fault
 	mu       sync.Mutex
@@ -105,7 +110,8 @@ type run struct {
 	still    []stall
 }
 
-// perform starts silos, does what the script says, and checks. The error is that it could not.
+// perform starts the cluster, plays the script, and checks. An error means that it could not run; violations are in the
+// result.
 func (r *run) perform(ctx context.Context, script func(context.Context) error) (*result, error) {
 	if err := r.tune(); err != nil {
 		return nil, err
@@ -159,7 +165,7 @@ func (r *run) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rest := &remains{}
+	rest := &finalState{}
 	if err := rest.read(ctx, r.load); err != nil {
 		r.violate(found(checkConvergence, "what is there cannot be read after everything was mended: %v", err))
 	} else {
@@ -278,7 +284,7 @@ func freePorts(n int) (ports [][]int, err error) {
 
 // close ends everything that start and the script have started. The errors are those of silos.
 func (r *run) close() (errs []error) {
-	for _, o := range r.outsiders {
+	for _, o := range r.childClients {
 		_ = o.proc.Stop() // a client holds nothing
 	}
 	if r.load != nil {
@@ -331,7 +337,7 @@ func (r *run) underLoad(ctx context.Context, f func(context.Context) error) erro
 // hold waits.
 func hold(ctx context.Context, d time.Duration) { backoff.Sleep(ctx, d) }
 
-// revive starts a silo that is down, an empty one where it refuses what was damaged.
+// revive starts a silo that is down. If the silo refuses its damaged files, an empty one replaces it.
 func (r *run) revive(ctx context.Context, s *member) {
 	var err error
 	if s.excused() {

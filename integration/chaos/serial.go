@@ -8,6 +8,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
 )
 
+// This file checks the transactions over lists, after the script. serial translates the history for package listappend,
+// which looks for violations of strict serializability. checkMarks checks the sets that some of those transactions change.
+
 // mostAnomalies is how many of a run are kept: a broken store has one in nearly every transaction.
 const mostAnomalies = 100
 
@@ -25,12 +28,12 @@ func transactions(ops []*operation) (all []listappend.Txn) {
 		switch has, mayHave := o.effect(); {
 		case o.declines():
 			t.Outcome = listappend.Aborted
-			if o.Outcome == declined { // it may only fail by what was true
+			if o.Outcome == declined { // its reads must be consistent, so they count as a committed transaction
 				all = append(all, listappend.Txn{ID: t.ID, Process: t.Process, Invoke: t.Invoke, Return: t.Return, Outcome: listappend.Committed, Steps: firstReads(o.Did)})
 			}
 		case o.Outcome == done:
 			t.Outcome, steps = listappend.Committed, o.Did
-		case has: // what it has read nobody was told
+		case has: // an inquiry found it committed; its reads are unknown
 			t.Outcome, t.Return = listappend.Committed, o.SettledAt
 		case !mayHave:
 			t.Outcome = listappend.Aborted
@@ -80,7 +83,7 @@ func serial(ops []*operation) (bad []violation) {
 
 // checkMarks compares sets that blocks have changed with what the blocks did, in the order in which they have
 // committed: that of the list to which each of them has appended.
-func (r *remains) checkMarks(ops []*operation) (bad []violation) {
+func (r *finalState) checkMarks(ops []*operation) (bad []violation) {
 	byElement := map[int64]*operation{}
 	order := map[string][]int64{}
 	for _, o := range ops {

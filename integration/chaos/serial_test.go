@@ -72,7 +72,7 @@ func TestSetsFollowTheOrderOfCommits(t *testing.T) {
 	final := func(order ...int64) []*operation {
 		return append(ops[:3:3], answeredWalk(9, 10, 11, lists.Step{Key: "m", Read: order}))
 	}
-	there, gone := &remains{marked: map[string][]int64{"m": {3}}}, &remains{marked: map[string][]int64{"m": nil}}
+	there, gone := &finalState{marked: map[string][]int64{"m": {3}}}, &finalState{marked: map[string][]int64{"m": nil}}
 	require.Empty(t, there.checkMarks(final(10, 20, 30)))
 	require.Empty(t, gone.checkMarks(final(10, 30, 20)))
 	require.Empty(t, gone.checkMarks(final()))

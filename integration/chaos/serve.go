@@ -25,6 +25,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/tally"
 )
 
+// This file is the program in its role as a silo; member.start (child.go) starts it. The parent sends commands as lines on
+// stdin (the constants tell…), and the silo answers on stdout (says…). On command it stalls its disk, or stops its own
+// process in the middle of a turn.
+
 // serveCommand, as the first argument, makes the program one of the silos; it is not for people.
 const serveCommand = "serve"
 
@@ -104,7 +108,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	serving.Store(s)
 	fmt.Fprintln(stdout, saysServing)
 	if *placed {
-		go tellLane(ctx, s.Handler(), stdout)
+		go reportSerial(ctx, s.Handler(), stdout)
 	}
 	select {
 	case <-ctx.Done():
@@ -144,13 +148,13 @@ type order struct {
 	until int64 // by register.Now
 }
 
-// arm waits for a turn, but not for ever: nobody would let a process go on that stops later.
+// arm makes the next turn of a kind stop the process. The order expires, because the parent soon gives up waiting and would
+// not continue the process.
 func (s *stopper) arm(kind register.Kind) {
 	s.order.Store(&order{kind, register.Now() + int64(turnWithin)})
 }
 
-// inTurn is called in the middle of each turn. It returns, where it stops the process, when somebody
-// else lets that go on.
+// inTurn is called in the middle of each turn of a register. If it stops the process, it returns after the parent's SIGCONT.
 func (s *stopper) inTurn(kind register.Kind) {
 	o := s.order.Load()
 	if o == nil || o.kind != kind || register.Now() > o.until || !s.order.CompareAndSwap(o, nil) {

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 
+// This file has the experiments "power" and "flip". Each repeats one fault of damage.go under load. The common checks find
+// out whether data was lost.
+
 // outages is what the experiment power has found.
 type outages struct {
 	runs

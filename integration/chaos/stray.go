@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has a client that ignores the membership, and sends each call to one fixed silo. The scenario callWrongSilo
+// (mutate.go) uses it to check that a silo refuses calls of grains that it does not own.
+
 // stray is a caller whose view of the cluster is one silo, which has every grain.
 type stray struct {
 	wire.AtCaller

@@ -43,8 +43,8 @@ func checkInMemory(t *testing.T, ledgers int) {
 	l.walks.ledgers = ledgers
 	seed := rand.Uint64()
 	t.Log("seed of the load:", seed)
-	l.hire(seed, walkersPerClient, (*caller).walk)
-	l.hire(seed, rushers, (*caller).rush)
+	l.addCallers(seed, walkersPerClient, (*caller).walk)
+	l.addCallers(seed, rushers, (*caller).rush)
 	for _, then := range []func(int){c.Kill, c.Restart, func(int) { l.end() }} {
 		for began, want := time.Now(), l.walks.committed.Load()+leastTuned/2; l.walks.committed.Load() < want; time.Sleep(time.Millisecond) {
 			if time.Since(began) > 2*time.Minute {
@@ -56,7 +56,7 @@ func checkInMemory(t *testing.T, ledgers int) {
 	}
 	c.Settle()
 	require.NoError(t, l.readLists(t.Context()))
-	ops, rest := l.history.close(), &remains{}
+	ops, rest := l.history.close(), &finalState{}
 	require.NoError(t, rest.read(t.Context(), l))
 	require.Empty(t, slices.Concat(answered(ops, nil), serial(ops), rest.checkMarks(ops)))
 	require.Empty(t, apart(rest.replicas))

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the load of transactions over lists, which serial.go checks. A walk reads some lists and appends to some. A
+// mark also changes a set. Lists are chosen by an index, their place, and a full list is replaced by a new one at the same
+// place. Each appended element is unique, so a read shows which transactions came before it.
+
 const (
 	// walkersPerClient make transactions over lists.
 	walkersPerClient = 4
@@ -125,7 +129,7 @@ func (c *caller) mark() {
 	c.do(o)
 }
 
-// elements numbers what an operation appends: nothing else does.
+// elements gives each append of the operation a value that no other append has. history.begin calls it.
 func (o *operation) elements() {
 	for i := range o.Steps {
 		if o.Steps[i].Append != 0 {

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
+// This file draws the plots of each scenario, for plan.write. A variant is a setting without its scenario and its number of
+// nodes; describe (summary.go) names it. Each variant is one curve, and the results of --against get curves of their own.
+
 // chapter is what the report shows of one scenario.
 type chapter struct {
 	Scenario, Common, Outcome string

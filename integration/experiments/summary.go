@@ -14,6 +14,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
+// This file makes the table of results that the terminal and the HTML report show. A run is one setting with its result.
+
 // traits are the parts of a setting, other than scenario and nodes, in words.
 var traits = []func(trial.Setting) string{
 	func(s trial.Setting) string { return s.Membership },

@@ -29,6 +29,11 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file drives the application and remembers what it must show. For each feature and key it keeps the numbers of the
+// rounds that wrote there, and Feature.Want computes the expected result from them. Tasks are retried, because silos may be
+// away. But a wrong value fails at once, unless the feature may lag. The rest of the file opens the devices and sessions
+// that features ask for.
+
 // build is a version of the application: package shop, and one of package club.
 type build int
 

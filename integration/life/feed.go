@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file checks the change feed. A trial keeps a copy of one kind of grain, from the feed alone. trial.sound updates the
+// copy after a round, and compares it with the stored data.
+
 // followed is the kind of which a trial keeps a copy. Each round deletes one of its grains, and makes another.
 const followed = "shop.Cubby"
 
@@ -50,7 +53,7 @@ func (f *follower) follow(ctx context.Context, o *cluster.Operator) error {
 	return nil
 }
 
-// fed compares the copy with what an operator gets.
+// fed compares the copy with what an administrator reads.
 func (t *trial) fed(ctx context.Context, _ grains.Caller) error {
 	data, err := t.Data(ctx)
 	if err = errors.Join(err, t.copy.follow(ctx, t.silos.Operator)); err != nil {

@@ -25,6 +25,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file runs the cluster as child processes, each of which is serve (serve.go). Rows use it to start, kill and move
+// silos, and to wait until the cluster has settled. It also implements world, through which the application reaches the
+// silos.
+
 // member is a silo, with its process while that runs.
 type member struct {
 	settings

@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
+// This file has the rows that change the build of the silos, between club/v1 (first) and club/v2 (second). The drawer is a
+// device of the first build. It writes offline before the upgrade, and hands its changes in 100 days later by its own clock.
+// The last row here runs the simulated test.
+
 // deploy replaces the build of silos, one after the other.
 func (t *trial) deploy(ctx context.Context, b build, silos ...*member) error {
 	for _, m := range silos {

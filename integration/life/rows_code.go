@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file has the rows in which the application's own code fails. userCode checks retries and dead letters. broken checks
+// that failures show in the status, in the metrics and on the live page.
+
 // userCode gives a worker each fault, with work from each source. A round goes on meanwhile. What is given up must have had
 // its tries, and must succeed when the worker is mended.
 func (t *trial) userCode(ctx context.Context) error {
@@ -62,7 +65,8 @@ func worked(ctx context.Context, u probe.Use) error {
 	return err
 }
 
-// broken makes background work fail, and then kills a silo. Operators must be told of each in all three places, until it is mended.
+// broken makes background work fail, and then kills a silo. Failed work must show in the status, the metrics and the live
+// page. The dead silo must show in the status and the live page.
 func (t *trial) broken(ctx context.Context) error {
 	m := t.silos.members[0]
 	spoil := func(ctx context.Context, c grains.Caller) error {

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file has the rows that damage files: power cuts of all silos amid a round, and changed bytes in the directory of one
+// silo. The rounds afterwards check the data.
+
 // cuts is how often a row cuts the power.
 const cuts = 2
 

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file has the row "erase". It stores a person's states, file and events, erases them, and kills all silos. After the
+// restart nothing of the person may come back.
+
 const erasedKey = "erased person"
 
 // erase is a row and no feature, because it drops the replies that other features may be asking for again.

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the row "limits". For each documented limit it sends input of the largest allowed size and of a larger one,
+// from a client, in a block and from a device. Input that is too large must be refused with a typed error. Input that is
+// accepted must have its effect.
+
 // limit is one that the manual states.
 type limit struct {
 	name string

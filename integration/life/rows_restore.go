@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file has the row "restore". After the restore, the application expects only the rounds that the backup has, except
+// for the features whose devices hand their changes back. Clients, session tokens and feed positions of the old cluster must
+// be refused.
+
 // restore takes a full and an incremental backup, makes a round that they lack, and loses all silos.
 // The restored cluster has their addresses.
 func (t *trial) restore(ctx context.Context) error {

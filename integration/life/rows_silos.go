@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file has the rows that replace, move or disable silos, and the steps join, retire and remove that other rows use too.
+// trial.after and trial.restarted run a round of writes and checks between the steps.
+
 // join adds a silo to the running cluster.
 func (t *trial) join(ctx context.Context, zone string) error {
 	return inOrder(func() error { return t.launchNew(ctx, zone) }, func() error { return t.silos.settle(ctx) })

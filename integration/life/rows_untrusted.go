@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file has the row "untrusted". The intruder is a principal who tries to read and write the customer's data, and is
+// then revoked. The glutton opens more sessions than its quota allows. The rules are in shop.Rules.
+
 // Besides shop.Customer, these principals have sessions. The glutton may have one at each silo.
 const intruder, glutton = "eve", "gus"
 

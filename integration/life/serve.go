@@ -18,6 +18,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
+// This file is the program in its role as a silo; processes.launch starts it. The silo has all features switched on, and a
+// disk that stalls or fills when the parent says so on stdin. Its HTTP routes let the parent connect devices, sign in and
+// revoke.
+
 // siloRole, as the first argument, makes this program a silo. The second has its settings.
 const siloRole = "silo"
 

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 )
 
+// This file has the steps that rows are made of. A row does something to the silos, and then calls after, which runs a round
+// and checks the cluster's health. expect adds a check of the row's own.
+
 // trial is the application on a cluster of processes. Rows happen to it.
 type trial struct {
 	*application

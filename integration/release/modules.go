@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 )
 
+// This file writes the Go modules as a module proxy would serve them, from the copy of the checkout. The main module comes
+// first, because the further modules need its hashes in their go.sum. checkModules then resolves all imports through that
+// proxy.
+
 const mainModule = "github.com/martinelli-go/martinelli"
 
 func checkVersion(version string) error {

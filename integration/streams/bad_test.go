@@ -209,7 +209,7 @@ func TestAGrainThatCannotActivateHoldsUpOnlyItself(t *testing.T) {
 	})
 }
 
-// Both sorts of subscription give an event up, and get it again on an operator's order, after it has expired.
+// Both sorts of subscription give an event up, and get it again on an administrator's order, after it has expired.
 func TestADeadLetterIsRetried(t *testing.T) {
 	var mended atomic.Bool
 	do := func(ctx context.Context, _, text string) error {

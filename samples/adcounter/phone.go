@@ -12,6 +12,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file shows a device that works offline. The phone holds the sources of the view Offers, computes the view itself, and
+// counts impressions in a variable that its node hands in later. A bounded contract needs coordination. So the phone takes
+// an allowance from a bounded counter while it is online, and spends it offline.
+
 // Phone shows advertisements on an edge node. Whenever the node is online, it hands in the impressions and follows the offers
 // by itself. A Phone is not safe for concurrent use.
 type Phone struct {

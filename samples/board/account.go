@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file exports and erases a user's data. Erase closes the account and starts the saga Erasure, in one atomic block. The
+// saga first removes the user from all boards and ends the user's sessions. Then it deletes the user's data.
+
 // ErrErased is the error for a user whose account is erased.
 var ErrErased = errors.New("this account is erased: choose another name")
 

@@ -337,7 +337,7 @@ func TestExportAndErasure(t *testing.T) {
 		require.Empty(t, must(board.Descriptions.At(s, id+"/wine").Value(ctx))(t))
 		require.ErrorIs(t, o.boardAs(o.device("eve")).Found(ctx, "Mine"), board.ErrTaken)
 
-		// The operator's part, as in the README.
+		// The administrator's part, as in the README.
 		o.ada.Disconnect()
 		var keys []cluster.EraseKey
 		for _, kind := range []string{"Account", "boards", "offers", "inbox", "erasure"} {

@@ -1,7 +1,3 @@
-// Package board is a task board for teams.
-//
-// What people edit is in variables, so it works offline and merges. What must hold for certain is in grains: a board has an
-// owner, it has no more members than its plan allows, and it is paid for once.
 package board
 
 import (

@@ -2,6 +2,9 @@ package board
 
 import "github.com/martinelli-go/martinelli/crdt/flow"
 
+// This file declares the view OpenCards, which the silos keep up to date across all boards. It joins the assignee of each
+// card with its title, keeps the cards that are on a board and not done, and drops those whose assignee is no member.
+
 // Task is an open card of a user.
 type Task struct{ User, Board, Card, Title string }
 

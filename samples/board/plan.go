@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file shows a saga around an outside service. Purchase marks the board as Paying, charges the card, and marks the
+// board as Paid. If a step fails for good, the compensations refund the charge and make the board Free again. Till is a
+// stateless worker that holds the client of the payment service.
+
 // Errors of a purchase, which then costs nothing.
 var (
 	ErrDeclined = errors.New("the payment was declined: try another card")

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the grain Board, which guards what a merge could not: a board has an owner. The grain keeps the members in a
+// txn.State, and copies each change into the variables Roles and Boards in the same atomic block. Rules and offline pages
+// read those copies. Its other methods are in offers.go, plan.go and attachments.go.
+
 // Errors of boards. A call that returns one has changed nothing.
 var (
 	ErrName      = errors.New("a name has 1 to 40 small letters, digits and hyphens, such as ada")

@@ -90,7 +90,7 @@ spec:
             - {name: DATA, value: /data/silo} # not the mount point: the directory of a removed silo is renamed
             - {name: CERTS, value: /certs}
             - {name: GOMEMLIMIT, value: 800MiB} # below the limit of memory
-            # For siloctl. The server takes the name in this certificate, silo, for an operator's.
+            # For siloctl. The server takes the name in this certificate, silo, for an administrator's.
             - {name: MARTINELLI_SILOS, value: "dns:visits-silos:7000"}
             - {name: MARTINELLI_CA, value: /certs/ca.crt}
             - {name: MARTINELLI_CERT, value: /certs/tls.crt}

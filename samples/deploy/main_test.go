@@ -47,7 +47,7 @@ func certs(t *testing.T) string {
 }
 
 // The process answers its probes, ends in order after each signal, and keeps its counts. The files that the manifest gives
-// to siloctl make an operator.
+// to siloctl make an administrator.
 func TestServer(t *testing.T) {
 	t.Parallel()
 	web, monitor, listen, data, secret := porttest.Addr(t), porttest.Addr(t), porttest.Addr(t), t.TempDir(), certs(t)

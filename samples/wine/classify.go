@@ -10,6 +10,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file has the process classify. A silo runs it for a customer whenever a variable that it has read changes. It gives
+// each new photograph a verdict, and then assigns the customer's favourites: the wines that were recognised or liked
+// earlier, without the dismissed ones, plus the rated ones. favorites.go explains those sets.
+
 // Verdict says what a photograph shows.
 type Verdict struct {
 	Wine     WineID // the wine that is most alike, if there is one

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
+// This file says what a customer's browser may do, as hooks for silo.Config.Authorize and AuthorizeRead. A silo calls them
+// before a client's call, write or read, and an error denies it. cmd/wine/web.go installs them.
+
 // What one customer may keep. Each pair of favourites is an entry of [Together], which every device holds.
 const (
 	MaxFavorites = 150

@@ -45,7 +45,7 @@ func RemoveFavorite(ctx context.Context, p variable.Place, u UserID, wine WineID
 	if err := Favorites.At(p, u).Remove(ctx, wine); err != nil {
 		return err
 	}
-	// This comes last, because trackRatings takes a favourite that is dismissed for one that was rated again.
+	// This comes last. If a wine is both dismissed and a favourite, trackRatings concludes that it was rated again.
 	return dismissed.At(p, u).Add(ctx, wine)
 }
 

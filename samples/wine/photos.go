@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the methods of User for photographs. Upload stores the bytes in a Picture grain and adds the hash to Photos,
+// in one atomic block. That change starts the process classify, whose verdict Upload waits for briefly.
+
 // Photos names the photographs of each customer. User.Upload and User.RemovePhoto write it.
 var Photos = variable.By[UserID](variable.Set[PhotoID]("photos"))
 

@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
+// This file simulates a phone's connection. edge.Config.Dial gets radio.dial, which returns an in-memory pipe from
+// Silo.EdgePipe. The experiment switches the radio on and off, and can have it drop the reply to a request.
+
 var (
 	errNoSignal  = errors.New("the radio is off")
 	errLostReply = errors.New("the reply was lost")

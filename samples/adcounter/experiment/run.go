@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
 
+// This file makes one run. book publishes the offers, play advances the logical clock, and finish reads the counters. In
+// each tick, synchronise waits for the cluster after every step, so that timing cannot change the counts. One goroutine
+// drives all phones.
+
 // patience bounds each wait for the cluster.
 const patience = 30 * time.Second
 

@@ -1,8 +1,3 @@
-// Package experiment measures the over-delivery of package adcounter.
-//
-// Phones follow a logical clock. In each tick, the phones that are due and online connect and hand in their impressions,
-// the cluster withdraws what has reached its number, and those phones follow, refill and disconnect. Then every phone shows
-// one page. The clock waits for the cluster, so the counts depend on the setting alone, and not on the speed of the machine.
 package experiment
 
 import (

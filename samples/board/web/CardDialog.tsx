@@ -1,3 +1,6 @@
+// The dialog of one card. Its description is a text variable that several people edit at once: useSharedText and sharedText
+// bind it to CodeMirror, and a presence shows the carets of the others.
+
 import { standardKeymap } from "@codemirror/commands";
 import { EditorState } from "@codemirror/state";
 import { EditorView, keymap, placeholder } from "@codemirror/view";

@@ -1,3 +1,6 @@
+// The attachments of a card. The variable Attachments lists them, and the files are uploaded and fetched separately, which
+// needs a connection. ../attachments.go has the rules.
+
 import { upload } from "@martinelli/client/files";
 import { useFileUrl } from "@martinelli/client/files/react";
 import { useClient, useGrain, useOffline, useVariable } from "@martinelli/client/react";

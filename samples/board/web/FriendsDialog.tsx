@@ -1,3 +1,6 @@
+// Connects two members' browsers without the server. One calls `invite`, and gives the text to the other. That one calls
+// `accept`, and gives a reply back, which the first accepts too. They then exchange the variables that Sync.tsx shares.
+
 import { accept, Friends, invite, type Meeting } from "@martinelli/client/friends";
 import { useLiveResult, useOffline } from "@martinelli/client/react";
 import { useState } from "react";

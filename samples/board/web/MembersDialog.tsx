@@ -1,3 +1,6 @@
+// The members and the plan of a board. Changing them calls the grain Board or starts the saga Purchase, so it needs a
+// connection.
+
 import { useClient, useConnection, useGrain, useLive } from "@martinelli/client/react";
 
 import { Board, Candidates, Purchase } from "../grain_gen.js";

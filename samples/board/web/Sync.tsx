@@ -1,3 +1,7 @@
+// What makes the page work offline. Sync holds the variables of each of the user's boards in the browser, and shares them
+// with friends: other members whose browsers connect directly. Problems shows the changes that the silos have refused, and
+// offers a way on if the server's data has gone back in time or is that of another cluster.
+
 import { share, unshare } from "@martinelli/client/friends";
 import { type OfflineStatus, type OfflineStore, type Refusal, Refusals } from "@martinelli/client/offline";
 import { useLive, useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";

@@ -1,3 +1,7 @@
+// The page's model of one board. useBoard subscribes to the board's variables, and returns their values with the functions
+// that change them. Layout is one list: the cards of a column, then an item for that column, and so on. `together` makes
+// several edits one group, which the silos apply all or none.
+
 import { type Item as ListItem, together } from "@martinelli/client/editing";
 import { useList } from "@martinelli/client/editing/react";
 import { keysOf } from "@martinelli/client/offline";

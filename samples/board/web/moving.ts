@@ -1,3 +1,6 @@
+// Moves cards and columns by pointer and by keyboard, for Columns.tsx. It uses nothing of Martinelli: a move ends in
+// board.move or board.moveColumn. A lane is the strip of the page that holds one column.
+
 import { type KeyboardEvent, type MouseEvent, type PointerEvent, useLayoutEffect, useRef, useState } from "react";
 
 import type { OpenBoard } from "./board.js";

@@ -8,6 +8,10 @@ import (
 	"strings"
 )
 
+// This file has the last step of Check. A group is a strongly connected component, so it has a cycle. The search begins with
+// the edges ww alone, and adds wr, rw, process order and real time step by step. So each group is reported under its worst
+// class, with a short cycle that a breadth-first search finds.
+
 // cycles reports circles of dependencies: for each group of transactions that depend on each other by some kinds,
 // the smallest, unless the group has one that was reported for fewer kinds.
 func (c *checker) cycles() {
@@ -164,9 +168,9 @@ func (s *search) among(txns []int32, single bool) (best []edge) {
 	return nil
 }
 
-// from searches breadth first for the smallest cycle through a transaction, of some length at most. An edge of
-// real time closes it or is not in it: of two in one cycle, one spans a smaller one, since of two intervals that
-// each come before another one, one comes before both.
+// from searches breadth first for the smallest cycle through start, of at most length edges. With single, the cycle has
+// exactly one edge rw. An edge of real time is tried only as the last one. That is enough: if a is before b and c is before
+// d in real time, then a is before d or c is before b. So a cycle with two such edges contains a smaller one.
 func (s *search) from(start int32, length int, single bool) []edge {
 	s.seen, s.queue = map[state]step{{txn: start}: {}}, append(s.queue[:0], state{txn: start})
 	txns := s.checker.txns

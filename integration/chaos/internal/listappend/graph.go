@@ -5,6 +5,9 @@ import (
 	"slices"
 )
 
+// This file builds the graph that cycles.go searches. It adds the edges of process order and of real time to those from
+// versions.go, and finds the strongly connected components.
+
 // kind is why one transaction comes before another; kinds is a set of them.
 type (
 	kind  uint8

@@ -6,6 +6,10 @@ import (
 	"slices"
 )
 
+// This file has the first three steps of Check. read indexes the appended elements, and takes the longest read of each list
+// as the order of its versions. order finds the writer of each version, and the appends that were lost. relate checks each
+// read against that order, and adds the edges ww, wr and rw. Transactions, lists and elements are named by their indexes.
+
 // checker is what is known of a history.
 type checker struct {
 	txns     []Txn

@@ -49,17 +49,17 @@ func (f Feature) Writer() string { return cmp.Or(f.Of, f.Name) }
 
 // Site is a cluster, as the application sees it.
 type Site interface {
-	// DeadLetters lists letters as an operator does.
+	// DeadLetters lists dead letters as an administrator does.
 	DeadLetters(ctx context.Context, q cluster.DeadLetterQuery) (cluster.DeadLetterPage, error)
-	// RetryDeadLetters retries letters as an operator does.
+	// RetryDeadLetters retries dead letters as an administrator does.
 	RetryDeadLetters(ctx context.Context, ids ...string) error
-	// Data shows and changes stored values as an operator does.
+	// Data shows and changes stored values as an administrator does.
 	Data(ctx context.Context) (*cluster.Data, error)
 	// Phone returns a device that stays open, and online if it can.
 	Phone(ctx context.Context) (*edge.Node, error)
 	// OnDevice opens the store of a device for the time of f.
 	OnDevice(ctx context.Context, name string, online bool, f func(*edge.Node) error) error
-	// Ticket returns what tells a principal's present ticket for peers from all its others.
+	// Ticket returns a value that identifies the ticket with which a principal's devices meet their peers now.
 	Ticket(ctx context.Context, principal string) (string, error)
 	// SignIn returns the principal that package login has for a person.
 	SignIn(ctx context.Context, person string) (principal string, err error)

@@ -14,6 +14,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the features of atomic blocks. Account.Book changes two accounts and two counters, publishes an event and
+// makes a durable call, all in one block. The features with Of each read one of those effects. Desk and Drawer are
+// co-located grains, and Archive has a large state.
+
 // What only atomic blocks change.
 var (
 	Movements = variable.By[string](variable.Counter("movements"))

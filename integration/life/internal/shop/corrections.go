@@ -10,7 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
-// corrections are states that only an operator writes. Their grains are active meanwhile, because they were read before.
+// corrections are states that only an administrator writes. Their grains are active meanwhile, because they were read before.
 func corrections() []probe.Feature {
 	const byHand = " by hand"
 	corrected := func(name, kind string, read func(ctx context.Context, u probe.Use, key string) ([]int64, error)) probe.Feature {

@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file checks that deleted states, journals, index rows and runs of sagas stay deleted. A Cubby is a grain that has
+// each of them. Command life also uses it to check the change feed and erasure.
+
 // Cubby stores a round in each way that can be deleted.
 type Cubby interface {
 	grains.Keyed[string]

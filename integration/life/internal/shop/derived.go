@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the features of dataflow: views, processes, an invariant, and queries over indexed states. Several have no
+// Write, and show what the feature "Set" (variables.go) writes to Tags. The row "broken" of command life uses Spoil to make
+// background work fail.
+
 type tagged = flow.Entry[string, int64]
 
 // Sums adds the positive tags of each key up.

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the features of devices. The phone stays open and online. The tablet writes offline, and hands the change in
+// one round later. The watch writes Secrets, which the silos refuse, and must keep the refusals.
+
 // What devices change. The key is the name of the device.
 var (
 	List    = variable.By[string](variable.Set[int64]("list"))

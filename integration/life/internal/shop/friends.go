@@ -8,6 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
+// This file checks that one device can hand in the changes of another. The author writes offline, and passes the change to
+// the carrier without a silo. The carrier hands it in. The author hands it in again in the next round, and it must count
+// once.
+
 // FriendPrefix begins the name of a device that has friends. Its name is its principal too.
 const FriendPrefix = "friend-"
 

@@ -13,6 +13,8 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
+// This file has the features of permissions: rules, the origin that an event carries, and the tickets that Revoke ends.
+
 // Customer is the principal of the application's devices.
 const Customer = "ada"
 

@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
+// This file has one feature for each CRDT type that is used through variable.Of. Each call of lattice names the family, the
+// expected result, a function that reads the state, and the changes of a round.
+
 // Card is a struct of lattices.
 //
 //crdt:lattice
@@ -50,7 +53,7 @@ type (
 	agenda  = crdt.PartialOrder[int64]
 )
 
-// lattice is the feature of a family. Each change must leave a state as it is that has had it.
+// lattice returns the feature of a family. Each change must be idempotent, because a Write may be repeated.
 func lattice[L crdt.Lattice[L]](name string, f variable.Family[string, *variable.Handle[L]], want func([]int64) []int64,
 	show func(L) []int64, changes ...func(l L, as *minter, u probe.Use) (L, error),
 ) probe.Feature {

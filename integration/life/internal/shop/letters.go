@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
+// This file has the features of dead letters. A Worker gets work by a durable call, a reminder or an event, and fails in the
+// way that its Job says. The row "user-code" of command life uses it too.
+
 // How the methods of a Worker behave.
 const (
 	Works  = ""

@@ -1,5 +1,3 @@
-// Package shop is the part of the application of command life that is the same in all builds. It uses each feature of
-// Martinelli that stores or carries anything. Each file declares some, and lists how they are written and checked.
 package shop
 
 import (

@@ -19,6 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the features of texts and lists, and of views over them. Each round appends its number n, and replaces the
+// first element by -n. That is the content that marked expects.
+
 // Recipe is a struct of sequences.
 //
 //crdt:lattice
@@ -109,7 +112,7 @@ func (r *Recipe) with(as *minter, round int64) (*Recipe, error) {
 	return &Recipe{Title: title, Steps: steps, Order: order}, errors.Join(errTitle, errSteps, errOrder)
 }
 
-// shownText gets a text as an operator does.
+// shownText gets a text as an administrator does.
 func shownText(ctx context.Context, u probe.Use) ([]int64, error) {
 	data, err := u.Data(ctx)
 	if err != nil {

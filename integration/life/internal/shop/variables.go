@@ -15,6 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/probe"
 )
 
+// This file has one feature for each type of variable that has a handle of its own. lattices.go and texts.go have the
+// others.
+
 // A family of each type that has a handle of its own.
 var (
 	Tags    = variable.By[string](variable.Set[int64]("tags", variable.Split(2)))
@@ -36,7 +39,8 @@ var (
 // OneReplica names the feature whose data is lost with the directory of a silo.
 const OneReplica = "variable with one replica"
 
-// marked is what a set shows to which each round adds itself and its negative, and from which it removes that of the one before.
+// marked is the expected content of a collection to which each round n adds n and -n, and from which it removes the previous
+// round's negative number.
 func marked(rounds []int64) []int64 { return append([]int64{-probe.Last(rounds)[0]}, rounds...) }
 
 type flag interface {

@@ -11,6 +11,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the features of durable calls (Till) and reminders (Alarm). The background work records its round in a
+// notebook, and the feature's Read looks there.
+
 // Till takes durable calls.
 type Till interface {
 	grains.Keyed[string]

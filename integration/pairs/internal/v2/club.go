@@ -17,6 +17,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// The tests of package pairs give a name to one feature with Write, let something happen to the cluster, and compare Show
+// with their model. Member has the features that are kept in the ledger, and Cart those at a provider.
+
 //go:generate go tool grainc .
 
 // How long values last, a reminder takes, and a run waits.

@@ -20,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/bank"
 )
 
+// This file has the cluster of "bank live": several silos in one process, on a network in memory, with simulated customers.
+// The variable and the views give the live page some dataflow to show. tour (live.go) injects the faults.
+
 //go:generate go tool grainc .
 
 var (

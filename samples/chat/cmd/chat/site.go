@@ -17,6 +17,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/chat"
 )
 
+// This file serves the plain page, whose browser does not talk to a silo itself. For each open page, a visit registers an
+// observer with the room, and passes the messages on as server-sent events. Calls of observers can be lost. So each one
+// names the position of the message before it, and the visit fills a gap from the stream.
+
 //go:embed page
 var files embed.FS
 

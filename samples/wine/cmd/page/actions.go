@@ -14,6 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/shopper"
 )
 
+// This file gives the page's script its functions. Each wraps a method of shopper.Shopper for syscall/js, and turns its
+// error into an object whose kind the script can test.
+
 // actWithin bounds an action.
 const actWithin = time.Minute
 

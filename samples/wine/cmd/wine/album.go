@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
+// This file has the demonstration's steps with photographs: it uploads them, waits for their verdicts, and removes some. At
+// the end checkAll verifies the stored pictures and the favourites that follow from them. photos.go makes the pictures.
+
 // album is all uploads of a run, and what became of them.
 type album []*upload
 

@@ -13,6 +13,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/checkout"
 )
 
+// This file has the last step of the demonstration. It waits until views, recommendations and replicas have settled. Then it
+// reads all wallets, shelves and orders, and checks that the killed silo has lost or doubled no money and no bottle.
+
 // books is what wallets, cellars and orders say when all is over.
 type books struct {
 	wallets map[wine.UserID]wine.Wallet

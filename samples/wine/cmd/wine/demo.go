@@ -19,6 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
+// This file has the script of the demonstration. drive starts the payment service and three silos, and runs the steps as a
+// client: photographs, ratings, purchases with a killed silo, and the final checks. An error ends the script. A failed check
+// only goes into the report.
+
 // demo is one run of the demonstration.
 type demo struct {
 	options  demoOptions

@@ -20,6 +20,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/walk"
 )
 
+// This file has "wine edge". It builds the page, starts three silos that serve it, and loads ratings, bottles and money.
+// Then headless browsers play the stories of friends.go and story.go. With --serve you use your own browser instead.
+
 const (
 	// pocketMoney is what the customer of the page has at first.
 	pocketMoney wine.Money = 200_00

@@ -11,6 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
+// This file has the story "friends" of "wine edge". While all silos are stopped, the browsers of Alice and Bob connect
+// directly and edit their shared list. Carol connects too, and must get nothing of it. Then Bob hands in the changes of
+// both, and none may count twice when Alice comes online. Each scene returns a note for the progress output.
+
 // Alice and Bob have joined a list. Carol is a customer too, and has not.
 const (
 	alice, bob, carol             = "Alice", "Bob", "Carol"

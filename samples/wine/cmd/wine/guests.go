@@ -21,6 +21,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file drives the saga checkout.Buy during the purchases, against a payment service that fails on purpose. At the end
+// it checks that each order was either charged once and shipped, or undone.
+
 const (
 	// perGuest is how many purchases there are for each order of a guest.
 	perGuest = 20

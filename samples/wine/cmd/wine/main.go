@@ -1,12 +1,3 @@
-// Command wine runs the wine shop of package samples/wine on three silos of this machine, drives it with
-// real ratings, photographs, purchases and orders by card, kills a silo in the middle, checks everything against a
-// recomputation in plain Go, and exits non-zero if anything differs.
-//
-//	wine [flags]        the demonstration: three silo processes, which it starts and stops
-//	wine edge [flags]   the shop in browsers, which go on while all silos are stopped
-//	wine silo [flags]   one silo
-//
-// See the flags with wine -h, wine edge -h and wine silo -h.
 package main
 
 import (

@@ -6,6 +6,9 @@ import (
 	"regexp"
 )
 
+// This file connects two browsers of a story without a silo. One shows an invitation and the other a reply. The script
+// carries each across as a person would: as a pasted message, or as a QR code in front of a simulated camera.
+
 // meet connects two browsers. carry takes what one shows to the other.
 func meet(ctx context.Context, inviter, invited *device, carry func(ctx context.Context, from, to *device)) {
 	inviter.click(ctx, "#invite")

@@ -16,6 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file makes purchases from many goroutines while a silo is killed. It shows what a client does with a block in doubt.
+// txn.IDOf returns the block's id from the error. The client then asks txn.Outcome, or repeats the call under txn.Retry,
+// which never buys twice. resolve picks one of the two at random, so that both are used.
+
 const (
 	// purchaseTryWithin bounds one try of a purchase.
 	purchaseTryWithin = 2 * time.Second

@@ -19,6 +19,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// This file has the helpers that retry and wait. Views, processes and replicas follow a write with a delay. So the functions
+// named settle… poll the cluster until it shows what expect.go has computed, or the time is over.
+
 const (
 	// settleWithin is how long what is derived may take to follow what it is derived from.
 	settleWithin = 45 * time.Second
@@ -57,7 +60,7 @@ func repeated(ctx context.Context, call func(ctx context.Context) error) error {
 	}
 }
 
-// passing says whether err may be gone at the next try.
+// passing reports whether err is transient, so that another try may succeed.
 func passing(err error) bool {
 	return errors.Is(err, grains.ErrNotExecuted) || errors.Is(err, grains.ErrUnknown) || errors.Is(err, txn.ErrAborted) ||
 		errors.Is(err, context.DeadlineExceeded)

@@ -15,6 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine/internal/site"
 )
 
+// This file has the story "devices" of "wine edge". Each method in the list of playDevices is a scene: it acts in the
+// browsers, waits for what they must show, and returns a note for the progress output. After the first error the devices do
+// nothing, and stage.play reports it.
+
 // reloadAfter is how many writes of the burst are acknowledged before the page is reloaded.
 const reloadAfter = 10
 

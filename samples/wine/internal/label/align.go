@@ -2,6 +2,10 @@ package label
 
 import "math"
 
+// This file aligns an upload with a known photograph, for steps 2 and 3 of the package comment. refine improves a warp by
+// Gauss-Newton steps: equations sums the normal equations for a general affine map, project reduces them to the warp's five
+// parameters, and solve solves them. correlation then scores the result.
+
 // A warp maps a point of the upload to a point of the known photograph, both
 // measured from the centre with the height as 1, so that it holds at any
 // resolution: scaled by sx and sy, turned, shifted. These five are what turning

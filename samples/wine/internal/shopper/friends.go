@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
+// This file shares the customer's list with friends: other customers whose devices connect directly. edge.Node.Share needs a
+// silo the first time. After that the devices exchange the list's changes without one.
+
 // List is the favourites that the customer shares with friends.
 type List struct {
 	ID     wine.ListID

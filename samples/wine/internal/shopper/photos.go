@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/samples/wine"
 )
 
+// This file keeps the device's photographs in step with the shop. A new one waits in the album until the device is online.
+// runErrands then calls exchangePhotos, which uploads it, and downloads those of the customer's other devices. album.go
+// lists the stages of a photograph.
+
 // AddPhoto returns when the photograph is on the device's disk. It is uploaded as soon as there is a connection.
 func (s *Shopper) AddPhoto(ctx context.Context, jpeg []byte) error {
 	defer signal(s.changed, s.errands)

@@ -1,5 +1,3 @@
-// Package shopper is the wine shop on one customer's device, without its looks: an edge node, the photographs that
-// wait for an upload, and the calls that need a connection. The program cmd/page shows it in a browser.
 package shopper
 
 import (

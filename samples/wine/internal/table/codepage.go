@@ -10,6 +10,10 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 )
 
+// This file guesses the code page of a file that is not Unicode, for decode. It decodes the cells with accents in each
+// candidate, and counts the characters that are implausible where they stand. The page with the lowest share wins. If none
+// fits well, or a page other than Windows-1252 wins only narrowly, there is no answer.
+
 // A page is an encoding from the time before Unicode.
 type page struct {
 	encoding.Encoding

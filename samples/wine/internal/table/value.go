@@ -10,6 +10,9 @@ import (
 	"golang.org/x/text/width"
 )
 
+// This file reads cells as texts, keys, numbers and dates. A cell such as 1,500 or 2/3/2021 is ambiguous by itself. So the
+// first use of a column scans its rows for the notation that fits them all, and the Table remembers it.
+
 // cell returns what the row has in that column, or "" if the table has no such column.
 func (r Row) cell(column string) string {
 	i, known := r.t.at[column]
@@ -42,8 +45,8 @@ func ascii(text string) bool {
 	return true
 }
 
-// Key returns the cell of a column of that kind. Some programs take keys for numbers and write 7 as 7.0. If all keys
-// of the column are like that, they are returned without the .0.
+// Key returns the cell of a column of ids. Some programs take ids for numbers and write 7 as 7.0. If all ids of the column
+// are like that, they are returned without the .0.
 func (r Row) Key(column string) string {
 	key := r.Text(column)
 	if whole, ok := strings.CutSuffix(key, ".0"); ok && r.t.keysAreFloats(column) {
@@ -216,13 +219,13 @@ var times = func() (all []notation[time.Time]) {
 		"2 Jan 2006", "2-Jan-2006", "Jan 2, 2006", "2 January 2006", "January 2, 2006",
 	} {
 		for _, clock := range []string{"", " 15:04:05", " 15:04", " 15:04:05Z07:00", " 3:04:05 PM", " 3:04 PM"} {
-			all = append(all, notation[time.Time]{read: clockwork(date + clock), show: showTime})
+			all = append(all, notation[time.Time]{read: timeReader(date + clock), show: showTime})
 		}
 	}
 	return all
 }()
 
-func clockwork(layout string) func(string) (time.Time, bool) {
+func timeReader(layout string) func(string) (time.Time, bool) {
 	return func(s string) (time.Time, bool) {
 		if len(s) > 10 && s[10] == 'T' {
 			s = s[:10] + " " + s[11:]

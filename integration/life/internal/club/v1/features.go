@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// Each feature here has data whose declaration changes in the second build, club/v2. What one build writes, the other must
+// read. Command life calls Write and Read in each round; see package probe.
+
 // Dropped names the feature that the next build lacks.
 const Dropped = "variable that is dropped"
 

@@ -12,6 +12,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// Each feature here has data whose declaration has changed since the first build, club/v1. What one build writes, the other
+// must read. Command life calls Write and Read in each round; see package probe.
+
 // Features lists the features of this build. Those of the first have the same names.
 func Features() []probe.Feature {
 	const element = "element whose fields change"

@@ -1,0 +1,25 @@
+// Command wine runs the wine shop of package samples/wine on three silos of this machine, drives it with
+// real ratings, photographs, purchases and orders by card, kills a silo in the middle, checks everything against a
+// recomputation in plain Go, and exits non-zero if anything differs.
+//
+//	wine [flags]        the demonstration: three silo processes, which it starts and stops
+//	wine edge [flags]   the shop in browsers, which go on while all silos are stopped
+//	wine silo [flags]   one silo
+//
+// See the flags with wine -h, wine edge -h and wine silo -h.
+//
+// This command drives and checks the sample. For the use of Martinelli, read package samples/wine, and here silo.go,
+// web.go and purchases.go. The demonstration begins in demo.go, and "wine edge" in edge.go.
+//
+// # Terms
+//
+//   - fleet: the three silo processes.
+//   - expectation: what the views and recommendations should be, computed without the cluster.
+//   - settle: to poll until the cluster shows what is expected.
+//   - held out: favourites that are loaded late, to measure how many of them are recommended (the hit rate).
+//   - album: the photographs that the demonstration uploads.
+//   - market: the driver of the purchases from wallets. Guests order by card instead, through a saga.
+//   - books: the wallets, shelves, orders and parcels at the end.
+//   - story: a script for browsers, made of scenes. The stage is the shop with the browsers of one story.
+//   - bar: a figure that the demonstration must reach.
+package main

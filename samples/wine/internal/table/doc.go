@@ -1,0 +1,19 @@
+// Package table reads tables as people save them: exports, downloads, and what spreadsheets write.
+//
+//	t, err := table.Open(dir, "wines", "WineID", "WineName")
+//	for row, err := range t.Rows() {
+//		id, name := row.Key("WineID"), row.Text("WineName")
+//		abv, err := row.Number("ABV")
+//		…
+//	}
+//
+// The file is NAME.csv or NAME.csv.gz, in any usual encoding, with any line ends, and with commas, semicolons, tabs or
+// bars between the columns. Names of columns may differ in case, spaces and punctuation, and their order does not
+// matter. Lines above the header, blank rows and a row of totals at the end are passed over. How numbers and dates are
+// written is decided for a column as a whole.
+//
+// What can be read in two ways is refused, with an [Error] that says where it is and what to do.
+//
+// [Open] reads and unpacks the file (file.go), decodes it (encoding.go, codepage.go), and finds the header (table.go).
+// value.go reads the cells.
+package table
