@@ -11,8 +11,12 @@ import (
 // This file warns of a //grain:readonly method whose body writes a state or a variable. Check calls readOnly once. It goes
 // by the names of the framework's methods that the body mentions.
 
-// writes are the methods of variables' handles that change the variable.
-var writes = []string{"Add", "Assign", "Change", "Disable", "Enable", "Give", "Join", "Mutate", "Remove", "Set", "Take", "Update"}
+// writes are the methods of variables' handles that change the variable. AddOnce and TakeOnce are left out, because a
+// repetition of those has no effect.
+var writes = []string{
+	"Add", "Append", "Assign", "Change", "Disable", "Enable", "Give", "Insert", "Join", "Move", "MoveFunc", "Mutate",
+	"Remove", "RemoveFunc", "Set", "Splice", "Take", "Update",
+}
 
 // readOnly inspects the body of each read-only method. It does not follow calls of other functions: what those do may depend
 // on their arguments.
