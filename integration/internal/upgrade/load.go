@@ -151,7 +151,7 @@ func (l *load) more(ctx context.Context) error {
 					return errors.Join(failed...)
 				}
 			case <-ctx.Done():
-				return fmt.Errorf("%s has ordered %d of %d: %w", g.name, g.ordered.Load(), until, errors.Join(append(l.figures().Failed, ctx.Err())...))
+				return fmt.Errorf("%s has ordered %d of %d: %w", g.name, g.ordered.Load(), until[i], errors.Join(append(l.figures().Failed, ctx.Err())...))
 			}
 		}
 	}
