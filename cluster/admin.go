@@ -24,7 +24,7 @@ import (
 // The reasons why an order is refused, as the Cause of a [*Refused]. Nothing
 // was changed.
 var (
-	ErrNotOperator = errors.New("only an operator may do that")
+	ErrNotOperator = errors.New("only an administrator may do that")
 	ErrUnknownSilo = errors.New("there is no such silo")
 	ErrAmbiguous   = errors.New("several stores have that address")
 	ErrUnreachable = errors.New("it does not answer")

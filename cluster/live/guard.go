@@ -48,7 +48,7 @@ var errNoCertificate = errors.New("no operator's certificate was shown: use HTTP
 // not.
 func local(r *http.Request) error {
 	if from, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !from.Addr().IsLoopback() {
-		return errors.New("the request comes from another machine: use a tunnel (ssh -L, kubectl port-forward), or an operator's certificate")
+		return errors.New("the request comes from another machine: use a tunnel (ssh -L, kubectl port-forward), or an administrator's certificate")
 	}
 	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"} {
 		if r.Header[header] != nil {

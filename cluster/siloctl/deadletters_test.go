@@ -96,7 +96,7 @@ func TestDeadLetters(t *testing.T) {
 
 		delete(env, secretVariable)
 		for _, args := range []string{"", "retry " + bob, "drop --yes " + bob} {
-			require.Contains(t, said(exitUnhealthy, args), "only an operator")
+			require.Contains(t, said(exitUnhealthy, args), "only an administrator")
 		}
 		env[secretVariable] = secret
 		for _, wrong := range []string{"drop " + bob, "retry", "retry --all " + bob, "show", "--all", "send", "--source mail", "--limit 0", "retry --grain-key ada " + bob, "drop --yes --all --grain-key="} {

@@ -217,10 +217,10 @@ func TestOperatorsByCertificate(t *testing.T) {
 		secret []string
 		want   string
 	}{
-		"an operator":                 {files("ops"), nil, "no other silo can take over what it holds"},
-		"somebody else":               {files("eve"), nil, "only an operator may do that"},
+		"an administrator":            {files("ops"), nil, "no other silo can take over what it holds"},
+		"somebody else":               {files("eve"), nil, "only an administrator may do that"},
 		"a silo":                      {files("silo-2", actor.DefaultSiloName), []string{"--secret-file", secret}, "no other silo can take over what it holds"},
-		"a silo's certificate alone":  {files("silo-2", actor.DefaultSiloName), nil, "only an operator may do that"},
+		"a silo's certificate alone":  {files("silo-2", actor.DefaultSiloName), nil, "only an administrator may do that"},
 		"a silo without the secret":   {files("silo-2", actor.DefaultSiloName), []string{"--secret-file", wrong}, "secret"},
 		"somebody who has the secret": {files("eve"), []string{"--secret-file", secret}, "certificate"},
 	} {

@@ -50,7 +50,7 @@ type x struct { grains.Implements[X]; n txn.State[int]; s grains.State[int] }
 func (g *x) Peek(ctx context.Context) error {
 	if err := g.s.Save(ctx); err != nil { return err }
 	if err := Likes.At(g, "a").Add(ctx, "b"); err != nil { return err }
-	if err := Visits.At(g).Append(ctx, "b"); err != nil { return err }
+	if err := Visits.On(g).Append(ctx, "b"); err != nil { return err }
 	return txn.Atomic(ctx, g, func(ctx context.Context) error {
 		return g.n.Update(ctx, func(n *int) error { *n++; return nil })
 	})
@@ -66,7 +66,7 @@ func (g *x) Put(ctx context.Context) error {
 }`, want: []string{
 		"warning: X.Peek is //grain:readonly and calls g.s.Save, which fails with txn.ErrReadOnly: take the directive off, or only read",
 		"warning: X.Peek is //grain:readonly and writes Likes.At(g, \"a\"), again if its reply is lost: take the directive off, or only read",
-		"warning: X.Peek is //grain:readonly and writes Visits.At(g), again if its reply is lost",
+		"warning: X.Peek is //grain:readonly and writes Visits.On(g), again if its reply is lost",
 		"warning: X.Peek is //grain:readonly and updates g.n, which fails with txn.ErrReadOnly: take the directive off, or only read",
 	}},
 	{name: "merged", source: `import "github.com/martinelli-go/martinelli/crdt/flow"

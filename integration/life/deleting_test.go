@@ -73,13 +73,13 @@ func TestABackupHasNoKeyOfWhatWasDeleted(t *testing.T) {
 		requireKeys(1)
 
 		for r, err := range data.Get(ctx, "shop.Cubby", key(1)) {
-			t.Errorf("an operator gets %v, %v", r, err)
+			t.Errorf("an administrator gets %v, %v", r, err)
 		}
 		_, err = data.Put(ctx, cluster.Record{Kind: "shop.Cubby", Key: key(1), State: "held", Tag: cluster.Absent, Value: []byte("9")}, cluster.PutOptions{})
 		require.NoError(t, err)
 		held, err := shop.GetCubby(s, key(1)).Swap(ctx, 0)
 		require.NoError(t, err)
-		require.EqualValues(t, 9, held, "the grain that has deleted a state sees what an operator puts")
+		require.EqualValues(t, 9, held, "the grain that has deleted a state sees what an administrator puts")
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // A caller may remove an element without seeing all its fields, because another build has written more. So a removal carries a
-// mask, which tells a replica which fields the caller sees. grains/variable/sight.go describes it.
+// mask, which tells a replica which fields the caller sees. grains/variable/mask.go describes it.
 
 const maskField = protowire.MaxValidNumber
 

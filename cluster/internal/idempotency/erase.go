@@ -18,7 +18,7 @@ func Erase(ctx context.Context, d host.Directory, grains []wire.ID) error {
 		b, _ := decodeBucket(record) // A claim reports a record that cannot be read.
 		for i := range b.entries {
 			if e := &b.entries[i]; len(e.body) > 0 && callees[string(e.callee)] {
-				e.failed, e.body, e.callee = true, Answer{e.failed, e.body}.lost("an operator has erased its answer"), nil
+				e.failed, e.body, e.callee = true, Answer{e.failed, e.body}.lost("an administrator has erased its answer"), nil
 				record = b.append(nil)
 			}
 		}

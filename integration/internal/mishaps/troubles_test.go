@@ -211,7 +211,7 @@ func TestTroublesBeginAndEnd(t *testing.T) {
 		Broken.Store(false)
 		require.NoError(t, Guests.On(w).Remove(ctx, 0))
 		require.NoError(t, Tables.On(w).Remove(ctx, 0))
-		require.Contains(t, w.troubles(), "dead letter mishaps.Shop.Count", "it waits for an operator")
+		require.Contains(t, w.troubles(), "dead letter mishaps.Shop.Count", "it waits for an administrator")
 		letters, err := w.silos[0].DeadLetters(ctx, silo.DeadLetterQuery{})
 		require.NoError(t, err)
 		require.Len(t, letters.Letters, 1)

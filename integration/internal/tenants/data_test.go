@@ -208,7 +208,7 @@ func TestAnActiveGrainSeesWhatIsPut(t *testing.T) {
 		moved.Address.Town = "Bern"
 		require.EqualValues(t, 101, must(wallet.Add(r.ctx, 1)))
 		require.Equal(t, moved, must(member.Get(r.ctx)))
-		require.Equal(t, 2, strings.Count(r.log.String(), "an operator puts a state"))
+		require.Equal(t, 2, strings.Count(r.log.String(), "an administrator puts a state"))
 		require.Regexp(t, `grain=tenants.Wallet/acme,ada state=cents was=`+cents.Tag+` .*principal=`, r.log.String())
 
 		_, err := r.put(d, profile)
@@ -277,7 +277,7 @@ func TestWhatCannotBePutIsRefused(t *testing.T) {
 			_, err := r.put(d, record)
 			require.ErrorContains(t, err, why)
 		}
-		require.NotContains(t, r.log.String(), "an operator puts")
+		require.NotContains(t, r.log.String(), "an administrator puts")
 	})
 }
 
@@ -374,7 +374,7 @@ func TestAnImportGoesOnWhileASiloDies(t *testing.T) {
 			return counts
 		}
 		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 100}, count(d.Import(r.ctx, all[:100], cluster.PutOptions{})))
-		require.GreaterOrEqual(t, strings.Count(r.log.String(), "an operator puts a state"), 100, "no line is left out")
+		require.GreaterOrEqual(t, strings.Count(r.log.String(), "an administrator puts a state"), 100, "no line is left out")
 		must(GetShop(r, "0").Earn(r.ctx, 5))
 		r.network.Kill(address(0))
 		require.Equal(t, map[cluster.PutOutcome]int{cluster.Created: 500, cluster.Unchanged: 99, cluster.Kept: 1}, count(d.Import(r.ctx, all, cluster.PutOptions{})))

@@ -56,7 +56,7 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
 	case order.Step != records.StepSurvey && order.Step != records.StepCheck && order.Step != records.StepFind && order.Step != records.StepRegions:
 		slices.Sort(kinds)
-		s.Self.Log.InfoContext(sparse.Always(ctx), "an operator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
+		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
 			"from", from.Addr, "principal", from.Principal)
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -121,7 +121,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 		}
 		before := done.Tag
 		done.Tag = records.TagOf(value)
-		p.Self.Log.InfoContext(sparse.Always(ctx), "an operator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
+		p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a state", "grain", id.String(), "state", e.Part.Name, "was", before, "tag", done.Tag,
 			"from", p.from.Addr, "principal", p.from.Principal)
 		return value, nil
 	}

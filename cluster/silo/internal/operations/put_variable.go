@@ -48,7 +48,7 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 	if done.Outcome, done.Tag = c.Outcome, c.Tag; !c.Writes() {
 		return done, nil
 	}
-	p.Self.Log.InfoContext(sparse.Always(ctx), "an operator puts a variable", "variable", id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
+	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a variable", "variable", id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
 	if err := h.Correct(atMajority(ctx), r.Key, c); err != nil {
 		if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
 			err = refusal{err}

@@ -37,10 +37,10 @@ func corrections() []probe.Feature {
 		}
 	}
 	return []probe.Feature{
-		corrected("txn.State that an operator puts", "shop.Account", func(ctx context.Context, u probe.Use, key string) ([]int64, error) {
+		corrected("txn.State that an administrator puts", "shop.Account", func(ctx context.Context, u probe.Use, key string) ([]int64, error) {
 			return GetAccount(u, key).Rounds(ctx)
 		}),
-		corrected("grains.State that an operator puts", Moved, func(ctx context.Context, u probe.Use, key string) ([]int64, error) {
+		corrected("grains.State that an administrator puts", Moved, func(ctx context.Context, u probe.Use, key string) ([]int64, error) {
 			return GetTrunk(u, key).Rounds(ctx)
 		}),
 	}

@@ -155,7 +155,7 @@ func texts() []probe.Feature {
 			return probe.ValuesAt(ctx, dataflow.On(u, Lined).All, u.Key)
 		},
 	}, {
-		Name: "text that an operator gets", Of: text, Want: marked, Lags: true, Single: true, Read: shownText,
+		Name: "text that an administrator gets", Of: text, Want: marked, Lags: true, Single: true, Read: shownText,
 	}}
 }
 
