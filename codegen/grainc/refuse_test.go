@@ -595,8 +595,11 @@ var E = flow.Join("e", D, trip, D, trip)
 var F = flow.Join("f", D, day, D, day)
 var G = flow.CountTogether("g", D, func(e Expense) [1]Expense { return [1]Expense{e} }, func(Expense) int { return 0 }, func(a, b int) int { return a - b })
 func zone(n int) *time.Location { return time.Unix(int64(n), 0).UTC().Location() }
-var H = flow.Join("h", flow.From(A), zone, flow.From(A), zone) // accepted: the pointer is not from an element`,
-		[]string{"a key of B (float64) contains a float64", "a key of E (*string) contains a pointer", "a key of G ([1]Expense) contains a pointer"}},
+var H = flow.Join("h", flow.From(A), zone, flow.From(A), zone) // accepted: the pointer is not from an element
+type Order struct { Items []*string }
+var I = flow.Map("i", flow.From(A), func(int) Order { return Order{} })
+var J = flow.Join("j", flow.From(A), func(int) *string { return nil }, I, func(o Order) *string { return o.Items[0] })`,
+		[]string{"a key of B (float64) contains a float64", "a key of E (*string) contains a pointer", "a key of G ([1]Expense) contains a pointer", "a key of J (*string) contains a pointer"}},
 	{"records", `import "time"
 import "github.com/martinelli-go/martinelli/grains/variable"
 import "github.com/martinelli-go/martinelli/grains/rules"

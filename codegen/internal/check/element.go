@@ -73,7 +73,7 @@ func (c *checker) viewElement(pos token.Pos, view string, t types.Type) *Type {
 
 // innerKey checks the type of a key that is in no element of a view: that of a Join, or the group of CountTogether.
 // Each decoding of an element gives its pointers other addresses, so such keys would never be equal. If the element has no
-// pointer, the key's pointer comes from elsewhere, such as a table of time zones. That key works, and is accepted.
+// pointer, the key's pointer may come from elsewhere, such as a table of time zones. That works, so it is accepted.
 func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
 	for _, i := range innerKeyArgs[operator] {
 		if i >= len(call.Args) {
@@ -93,11 +93,11 @@ func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
 // innerKeyArgs has the positions of the arguments that compute such keys, by operator.
 var innerKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
 
-// hasPointer says whether t contains a pointer. It skips the unexported fields of other packages, because those of a
-// time.Time or a netip.Addr compare well.
+// hasPointer says whether t contains a pointer, a slice or a map. It skips the unexported fields of other packages, because
+// those of a time.Time or a netip.Addr compare well.
 func (c *checker) hasPointer(t types.Type) bool {
 	switch t := t.Underlying().(type) {
-	case *types.Pointer:
+	case *types.Pointer, *types.Slice, *types.Map:
 		return true
 	case *types.Array:
 		return c.hasPointer(t.Elem())

@@ -109,11 +109,6 @@ func (c *checker) globalsOfRule(v *types.Var, call *ast.CallExpr) {
 	}
 }
 
-// writeMethods are the methods of variables' handles that change a variable.
-var writeMethods = []string{
-	"Add", "AddOnce", "Append", "Assign", "Change", "Delete", "Disable", "Enable", "Insert", "Join", "Move", "Mutate", "Remove", "Set", "Splice", "Update",
-}
-
 // writesGlobal says whether an expression is a function that has a call such as Tags.On(t).Add(…) of a global variable.
 func (c *checker) writesGlobal(e ast.Expr) bool {
 	var body ast.Node

@@ -11,11 +11,10 @@ import (
 // This file warns of a //grain:readonly method whose body writes a state or a variable. Check calls readOnly once. It goes
 // by the names of the framework's methods that the body mentions.
 
-// writes are the methods of variables' handles that change the variable. AddOnce and TakeOnce are left out, because a
-// repetition of those has no effect.
-var writes = []string{
-	"Add", "Append", "Assign", "Change", "Disable", "Enable", "Give", "Insert", "Join", "Move", "MoveFunc", "Mutate",
-	"Remove", "RemoveFunc", "Set", "Splice", "Take", "Update",
+// writeMethods are the methods of variables' handles that change a variable.
+var writeMethods = []string{
+	"Add", "AddOnce", "Append", "Assign", "Change", "Delete", "Disable", "Enable", "Give", "Insert", "Join", "Move", "MoveFunc",
+	"Mutate", "Remove", "RemoveFunc", "Set", "Splice", "Take", "TakeOnce", "Update",
 }
 
 // readOnly inspects the body of each read-only method. It does not follow calls of other functions: what those do may depend
@@ -58,7 +57,7 @@ func (c *checker) changes(method string, body *ast.BlockStmt) {
 			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and updates %s, which fails with txn.ErrReadOnly: take the directive off, or only read", method, types.ExprString(sel.X))
 		case f.Pkg().Path() == grainsPath && slices.Contains([]string{"Save", "Clear", "Load"}, f.Name()):
 			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and calls %s, which fails with txn.ErrReadOnly: take the directive off, or only read", method, types.ExprString(sel))
-		case f.Pkg().Path() == variablePath && slices.Contains(writes, f.Name()) && isHandle(f.Signature().Recv().Type()):
+		case f.Pkg().Path() == variablePath && slices.Contains(writeMethods, f.Name()) && isHandle(f.Signature().Recv().Type()):
 			c.warn(sel.Sel.Pos(), "%s is //grain:readonly and writes %s, again if its reply is lost: take the directive off, or only read", method, types.ExprString(sel.X))
 		}
 		return true
