@@ -88,7 +88,8 @@ const backupTries = 8
 // restored with any number of ledgers.
 //
 // Errors: ErrBackupBase; *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not
-// answer, ErrNotNow if the silos do not stay at a common position, ErrNotOperator. All silos must have this build.
+// answer, ErrNotNow if no silo is up or the silos do not stay at a common position, ErrNotOperator. All silos must have this
+// build.
 func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (_ *Backup, err error) {
 	b := &backingUp{Operator: o, options: options, id: rand.Uint64()}
 	if options.Base != "" {
@@ -195,31 +196,32 @@ func (b *backingUp) members(ctx context.Context) (incarnations []string, err err
 }
 
 // choose sets b.addrs to the living silos, which all take part, and b.missing to the dead voters. It returns the ids and
-// incarnations of the living ones, sorted.
+// incarnations of the living ones, sorted. After an error both lists stay, so that BackupEnd reaches each silo with a capture.
 func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 	if b.base != nil && b.base.Cluster != r.Cluster {
 		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup", ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
 	}
-	b.cluster, b.addrs, b.missing = r.Cluster, nil, nil
+	var addrs, missing []string
 	for _, s := range r.Silos {
 		switch {
 		case s.State == stateDead || s.State == stateAbsent:
 			if s.Log == LogVoter {
-				b.missing = append(b.missing, s.Addr)
+				missing = append(missing, s.Addr)
 			}
 		case s.Silent != "":
 			return nil, b.refused(s.Addr, ErrUnreachable, "%s: wait until it answers, or until the others have found it dead", s.Silent)
 		default:
-			b.addrs = append(b.addrs, s.Addr)
+			addrs = append(addrs, s.Addr)
 			incarnations = append(incarnations, fmt.Sprint(s.ID, s.Incarnation))
 		}
 	}
-	if len(b.missing) > 0 && !b.options.Partial {
-		return nil, b.refused(strings.Join(b.missing, ", "), ErrIncomplete, "start it, remove it if it is gone for good, or take a partial backup, without what it alone has")
+	if len(missing) > 0 && !b.options.Partial {
+		return nil, b.refused(strings.Join(missing, ", "), ErrIncomplete, "start it, remove it if it is gone for good, or take a partial backup, without what it alone has")
 	}
-	if len(b.addrs) == 0 { // a silo that is still starting may report that all are dead
+	if len(addrs) == 0 { // a silo that is still starting may report that all are dead
 		return nil, b.refused("", ErrNotNow, "no silo is up: wait until one has started")
 	}
+	b.cluster, b.addrs, b.missing = r.Cluster, addrs, missing
 	slices.Sort(incarnations)
 	return incarnations, nil
 }

@@ -151,11 +151,11 @@ func TestAPartialBackupNeedsALivingSilo(t *testing.T) {
 	b := &backingUp{Operator: &Operator{}, options: BackupOptions{Partial: true}}
 	dead := fine("b")
 	dead.State = stateDead
-	_, err := b.choose(&Report{Silos: []SiloReport{dead}})
-	require.ErrorIs(t, err, ErrNotNow)
-
-	_, err = b.choose(&Report{Silos: []SiloReport{fine("a"), dead}})
+	_, err := b.choose(&Report{Silos: []SiloReport{fine("a"), dead}})
 	require.NoError(t, err)
-	require.Equal(t, []string{"a"}, b.addrs)
 	require.Equal(t, []string{"b"}, b.missing)
+
+	_, err = b.choose(&Report{Silos: []SiloReport{dead}})
+	require.ErrorIs(t, err, ErrNotNow)
+	require.Equal(t, []string{"a"}, b.addrs, "the end of the backup still goes there")
 }

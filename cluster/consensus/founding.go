@@ -17,7 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
-// Found creates a cluster from empty stores. Each silo calls it at its start, and it polls the others for their Answer. A
+// Found creates a cluster from empty stores. Each founder calls it at its start, and it polls the others for their Answer. A
 // store takes two steps, and makes each durable before it shows in the store's own Answer:
 //
 //  1. Once all addresses of the list have answered with an unfounded store and

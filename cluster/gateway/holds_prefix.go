@@ -36,7 +36,7 @@ type heldPrefix struct {
 	device.Follow
 	holder *holder
 
-	allowed bool                // it is in Holds.followers, and counts as a reader
+	allowed bool                // it is in Holds.heldPrefixes, and counts as a reader
 	stale   bool                // it is to be listed
 	named   map[string]struct{} // changed keys that the device has not been told yet
 	retry   *time.Timer

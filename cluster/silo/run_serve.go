@@ -140,8 +140,8 @@ func (s *run) handle() {
 	server.Handle()
 }
 
-// serve waits until the silo is active. Every check that may refuse the start comes before membership.Join, so a silo that
-// is refused never gets slots.
+// serve waits until the silo is active. It checks the directory and the build before membership.Join, so a silo that fails
+// those checks gets no slots.
 func (s *run) serve(ctx context.Context) error {
 	s.membership.CountFormat(s.ledgers.LedgerLog)
 	trial := eras.NewTrial(eras.TrialConfig{Self: s.self, Life: s.life, Variables: s.variables, Dir: s.config.DataDir})

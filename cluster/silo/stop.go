@@ -24,8 +24,8 @@ import (
 // leave gives what the silo holds to the others, and leadership too.
 func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ctx) }) }
 
-// handOverAll does the work of leave. An incarnation that was removed hands over only its writes, and one that could not
-// leave nothing.
+// handOverAll does the work of leave. It always steps down as the leader of the logs. Beyond that, an incarnation that was
+// removed hands over only its writes, and one that could not leave nothing.
 func (s *run) handOverAll(ctx context.Context) {
 	heard := s.self.Node.Clients()
 	s.membership.Leave(ctx)

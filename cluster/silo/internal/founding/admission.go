@@ -55,7 +55,7 @@ var errFounding = actor.Refuse("the cluster is still being founded")
 // ownFiles is the refusal of a silo that must stay alone. The silo that asks recognises the text, and gives up.
 const ownFiles = "the cluster's only silo keeps its files to itself. Restore a backup with Config.Files set, and join that cluster"
 
-// Admitting returns the handler of link.ServiceAdmit. The function returns nil until the logs are open.
+// Admitting returns the handler of link.ServiceAdmit. The parameter admission returns nil until the logs are open.
 func Admitting(admission func() *Admission) actor.Handler {
 	return func(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 		if !from.Silo {

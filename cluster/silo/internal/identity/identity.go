@@ -15,8 +15,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file finds old copies of data directories. At the beginning of each connection both silos send their last mark, and
-// each refuses a mark that is older than one that it knows of that store. Advance makes new marks, and tells the voters.
+// This file finds old copies of data directories. At the beginning of each connection both silos send their consensus.Run.
+// Each refuses the other if that has started from a directory without the newest mark known of its store. Advance makes new
+// marks, and tells the voters.
 
 // identity implements actor.Identity. It introduces this silo's store on each connection, and checks the other side's.
 type identity struct {
