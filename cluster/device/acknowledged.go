@@ -53,6 +53,9 @@ func (e *entry) void() bool { return Void(&e.Change) }
 
 // keep stores, as one batch, this store's own changes among the entries that have left the log of v. A refused change is
 // kept as a void one. receipts say which dots of the ledger the changes have become.
+//
+// A hand-back needs three more facts of each change: its first dot in the ledger, to rename what later changes have observed;
+// whether it was dated in the future (entry.ahead, see dates.go); and its order among the changes of all variables.
 func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
 	if a.config.MaxAcknowledged <= 0 {
 		return
@@ -61,7 +64,8 @@ func (a *acknowledged) keep(v *variable, left []*entry, receipts []Receipt) {
 	var dots, ahead, ranks []byte
 	for _, e := range left {
 		c := e.Change
-		if !e.own && !e.void() || c.Refusal > commit.CauseTooOld { // the ledger has not counted those
+		// Skip the changes of peers, and the refusals that the ledger does not count: those after CauseTooOld.
+		if !e.own && !e.void() || c.Refusal > commit.CauseTooOld {
 			continue
 		}
 		if c.Refusal != 0 {

@@ -11,6 +11,10 @@ import (
 
 // Machine.Connect calls noteAbsence and prepareOld. handIns then sends the probes, passes their answers to probed, and calls
 // renew before its next hand-in. To renew a change is to move it to a younger opening, which the ledger still takes.
+//
+// A tombstone has two times. The ledger has forgotten the openings that were born up to Horizon. Of those born up to Unsure
+// it has lost the counts too. So only a change of an opening between the two can be proved to be uncounted, and be renewed.
+// session.awake, the time at which the session was last known to live, serves as the present.
 
 // ageing lets a device hand in changes after a very long absence. Its fields are reset with each session.
 //
@@ -99,9 +103,9 @@ func (ag *ageing) prepareNew(v *variable) {
 // probed takes the answer to a probe for a device. Silos of earlier releases send no tombstone.
 func (ag *ageing) probed(device uint64, a *commit.Answered, t *commit.Tombstone) {
 	switch {
-	case a == nil || a.Stop == commit.CauseLater:
+	case a == nil || a.Stop == commit.CauseLater: // the probe was postponed, and is sent again
 	case t == nil:
-		ag.horizons[device] = math.MaxInt64
+		ag.horizons[device] = math.MaxInt64 // nothing can be renewed
 	default:
 		ag.renewing, ag.tombstone, ag.tombstoneOf = true, t, device
 	}
@@ -165,6 +169,7 @@ func (r *renewal) rename(c *commit.Change, firsts map[crdt.Actor]commit.Change, 
 	for o := &c.Opening; o.Device == r.device && r.Unsure < o.Born && o.Born <= r.Horizon; {
 		first, begun := firsts[o.Name]
 		if !begun {
+			// The move must begin with the first change that the ledger has not counted.
 			if c.Number != r.count(c.Sequence())+1 {
 				return
 			}

@@ -58,7 +58,9 @@ func (v *variable) unsettled() bool {
 }
 
 // settle moves what the silo has sent into the base, and takes the changes out of the log that the ledger has answered. It
-// does nothing while the staged deltas may contain a change that has no answer.
+// does nothing while the staged deltas may contain a change that has no answer, while a shared variable waits for its
+// statement, or while the deltas may have a part of a group (cut.go). Callers call it after each event that may end such a
+// wait.
 func (b *bases) settle(v *variable) {
 	defer b.vars.forgetIfUnused(v)
 	// Wait while a fetch is due or under way, while the first copy is missing, and while an exposed change has no answer.
@@ -80,7 +82,9 @@ func (b *bases) settle(v *variable) {
 //
 // handIns calls it after a hand-in in which the ledger has counted a change of this store for the first time. Copies of the
 // store and peers hand in the changes of a store in order. So at that moment the ledger had none of the later changes, and
-// the deltas that the silo had sent before cannot contain them.
+// the deltas that the silo had sent before cannot contain them. early has just those deltas and the ones in the answer, and
+// earlyComplete says that none is missing. The argument does not hold for the changes of peers, so none of those may be in
+// doubt.
 func (b *bases) settlePart(v *variable) {
 	if !v.earlyComplete || !b.silo.follows(v) || v.inDoubt(false) || b.friends.holdsBase(v) || b.cuts.holdsBack(v) {
 		return
@@ -109,6 +113,8 @@ func (b *bases) settleEarly(v *variable) {
 // whole says that the base is complete afterwards. from is the peer that has sent the deltas, or nil.
 func (b *bases) absorb(v *variable, from *peer, deltas [][]byte, receipts []Receipt, whole bool, contained func(*entry) bool) {
 	var novelty []byte
+	// news is the receipts that peers are told. Of a variable that is not held, the device keeps neither base nor receipts,
+	// and only passes them on.
 	news := receipts
 	if v.asked {
 		novelty, news = b.join(v, deltas...), nil

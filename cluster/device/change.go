@@ -58,6 +58,7 @@ func (m *Machine) draft(v *variable, op []byte) (*entry, error) {
 // prepare applies op to state on trial, and returns its entry, which has no number yet; nil if op changes nothing. The
 // entry's dots belong to the actor as, and begin at after+1.
 func (m *Machine) prepare(v *variable, state wire.Object, op []byte, as crdt.Actor, after uint64) (*entry, error) {
+	// A blind operation, such as an addition, means the same without the state. So it needs no copy of the variable.
 	if err := m.display.unreadable(v); err == wire.ErrDeleted || err != nil && !v.lattice.Blind(op) {
 		return nil, err
 	}
@@ -101,6 +102,7 @@ func (m *Machine) Drafts() int { return len(m.logs.drafts) }
 
 // Stored says that the oldest n records of Make are durable.
 func (m *Machine) Stored(n int) {
+	// The records of a group count as one, so n may stand for more drafts.
 	end := 0
 	for range n {
 		end += max(1, int(m.logs.drafts[end].Group.Size))
@@ -111,6 +113,7 @@ func (m *Machine) Stored(n int) {
 		}
 	}
 	for _, e := range m.logs.drafts[:end] { // no peer gets a part of a group
+		// The sequence may have turned out to be forked while the draft was written. The ledger takes no more of it.
 		if v := m.vars.get(e.Variable); m.openings.forked[e.Sequence()] {
 			e.done, e.Refusal = true, commit.CauseForked
 			m.bases.settle(v)

@@ -6,6 +6,12 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// All times are in nanoseconds. The corrected time is Config.Now plus meta.offset. Config.Steady never jumps, so a change of
+// the difference between the two clocks (lead) shows a jump: somebody has set the clock, or the device has slept. A jump
+// back is never sleep, so as a rule the offset makes up for it. A jump forward may be either, so as a rule the corrected
+// time follows it, and unsure notes by how much that time may be ahead. clock.jump has the exceptions. dates.go uses unsure
+// to judge the timestamps of writes. A silo's time sets the offset, and clears unsure.
+
 // clock is the device's clock, corrected by an offset to that of the silos. It measures the offset when a session begins, and checks
 // it when the device's clock has jumped, and every few minutes. Without a silo it notices jumps by Config.Steady. It also counts ticks.
 type clock struct {
@@ -92,11 +98,13 @@ func (c *clock) jump(by int64) {
 		undone := min(max(0, -by+min(c.meta.offset, 0)), c.unsure)
 		c.unsure -= undone
 		c.setOffset(c.meta.offset - by - undone)
-	case abs(by-c.meta.offset) < sameJump:
+	case abs(by-c.meta.offset) < sameJump: // the clock was behind, and has been set right
 		c.setOffset(c.meta.offset - by)
 	default:
 		c.jumped, c.unsure = by, c.unsure+by
 	}
+	// The corrected time has gone back by more than the drift that the ledger allows, so writes may have been dated in the
+	// future.
 	c.wasAhead = c.wasAhead || offset-c.meta.offset-by > int64(crdt.DefaultMaxDrift)
 	c.question.jumped = true
 }

@@ -59,6 +59,8 @@ func (v *variable) onlyLocal() bool {
 // expectsRight says whether the silo may have denied a fetch of v only because the right to read it is yet to come. fetch is
 // the number of that fetch. It is false for a key of a range that the application has only read.
 func (m *Machine) expectsRight(v *variable, fetch uint64) bool {
+	// The right may come with a change that still waits, that was answered after this fetch was sent, or that the silos have
+	// of v already.
 	writes := m.logs.pending+len(m.logs.drafts) > 0 || fetch <= m.fetcher.answeredAt || !v.onlyLocal()
 	return v.created && (writes || v.reason == byHold || m.Unlisted(v.id))
 }

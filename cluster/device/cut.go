@@ -110,15 +110,20 @@ func (c *cuts) lags(v *variable) bool {
 	switch {
 	case !c.includes(v):
 		return false
+	// Its fetch is due or under way. The silo will not answer that if the right to read v is yet to come, or if its build
+	// lacks the kind.
 	case !c.silo.follows(v):
 		return !v.awaitsRight && !c.vars.lacking(v.id)
+	// It is shared, and waits for a statement.
 	case c.friends.holdsBase(v):
 		return c.friends.bases.lags(v)
 	}
+	// Its staged deltas cannot settle before a change has its answer.
 	return v.unsettled() && v.inDoubt(true)
 }
 
-// lags says whether the keys of a prefix keep the bases from moving to the silo's cut.
+// lags says whether the keys of a prefix keep the bases from moving to the silo's cut. A group may have added a key. So a
+// prefix whose keys the application can list must have the silo's whole list, unless the silo's build lacks its kind.
 func (p *prefix) lags() bool {
 	return p.confirmed != 0 && (!p.current || p.problem != nil && !p.lacking())
 }

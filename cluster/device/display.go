@@ -166,6 +166,8 @@ func (d *display) cached(v *variable) wire.Copyable {
 		return v.shown
 	}
 	v.shown, v.rows = v.baseState().Clone(), map[crdt.Actor][]byte{}
+	// An own change may have been renewed (age.go), and then names answered dots as the ledger does. Those dots are still
+	// shown under their openings until the base has them, so the change must observe both names.
 	shownAs := namesBefore(v.answered)
 	for _, e := range v.log {
 		both := *e
@@ -257,6 +259,8 @@ func (d *display) advance(v *variable, novelty []byte, taken []*entry, renamed b
 	for _, e := range taken {
 		withdrawn, _ := d.effect(v, e, nil, true)
 		dots := e.Last > e.After || e.found.Observed
+		// No delta can take back a refused change, or an amount in a counter (Rows). The ledger may have given a write
+		// another timestamp (Stamps). An effect without dots cannot be withdrawn, so the base must have it as it was shown.
 		if e.Refusal != 0 || e.found.Rows || dots && e.found.Stamps || !dots && len(withdrawn) > 0 && !v.baseState().Covers(withdrawn) {
 			v.rebuild()
 			return

@@ -8,6 +8,12 @@
 //
 // # Terms
 //
+//   - A silo is a server of the cluster, and a principal is the user who is logged in. The ledger is the Raft log that
+//     applies the changes of devices. A session is one connection to a silo.
+//   - A variable is a CRDT with a kind and a key. Its lattice is its type. A delta is a part of its state, which is merged by Join.
+//   - A change is one operation on one variable. To hand it in is to send it to the ledger. A group is changes that take effect
+//     together or not at all.
+//   - A dot is an actor and a counter. It names one addition or write within a variable. A [crdt.Run] is consecutive dots.
 //   - The store is the device's database. records.go lists its records.
 //   - The base of a variable is its state as the silos have it. Its log is the changes that the base lacks, in causal order. The
 //     device shows the base joined with the effects of the log.
@@ -17,7 +23,7 @@
 //   - A receipt is what the ledger keeps of a sequence: how many changes it has counted, which of them it has refused, and which of
 //     its own dots their dots have become.
 //   - A draft is a change that waits for the store. An entry is a change with all that the device knows of it. Its position orders
-//     it in the store, and its turn orders it among the entries of all logs.
+//     it in the store, and its turn orders it among the entries of all logs. A position of the ledger is an index of its log.
 //   - A change is exposed when the ledger may have applied it without this device's knowledge: it was sent, it was loaded, or it
 //     came from a peer.
 //   - A delta of the silo is staged until the device knows which changes of the log it contains. Then the variable settles: the
@@ -25,7 +31,7 @@
 //   - The cut ([Cut]) is the position of the ledger up to which all bases have all groups.
 //   - A mark ([Mark]) names a state of the cluster that the device has seen.
 //   - A hand-back is a change that waits to be given again to a cluster that has lost it.
-//   - The host is the code that drives a Machine. A step is one call by the host, with the Take after it.
+//   - The host is the code that drives a Machine. A step is one call by the host, with the Take after it. A tick is [TickTime].
 //   - The ledger has counted a change when it has applied it, or has recorded its refusal.
 //   - An operation observes the dots that it removes or replaces. A dot has the name of its opening until the ledger gives it one
 //     of its own (names.go).
@@ -35,7 +41,42 @@
 //   - A void change has no effect. It keeps the numbers of its sequence consecutive.
 //   - A sequence is forked if a clone of the running device has used the same numbers for other changes.
 //   - An era is a period in which the ledger has not gone back in time, as it does when it is restored from a backup.
-//   - A leftover ([Leftover]) is a state that the store has set aside when it started over.
+//   - A store starts over when it gives up all its bases and logs, because it has met another cluster or principal, or a cluster
+//     that has gone back in time (startover.go). A leftover ([Leftover]) is a state that it sets aside then.
+//
+// # The records that most files use
+//
+// variable.go declares variable and entry, and records.go declares meta. These are the fields that most conditions turn on.
+//
+// A variable, v, gets its base like this:
+//
+//  1. asked: the device is to hold it. reason says whether by Hold, or only because it was read.
+//  2. stale: a fetch is needed. fetch is the number of the one under way. With neither, a connected silo sends every delta of v: it
+//     follows v (session.follows).
+//  3. staged and early have the silo's deltas, and answered has the receipts, that the base lacks. early is the older part of
+//     the deltas (bases.settlePart). arrived says that a fetch has ended, and that v has not settled since.
+//  4. complete: the base is whole, so v can be read. receipts are those of the base, and confirmed is when a silo last allowed v.
+//
+// waits is why the silo has postponed v, and denied is why it has refused v. lattice is nil if this build lacks the kind. shown
+// caches what the application sees, and rebuild drops that cache. ofFriends counts the changes of friends that v shows.
+// v.inDoubt(true) says that the log has an exposed change without an answer. With false it looks only at changes of peers.
+//
+// An entry, e, embeds a [commit.Change]. Number counts from 1 in its sequence. Its own dots are After+1 to Last, so it has none if
+// the two are equal. Sum is a hash of its operation and of Previous, which is the Sum of the change before it. The flags are:
+//
+//	own      this store has made it, and no peer
+//	done     the ledger has answered; Refusal is 0 if it has applied the change
+//	applied  done without a refusal, and that answer is stored
+//	hidden   it is not shown, because it or its group is known to be refused
+//	left     it has left its log
+//
+// In a receipt, Count is the last number that the ledger has counted, and Dots is the last dot of those changes. Became passes on
+// the ledger's names of the applied dots of a run. Its error says that some have no name, which most callers expect.
+// [commit.Actor] is the actor of the ledger's dots.
+//
+// In meta, cut is the cut of the bases and grouped is the grouped kinds. reach is the position of the last group that friends have
+// brought beyond the cut. contact is the time of the last contact with a silo. ahead says that the cluster has lost something
+// that this store has seen.
 //
 // # A change
 //
@@ -101,7 +142,8 @@
 //   - A change that is refused stays until the application dismisses it, or makes it again.
 //   - Nothing is exchanged with a cluster that lacks what the device has seen (past.go), until the device has started over.
 //
-// The type faults switches such checks off, so that tests can prove that the simulator notices.
+// The type faults switches such checks off, so that tests can prove that the simulator notices. Outside those tests,
+// config.faults.x.On() is false, and judge.Passes(check, ok) is just ok.
 //
 // # Reasons
 //
@@ -141,7 +183,23 @@
 //   - The bulletin is the silos' signed list of revocations. An inventory tells a friend what the device has already.
 //   - A series is the statements that a friend sends together. A tie names another variable that a group has changed together with
 //     the variable of a statement.
-//   - A unit overreaches if it removes dots that its needs do not cover, and that the ledger has applied.
+//   - A unit overreaches if it has observed dots that its needs do not cover, and that the ledger has applied. Its author could
+//     otherwise remove in advance what others add later (friends_needs.go).
+//   - To give up a friend's unit is to stop showing and carrying it. Its author still has it, and may hand it in.
+//   - A lineage ([grant.Lineage]) is a position of the ledger, its head, with the eras that have led to it.
+//
+// One dot can have three names. A change in a log shows its dots under its opening, and a change in a layer shows them under its
+// alias. In a base they have the ledger's name. An operation observes each dot under the name that it was shown with. So an
+// opening in an operation is always of the author's own principal, and an alias comes from a layer. v.observed(op, false) lists
+// the dots that op has observed under openings and aliases.
+//
+// A unit, u, is a friend's (ofFriend) or is "of the logs": made of entries, by this device or a peer. Its order grows as the device
+// shows units. Of a friend's unit, owner is the hash of its principal, counted says that a silo has reported it as counted, and
+// gone that the next sweep drops it. A member is one change of a unit. It embeds the commit.Change, and its sequence is a tag and
+// an alias. unitIndex.bySequence has the members that wait, by sequence and in the order of their numbers.
+//
+// A sharedVariable, c, has the statement and the layer of one variable. c.receipt(alias) looks into that statement. c.next is a
+// later statement that waits for the cut. c.outdated says that a new statement is to be asked for, and c.asking that it has been.
 //
 // The parts of Friends follow the same rules as those of a Machine. They share records of the types sharedVariable, unit and friendLink.
 //

@@ -54,6 +54,7 @@ func (fs *fetcher) preferLast() {
 // send sends the fetches that are due.
 func (fs *fetcher) send() {
 	for len(fs.wanted) > 0 && len(fs.running) < MaxFetches {
+		// After makes the replica catch up first: with the last answered hand-in (meta.pos), and with the cut of the bases.
 		f := &Fetch{Number: fs.nextNumber(), After: max(fs.meta.pos, fs.meta.cut)}
 		for size := 0; len(fs.wanted) > 0 && len(f.Wants) < MaxWants && size < batchBytes; fs.wanted = fs.wanted[1:] {
 			v := fs.wanted[0]

@@ -152,6 +152,7 @@ func (f *Friends) Start() {
 	}
 	f.identity.decode()
 	for _, c := range f.shared.sorted() {
+		// A statement says which changes the base contains. That is true only if the loaded base has its whole state.
 		if v := f.m.vars.byID[c.id]; v == nil || !v.complete || len(c.stated.State) > 0 && !v.baseState().Covers(c.stated.State) {
 			f.shared.dropStatement(c)
 		}
@@ -216,6 +217,8 @@ func (f *Friends) Shares(s grant.Scope) (bool, error) {
 		if c.noStatement != "" && !s.Prefix {
 			return false, errors.New(c.noStatement)
 		}
+		// A variable is ready if the silo will give no statement of it, if its statement accounts for its base, or if it is
+		// empty and no statement can be had yet.
 		ready = c.noStatement != "" || c.statement != nil && !c.unaccounted || (!f.m.silo.online() || v.awaitsRight) && isEmpty(v)
 	}
 	if !ready && f.statements.closed != nil {
@@ -257,6 +260,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		return nil
 	}
 	l.spent += f.exchange.costOf(&message)
+	// Flow control: after a message with More, its sender waits for Next.
 	if l.waiting = l.waiting && !message.Next; message.More {
 		f.exchange.send(l, friend.Message{Next: true})
 	}
@@ -278,6 +282,7 @@ func (f *Friends) Receive(from PeerID, message friend.Message) error {
 		}
 		f.exchange.collect(l, &pendingStatement{Stated: stated, statement: s})
 	}
+	// An offer has all statements before any unit. So the series goes on only if More is set and no unit has come yet.
 	if isOffer := message.Hello == nil && message.Inventory == nil && !message.Next; isOffer {
 		if l.inSeries = message.More && len(message.Units) == 0; !l.inSeries {
 			f.endSeries(l)
@@ -326,6 +331,7 @@ func (f *Friends) step() {
 			f.dueWork.sweepLater()
 		}
 	}
+	// Friends have brought units of this principal. The device may have learnt since that such a group was refused.
 	if f.carrier.bytes[f.identity.owner] > 0 {
 		f.units.giveUp(f.carrier.refusedHere)
 	}

@@ -14,7 +14,8 @@ import (
 // has seen it, so it makes the checks of a replica itself: the memory that decoding takes, the timestamp, and the type's own
 // Admit. exchange.takeUnit calls admits after it has checked the signatures, and before carrier.accept.
 
-// admitting is implemented by the types of package variable.
+// admitter is implemented by the types of package variable. Admit compares an operation with a state, and sets
+// Admission.Refused if the operation would not count, or would keep later ones from counting.
 type admitter interface {
 	Admit(op []byte, a *crdt.Admission) (prepared []byte, err error)
 }
@@ -52,8 +53,8 @@ func (x *exchange) admits(l *friendLink, u *unit, now int64) bool {
 	return !x.shared.overreaches(u)
 }
 
-// refusedHere says that u is a group of this principal, and that the device knows it to be refused. The refusal may come
-// before the statement that has it.
+// refusedHere says that u is a group of this principal, and that the device knows it to be refused: by a receipt, by a
+// hidden entry in a log, or by a refusal that it keeps. Any of those may come before the statement that has the refusal.
 func (ca *carrier) refusedHere(u *unit) bool {
 	if u.owner != ca.identity.owner || !u.members[0].Grouped() {
 		return false
@@ -82,7 +83,9 @@ func leadOf(v *variable, one member, now int64) (lead time.Duration) {
 	return lead
 }
 
-// fits says that a change would not spoil its variable. Above all it must not remove what anybody adds later.
+// fits says that a friend's change would not spoil its variable. The type must admit it as the write of an untrusted device,
+// it must write characters only under names of its own principal, and counters must not overflow. Above all it must not
+// remove what anybody adds later. fits adds the change's amount to that of its unit.
 func (ca *carrier) fits(v *variable, one member, now int64) bool {
 	if base, ok := v.baseState().(admitter); ok {
 		a := crdt.Admission{Maker: one.sequence.alias, Now: now, Stranger: true, Handed: true, Member: func(crdt.Actor) bool { return true }}
@@ -94,6 +97,8 @@ func (ca *carrier) fits(v *variable, one member, now int64) bool {
 			return false
 		}
 	}
+	// unitIndex.met compares only numbers. A need with a true Number and too many Dots would cover dots that nobody has made
+	// yet.
 	unknown := func(n friend.Need) bool {
 		if n.Variable != one.sequence.variable {
 			return false

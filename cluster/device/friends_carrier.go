@@ -68,6 +68,8 @@ func (ca *carrier) logged(v *variable, e *entry) {
 		return
 	}
 	c := ca.shared.get(v.id)
+	// A peer's change may have come through a friend before, and so be in the layer too. That requires a carried unit of
+	// this principal.
 	if c.logNeedsFriend = c.logNeedsFriend || ca.units.observesFriend(one); !e.own && ca.bytes[ca.identity.owner] > 0 {
 		v.rebuild() // the layer may have shown it
 	}
@@ -128,7 +130,12 @@ func (ca *carrier) cost(u *unit) int {
 	return cost
 }
 
-// wants says whether the device can show a friend's unit now, and has room for it.
+// wants says whether the device can show a friend's unit now, and has room for it. It checks no signature. For each change:
+//   - shown: the variable is a new key of a range, or it can be read and its base is accounted.
+//   - based: the device's statement is of the same history as the author's (u.Bases), and is no older.
+//   - The device has a grant for the variable, and the silo has not declined this change before.
+//
+// The unit must also be the next of its sequences, and have its needs.
 func (ca *carrier) wants(u *unit, now int64) bool {
 	for i, one := range u.members {
 		v := ca.vars.byID[one.Variable]
@@ -156,6 +163,8 @@ func (ca *carrier) accept(u *unit) {
 	ca.units.add(u)
 	ca.units.store(u)
 	ca.addToLayers(u, func(v *variable, one member) {
+		// A kept removal may end this addition, and only sharedSet.layer applies those. Otherwise the cache and the watchers
+		// get the change as a delta.
 		if len(ca.shared.byID[v.id].removals) > 0 {
 			v.rebuild()
 		} else if v.shown != nil || v.trail != nil {
@@ -235,7 +244,7 @@ func (ca *carrier) sweep() {
 	}
 	ca.dueWork.swept()
 	ca.dueWork.handInLater()
-	if len(ca.units.all) == before {
+	if len(ca.units.all) == before { // no friend's unit was removed, so the signed needs are still right
 		return
 	}
 	ca.units.unsign()
@@ -254,6 +263,8 @@ func (ca *carrier) discard(u *unit) {
 		if ca.shared.inBase(one) {
 			continue
 		}
+		// A change in the log, or a draft, may have observed this one. Its author may hand it in meanwhile, so only a new
+		// statement tells whether the ledger has names for its dots.
 		if c := ca.shared.byID[one.Variable]; c != nil && (c.logNeedsFriend || len(ca.logs.drafts) > 0) {
 			ca.statements.doubt(c.id)
 		}

@@ -35,6 +35,9 @@ func (c *sharedVariable) latest() *sharedVariable {
 
 // takeOfSilo takes a statement of the silo, or lets it wait for the cut. It says false if the statement may have a part of a
 // group that the silo has not sent yet. The caller then asks again.
+//
+// mayTear says that the statement could show a part of a group, because it brings news of a grouped kind. The silo's cut
+// covers only the deltas that the silo has sent. So such a statement must have no more than the base and the staged deltas.
 func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
 	c := st.shared.get(v.id)
 	mayTear := st.meta.grouped.Has(v.id) && !v.awaitsRight && !st.config.faults.noCuts.On() && (!v.complete || next.isNews(v.baseState()))
@@ -43,7 +46,7 @@ func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
 		return false
 	case mayTear && st.cuts.behind():
 		if c.next = next; st.waitsSince == 0 {
-			st.waitsSince = st.dueWork.ticks + 1
+			st.waitsSince = st.dueWork.ticks + 1 // never 0, which means that none waits
 		}
 	default:
 		c.next = nil
@@ -56,6 +59,7 @@ func (st *statements) takeOfSilo(v *variable, next *pendingStatement) bool {
 // sent: the receipts of the statement say which changes that contains.
 func (st *statements) lags(v *variable) bool {
 	c := st.shared.byID[v.id]
+	// The base has stopped waiting for statements, so only an unanswered change holds it up, as in cuts.lags.
 	if c.timedOut {
 		return v.inDoubt(true)
 	}
@@ -103,7 +107,8 @@ func (st *statements) stopWaitingForCut(waiting []*sharedVariable) {
 	}
 }
 
-// nextStatementCovers says that the statement which waits has all changes of friends that a change of a log has observed.
+// nextStatementCovers says that the statement which waits counts all changes of friends that a change of a log depends on.
+// That change can then be handed in already: sharedSet.forSilo takes the ledger's names from that statement.
 func (us *unitIndex) nextStatementCovers(c *sharedVariable, one member) bool {
 	lacks := func(in insertion) bool {
 		return in.by.unit.ofFriend() && in.by.Number > c.latest().receipt(in.by.sequence.alias).Count

@@ -89,7 +89,9 @@ func (x *exchange) endLinks() {
 	}
 }
 
-// tick ends the links that have expired, and looks again at what the others have sent too early.
+// tick ends the links that have expired, and looks again at what the others have sent too early. It checks a series that has
+// needed a check of ties only every retryTicks. It sends a new inventory if the device has dropped something of that friend
+// (l.missed) and has got further since (l.told), or if a change that was dated in the future is now due (l.due).
 func (x *exchange) tick() {
 	x.endLinks()
 	for _, l := range x.links.all {
@@ -110,6 +112,7 @@ func (x *exchange) send(l *friendLink, m friend.Message) {
 	x.sends = append(x.sends, FriendSend{l.id, m})
 }
 
+// greet sends a hello, unless the device has no valid credentials.
 func (x *exchange) greet(l *friendLink) {
 	if x.identity.proof() != nil {
 		l.shown = x.identity.grantsFor(l.grants)
@@ -117,6 +120,9 @@ func (x *exchange) greet(l *friendLink) {
 	}
 }
 
+// takeHello takes the other side's hello, and answers with an inventory. A newer bulletin in it concerns all links. The
+// device greets again if it would now show other grants: a grant hides the name of its scope until the other side has shown
+// a wider one (identity.grantsFor).
 func (x *exchange) takeHello(l *friendLink, h *friend.Hello) {
 	l.hello = h
 	learnt := x.identity.learn(h.Bulletin)
@@ -130,7 +136,8 @@ func (x *exchange) takeHello(l *friendLink, h *friend.Hello) {
 	x.answerHello(l)
 }
 
-// readHello finds out what the other side may read.
+// readHello finds out what the other side may read. Certificates and grants can be copied from any hello or unit. So the
+// grants count only if the certificate has the key that the connection has proved, or for a peer this device's principal.
 func (x *exchange) readHello(l *friendLink) {
 	if l.grants = nil; l.hello == nil || x.identity.proof() == nil {
 		return
@@ -176,6 +183,7 @@ func (x *exchange) sendInventory(l *friendLink) {
 	}
 	for _, u := range x.units.all {
 		for _, one := range u.members {
+			// Only the last change of each sequence is listed.
 			if all := x.units.bySequence[one.sequence]; len(all) > 0 && all[len(all)-1].Change == one.Change {
 				add(friend.Have{Variable: one.Variable, Alias: one.sequence.alias, Number: one.Number})
 			}
@@ -185,6 +193,8 @@ func (x *exchange) sendInventory(l *friendLink) {
 	x.send(l, friend.Message{Inventory: &friend.Inventory{Haves: haves}})
 }
 
+// takeInventory replaces what the device knows of the other side, and has all statements and units considered again. A Have
+// without an alias stands for a statement.
 func (x *exchange) takeInventory(l *friendLink, haves []friend.Have) {
 	l.statements, l.numbers, l.owed, l.offeredUpTo = map[wire.ID]friend.Version{}, map[sequenceID]uint64{}, nil, 0
 	for _, h := range haves {
@@ -227,6 +237,8 @@ func (x *exchange) takeUnit(l *friendLink, signed []byte) error {
 
 // offer sends one message with what the other side lacks: statements first, because units rest on them.
 func (x *exchange) offer(l *friendLink) {
+	// Send nothing before the other side's inventory has come, while its Next is awaited, or if all was offered and no
+	// further message was promised.
 	if l.numbers == nil || l.waiting || len(l.owed) == 0 && l.offeredUpTo == x.units.orders && !l.sentMore || x.identity.proof() == nil {
 		return
 	}
@@ -254,6 +266,7 @@ func (x *exchange) offer(l *friendLink) {
 	if l.waiting = message.More; !message.More {
 		l.offeredUpTo = x.units.orders
 	}
+	// After More, even an empty message must follow: the receiver's series ends only with it.
 	promised := l.sentMore
 	if l.sentMore = message.More; size > 0 || promised {
 		l.spent = min(l.spent+time.Duration(size)*byteCost, burst/10) // a friend that only listens piles up no debt

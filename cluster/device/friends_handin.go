@@ -16,7 +16,8 @@ import (
 // A change of the device's own logs that depends on a friend's change waits until the silos have the friend's. handIns asks
 // holdsUp about each entry.
 
-// askToApply returns a request with the oldest units of friends; nil if none is due.
+// askToApply returns a request with the oldest units of friends; nil if none is due. It leaves out a unit that is counted,
+// whose author is paused (putOff), or that would pass a change which it needs.
 func (rq *requests) askToApply() *Ask {
 	if !rq.dueWork.handIn || rq.vars.ofFriends == 0 {
 		return nil
@@ -39,7 +40,8 @@ func (rq *requests) askToApply() *Ask {
 	return a
 }
 
-// takeVerdicts takes the answer to such a request.
+// takeVerdicts takes the answer to such a request. A counted unit stays in its layers until statements count it, so those
+// are asked for. A unit with the outcome Again goes into the next request.
 func (rq *requests) takeVerdicts(a *Ask, results []friend.Result) {
 	var late []commit.Owner
 	for i, u := range a.units {
@@ -88,7 +90,9 @@ func (rq *requests) postpone(owner commit.Owner, ticks int) {
 	}
 }
 
-// holdsUp says that an entry must not be handed in before a friend's change.
+// holdsUp says that an entry must not be handed in before a friend's change. That is so if a change of its unit depends on
+// one (awaitsNames, awaitsReturned). A group also waits for each earlier unit of a friend that is not counted, because a
+// group follows all that its author saw. holdsUp notes in blocked since when the entry waits.
 func (rq *requests) holdsUp(e *entry) bool {
 	u := rq.units.byEntry[e]
 	if u == nil {
@@ -104,12 +108,14 @@ func (rq *requests) holdsUp(e *entry) bool {
 	return waits
 }
 
-// awaitsNames says whether a change of a log has observed dots of a friend, whose names in the ledger are yet to come.
+// awaitsNames says whether a change of a log has observed dots of a friend, whose names in the ledger are yet to come. The
+// ledger ignores aliases, so without those names the change would miss what it removes. A statement brings them.
 func (rq *requests) awaitsNames(one member) bool {
 	v, c := rq.vars.byID[one.Variable], rq.shared.byID[one.Variable]
 	switch {
 	case one.entry.left || c == nil:
 		return false
+	// The device has given up a friend's change, which the ledger may have all the same: see statements.doubt.
 	case c.doubts > 0 && rq.statements.expects(c) && !v.awaitsRight && slices.ContainsFunc(v.observed(one.Op, false), isAlias):
 		return true
 	}

@@ -206,14 +206,15 @@ func (me *identity) trimAliases() {
 	}
 }
 
-// grantsFor returns the device's grants for a hello. Each hides the name of its scope, unless the other side has shown a grant for a
-// wider range.
+// grantsFor returns the device's grants for a hello. Each hides the name of its scope behind a hash (friend.Veil), which the
+// other side recognises only if it shares that scope or one within it. So if the other side has shown a grant for a wider
+// range, the grant goes with its name.
 func (me *identity) grantsFor(theirs []grant.Grant) (all [][]byte) {
 	now := me.clock.now()
 	ranges := slices.DeleteFunc(slices.Clone(theirs), func(g grant.Grant) bool { return !g.Scope.Prefix })
 	for _, s := range me.stored.Shares {
 		switch at := me.judge.Allows(ranges, s.Scope.Variable, false, now); {
-		case len(s.Grant) == 0:
+		case len(s.Grant) == 0: // no silo has granted it yet
 		case me.judge.Passes(friend.HelloNames, at >= 0 && ranges[at].Scope != s.Scope):
 			all = append(all, s.Grant)
 		default:

@@ -27,7 +27,9 @@ func (ss *sharedSet) layer(v *variable) {
 	}
 }
 
-// otherName calls each with the other names of dots that a change in a log has observed, if they have any.
+// otherName calls each with the other names of dots that a change in a log has observed, if they have any. For an opening
+// those are the ledger's names and the alias. For an alias of this principal it is the opening. identity.aliases maps both
+// ways, and gives 0 for any other actor.
 func (ss *sharedSet) otherName(v *variable, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() {
 		run.Actor = ss.identity.alias(ss.identity.owner, run.Actor)
@@ -61,6 +63,7 @@ func (ss *sharedSet) effect(v *variable, one member) []byte {
 		},
 	}
 	delta, own, err := v.lattice.EffectAs(alias, v.rows[alias], one.Op, naming)
+	// The last condition: the operation must make exactly as many dots as the change claims.
 	if found := naming.Found; err != nil || found.Online != "" || found.Last-found.First != one.Last-one.After {
 		return nil
 	}
@@ -68,7 +71,10 @@ func (ss *sharedSet) effect(v *variable, one member) []byte {
 	return delta
 }
 
-// namesOf calls each with all names that the device has for dots which a friend's change has observed.
+// namesOf calls each with all names that the device has for dots which a friend's change has observed: the ledger's names,
+// the alias, and the opening if the alias is of this principal. It leaves out dots that the author cannot have seen
+// (couldSee), so that no friend removes an addition in advance. Only for the author's own openings do the ledger's names go
+// beyond that, as they will in the ledger.
 func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(crdt.Run)) {
 	if run.Actor.IsOpening() { // the ledger knows those of the author's principal
 		run.Actor = ss.identity.alias(one.unit.owner, run.Actor)
@@ -89,7 +95,8 @@ func (ss *sharedSet) namesOf(v *variable, one member, run crdt.Run, each func(cr
 	}
 }
 
-// couldSee returns the last dot of an alias that a friend's change can have observed.
+// couldSee returns the last dot of an alias that a friend's change can have observed: in its own sequence the dot before its
+// first, and otherwise the last that its needs cover.
 func (one member) couldSee(alias crdt.Actor) uint64 {
 	if alias == one.sequence.alias {
 		return one.After

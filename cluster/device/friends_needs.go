@@ -11,8 +11,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A unit names its needs: for each sequence, the last waiting change that the unit depends on. A device shows a friend's unit only while
-// it has those, and a silo applies it only after them. This file finds the needs of the device's own units, and checks those of friends.
+// A unit names its needs: for each sequence, the last change that the unit depends on. A friend.Need has the tag and the
+// alias of the sequence, and the Number and the last dot (Dots) of that change. A device shows a friend's unit only while it
+// has those changes, and a silo applies the unit only after them.
+//
+// carrier.sign calls needs and locate for a unit of the logs. The unit depends on the waiting changes whose dots it has
+// observed, and on those that have inserted the characters which it edits (friends_text.go). A group depends on all earlier
+// changes that wait. For a friend's unit, the device calls met and overreaches when the unit arrives, and in each sweep.
+//
+// The needs also bound what a unit may remove. Dots are consecutive, so a dishonest author could name dots that another
+// device has yet to make, and remove that addition in advance. An honest unit has a need for each dot that it has observed
+// under an alias, unless its device had given that change up. Dots beyond the needs are the unit's excess. Excess does no
+// harm while the ledger has not applied those dots: the ledger has no names for them, and devices do not show their removal.
+// Once the ledger has applied them, the unit overreaches. Devices drop it and silos put it off, until its author signs it
+// again with the missing need.
 
 // causes returns the waiting changes of other sequences whose dots a change of a log has observed.
 func (us *unitIndex) causes(one member) (all []member) {
@@ -22,9 +34,12 @@ func (us *unitIndex) causes(one member) (all []member) {
 	}
 	for _, run := range v.observed(one.Op, false) {
 		s := sequenceID{one.sequence.variable, run.Actor}
+		// The dots are of a change in a log. bySequence has that change under its alias.
 		if run.Actor.IsOpening() {
 			s.alias = us.identity.alias(us.identity.owner, run.Actor)
 		}
+		// Dots up to changes[0].After belong to changes that no longer wait. Of the others, the one with the run's last dot
+		// is enough: a sequence takes effect in order.
 		if changes := us.bySequence[s]; s != one.sequence && len(changes) > 0 && run.To > changes[0].After {
 			to := min(run.To, changes[len(changes)-1].Last)
 			all = append(all, us.find(s, func(c member) bool { return c.Last >= to }))
@@ -38,7 +53,8 @@ func (us *unitIndex) causes(one member) (all []member) {
 	return all
 }
 
-// observesFriend says whether a change of a log has observed one in the layer.
+// observesFriend says whether a change of a log depends on one in the layer. Unlike causes it does not translate openings,
+// because what was seen in the layer is observed under an alias.
 func (us *unitIndex) observesFriend(one member) bool {
 	if slices.ContainsFunc(us.earlierInsertions(one), func(in insertion) bool { return in.by.unit.ofFriend() }) {
 		return true
@@ -67,6 +83,7 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 		a, b := all[i], all[j]
 		return cmp.Or(bytes.Compare(a.sequence.variable[:], b.sequence.variable[:]), cmp.Compare(a.sequence.alias, b.sequence.alias), cmp.Compare(b.Number, a.Number)) < 0
 	})
+	// all is sorted by sequence, and then by falling number. So the first of each sequence is its need.
 	for i, one := range all {
 		if one.unit != u && (i == 0 || one.sequence != all[i-1].sequence) {
 			needs = append(needs, friend.Need{Variable: one.sequence.variable, Alias: one.sequence.alias, Number: one.Number, Dots: one.Last})
@@ -76,15 +93,16 @@ func (us *unitIndex) needs(u *unit) (needs []friend.Need) {
 }
 
 // locate adds to a group, for each need, the locator of the shared scope that has the need's variable. A need names its
-// variable only by a tag. With the locator, a friend can tell that the variable is in one of its ranges, even if it has not
-// heard of the key.
+// variable only by a tag. A locator is a hash of a scope that only devices with an overlapping grant recognise
+// (friend.Veil). With it, a friend can tell that the variable is in one of its ranges, even if it has not heard of the key.
+// A single change needs no locator, because all its needs are in its own variable.
 func (us *unitIndex) locate(body *friend.Unit) {
 	if !body.Changes[0].Grouped() {
 		return
 	}
 	for i, n := range body.Needs {
 		changes := us.bySequence[sequenceID{n.Variable, n.Alias}]
-		if len(changes) == 0 { // it is of a variable of the group
+		if len(changes) == 0 { // withCounted has added it, so its variable is one of the group's own, which the friend knows
 			continue
 		}
 		locator := us.identity.locator(changes[0].Variable)
@@ -92,12 +110,15 @@ func (us *unitIndex) locate(body *friend.Unit) {
 		if at < 0 && locator != nil {
 			at, body.Locators = len(body.Locators), append(body.Locators, locator)
 		}
-		body.Needs[i].Locator = uint64(at + 1)
+		body.Needs[i].Locator = uint64(at + 1) // 0 if the device shares no scope with that variable
 	}
 }
 
-// met says whether the device has all changes that a friend's unit needs. It skips needs in variables that the device does
-// not share, and notes those in u.unknown.
+// met says whether the device has all changes that a friend's unit needs: in a statement, a base, a log or a layer.
+//
+// It skips a need in another variable if the device has no sharedVariable of that, and the need's locator overlaps none of
+// the shared ranges. The device shows no changes of friends there, and the silo still checks the need. u.unknown remembers
+// such variables, so that a sweep does not drop a unit that is shown when the device begins to share one of them.
 func (us *unitIndex) met(u *unit) bool {
 	inRange := us.identity.rangeTest(u)
 	return us.identity.judge.Passes(friend.UnitNeeds, !slices.ContainsFunc(u.Needs, func(n friend.Need) bool {
@@ -135,6 +156,8 @@ type excess struct {
 	seen     uint64
 }
 
+// excesses returns the excess of u, if it has those needs. Dots under an opening are no excess: they are of the author's own
+// principal, and the ledger translates them itself.
 func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (all []excess) {
 	for _, one := range u.members {
 		for _, run := range (&variable{lattice: ss.vars.lattice(one.Variable)}).observed(one.Op, false) {
@@ -146,8 +169,8 @@ func (ss *sharedSet) excesses(u *unit, needs []friend.Need) (all []excess) {
 	return all
 }
 
-// overreaches says that a signed unit has observed dots beyond its needs, as friend.Overreaches judges that by the device's
-// statements. No silo would take that unit.
+// overreaches says that the device's statements show some of the excess of a signed unit as applied. The silo makes the same
+// check with the ledger's receipts, so it would not take the unit. u.beyond caches the excess.
 func (ss *sharedSet) overreaches(u *unit) bool {
 	if !u.beyondKnown {
 		u.beyond, u.beyondKnown = ss.excesses(u, u.Needs), true

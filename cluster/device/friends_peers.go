@@ -50,6 +50,8 @@ func (bs *backlogs) fromPeer(p *peer, message Message) error {
 		b = &backlog{}
 		bs.byPeer[p] = b
 	}
+	// The ignored base could be taken now, but what the peer has sent of that variable since is lost. A new connection
+	// brings it again.
 	if b.ignored != nil && bs.takesBase(b.ignored) {
 		return errSigned
 	}
@@ -88,7 +90,7 @@ func (bs *backlogs) read(p *peer, b *backlog) {
 			}
 			p.ignored[s.Variable], b.ignored = true, s // its later changes rest on that base
 			bs.out.wake()
-		} else if b.ignored == nil {
+		} else if b.ignored == nil { // after one timeout, no later message of this peer waits again
 			b.since = bs.clock.ticks
 		}
 		b.messages[0], b.messages = Message{}, b.messages[1:]
@@ -140,6 +142,7 @@ func (bs *backlogs) moveWith(p *peer) bool {
 // friends, or s adds nothing to a base that is accounted.
 func (bs *backlogs) takesBase(s *Share) bool {
 	v := bs.vars.byID[s.Variable]
+	// A Share with neither deltas nor Confirmed has no base, only changes or receipts.
 	if len(s.Deltas) == 0 && s.Confirmed == 0 || bs.identity.judge.Passes(friend.PeerBase, !bs.signedOnly(v)) {
 		return true
 	}

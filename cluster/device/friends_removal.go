@@ -122,6 +122,7 @@ func (rs *removals) review() {
 			continue
 		}
 		c.removals = slices.DeleteFunc(c.removals, func(r *removal) bool {
+			// A removal is also dropped when its opening is as old as the time for which the ledger remembers a device.
 			over := r.denied || rs.finish(c, v, r) || rs.clock.now()-r.Opening.Born > int64(commit.DeviceTime)
 			rs.shared.keepRemoval(r, !over)
 			return over
@@ -134,8 +135,11 @@ func (rs *removals) review() {
 
 // finish logs the rest of r if the base has a dot that r has missed. It says whether r can be dropped: all additions that r
 // has observed have come, and none is left to remove.
+//
+// It first adds to r.Op the ledger's names that the statement has for its aliases. The rest is then the delta that ends the
+// dots with those names. If the base covers that delta, r has missed nothing so far.
 func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
-	if r.rest != nil && v.logs(r.rest) {
+	if r.rest != nil && v.logs(r.rest) { // the last rest still waits for its answer
 		return false
 	}
 	if op := c.translated(v, v.baseState, r.Op); !bytes.Equal(op, r.Op) { // statements have those names only for a while
@@ -153,14 +157,14 @@ func (rs *removals) finish(c *sharedVariable, v *variable, r *removal) bool {
 	if len(rest) == 0 || v.baseState().Covers(rest) {
 		return allCame
 	}
-	if v.byValue(r.Op) { // the operations of other types have the form of deltas
+	if v.byValue(r.Op) { // a set needs an operation with its elements. For other types the delta is an operation
 		var more bool
 		if rest, more = rs.restOfSet(v.baseState(), rest, r.Last == r.After); rest == nil {
 			return allCame && !more
 		}
 	}
 	switch {
-	case bytes.Equal(rest, r.rest), v.logs(rest):
+	case bytes.Equal(rest, r.rest), v.logs(rest): // it was made already
 		r.rest = rest
 	case len(rs.logs.drafts) > 0 || rs.logs.handingBack > 0: // those come first in their sequences
 		rs.reviewLater(v.id)

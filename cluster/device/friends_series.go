@@ -18,6 +18,10 @@ import (
 // Friends.Receive collects a series, and calls takeSeries when it has ended. The device takes, in one step, as many
 // statements as it can without leaving the copy of a tied variable behind. The others wait on their link, and exchange.tick
 // checks them again. They hold up nothing that a silo or another friend sends.
+//
+// There are two filters. usable judges each statement alone. tieCheck then holds back each statement with a tie that would
+// not hold, and with it all statements that have counted on it. Whenever a statement is dropped, l.missed makes the device
+// send another inventory later, and the friend offers the statement again.
 
 // collect keeps a friend's statement until its series has ended.
 func (x *exchange) collect(l *friendLink, next *pendingStatement) {
@@ -161,7 +165,9 @@ func (t *tieCheck) position(id wire.ID) uint64 {
 	return max(t.cut, t.shared.byID[id].lineage().Head().Position)
 }
 
-// fits says that a statement shows no part of a group.
+// fits says that a statement shows no part of a group. Only groups after the position of the device's own copy matter. The
+// list of ties is bounded, and Forgotten is the last group that it leaves out. If that group matters, the statement cannot
+// be checked, and does not fit.
 func (t *tieCheck) fits(next *pendingStatement) bool {
 	ties, has := &next.statement.Ties, t.position(next.statement.Variable)
 	if ties.Last() <= has || !t.shared.movesBase(next) {

@@ -106,7 +106,9 @@ func (c *sharedVariable) lineage() grant.Lineage {
 	return c.statement.Lineage
 }
 
-// follows says whether the device keeps a statement of a variable, which may be nil.
+// follows says whether the device keeps a statement of a variable, which may be nil. It does while the variable is held and
+// shared. After Unshare it goes on while something needs the statement's receipts: a friend's unit, an own change that may
+// have observed one, or an unfinished removal.
 func (ss *sharedSet) follows(v *variable) bool {
 	if v == nil || !v.asked {
 		return false
@@ -246,6 +248,7 @@ func (c *sharedVariable) translated(v *variable, base func() wire.Copyable, op [
 	if c.lineage() == nil || !slices.ContainsFunc(v.observed(op, false), counted) {
 		return op
 	}
+	// right is the dots of the ledger that may be added: all, unless op names its elements.
 	right := []crdt.Run{{Actor: commit.Actor, From: 1, To: 1 << 62}}
 	if v.byValue(op) {
 		again, _ := base().Prepare(0, op) // byValue has just prepared it

@@ -134,6 +134,7 @@ func (f *Friends) Answered(a *Ask, answer friend.Answer, err error) {
 // answered is [Friends.Answered].
 func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 	r := &a.Request
+	// Ignore the answer to a request of an earlier session.
 	if rq.asks[a.kind] != a || rq.statements.session != rq.silo.number {
 		return
 	}
@@ -143,6 +144,7 @@ func (rq *requests) answered(a *Ask, answer friend.Answer, err error) {
 	}
 	rq.asks[a.kind], rq.why = nil, ""
 	rq.out.wake()
+	// A failed request gets zero results. Their outcome is Again, so each part is asked for again after the pause.
 	if err != nil {
 		rq.why, rq.pauses[a.kind], answer = wire.WithoutFate(err.Error()), rq.dueWork.ticks+retryTicks, friend.Answer{Results: make([]friend.Result, parts)}
 	}
@@ -195,6 +197,8 @@ func (rq *requests) askGrants() *Ask {
 	return &Ask{Request: r}
 }
 
+// takeGrants takes the answer to askGrants. An answer without an authority is that of a failed request, and has everything
+// asked for again. The next renewal is due after a quarter of the certificate's life, or after renewTime if that is sooner.
 func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 	now := rq.clock.now()
 	bulletin, err := grant.DecodeBulletin(grant.Body(a.Bulletin))
@@ -214,7 +218,7 @@ func (rq *requests) takeGrants(r *friend.Request, a *friend.Answer) {
 	var later []grant.Scope
 	for i, scope := range r.Scopes {
 		switch at, result := rq.identity.shareOf(scope), a.Results[i]; {
-		case at < 0:
+		case at < 0: // it was unshared meanwhile
 		case result.Outcome == friend.Done:
 			rq.identity.setGrant(at, result)
 		case result.Outcome == friend.Never:

@@ -16,6 +16,11 @@ import (
 // heard sees each message of the silo before the Machine does, and marks variables as outdated. requests.send calls ask for
 // a request about those, and passes the answer to answered. Meanwhile holdsBase keeps bases from settling them. take finally
 // joins a statement's state into the base, whether the silo or a friend has sent it.
+//
+// The invariant: a variable shows changes of friends only while its statement counts all that its base contains. Otherwise
+// a change could show twice, in the base and in the layer. A wait for a statement may time out (sharedVariable.timedOut), so
+// that the base still moves. baseMoved then marks the base as unaccounted, and gives up the layer until a statement covers
+// the base again.
 
 // statements keeps the statement of each shared variable up to date. A statement is a state of a variable with the receipts
 // of all changes that it contains, signed by a silo.
@@ -46,7 +51,9 @@ type statements struct {
 	waitsSince  int                         // the tick from which statements have waited for the cut; 0 if none does
 }
 
-// changeSession follows the beginning or the end of a session.
+// changeSession follows the beginning or the end of a session. Statements that waited for the old session's cut are dropped.
+// A new session asks for a statement of each shared variable, unless nothing of it waits and its statement is less than a
+// day old and equal to its base.
 func (st *statements) changeSession() {
 	st.session, st.closed, st.outdated, st.waitsSince = st.silo.number, nil, nil, 0
 	clear(st.noStatement)
@@ -133,6 +140,7 @@ func (st *statements) outdate(id wire.ID) {
 func (st *statements) doubt(id wire.ID) {
 	st.outdate(id)
 	if c := st.shared.byID[id]; c != nil {
+		// doubts counts the statements that must come. One that is under way may be too old, so it takes two then.
 		if c.doubts = 1; c.asking {
 			c.doubts++
 		}
@@ -188,6 +196,7 @@ func (st *statements) stopWaiting(c *sharedVariable) {
 // none until the next statement.
 func (st *statements) baseMoved(v *variable, delta []byte) {
 	c := st.shared.byID[v.id]
+	// A delta that is the statement's own state comes from take. One that this state covers changes nothing either.
 	if c == nil || bytes.Equal(delta, c.stated.State) {
 		return
 	}
@@ -213,7 +222,8 @@ func (st *statements) baseDropped(v *variable) {
 	st.vars.setOfFriends(v, 0)
 }
 
-// ask returns the next request for statements; nil if none is due.
+// ask returns the next request for statements; nil if none is due. For each variable it sends the hash of the base with the
+// staged deltas. If the silo's state has that hash, the answer leaves the state out, and answered takes it from Ask.states.
 func (st *statements) ask() *Ask {
 	if len(st.outdated) == 0 {
 		return nil
@@ -276,6 +286,8 @@ func (st *statements) answered(a *Ask, results []friend.Result) {
 		default:
 			st.outdate(c.id)
 		}
+		// A statement was taken, the next is due already, and no fetch has begun since the request. While arrived is set,
+		// Machine.Current is false.
 		if c.asking = false; c.outdated && c.next == nil && len(result.Signed) > 0 && a.fetches == st.fetcher.last && st.silo.follows(v) {
 			v.arrived = false // the statement has all that the fetch has brought, and a busy variable may never settle
 		}
@@ -307,6 +319,7 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 	if c.statement == nil || c.unaccounted || st.display.unreadable(v) != nil { // its changes may have been passed over
 		st.links.offerUnits()
 	}
+	// A friend may have brought a later statement of the same history while the request was under way. That one stays.
 	overtaken := from == Silo && c.statement != nil && c.statement.Version().After(s.Version()) && c.lineage().Has(s.Head())
 	c.unaccounted = c.unaccounted && c.outdated && !v.within(stated.State) // a silo states all that the base had when it was asked
 	if !overtaken {
@@ -322,6 +335,7 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 		}
 		st.vars.confirm(v, at)
 	}
+	// The log knows its changes by opening, so look up the statement's receipts by alias, and pass them on by opening.
 	var receipts []Receipt
 	for _, e := range v.log {
 		if r := c.receipt(st.identity.alias(st.identity.owner, e.Opening.Name)); r.Count > 0 && find(receipts, e.Opening.Name) == nil {
@@ -338,6 +352,7 @@ func (st *statements) take(v *variable, from PeerID, stated friend.Stated, s *fr
 		return e.done && (e.Refusal != 0 || r != nil && e.Number <= r.Count)
 	})
 	for _, e := range v.log {
+		// The entries that stay may have observed dots whose names in the ledger this statement is the first to tell.
 		st.translate(v, e)
 		if e.found.Observed && slices.ContainsFunc(v.observed(e.Op, false), func(r crdt.Run) bool { return st.shared.onlyStated(v, r) }) {
 			v.rebuild()

@@ -25,7 +25,8 @@ type insertion struct {
 	by member
 }
 
-// footprints returns what a change does to texts and lists.
+// footprints returns what a change does to texts and lists: the ids that it inserts (Made), and those that it follows,
+// deletes or moves (Needs). The unit caches them for all its members.
 func (us *unitIndex) footprints(one member) []crdt.Footprint {
 	u := one.unit
 	for _, next := range u.members[len(u.footprints):] {
@@ -90,7 +91,8 @@ func (us *unitIndex) builtOn(one member) (found []insertion) {
 	return found
 }
 
-// insertedBefore returns what a friend's change may build on beside the base.
+// insertedBefore returns what a friend's change may build on beside the base: the waiting insertions of earlier units, and
+// those of the earlier changes of its own group.
 func (us *unitIndex) insertedBefore(one member) *crdt.Context {
 	var earlier crdt.Context
 	for _, in := range us.earlierInsertions(one) {

@@ -170,7 +170,9 @@ func (us *unitIndex) hasAll(u *unit) bool {
 	})
 }
 
-// continues says whether each change of a friend's unit is counted, or is the next of its sequence.
+// continues says whether each change of a friend's unit is counted, or is the next of its sequence: by its number, and by
+// its first dot. So a layer has no gaps, and no two of its changes share a dot. A change that the statement lists as refused
+// fails. A change of this principal may be one that the device has already, from a peer.
 func (us *unitIndex) continues(u *unit) bool {
 	for i, one := range u.members {
 		c := us.shared.byID[one.Variable]
@@ -250,6 +252,8 @@ func (us *unitIndex) decline(u *unit, final bool) {
 	}
 	// The ledger may have counted other versions of the first changes of a group.
 	first := u.members[max(0, slices.IndexFunc(u.members, func(one member) bool { return !us.shared.inBase(one) }))]
+	// A sequence keeps only its lowest declined number, because continues keeps the later changes out. A number that the
+	// statement counts by now is replaced.
 	if earlier := us.declined[first.sequence].number; earlier <= us.shared.byID[first.Variable].receipt(first.sequence.alias).Count || first.Number < earlier {
 		us.declined[first.sequence] = decline{first.Number, final}
 	}

@@ -48,6 +48,7 @@ func (g *Group) view(d *display, v *variable) wire.Copyable {
 	if t == nil {
 		return d.view(v)
 	}
+	// Make the preview from what is shown: at the first use, and again if the base has arrived since.
 	if t.state == nil || v.complete && !t.based {
 		*t = groupPreview{entries: t.entries, state: d.view(v).Clone(), based: v.complete}
 	}
@@ -155,7 +156,8 @@ func groupRecord(id uint64) Record {
 	return Record{numberedKey(metaPrefix, id), wire.AppendUint(nil, 1, uint64(2))}
 }
 
-// remakeGroup is Remake of all refused changes of a group.
+// remakeGroup is Remake of all refused changes of a group. It builds a new group of their operations. Its records store the
+// new drafts, delete the refusals, and map the old dots to the new ones (refused.go).
 func (m *Machine) remakeGroup(of commit.Group) ([]Record, error) {
 	all := m.refused.ofGroup(of)
 	g, moves := m.NewGroup(), map[wire.ID]names{}

@@ -103,7 +103,9 @@ func (hb *handBack) inquire(take func(*entry) bool) {
 			}
 		}
 		switch {
-		case last != 0 || len(hb.logs.drafts) > 0: // the position of a draft cannot be changed
+		// An inquiry of v is in this hand-in, or a draft waits. review gives the log new positions, and that of a draft
+		// cannot be changed.
+		case last != 0 || len(hb.logs.drafts) > 0:
 		case together:
 			ready++
 		default:
@@ -134,7 +136,9 @@ func (v *variable) inquired(e *entry, a *commit.Answered) {
 	v.stale = v.asked // the base must have what the receipt counts
 }
 
-// review decides about each hand-back of a variable: the ledger has it, it joins the log, or it is lost.
+// review decides about each hand-back of a variable: the ledger has it, it joins the log, or it is lost. The answer to the
+// inquiry has Before, the number of changes of the sequence that this ledger has counted. A hand-back that is done was
+// acknowledged by the earlier ledger. next has the last number of each sequence that has joined the log.
 func (hb *handBack) review(v *variable) {
 	handBacks := hb.logs.takeHandBacks(v)
 	translate, next := hb.translation(v, handBacks), map[crdt.Actor]uint64{}
@@ -199,7 +203,9 @@ func (hb *handBack) giveUpLost(e *entry) {
 // Dots of this store's own changes get back the names of their openings. The ledger may have lost any other dot, unless the
 // base has that dot for an element that the operation names. An addition can leave such doubtful dots out. A removal cannot.
 func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([]byte, bool) {
-	own, shared := names{}, uint64(0) // both ledgers have the dots up to shared
+	// own maps the earlier ledger's dots back to this store's openings; entry.became is the first such dot of a change. An
+	// opening that this ledger has forgotten was applied before the backup. So both ledgers have the dots up to shared.
+	own, shared := names{}, uint64(0)
 	for _, e := range handBacks {
 		switch last := e.became + e.Last - e.After - 1; {
 		case e.became == 0:
@@ -214,7 +220,7 @@ func (hb *handBack) translation(v *variable, handBacks []*entry) func(*entry) ([
 	}
 	base := hb.vars.joinStaged(v, v.base)
 	return func(e *entry) ([]byte, bool) {
-		var live []crdt.Run
+		var live []crdt.Run // the dots that the base has for the elements of the operation
 		op, missing := e.Op, false
 		adds := v.lattice.Blind(op)
 		byElement := (adds || e.Last == e.After) && v.byValue(op) // a write of a register observes whatever is there

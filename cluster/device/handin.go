@@ -13,6 +13,10 @@ import (
 // passes the answer to handed, which marks the entries as done, stages the deltas, and has bases settle each variable. A
 // variable that the silo cannot serve now is postponed, and is tried again from tick. queue.go and group_order.go decide the
 // order, and pace.go the moment.
+//
+// The ledger answers once for each sequence (commit.Answered). Before is the sequence's count before this hand-in, and
+// Receipt.Count its count afterwards. The answer has the deltas of only the changes in between. Stop is why the changes after
+// Count were not applied: CauseLater postpones them, and any other cause refuses them, unless age.go can renew them.
 
 // handIns sends the changes that wait to the silo, and takes the answers. One hand-in is under way at a time. All fields but
 // pace.givesWay are reset with each session.
@@ -96,6 +100,7 @@ func (hi *handIns) send() {
 	if hi.logs.pending+len(hi.logs.drafts) == 0 {
 		hi.openings.noteNothingWaits()
 	}
+	// After a failure, wait for the next tick. Before a renewal, wait until no draft is left.
 	if !hi.silo.online() || hi.handing != nil || hi.failed && hi.sent == hi.clock.ticks || hi.ageing.renewing && len(hi.logs.drafts) > 0 {
 		return
 	}
@@ -118,6 +123,7 @@ func (hi *handIns) send() {
 		if hi.clock.earlyBy(e) > longestWait/2 { // awaitsDate has let it pass, so it was beyond longestWait a moment ago
 			MakeVoid(&h.Changes[i])
 		}
+		// What is staged now has come before this hand-in. Set it apart for bases.settlePart.
 		if v.earlyComplete = hi.silo.follows(v); v.earlyComplete {
 			v.early, v.staged = v.compactDeltas(append(v.early, v.staged...)), nil
 		}
@@ -151,9 +157,11 @@ func (hi *handIns) chooseChanges() {
 	// follows.
 	take := func(e *entry) bool {
 		switch n := len(hi.handing); {
-		case n > 0 && e.Group.Follows(hi.handing[n-1].Group):
+		case n > 0 && e.Group.Follows(hi.handing[n-1].Group): // its group is in already
+		// It follows a friend's change (friends_handin.go), or it is dated in the future (dates.go).
 		case hi.friends.holdsUp(e), hi.awaitsDate(e):
 			return false
+		// The first change always fits. A probe goes alone.
 		case n == 0:
 			hi.probing = hi.ageing.needsProbe(e)
 		case hi.buildsOnOthers(e, inserts) && !hi.config.faults.hastyEdits.On():
@@ -288,7 +296,7 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 			hi.postpone(v, a.Reason)
 		case e.inquires:
 			v.inquired(e, a)
-		case a.Stop == commit.CauseForgotten && hi.ageing.mayRenew(e):
+		case a.Stop == commit.CauseForgotten && hi.ageing.mayRenew(e): // it stays unanswered, and is sent again as a probe
 		default:
 			hi.answer(v, e, a)
 			counted[v] = counted[v] || e.own && a.Before < e.Number && e.Number <= a.Receipt.Count
@@ -297,7 +305,7 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 	for _, d := range h.Deltas {
 		switch v := hi.vars.byID[d.Variable]; {
 		case v == nil || !v.asked:
-		case len(d.Bytes) == 0:
+		case len(d.Bytes) == 0: // the silo has withheld the delta, so a fetch has to tell
 			v.stale = true
 		case v.earlyComplete:
 			v.early = append(v.early, d.Bytes)
@@ -305,6 +313,7 @@ func (hi *handIns) handed(h *commit.Handed, t *commit.Tombstone) {
 			hi.bases.stage(v, d.Bytes)
 		}
 	}
+	// The ledger knows a newer opening of this device id, so this store is a copy, and takes another id.
 	if hi.device == hi.openings.current.Device && h.Newest > hi.openings.current.Born {
 		hi.openings.reopen(true)
 	}
@@ -331,8 +340,10 @@ func (hi *handIns) answer(v *variable, e *entry, a *commit.Answered) {
 		hi.openings.conclude(e, &a.Receipt)
 	}
 	hi.explainGap(e, a)
+	// A stop refuses the changes that were not counted. It also refuses those that were counted before this hand-in: nobody
+	// knows at which change a clone's sequence began to differ.
 	if a.Stop != 0 && (e.Number > a.Receipt.Count || e.Number <= a.Before) {
-		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason                               // nobody knows at which change a clone's sequence began to differ
+		e.done, e.Refusal, e.Reason = true, a.Stop, a.Reason
 		if a.Stop != commit.CauseForgotten || e.Opening.Name == hi.openings.current.Name { // the rest of an old one may get new names
 			hi.openings.endSequence(e)
 		}

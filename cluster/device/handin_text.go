@@ -14,7 +14,7 @@ import (
 // effect. It cannot know that for an opening that it has forgotten, whose changes may have been applied, or may get new
 // names. So the edit waits for the answer to the insertion. A replica then judges the edit by its state.
 
-// inserting is what the changes of one hand-in insert into texts and lists.
+// handInInserts is what the changes of one hand-in insert into texts and lists.
 type handInInserts []sequenceInserts
 
 // sequenceInserts is the ids that the changes of one sequence insert.

@@ -132,7 +132,7 @@ func (h *holds) pinned(v *variable) bool {
 }
 
 // holdAgain holds a key of a range again, because the silo has news of it. The device has just released that key, when it
-// was empty.
+// was empty. While the silo is at a later cut, the news may be a part of a group, and the bases must not move without it.
 func (h *holds) holdAgain(id wire.ID) {
 	if v := h.vars.byID[id]; h.cuts.behind() && (v == nil || !v.asked && !v.barred) && h.ranges.covering(id) != nil {
 		_ = h.borrow(id) // without room, the silo names it again

@@ -180,6 +180,7 @@ func (ls *changeLogs) count(v *variable) {
 // load appends an entry that was stored.
 func (ls *changeLogs) load(e *entry) {
 	v := ls.vars.get(e.Variable)
+	// variable.flushed is the turn up to which all loaded entries are applied. Machine.Waits skips those.
 	flushed := v.after(v.flushed) == len(v.log)
 	ls.add(v, e)
 	if ls.countApplied(e); e.applied && flushed {
@@ -279,8 +280,9 @@ func (ls *changeLogs) takeHandBacks(v *variable) []*entry {
 	return handBacks
 }
 
-// restoreOrder sorts the entries of all logs into the order in which they were first stored. It calls giveUp with each change of a
-// group that is not whole.
+// restoreOrder sorts the entries of all logs into the order in which they were first stored. It calls giveUp with each
+// change of a group that is not whole. handBack.reviewAll calls it: hand-backs return variable by variable, and groups need
+// one order of all.
 func (ls *changeLogs) restoreOrder(giveUp func(*entry)) {
 	all := ls.since(0)
 	turns, sizes := make([]uint64, len(all)), map[uint64]uint32{}

@@ -91,7 +91,8 @@ func (v *variable) observingAlso(op []byte, others names) []byte {
 }
 
 // byValue says whether op names its elements, so that preparing it again replaces all dots that it has observed. That is so
-// for an operation of a set. An operation of an ORMap names only dots.
+// for an operation of a set. An operation of an ORMap names only dots. To find out, byValue prepares op on an empty state
+// with and without its dots, and compares the results.
 func (v *variable) byValue(op []byte) bool {
 	bare, err := v.renamed(op, func(crdt.Run, func(crdt.Run)) {})
 	if err != nil {

@@ -62,7 +62,8 @@ func (o *openings) reopenIfOld() {
 	}
 }
 
-// noteNothingWaits notes that the ledger need not remember any earlier opening of this device.
+// noteNothingWaits notes that the ledger need not remember any earlier opening of this device. Each hand-in tells it
+// meta.open, the birth of the oldest opening that it must keep.
 func (o *openings) noteNothingWaits() {
 	if o.meta.open != o.current.Born {
 		o.meta.open, o.meta.openings = o.current.Born, 1
@@ -114,6 +115,7 @@ func (o *openings) conclude(e *entry, r *commit.Receipt) {
 	}
 	e.done = true
 	s := o.made[e.Sequence()]
+	// The signs of a clone: the ledger has counted more changes than this device has made, or its last one has another Sum.
 	if o.forked[e.Sequence()] || s != nil && r.Count > s.number || e.Number == r.Count && e.Sum != r.Sum {
 		e.Refusal = commit.CauseForked
 		o.endSequence(e)
@@ -146,7 +148,8 @@ func (o *openings) fate(v *variable, c *commit.Change) (counted, refused bool) {
 	return counted, refused
 }
 
-// has says whether the device has a change, or has had it.
+// has says whether the device has a change, or has had it: the ledger has counted it, it was made here since the start, its
+// opening has hand-backs here, or the log has got as far in its sequence.
 func (o *openings) has(v *variable, c commit.Change) bool {
 	if counted, _ := o.fate(v, &c); counted || o.made[c.Sequence()] != nil || c.Opening.Name == o.current.Name {
 		return true

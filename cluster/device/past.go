@@ -12,6 +12,10 @@ import (
 // The host puts Machine.Past into its hello to a silo. The silo answers with a Verdict in its Welcome, and Machine.Connect
 // calls admit, which fails with a Mismatch if the store must not join. During a session, takeMarks collects the marks of
 // each message. Marks that a peer brings may make the device ask for another verdict.
+//
+// meta keeps the outcome. ahead is set from a verdict WentBack until the store starts over, or a silo says Same. Meanwhile
+// the device meets no peer or friend. wentBack stays set for good. cluster is "" in a new store and after StartOver, and
+// former is then the cluster that the marks are of.
 
 // history knows the cluster and the principal of the store, and which states of that cluster the store has seen. It keeps
 // the device away from a silo that lacks any of those states.
@@ -97,6 +101,7 @@ func (p *Past) Note(mark Mark) bool {
 			oldest = i
 		}
 	}
+	// The marks of different stores or incarnations have positions that cannot be compared. All others can.
 	ordered := at >= 0 || mark.ofLedger()
 	if at < 0 && room <= 0 {
 		at = oldest
@@ -128,6 +133,7 @@ func (h *history) present() string {
 	h.presented, h.startedOver = h.marked, false
 	past := Past{Marks: h.meta.marks, Cluster: h.meta.cluster + h.meta.former}
 	if len(past.Marks) == 0 {
+		// An empty mark keeps the encoding from being empty.
 		past.Marks = []Mark{{}}
 	}
 	return string(past.Append(nil))
@@ -141,6 +147,7 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	if h.startedOver && w.Past != "" {
 		return 0, errStartedOver
 	}
+	// A silo of an earlier release gives no verdict. The last verdict on that cluster then stands.
 	wentBack := past.Verdict == WentBack || past.Verdict == 0 && h.meta.ahead && w.Cluster == h.meta.cluster
 	first := h.meta.cluster == ""
 	ahead := !first && (wentBack || h.meta.ahead && past.Verdict != Same)
@@ -150,6 +157,7 @@ func (h *history) admit(w Welcome, past Past) (era uint64, err error) {
 	}
 	switch h.mismatch, h.metAs = nil, w.Principal; {
 	case first:
+		// The store has started over, and the cluster turns out to have all that it had seen.
 		if past.Verdict == Same && len(h.meta.marks) > 0 {
 			h.leftovers.discardLastStartOver()
 		}

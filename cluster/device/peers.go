@@ -78,7 +78,7 @@ func (m *Machine) Meet(id PeerID) { m.peers.meet(id) }
 // meet is [Machine.Meet].
 func (ps *peerSet) meet(id PeerID) {
 	p := &peer{
-		id: id, marked: ps.history.marked - 1,
+		id: id, marked: ps.history.marked - 1, // differs from the count, so the first data carries the marks
 		wants: map[wire.ID]*want{}, released: map[wire.ID]bool{}, has: map[commit.Sequence]uint64{},
 		asked: map[wire.ID]*asked{}, offeredUpTo: map[wire.ID]uint64{}, ignored: map[wire.ID]bool{},
 		treeState: treeState{pruned: map[crdt.Actor]bool{}, checkedUpTo: map[wire.ID]uint64{}},
@@ -100,6 +100,7 @@ func (ps *peerSet) meet(id PeerID) {
 	ps.sendCounts(p, counts)
 	greeting := Message{Greeted: true, Now: ps.clock.now(), Can: Can}
 	for _, held := range ps.ranges.all {
+		// Between peers, the number of a Follow only has to differ from 0.
 		greeting.Follows = append(greeting.Follows, Follow{held.id, 1})
 	}
 	if ps.config.Trees {
@@ -268,7 +269,9 @@ func (ps *peerSet) shareLog(v *variable) {
 	}
 }
 
-// offer sends a peer the changes of a variable that it lacks.
+// offer sends a peer the changes of a variable that it lacks, after all groups that wait (offerGroups). It sends none while
+// the silo is about to answer for them, while hand-backs come before them, or while they depend on a friend's change, which
+// the peer may lack.
 func (ps *peerSet) offer(p *peer, v *variable) {
 	if !p.greeted || ps.siloWillAnswer(v) || len(v.log) == 0 || len(v.handBacks) > 0 || ps.friends.logNeedsFriend(v) || !ps.offerGroups(p) {
 		return

@@ -14,6 +14,10 @@ import (
 // queues what comes in peer.arrivals. If the peer is at a later cut, the receiver moves there only if the batches cover all
 // variables of grouped kinds that it holds. Otherwise the batches, and all that follows them, wait until the receiver has
 // those groups from elsewhere.
+//
+// A first copy has the opposite danger: it may lack a group that the other bases show. Such a copy is rejected
+// (asked.rejected), and the peer is asked again once the device has a base. In a Cut, Position is the sender's cut. Reach is
+// the last group beyond it that friends have brought, which only some of the sender's bases have.
 
 const (
 	// unknownCut is the cut of a peer that knows of no groups. Its bases may have any part of any group.
@@ -123,6 +127,8 @@ func (pi *peerInput) retryArrivals() {
 // the peer's cut, it takes everything. A device whose silo serves it never moves to a peer's cut: it waits for the silo.
 func (pi *peerInput) takeArrivals(p *peer) {
 	in := &p.arrivals
+	// The device moves if no batch is unfinished, no silo serves it, the peer is further, and the peer has sent all that the
+	// device holds, with the statements of shared variables.
 	moves := in.open == 0 && !pi.silo.serves() && pi.leads(p) && pi.covers(p) && (pi.friends == nil || pi.friends.peers.moveWith(p))
 	for len(in.waiting) > in.open && (moves || !pi.ahead(p, in.waiting[0])) {
 		a := in.waiting[0]
@@ -132,6 +138,7 @@ func (pi *peerInput) takeArrivals(p *peer) {
 			continue
 		}
 		v := pi.vars.get(a.share.Variable)
+		// Reject a first copy of a grouped kind that may lack a group.
 		if a.based(p) && pi.meta.grouped.Has(v.id) && !v.complete && !(pi.recentEnough(p, a, moves) && pi.groups.mayTakeFirstCopy(v)) && !pi.config.faults.oldCopies.On() {
 			a.asked.rejected = true
 		}
@@ -215,7 +222,8 @@ func (pi *peerInput) ahead(p *peer, a arrival) bool {
 	return false
 }
 
-// covers says whether a peer has sent all that the device holds of grouped kinds.
+// covers says whether a peer has sent all that the device holds of grouped kinds: the keys of each listed range, and a base
+// of each variable that takes part in the cut. An empty key of such a range needs no base.
 func (pi *peerInput) covers(p *peer) bool {
 	if pi.config.faults.narrowPeers.On() {
 		return true

@@ -79,6 +79,8 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	}
 	if message.Greeted {
 		now := pi.clock.now()
+		// The device is sure only of the time now-unsure. The peer's clock vouches for as much of the rest as it has counted
+		// too (dates.go).
 		p.greeted, p.can, p.vouchedTime = true, message.Can, max(0, min(message.Now, now)-(now-pi.clock.unsure))
 		all := pi.vars.sorted()
 		for _, v := range all { // first, because a group follows all bases
@@ -94,6 +96,7 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	switch {
 	case message.Share == nil && message.Group == nil:
 		return nil
+	// Changes of this peer were dropped for lack of room, and there is room now. Only a new connection has them sent again.
 	case p.noRoom && pi.logs.bytes < pi.config.MaxPending/8:
 		return errRoom
 	case message.Share != nil:
@@ -136,6 +139,8 @@ func (pi *peerInput) takeShare(p *peer, s *Share, inBatch bool) error {
 		p.ignored[s.Variable] = true // what follows may depend on it; the silo brings all
 		return nil
 	}
+	// The share counts as a base only if it has one (Confirmed), and answers or follows the latest request. Deltas alone
+	// would leave a gap.
 	if a != nil && (!a.served || s.Confirmed == 0) {
 		a = nil
 	}
@@ -263,6 +268,8 @@ func (pi *peerInput) absorbShared(v *variable, s peerShare) {
 		if r == nil || e.Number > r.Count {
 			return false
 		}
+		// The base may contain e, so e must leave the log. But nobody knows whether it was refused, and the application is
+		// told so.
 		if r.leavesOpen(e) {
 			e.Refusal = commit.CauseForgotten
 		}

@@ -115,6 +115,7 @@ func (m *Machine) mayHidePart(v *variable) bool {
 // a prefix whose family the silo's build does not declare, or zero.
 func (m *Machine) Listing() (waits bool, ids []wire.ID, lacking wire.ID) {
 	for _, p := range m.ranges.all {
+		// listed wraps ErrNotHeld for a problem that may be temporary.
 		switch passing := errors.Is(p.problem, ErrNotHeld); {
 		case passing && p.lacking():
 			lacking = p.id
@@ -219,7 +220,7 @@ func (rs *ranges) doubtAll() {
 func (rs *ranges) follow(p *prefix) {
 	switch {
 	case !rs.silo.online():
-	case rs.vars.lattice(p.id) == nil:
+	case rs.vars.lattice(p.id) == nil: // this build lacks the kind, so there is nothing to wait for
 		p.current = true
 	case rs.silo.can&CanFollow == 0:
 		p.current, p.problem = true, because("the silo lists no prefixes. Upgrade it", wire.ErrUnsupported)
@@ -238,7 +239,9 @@ func (rs *ranges) followWithRoom(findRoom func() bool) {
 	}
 }
 
-// listed takes keys that a silo or a peer has named. It has borrow hold each.
+// listed takes keys that a silo or a peer has named. It has borrow hold each. Only a silo ends a list, and its last message
+// decides the state of the prefix. A denial, too many keys or a lack of room make the list unusable (confirmed is 0). After
+// a temporary problem the earlier list still counts.
 func (rs *ranges) listed(l *Listed, bySilo bool, borrow func(wire.ID) error) {
 	p := rs.find(l.Prefix)
 	if p == nil || bySilo && l.Number != p.number {

@@ -239,8 +239,10 @@ func (e *entry) replace(r *refusal) []Record {
 }
 
 // operationOf returns the operation of r, with the dots that it has observed under their present names. ofGroup has the new
-// dots of the changes that are made again together with r. It fails with ErrOtherCluster if the dots may mean other elements
-// now.
+// dots of the changes that are made again together with r.
+//
+// If the store has started over since r, those dots may mean other elements now. An operation that names its elements gets
+// its dots anew when it is prepared. Any other fails with ErrOtherCluster.
 func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, error) {
 	var applied names
 	strange := false // the ledger of a restored cluster gives the same dots to other elements
@@ -248,6 +250,8 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 		if strange = strange || r.cluster != "" && m.history.mayDiffer(observed.Actor, r.cluster != m.meta.cluster); applied == nil {
 			applied = namesBy(v.receipts)
 		}
+		// An observed dot may have moved three times: its change was made again earlier, or is made again in this group, and
+		// the ledger may have applied it since.
 		m.refused.remade[v.id].of(observed, func(run crdt.Run) {
 			ofGroup.of(run, func(run crdt.Run) { applied.of(run, each) })
 		})
@@ -256,7 +260,7 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 	case err != nil || !strange || v.byValue(op):
 		return op, err
 	case m.meta.cluster == "":
-		return nil, ErrNotHeld // it may be the same
+		return nil, ErrNotHeld // no silo has been met since StartOver, so the cluster may be the same
 	}
 	return nil, ErrOtherCluster
 }

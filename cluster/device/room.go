@@ -23,6 +23,8 @@ var vital = []byte{handBackPrefix, changePrefix, remadePrefix, leftoverPrefix, m
 // gives incomplete to StoreHeaders.
 func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	frees := false
+	// released has the variables of which a header or a piece is deleted. behind has those with a record of their base,
+	// which will not be written now.
 	released, behind := map[wire.ID]bool{}, map[wire.ID]bool{}
 	for _, r := range records {
 		if id, delta, ok := VariableOf(r.Key); ok && delta && r.Key[0] != piecePrefix {
@@ -35,6 +37,8 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	for _, r := range records {
 		id, delta, ofVariable := VariableOf(r.Key)
 		switch spare := r.Key[0] == piecePrefix || r.Key[0] == acknowledgedPrefix; {
+		// The device can do without pieces and acknowledged changes. Delete what the key has now, and write the record
+		// later.
 		case spare && r.Value != nil:
 			batch, rest = append(batch, Record{Key: r.Key}), append(rest, r)
 		case spare:
@@ -45,7 +49,7 @@ func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 			}
 			if !marked[id] {
 				marked[id], incomplete = true, append(incomplete, id)
-				batch = append(batch, Record{headerKey(id), []byte{}})
+				batch = append(batch, Record{headerKey(id), []byte{}}) // an empty header: asked for, and not complete
 			}
 		case ofVariable || slices.Contains(vital, r.Key[0]):
 			batch, frees = append(batch, r), frees || r.Value == nil

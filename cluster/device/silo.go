@@ -112,7 +112,9 @@ func (m *Machine) fromSilo(message Message) {
 	for _, d := range message.Deltas {
 		m.holds.holdAgain(d.Variable)
 		if v := m.vars.byID[d.Variable]; v != nil && v.asked {
-			if message.Cut == nil && v.fetch == 0 && m.cuts.ofSilo != 0 { // of a fetch from before a release, and perhaps of a later cut
+			// In a cluster with groups, deltas without a Cut belong to a fetch. If v has none under way, they are of a fetch
+			// from before v was released, and perhaps of a later cut. So fetch v again before they settle.
+			if message.Cut == nil && v.fetch == 0 && m.cuts.ofSilo != 0 {
 				m.fetcher.refresh(v.id)
 			}
 			if m.bases.stage(v, d.Bytes); v.fetch != 0 && v.complete {
@@ -151,6 +153,7 @@ func (m *Machine) fromSilo(message Message) {
 		m.ranges.listed(message.Listed, true, m.holds.borrow)
 	}
 	m.bases.followCut() // before more is asked for
+	// The right to read a variable that was created here may have come (create.go).
 	if message.Confirmed || message.Handed != nil && message.Handed.Pos != 0 {
 		m.ranges.askForNew()
 	}
@@ -171,6 +174,7 @@ func (m *Machine) fetched(f *Fetched) {
 		if v.fetch != f.Number { // it was released
 			continue
 		}
+		// A base that no silo had confirmed for Config.Keep can be read again after this fetch, even if it has not changed.
 		hidden := v.complete && m.display.unreadable(v) != nil
 		v.fetch = 0
 		m.out.wake()

@@ -85,6 +85,7 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 	// counted is handed back as a void change, to keep the numbers consecutive.
 	sort := func(e *entry, inBase bool) {
 		switch {
+		// The ledger counts the causes up to CauseTooOld, and no others.
 		case e.done && e.Refusal != 0 && e.Refusal <= commit.CauseTooOld && handBack && (e.own || e.void()):
 			filler := *e
 			filler.Change, filler.own, filler.hidden = voided(e.Change), false, false
@@ -97,9 +98,11 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 			if e.own && e.done && !inBase && e.Opening.Born < hb.clock.now()-oldTime { // the ledger may forget it without having it
 				left.Changes = append(left.Changes, e.Change)
 			}
+		// No hand-back: an unanswered own change becomes a refusal, which the application can make again.
 		case e.own && !e.done:
 			e.Refusal = commit.CauseWithdrawn
 			hb.refused.refuse(e, "")
+		// What is left is a peer's change, or an applied own one. The leftover keeps it.
 		case !e.void() && !inBase:
 			left.Changes, left.More = append(left.Changes, e.Change), left.More || !e.done
 		}
@@ -112,6 +115,7 @@ func (hb *handBack) giveUp(v *variable, acknowledged []*entry, handBack bool) *S
 		sort(e, based)
 	}
 	for _, e := range v.log {
+		// remove sets done, so keep the ledger's real answer.
 		done := e.done
 		hb.logs.remove(v, e)
 		if e.done, e.became, e.answeredAt = done, e.firstDot(v.answered), 0; done {

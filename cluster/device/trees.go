@@ -36,7 +36,7 @@ type treeState struct {
 // urgent says whether e, which p lacks, must be sent now, together with all earlier changes of its log that p lacks. It
 // grafts the link if e has been held back for too long.
 func (ps *peerSet) urgent(p *peer, e *entry) bool {
-	if e.due == 0 {
+	if e.due == 0 { // it was made here, or loaded: only what a peer has sent is held back
 		return true
 	}
 	t := ps.trees.Of(e.Opening.Name)
@@ -46,7 +46,8 @@ func (ps *peerSet) urgent(p *peer, e *entry) bool {
 	return t.Eager(p.id)
 }
 
-// offered returns the part of a log that is offered to a peer now. The rest waits for a Count or a Tick.
+// offered returns the part of a log that is offered to a peer now. It begins after the last offer. It ends after the last
+// urgent change that the peer lacks, and any that follow and that the peer has. The rest waits for a Count or a Tick.
 func (ps *peerSet) offered(p *peer, v *variable) []*entry {
 	first := v.after(p.offeredUpTo[v.id])
 	checkedUpTo, waits := p.checkedUpTo[v.id]
@@ -75,10 +76,11 @@ func (ps *peerSet) offered(p *peer, v *variable) []*entry {
 
 func (p *peer) lacks(e *entry) bool { return e.Number > p.has[e.Sequence()] }
 
-// arrived notes a change that a peer has sent. A duplicate prunes the link, unless the peer is the parent or the maker.
+// arrived notes a change that a peer has sent. root is the opening of the change, and names its tree. A duplicate prunes the
+// link, unless the peer is the maker or the parent, which is the first peer that has brought a new change of that opening.
 func (ps *peerSet) arrived(p *peer, root crdt.Actor, duplicate bool) {
 	switch t := ps.trees.Of(root); {
-	case p.opening == 0:
+	case p.opening == 0: // the peer knows no trees, or has left
 	case p.opening == root:
 		t.Adopt(p.id)
 	case t.Arrived(p.id, duplicate) && len(p.prunes) < MaxWants && !slices.Contains(p.prunes, root):

@@ -97,7 +97,7 @@ type entry struct {
 	timely   bool // it is known not to be dated in the future
 	inquires bool // it is in no log, and only asks for a receipt
 	exposed  bool // the ledger may have applied it without this device's knowledge
-	hidden   bool // another change of its group was refused
+	hidden   bool // it is not shown: its group was refused, or a statement lists it as refused
 	done     bool // the ledger has answered; Refusal says if it had no effect
 	applied  bool // the store has that answer, and it is no refusal
 	left     bool // it is in no log any more
@@ -177,7 +177,10 @@ func find(receipts []Receipt, opening crdt.Actor) *Receipt {
 const maxReceipts = 64
 
 // merge merges r into the receipt of the same opening, and moves that to the end of receipts. It says whether r counts more
-// changes than were known. It raises Untold where the merged receipt may lack refusals.
+// changes than were known.
+//
+// A receipt may lack the refusals up to its Untold. If the known receipt counts that far, it fills the gap. Otherwise the
+// merged receipt keeps r's Untold.
 func merge(receipts *[]Receipt, r Receipt) bool {
 	sum := Receipt{Opening: r.Opening}
 	if old := find(*receipts, r.Opening); old != nil {

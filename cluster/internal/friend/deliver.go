@@ -13,6 +13,10 @@ import (
 // deliver. For each unit in order, take checks the signatures and the grants. prepare then checks that the ledger has
 // counted all that the unit follows, and adds the ledger's names to the dots that it has observed. enter submits a batch to
 // the ledger in the author's name. A unit for which no time is left keeps the zero Result, which is Again.
+//
+// The silo trusts neither the author nor the carrier. The carrier may repeat, reorder or leave out units, so the ledger's
+// receipts decide: a counted unit is Done, and one that follows an uncounted change is Later. The author may name dots that
+// it has never seen, so prepare checks them against the needs (Overreaches). An error in a Refusal gives Never.
 
 var errNeeds = errors.New("it follows a change that the silos do not have yet")
 
@@ -70,7 +74,8 @@ func (d *delivery) take(i int, signed []byte) {
 	}
 }
 
-// joins says whether p can go into the same entry of the ledger as the batch.
+// joins says whether p can go into the same entry of the ledger as the batch: both are single changes of one device, and the
+// needs of p are counted already. If they are not, the batch may have them, so take enters the batch first.
 func (d *delivery) joins(p *Opened) bool {
 	if len(d.batch) == 0 {
 		return true
@@ -80,6 +85,8 @@ func (d *delivery) joins(p *Opened) bool {
 	return first.Author.Principal == p.Author.Principal && a.Opening.Device == b.Opening.Device && a.Group.ID == 0 && b.Group.ID == 0 && d.met(p)
 }
 
+// receipt returns the ledger's receipt of an alias in a variable. It is empty if there is none, and for an actor that is no
+// alias.
 func (d *delivery) receipt(variable commit.Tag, alias crdt.Actor) commit.Receipt {
 	if d.receipts[variable] == nil {
 		all := d.Silo.Receipts(variable)

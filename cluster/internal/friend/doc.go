@@ -9,8 +9,14 @@
 //
 //   - A friend is a device of another principal. The author of a change is the principal who has made it, and a carrier is a device
 //     that passes it on or hands it in.
+//   - A silo is a server of the cluster, and the ledger is the Raft log that applies changes. A variable is a CRDT, and a
+//     family is variables of one kind that differ by key. A change is one operation on a variable. A group is changes that take
+//     effect together. A peer is another device of the same principal. Hooks are the application's functions that decide on rights.
+//   - A dot is an actor and a counter, and names one addition or write. An operation observes the dots that it removes or replaces.
+//     The ledger gives each dot that it applies a name of its own, and Receipt.Became translates to those names.
 //   - A scope is a variable, or a range: the variables of a family whose keys have a prefix. A grant lets a principal read or write
-//     a scope. The bulletin is the signed list of revocations.
+//     a scope. The bulletin is the signed list of revocations. A certificate or a grant has the serial that the bulletin had when
+//     it was signed, and a revocation ends those with a lesser serial. The authority is the cluster's key.
 //   - An opening is the random name of one incarnation of a device. A sequence is the numbered changes of one opening to one
 //     variable. The ledger's receipt says how many of them it has counted, that is, applied or refused.
 //   - A [Unit] is one change or one group, signed as a whole. Its needs are the changes that must take effect before it.
@@ -51,5 +57,7 @@
 // # Tests
 //
 // "make test-friends" simulates three principals with groups, revocations, crashes and one dishonest device. It also switches
-// each check off, and requires a violation. make bench-edge ARGS="--only friends" measures signed changes beside unsigned ones.
+// each check off, and requires a violation. Outside tests, Faults.Passes(check, ok) is just ok.
+//
+// make bench-edge ARGS="--only friends" measures signed changes beside unsigned ones.
 package friend

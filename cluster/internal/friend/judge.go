@@ -20,6 +20,7 @@ type Check uint8
 
 // The checks.
 const (
+	// The methods of Judge make the checks that have no comment.
 	CertificateSignature Check = iota
 	CertificateExpiry
 	CertificateRevocation
@@ -31,21 +32,21 @@ const (
 	GrantOfRevokedPrincipal
 	GrantOfRevokedVariable
 	UnitSignature
-	UnitNeeds
-	UnitAdmission
-	UnitReach
+	UnitNeeds     // the changes and the statements that a unit rests on have come
+	UnitAdmission // the variable's type admits the operation
+	UnitReach     // see Overreaches
 	StatementSignature
 	StatementHash
-	StatementOrder
-	StatementCut
-	StatementTies
-	PeerBase
-	LooseBase
+	StatementOrder // it is later than the device's, in the same history
+	StatementCut   // its state and its receipts are of one position of the ledger
+	StatementTies  // it shows no part of a group
+	PeerBase       // a peer's base of a shared variable comes with a statement
+	LooseBase      // a base that has moved without a statement shows no changes of friends
 	BulletinSignature
 	BulletinOrder
-	HelloKey
-	ReadGrant
-	HelloNames
+	HelloKey   // the certificate of a hello is that of the connection
+	ReadGrant  // a friend hears only of what it may read
+	HelloNames // a hello hides the names of scopes
 	checks
 )
 
@@ -112,7 +113,7 @@ func (j *Judge) Admits(c grant.Certificate, now int64) error {
 	return nil
 }
 
-// Revoked says whether the bulletin ends a certificate.
+// Revoked says whether the bulletin ends a certificate. One that is as new as the bulletin cannot be revoked by it.
 func (j *Judge) Revoked(c grant.Certificate) bool {
 	return !j.Passes(CertificateRevocation, c.Serial >= j.Bulletin.Serial || !j.Bulletin.Revokes(grant.OfPrincipal(j.Scheme, c.Principal), c.Serial))
 }

@@ -152,6 +152,8 @@ func (n *Notary) read(wants []Want) (readings []reading, tapped commit.Tapped, e
 	}
 	after, end := n.Silo.Tap(ids, MaxState)
 	defer func() { tapped = end() }() // also if a hook panics
+	// held is the bytes of all states that were read. unknown is the bytes of those that the device lacks, and that the
+	// answer will carry.
 	held, unknown := 0, 0
 	for _, w := range wants {
 		var r reading
@@ -175,6 +177,7 @@ func TooLarge(size int) error {
 // stateOne signs the statement of one variable. It leaves the state out of the result if the device has that state already.
 func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 	trace := tapped.Variables[w.Variable]
+	// There is no trace if the variable's deltas were too large, or if the ledger was restored from a snapshot meanwhile.
 	if read.err != nil || trace == nil {
 		return failed(cmp.Or(read.err, errOvertaken))
 	}
@@ -191,7 +194,7 @@ func (n *Notary) stateOne(w Want, read reading, tapped commit.Tapped) Result {
 		s.Grouped = n.Silo.Grouped()
 	}
 	for _, r := range trace.Receipts {
-		if !r.Shared {
+		if !r.Shared { // no other device can have its changes
 			continue
 		}
 		r.Refusals = slices.Clone(r.Refusals)

@@ -60,6 +60,7 @@ func veil(authority grant.Signer, g grant.Grant) (v Veil) {
 		sum := authority.Hash(keyed) // half of it stays unknown, so nobody can extend it, or make the range's secret
 		v.Labels = append(v.Labels, sum[:labelSize]...)
 		ofRange := authority.Hash(sum[:])
+		// The first scope is the grant's own. Its label begins the locator, and each range around it adds a mark.
 		if i > 0 {
 			v.Locator = append(v.Locator, mark(authority.Scheme, ofRange[:labelSize], v.Labels[:labelSize])...)
 		} else if v.Locator = slices.Clone(v.Labels); s.Prefix {
@@ -76,7 +77,9 @@ func mark(s grant.Scheme, secret, label []byte) []byte {
 	return sum[:markSize]
 }
 
-// Overlaps says whether a share is a range that has keys in common with the scope of a locator.
+// Overlaps says whether a share is a range that has keys in common with the scope of a locator. Either that scope contains
+// the share, and its label is among the share's. Or the share contains that scope. The locator then has the share's mark, at
+// the index that is the length of the share's prefix.
 func (s Share) Overlaps(scheme grant.Scheme, locator []byte) bool {
 	if !s.Scope.Prefix || len(locator) < labelSize {
 		return false
