@@ -35,7 +35,8 @@ import (
 //   - service: A silo.Service fails again and again, within ten minutes each time.
 //   - silo: Its clock is more than a second off, its disk does not answer, another silo has ended because its disk
 //     stalled, the rights of a removed silo to bounded counters are held back, a backup was restored twice, slots cannot
-//     move by load, or its housekeeping fails. Each silo compares its clock with up to six others every 15 seconds; of
+//     move by load, logins cannot be checked, requests of friends fail, or its housekeeping fails.
+//     Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
 //   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
 //     silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.

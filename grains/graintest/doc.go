@@ -4,6 +4,7 @@
 //	func TestPurchase(t *testing.T) {
 //		c := graintest.Start(t, 3, wine.Shop(labels))
 //		c.Kill(0)
+//		c.Settle()
 //		_, err := wine.GetUser(c, "alice").Purchase(t.Context(), "100062")
 //		require.ErrorIs(t, err, wine.ErrNoMoney)
 //	}
