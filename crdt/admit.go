@@ -8,8 +8,16 @@ import (
 )
 
 // This file checks a draft against a replica's state before the draft takes effect. Effect has no state, so it trusts what a
-// draft claims to have observed. A wrong claim could kill dots that are not minted yet, fill a counter, or win over all
-// later writes. The check runs before the ledger has the draft, so ledgers of all releases still make the same deltas.
+// draft claims to have observed. The check runs before the ledger has the draft, so ledgers of all releases still make the
+// same deltas. It guards against three ways in which a stranger could spoil later writes:
+//
+//  - A removal names dots that are not minted yet. The adds that later get these dots would be dead at once (observes).
+//  - A huge amount fills a counter's row (adds).
+//  - A timestamp far ahead wins over all later writes (stamped).
+//
+// A dot that the state lacks may be invented, on its way, or lost with its silo. If its actor may still write, the write is
+// refused as Unseen, and the caller tries another replica. If the actor is gone, nobody can tell, so a few such dots are
+// believed (maxLost).
 //
 // The caller (grains/variable/host, or a device) fills in an Admission, calls Admit, and reads the result fields. The checks
 // that several types share are here. admitparts.go applies them to each type, and pen.go to sequences.
@@ -40,7 +48,7 @@ type Admission struct {
 	Maker Actor
 	// Now is the time, in nanoseconds since 1970.
 	Now int64
-	// Stranger says that the writer is not trusted, and Handed that the write is a change which a device has prepared.
+	// Stranger says that the writer is not trusted. Handed says that a device has made the write, and hands it in.
 	Stranger, Handed bool
 	// Member says whether a replica may still write. Only strangers require it.
 	Member func(Actor) bool
@@ -58,14 +66,17 @@ type Admission struct {
 	Refused *Inadmissible
 	// Changed says that the draft was corrected in place.
 	Changed bool
-	// Depends says that a replica with another state may give another result. Checks that only a spoiled state fails, such
-	// as a register with the greatest timestamp, do not set it.
+	// Depends says that a replica with another state may give another result. Otherwise a silo that has no replica may check
+	// the write against the empty state. Checks that only a spoiled state fails, such as a register with the greatest
+	// timestamp, do not set it.
 	Depends bool
-	// Amount is a stranger's largest amount, if that is not small.
+	// Amount is a stranger's largest amount, if that is above SmallAmount. The caller adds it to Promised for later writes.
 	Amount uint64
-	// Last is Maker's last dot in the parts that get new dots. Only dots above it count.
+	// Last is Maker's last dot in the parts that get new dots. A silo moves its minter past it, because a dot that the state
+	// has seen already would add nothing.
 	Last uint64
-	// Block is what the write has observed under the name of BlockActor.
+	// Block is what the write has observed under the name of BlockActor. The caller checks it against the block's earlier
+	// writes.
 	Block Context
 	// Made is what the write inserts into sequences.
 	Made Context
@@ -124,6 +135,7 @@ func (a *Admission) unseen(of Actor) {
 func (a *Admission) Mints(held *Context) {
 	last := held.Max(a.Maker)
 	if last >= farDot {
+		// A removal has invented dots far ahead. They do no harm, unless they reach down to those that Maker can mint.
 		last = 0
 		held.within(Run{a.Maker, 1, farDot}, func(r Run) { last = r.To })
 	}
@@ -132,7 +144,7 @@ func (a *Admission) Mints(held *Context) {
 	}
 }
 
-// lacks handles a write that names something of replica of which the state lacks. If that replica is a member, the write is
+// lacks handles a write that names a change of a replica, which the state lacks. If that replica is a member, the write is
 // refused as Unseen. Otherwise lacks returns true: the replica is gone, so its change may never arrive.
 func (a *Admission) lacks(of Actor) (gone bool) {
 	if a.Depends = true; a.Refused != nil {
@@ -164,13 +176,13 @@ func (a *Admission) observes(observed, held *Context) {
 		switch {
 		case r.Actor == BlockActor:
 			a.Block.AddRun(r)
-		case !a.Stranger, r.Actor == draftActor:
+		case !a.Stranger, r.Actor == draftActor: // a trusted writer, or the draft's own dots
 		case r.Actor.OnDevice():
 			if !a.Handed { // no replica has those, and only the ledger translates them
 				dropped.push(r)
 			}
-		case a.Handed && r.Actor == a.Maker: // the ledger checks its own
-		case r.To > held.Max(r.Actor) && a.drops(r):
+		case a.Handed && r.Actor == a.Maker: // Maker is the ledger, whose Effect refuses dots that it has not minted
+		case r.To > held.Max(r.Actor) && a.drops(r): // dots below one that the state has are minted for sure
 			dropped.push(Run{r.Actor, max(r.From, held.Max(r.Actor)+1), r.To})
 		}
 	}
@@ -194,8 +206,9 @@ func (a *Admission) adds(n, room uint64) {
 	}
 }
 
-// carries checks the number n of another replica's row, for which the state has held. Only the first part of a LexPair may
-// bring such numbers, because its deltas repeat that part whole.
+// carries checks the number n in another replica's row. held is that number in the state, and room is how far it may grow.
+// Only the first part of a LexPair may bring such numbers, because its deltas repeat that part whole. Elsewhere Effect
+// refuses them. A number above held is believed only if its replica is gone.
 func (a *Admission) carries(of Actor, n, held, room uint64) {
 	if !a.carried || !a.Stranger || n <= held || !a.lacks(of) {
 		return
@@ -211,7 +224,8 @@ func (a *Admission) latest() int64 { return a.Now + int64(DefaultMaxDrift) }
 
 // Writes checks a last-writer-wins write with the timestamp at, which replaces one with the timestamp held.
 func (a *Admission) Writes(at, held int64) {
-	// The ledger moves a device's time back to about latest, which may be below what the write has observed.
+	// The ledger moves a device's timestamp back to about latest. loses says that the write would win with the device's
+	// timestamp, but not with that one.
 	ahead := a.Handed && at > a.latest()
 	loses := ahead && at >= held && held > a.latest()+int64(time.Millisecond)
 	a.Depends = a.Depends || ahead
@@ -234,7 +248,7 @@ func (a *Admission) stamped(s stamp, held int64) stamp {
 		if a.Writes(s.at, held); a.Stranger && !a.Handed && s.at != DraftTime && s.at > a.latest() {
 			s.at, a.Changed = a.latest(), true
 		}
-	case a.carried && a.Stranger && s.at > max(a.latest(), nextStamp(0, held)):
+	case a.carried && a.Stranger && s.at > max(a.latest(), nextStamp(0, held)): // another actor's write that is too far ahead
 		a.unseen(s.actor)
 	}
 	return s

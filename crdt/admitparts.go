@@ -5,10 +5,17 @@ import (
 	"slices"
 )
 
-// This file has the admit method of each type, which Admit calls; see admit.go. The receiver is a draft, and state is the
-// replica's state, which may be nil. Types with dots check the dots that the draft has observed. Counters check that the
-// amounts fit, and registers that the timestamp can win. A refusal goes into the Admission. Some methods correct the draft
-// in place, and set Changed.
+// This file has the admit method of each type, which Admit calls. The receiver is a draft, and state is the replica's state,
+// which may be nil. a.Maker is the actor under which the draft will take effect. A refusal goes into the Admission. Some
+// methods correct the draft in place, and set Changed. They use these checks of admit.go:
+//
+//	observes   A stranger may remove only dots that are known to be minted
+//	Mints      notes Maker's last dot, so that new dots come after it
+//	adds       An amount must fit into the room that a counter's number has left
+//	carries    The first part of a LexPair (a.carried) repeats the rows of others. A stranger must not raise them
+//	stamped    A write must be able to win, and a stranger's timestamp must not be far ahead
+//	unseen     refuses a write that names what this state lacks. Another replica may admit it
+//	drops      calls unseen if the dots' actor may still write (a.Member). Otherwise it is true after a few runs
 
 func (s *Set[E]) admit(state *Set[E], a *Admission) {
 	if a.observes(s.Context(), state.Context()); s.Size() > 0 {
@@ -32,17 +39,17 @@ func (m *ORMap[K, S]) admit(state *ORMap[K, S], a *Admission) { m.keys().admit(s
 func (op ORMapOp[K, S]) Admit(state *ORMap[K, S], a *Admission) { op.draft.admit(state, a) }
 
 // AdmitObserved checks the dots that a device's operation has observed; see [Admission]. It returns the encodings of the
-// elements that those dots have in s. The caller checks that the operation names these elements. To drop a dot,
-// AdmitObserved overwrites it in observed with a copy of another one. The encoding of an operation leaves out such
-// repetitions.
+// elements that those dots have in s. The caller checks that the operation names these elements, so that it removes no
+// others. To drop a dot, AdmitObserved overwrites it in observed with a copy of another one. The encoding of an operation
+// leaves out such repetitions.
 func (s *Set[E]) AdmitObserved(observed []Dot, codec Codec[E], a *Admission) (elements []string) {
 	dots, held := contextOf(slices.Clone(observed)), s.Context()
 	var dropped Context
 	for r := range dots.Runs() {
-		if r.Actor.OnDevice() {
+		if r.Actor.OnDevice() { // no replica has these dots; the ledger translates them
 			continue
 		}
-		seen := false // of a dot that is on its way, the element is not known yet
+		seen := false // s must have the whole run, or it cannot tell the elements
 		held.within(r, func(part Run) { seen = part == r })
 		if a.Depends = true; !seen && a.drops(r) {
 			dropped.push(r)
@@ -84,12 +91,13 @@ func (c *Counter) admit(state *Counter, a *Admission) {
 	}
 }
 
-// addsRow checks an addition to Maker's row, which is held now, in a counter with that value.
+// addsRow checks an addition to Maker's row. held is that row in the state, and value is the counter's value.
 func (a *Admission) addsRow(add, held CounterRow, value int64) {
 	a.addsSigned(add, CounterRow{math.MaxUint64 - held.P, math.MaxUint64 - held.N}, value)
 }
 
-// addsSigned also keeps a stranger from making the value wrap around.
+// addsSigned checks that the increments and the decrements of add fit into room. A stranger must also not make the counter's
+// value wrap around.
 func (a *Admission) addsSigned(add, room CounterRow, value int64) {
 	if most := roomOf(value); a.Stranger {
 		room = CounterRow{min(room.P, most.P), min(room.N, most.N)}
@@ -156,7 +164,8 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 			return true
 		}
 		a.addsRow(CounterRow{total.P - min(total.P, observed.P), total.N - min(total.N, observed.N)}, state.Row(a.Maker), state.Value())
-		// Only a silo (ids from 2^63) knows its whole row. A reset of the ledger's row may arrive before the additions.
+		// If a reset has observed more than Maker has added, it would cancel this addition. Only a silo (ids from 2^63) can
+		// tell, because it knows its whole row. A reset of the ledger's row may arrive before the additions.
 		if made, reset := rowsOf(state.list().of(a.Maker)); a.Maker >= 2*FirstOpening && (reset.P > made.P || reset.N > made.N) {
 			a.Refuse(Full, "a reset has named additions that replica %d has not made yet: use another variable", a.Maker)
 		}
@@ -171,6 +180,8 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 			held = state.Row(r.of).N
 		}
 		switch {
+		// Nothing to check: an addition; a reset of the draft's or its block's own additions; a device's reset of a device's
+		// row, which Effect refuses; a reset of what the state has.
 		case r.sub < observedP || r.of >= BlockActor || a.Handed && r.of.OnDevice() || r.n <= held:
 		case a.Member(r.of):
 			a.unseen(r.of)
@@ -181,13 +192,15 @@ func (c *ResetCounter) admit(state *ResetCounter, a *Admission) {
 	c.rows = slices.DeleteFunc(c.rows, func(r amount) bool { return r.n == 0 })
 }
 
+// In a BoundedCounter, sub is the actor itself for increments, 0 for decrements, and the receiver for a transfer.
+
 // admit checks the draft's increments and transfers. From a stranger's draft it drops transfers between other replicas that
 // the state lacks. Observe later adds those that the state has.
 func (c *BoundedCounter) admit(state *BoundedCounter, a *Admission) {
 	held := state.list()
 	for _, r := range c.list() {
 		switch to := Actor(r.sub); {
-		case r.of != draftActor || to == 0:
+		case r.of != draftActor || to == 0: // another's number, checked below; or a decrement, which Effect checks
 		case to == draftActor:
 			a.adds(r.n, math.MaxUint64-max(state.Value(), held.get(number{a.Maker, uint64(a.Maker)})))
 		case a.Stranger && !a.Member(to):
@@ -244,6 +257,7 @@ func (p *LexPair[A, B]) admit(state *LexPair[A, B], a *Admission) {
 	a.carried = true
 	Admit(p.First(), state.First(), a)
 	a.carried = carried
+	// If the first part has a write of the draft's own (a.stamps has grown), Observe will lift it above the state's.
 	if a.stamps == stamps && p.First().LessOrEqual(state.First()) && !state.First().LessOrEqual(p.First()) {
 		return // the state's first part is larger, so a join ignores the draft's second part
 	}

@@ -28,8 +28,8 @@ import (
 // The zero BoundedCounter is empty and ready for use, and nil can be read as empty. It is not safe for concurrent use
 // while it is changed. Memory is 24 bytes for each number that is not zero.
 type BoundedCounter struct {
-	rows      tally // sub is the actor itself: incremented; 0: decremented; another actor: given to it
-	up, spent uint128
+	rows      tally   // sub is the actor itself: incremented; 0: decremented; another actor: given to it
+	up, spent uint128 // the sums of all increments, and of all decrements
 }
 
 // NoRights says that a replica does not have enough rights for a decrement or a transfer.
@@ -128,9 +128,9 @@ func (c *BoundedCounter) Rights(actor Actor) uint64 {
 	var in, out uint128
 	for _, r := range c.list() {
 		switch {
-		case r.sub == uint64(actor):
+		case r.sub == uint64(actor): // its own increments, and what others gave it
 			in.add(r.n)
-		case r.of == actor:
+		case r.of == actor: // its decrements, and what it gave
 			out.add(r.n)
 		}
 	}
@@ -356,11 +356,11 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 	self, spent, given := number{actor, uint64(actor)}, number{actor, 0}, number{actor, uint64(op.To)}
 	rows := own.list()
 	if (CounterRow{P: rows.get(self)}).overflows(actor, CounterRow{P: op.Inc}) {
-		return own.Inc(overflowActor, 1), nil
+		return own.Inc(overflowActor, 1), nil // marks the draft as overflowed; see overflow.go
 	}
 	up := addSaturated(rows.get(self), op.Inc)
 	have := addSaturated(own.Rights(actor), up-rows.get(self))
-	if op.Dec > 0 { // nothing is taken that its number cannot show
+	if op.Dec > 0 { // the sum of decrements must not overflow, nor that of gifts below
 		have = min(have, math.MaxUint64-rows.get(spent))
 	}
 	if op.Give > 0 && op.To != actor {
@@ -368,7 +368,7 @@ func (op BoundedCounterOp) Effect(actor Actor, own *BoundedCounter) (*BoundedCou
 	}
 	if op.Dec > have || op.Give > have-op.Dec {
 		if actor == draftActor && own.Rights(overflowActor) > 0 {
-			return nil, ErrOverflow // the rights lack the amount that did not fit
+			return nil, ErrOverflow // the draft has overflowed before, so its rights are too low
 		}
 		return nil, &NoRights{Actor: actor, Have: have, Want: addSaturated(op.Dec, op.Give)}
 	}

@@ -109,9 +109,11 @@ func (c *Context) Join(o *Context) {
 	if o == nil || len(o.runs) == 0 || c == o {
 		return
 	}
+	// A small o is added in place, run by run. Each insertion or removal of a run moves those behind it. If that uses up the
+	// budget, the merge below is cheaper.
 	if len(o.runs) <= 8+len(c.runs)/16 {
 		rest := o.runs
-		for budget := 32 * len(c.runs); len(rest) > 0 && budget >= 0; rest = rest[1:] { // moving more runs costs more than a merge
+		for budget := 32 * len(c.runs); len(rest) > 0 && budget >= 0; rest = rest[1:] {
 			n := len(c.runs)
 			if c.AddRun(rest[0]); len(c.runs) != n && len(o.runs) > 32 {
 				budget -= len(c.runs) - c.seek(rest[0].head())
@@ -242,6 +244,7 @@ func (c *Context) LessOrEqual(o *Context) bool {
 	return true
 }
 
+// seekIn is seek for the start of r in runs. It ignores its receiver, which may be nil.
 func (c *Context) seekIn(runs []Run, r Run) int {
 	return (&Context{runs: runs}).seek(Dot{r.Actor, r.From})
 }

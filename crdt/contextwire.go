@@ -5,6 +5,9 @@ import (
 	"math"
 )
 
+// This file encodes a Context as one row for each actor. A row has two varints for each run: the gap before it, and its
+// length minus 1. The file also has the helpers with which all decoders read rows.
+
 // Append appends the canonical encoding of c, message Context of crdt.proto: a few bytes for each run.
 func (c *Context) Append(b []byte) []byte {
 	runs := c.list()

@@ -261,7 +261,7 @@ type CounterOp struct {
 func (op CounterOp) Effect(actor Actor, row *CounterRow) *Counter {
 	mustOwn(actor)
 	if row.overflows(actor, rowOf(op.N)) {
-		return new(Counter).Add(overflowActor, 1)
+		return new(Counter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
 	before, delta := *row, &Counter{}
 	if op.N > 0 {

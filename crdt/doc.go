@@ -156,6 +156,10 @@ package crdt
 //  3. Effect turns the draft into a delta under the id of that replica, or of the ledger (drafteffects.go, draftparts.go).
 //  4. All replicas join the delta. One that has missed deltas sends a digest, and gets the answer of Since.
 //
+// A silo is a server. It takes step 3 for its own writes. The ledger is a replicated log that takes step 3 for atomic blocks
+// (transactions) and for devices, which may write offline and hand their changes in later. Several silos apply that log, and
+// their builds may differ. So Effect must be deterministic, and gets no state but own.
+//
 // # Terms
 //
 //	actor        a replica id (Actor); also called a name
@@ -165,12 +169,20 @@ package crdt
 //	observed     The dots that a writer's state held, and that its change removes
 //	row          the numbers that one actor owns in a counter; in an encoding, the dots of one actor
 //	composition  a lattice that is made of others, its parts: Pair, LexPair, GMap, or a struct with a Layout
+//	part         a member of a composition; also what Lattice.Parts returns. An opaque part is a delta of a field that
+//	             this build lacks (opaque.go)
 //	own          the part of a state that an actor stores for itself, because Effect needs it: its rows and its dots
 //	gap          dots that a context lacks between two runs of one actor
 //	stamp        the timestamp and the actor of a last-writer-wins write
 //	stranger     a writer that is not trusted, such as a device or a user's session
 //	opening      the actor of one incarnation of a device. The ledger translates its dots into the ledger's own (names.go)
 //	overlay      the actor of changes that never leave a device
+//	friend       a device of another principal, with which a device exchanges changes
+//	principal    the user or service in whose name a client or a device acts
+//	build        one compiled version of an application. Builds may differ in the fields of their types
+//	mark         the element of a Set inside a flag or an RWSet. It says whether its dot adds or removes
+//	bucket       the entries whose keys' hashes begin alike. A large digest has one sum for each (buckets.go)
+//	fine         A fine digest is larger, and gets a smaller answer (finedigest.go)
 //	kept         a decoded value, with its original bytes if this build would encode it otherwise (kept.go)
 //	plain        a value that needs no such bytes
 //	hidden       a value that this build cannot decode. It is stored and passed on, but readers do not get it
@@ -184,7 +196,74 @@ package crdt
 //	place        where an id hangs in the tree that orders the ids. Its anchor is the parent and the side, left or right
 //	chained      An id is chained if it is the right child of the id with the counter before it, as in typing forwards
 //	shown        An id is shown if readers see its element. A position counts shown ids
+//	in the order An id is in the order if it has a place, and its parents lead to the root. Only such an id can be shown
+//	move         an id of a MovableList that holds no value, but the id of an element that has moved there
 //	pen          the source of one writer's ids (Pen)
+//
+// # Ranges of actors
+//
+//	1               the ledger
+//	from 2^61       overlays (FirstOverlay)
+//	from 2^62       openings (FirstOpening). OnDevice is true for these two ranges
+//	from 2^63       silos
+//	overflowActor   2^64-3: marks a draft whose amounts have overflowed (overflow.go)
+//	BlockActor      2^64-2: the changes of an atomic block, as the block sees them before it commits (late.go)
+//	draftActor      2^64-1: a draft's own dots, rows and writes
+//
+// So a >= BlockActor means that a is a placeholder. The writers of sequences are hashes, and keep to no range (pen.go).
+//
+// # What a minter asks of Effect
+//
+// Effect is the only method that reaches the parts of a type of another package. So it has further uses, which the field rules
+// of its minter selects (draft.go):
+//
+//	check        Make no delta. Only report the errors that every replica would give
+//	admit        Compare the draft with a state, and make no delta. admitOnly does that, and then returns true
+//	walk         Only visit the contexts or the Layout inside the receiver (gapWalk)
+//	dependent    Report through m.depends whether a later state might have given another draft
+//	observed     This is the first part of a LexPair, which may repeat the changes of other actors
+//	block        The draft is of an atomic block, and may name dots of the block's earlier changes
+//	naming       The draft is a device's. m.naming() translates the dots that it has observed, and collects findings.
+//	             With m.withdraws(), the new dots are dead at once, so the delta takes the change back
+//	mintedDots   Close the gaps in the contexts of a composition's parts (gaps.go)
+//
+// # Shared structures
+//
+// Most types have a method such as list, marks, inner, items or core. It returns what the type wraps, and works on nil. like
+// returns an empty state with the same codecs.
+//
+//	Context      runs is sorted. push appends a run, within visits the dots inside a run, and minus subtracts
+//	Set          ctx is the context, and live a store: the live dots with their elements, as a flat slice of pairs or,
+//	             if large, indexed. written has the kept bytes by dot. note sets them, and inherit copies them from
+//	             another set. allKept yields the live dots, hidden ones too
+//	kept         v is the value. as is its original bytes, or nil if it is plain. as.hides() says that it is hidden
+//	keyMap       a map by kept keys. plain has the plain keys, and foreign the others or is nil. variants yields the
+//	             entries that decode to one key, and leads is true for the first of them, unless that is hidden
+//	tally        the sorted numbers of a counter. Each has its actor (of), which of the actor's numbers it is (sub),
+//	             and its value (n). raise lifts one to at least a value, and returns the increase
+//	phases       a keyMap from each element that was ever added to whether it is removed
+//	spans        a sorted map from runs of ids to values (v). at finds the span of an id, and meeting the first that
+//	             overlaps a run. inside and outside visit the parts of a run that lie in spans, or in none
+//	sequence     three spans: places has anchors, live has elements in chunks, and dead has the deleted ids. They may
+//	             arrive apart. place, fill and kill add to them. filled counts the live ids. A delta is a sequence too
+//
+// A positionIndex has the ids of a sequence in reading order, as the leaves of a B-tree. leaf finds an id's leaf, or nil if the
+// id is not in the order. mark shows or hides ids. moved has the live moves of each element, and the id at which it shows.
+//
+// # Decoders
+//
+// Each state has one encoding, in protobuf, with the version as field 1. A decoder makes a reader for each message (wire.go).
+// The reader keeps its first error and then reads nothing, so the decoder checks only at the end, with finished.
+//
+//	r.next(n...)       moves to the next field, r.num. Only the numbers n may repeat. It refuses the field before if that
+//	                   was not read, so a switch needs no default
+//	r.actor(last)      reads field 1 as an actor, which must be above last
+//	r.packed, r.sum    open a field of varints; add without overflow. Ascending counters are stored as differences minus 1
+//	r.inner(&in)       ends the reader of a nested message, and takes over its error
+//	push, ensureRoom   grow a list. They size a long one at once, by counting what follows (r.ahead, varints). The last
+//	                   argument of push is the least size of a valid entry in bytes
+//	meter.Take, Grow   report memory before it is allocated, as do meter's other functions. That only matters while a
+//	                   caller decodes untrusted bytes on trial, to see whether they take too much
 //
 // # Files
 //

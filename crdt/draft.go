@@ -108,8 +108,9 @@ type draftRules struct {
 	admit *admissionWalk
 }
 
-// admits returns *ForeignChange for a change by an actor a that is not the draft's, unless the rules let it count as
-// observed. known says that own has the change.
+// admits returns *ForeignChange for a change by an actor a that is not the draft's. In the first part of a LexPair, such a
+// change may be one that the draft has only observed. CheckDraft can tell, because its own is the writer's state: known says
+// that own has the change. A replica's own is too small for that, so the replica believes the draft.
 func (m *Minter) admits(a Actor, known bool) error {
 	if a == draftActor || m.rules.walk != nil || m.rules.observed && (known || !m.rules.check) {
 		return nil
@@ -123,7 +124,7 @@ func (m *Minter) admitsRow(a Actor, known bool) error {
 	switch {
 	case a == overflowActor && !m.rules.check && !m.rules.replay && m.rules.walk == nil:
 		return &ForeignChange{a} // also where other names count as observed
-	case a == draftActor || a != m.Actor:
+	case a == draftActor || a != m.Actor: // all but the row of the actor that takes the draft
 		return m.admits(a, known)
 	case !known:
 		return &NotWritten{a}

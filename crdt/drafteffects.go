@@ -7,14 +7,20 @@ import (
 )
 
 // This file has Effect and Observe of the types that are no compositions; see draft.go. In each Effect the receiver is the
-// draft, m has the identity under which it takes effect, and own is what that actor stores for itself. Types with dots
-// replace the draft's dots by fresh ones. Counters add the draft's row to the actor's. Registers put the actor into the
-// stamp.
+// draft, m has the identity under which it takes effect, and own is what that actor stores for itself. The steps are:
 //
-// Effect also serves to inspect a draft (see draftRules). That is why the methods return early, without a delta, for
-// admitOnly, rules.walk and rules.check.
+//  1. If m only inspects the draft (admitOnly, rules.walk), return without a delta.
+//  2. Refuse changes under another actor than draftActor (m.admits, m.admitsRow). Only that actor knows which of its dots
+//     are free and how far its row is. With rules.check, return here.
+//  3. Make the delta. Types with dots replace the draft's dots by fresh ones. Counters add the draft's row to the actor's.
+//     Registers put the actor into the stamp.
+//
+// On the way, Effect reports to its caller. m.depends says whether the draft wins only over what it has observed. For a
+// device's change, m.addsToRow notes an addition, and m.requiresSilo that the change cannot be made offline. requiresSilo
+// returns true only for a device's change, and Effect then gives up.
 
-// renamedDots returns the set with fresh dots of m in place of the draft's.
+// renamedDots is Effect of a Set, and of the types that wrap one. It returns the draft s with fresh dots of m in place of
+// those of draftActor.
 func renamedDots[E comparable](s, own *Set[E], m *Minter) (*Set[E], error) {
 	if s.IsEmpty() || admitOnly(s, own, m) {
 		return nil, nil
@@ -71,7 +77,7 @@ func observedOf(c *Context, m *Minter) error {
 func renamedContext(c, fresh *Context, m *Minter) (out Context) {
 	for r := range c.Runs() {
 		switch {
-		case r.Actor == draftActor:
+		case r.Actor == draftActor: // fresh has those that are still live
 		case m.naming() != nil:
 			m.naming().observe(fresh, r, m)
 		case r.Actor == BlockActor:
@@ -101,7 +107,7 @@ func (s *RWSet[E]) Effect(m *Minter, own *RWSet[E]) (*RWSet[E], error) {
 
 // Effect implements Operation, as Set.Effect.
 func (f *EWFlag) Effect(m *Minter, own *EWFlag) (*EWFlag, error) {
-	m.depends(!f.On()) // what enables wins anyway
+	m.depends(!f.On()) // an enable wins whatever it has observed
 	out, err := renamedDots(f.marks(), own.marks(), m)
 	return (*EWFlag)(out), err
 }
@@ -275,7 +281,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 	delta := &ResetCounter{}
 	c.list().actors(func(a Actor, t tally) bool {
 		total, observed := rowsOf(t)
-		if a == BlockActor { // what the block itself has added is the last that m's actor did
+		if a == BlockActor { // resets the block's earlier additions, which are the latest in the row of m's actor
 			if observed.P > 0 {
 				delta.rows.raise(number{m.Actor, observedP}, own.rows.get(number{m.Actor, resetP}))
 			}
@@ -284,7 +290,7 @@ func (c *ResetCounter) Effect(m *Minter, own *ResetCounter) (*ResetCounter, erro
 			}
 			return true
 		}
-		if a != draftActor {
+		if a != draftActor { // what a reset has observed of another actor
 			delta.rows.join(t, nil)
 			return true
 		}
@@ -337,6 +343,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 		return nil, nil
 	}
 	mustOwn(m.Actor)
+	// A device may only increment, and only if the draft names no rights of a device.
 	spends := func(r amount) bool {
 		return r.of == draftActor && r.sub != uint64(draftActor) || m.observesDevice(r.of) || m.observesDevice(Actor(r.sub))
 	}
@@ -348,6 +355,8 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 	}
 	mine := own.Clone() // all of it is done, or nothing
 	delta, gifts := &BoundedCounter{}, tally(nil)
+	// In the draft's row, sub is draftActor for increments, 0 for decrements, and the receiver for a transfer. Numbers of
+	// other rows stay as they are, and count towards the rights if they concern m's actor.
 	var op BoundedCounterOp
 	for _, r := range c.list() {
 		switch {
@@ -364,7 +373,7 @@ func (c *BoundedCounter) Effect(m *Minter, own *BoundedCounter) (*BoundedCounter
 			gifts = append(gifts, r)
 		}
 	}
-	m.add(mine.rows.get(number{m.Actor, uint64(m.Actor)}), op.Inc) // for Clipped
+	m.add(mine.rows.get(number{m.Actor, uint64(m.Actor)}), op.Inc) // only notes an overflow; see Clipped
 	done, err := op.Effect(m.Actor, mine)
 	if err != nil {
 		return nil, err
@@ -428,7 +437,8 @@ func (r *Register[V]) Effect(m *Minter, own *Register[V]) (*Register[V], error) 
 	return out, nil
 }
 
-// of returns the stamp with m's actor in place of a draft's. known is that of admits.
+// of returns the stamp with m's actor in place of a draft's. It checks the stamp of any other actor with m.admits, and known
+// says that own has that write.
 func (s stamp) of(m *Minter, known bool) (stamp, error) {
 	switch {
 	case s.actor != draftActor:

@@ -1,8 +1,8 @@
 package crdt
 
 // This file has Effect and Observe of compositions, which pass each part of a draft on to that part's type; see draft.go.
-// Effect is all or nothing. effectPart works on copies of the parts of own, and own takes the copies only after every part
-// has succeeded.
+// Effect is all or nothing. effectPart calls Effect with a copy of a part of own, and leaves that copy in its last argument.
+// own takes the copies (mine) only after every part has succeeded.
 
 // Observe implements Observer.
 func (p *Pair[A, B]) Observe(draft *Pair[A, B], now int64) *Pair[A, B] {
@@ -31,9 +31,9 @@ func (p *LexPair[A, B]) Observe(draft *LexPair[A, B], now int64) *LexPair[A, B] 
 	return out
 }
 
-// Effect implements Operation. What the replica stores of the second part belongs to the first part with which it was
-// written, and ends with it. Deltas carry the first part as it is. So Effect takes changes under other identities
-// there for observed; CheckDraft can tell them apart.
+// Effect implements Operation. What own has of the second part is valid only for the first part with which it was
+// written. Deltas repeat the first part whole. So Effect assumes that the draft has only observed the changes of other
+// actors there. CheckDraft can tell whether that is true.
 func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], error) {
 	if admitOnly(p, own, m) || m.requiresSilo("a change of a LexPair carries its first part as it is") {
 		return nil, nil
@@ -51,12 +51,19 @@ func (p *LexPair[A, B]) Effect(m *Minter, own *LexPair[A, B]) (*LexPair[A, B], e
 		return nil, err
 	}
 	joinPart(&mineA, a)
+	// Compare the delta's first part with that of own:
+	//
+	//  - It is the same: the second part continues from own.
+	//  - It brings something new: the second part starts empty (none).
+	//  - It is less (late): every join will ignore the delta's second part, so own keeps the one that it has.
+	//
+	// dotRecord keeps a note of the dots that a dropped second part has used, so that other parts can close their gaps.
 	late := false
 	if !a.LessOrEqual(own.a) {
 		mineB = own.none.Clone()
 		joinPart(&mineB, dotRecord(own.b, m))
 	} else if late = !own.a.LessOrEqual(a); late {
-		mineB = own.none.Clone() // another first part has come between: the delta changes nothing any more
+		mineB = own.none.Clone()
 	}
 	b, err := effectPart(p.Second(), m, &mineB)
 	if err != nil {
@@ -109,6 +116,7 @@ func (m *GMap[K, L]) Effect(as *Minter, own *GMap[K, L]) (*GMap[K, L], error) {
 		}
 		own.put(k, mine)
 	}
+	// Such keys serve only to close gaps, so own may forget the oldest.
 	if more && own.list().size() > trackedKeys {
 		own.prune(as)
 	}
@@ -121,7 +129,7 @@ func (l *Layout[S]) Observe(s, draft *S, now int64) *S {
 	for _, f := range l.fields {
 		f.observe(s, draft, now, out)
 	}
-	l.sideTable.add(out, l.sideTable.get(draft)) // for Effect to refuse
+	l.sideTable.add(out, l.sideTable.get(draft)) // the fields that this build lacks, for Effect to refuse
 	return l.Delta(out)
 }
 
@@ -134,7 +142,7 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 		l.admit(draft, own, m.rules.admit)
 		return nil, nil
 	}
-	if parts := l.sideTable.get(draft); len(parts) > 0 {
+	if parts := l.sideTable.get(draft); len(parts) > 0 { // the draft changes fields that this build lacks
 		first := opaqueField // all silos must give the same reason
 		for _, p := range parts {
 			first = min(first, p.field)
@@ -142,7 +150,7 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 		return nil, &UnknownField{l.name, int(first)}
 	}
 	out := new(S)
-	var keep []func()
+	var keep []func() // each stores one field's copy in own
 	for _, f := range l.fields {
 		k, err := f.effect(draft, m, own, out)
 		if err != nil {
@@ -155,7 +163,7 @@ func (l *Layout[S]) Effect(draft *S, m *Minter, own *S) (*S, error) {
 	}
 	out = l.Delta(out)
 	if n := m.naming(); n != nil {
-		n.made = out
+		n.made = out // tells checkNaming that a Layout has made the delta
 	}
 	return out, nil
 }

@@ -118,7 +118,7 @@ func (x *extreme[V]) decode(b []byte, message string) (*extreme[V], error) {
 	for r.optional(2) {
 		again := r
 		if x.set, x.value = true, readKept(&r, x.codec); x.value.as.hides() {
-			decodeValue(&again, x.codec)
+			decodeValue(&again, x.codec) // a hidden value cannot be ordered, so fail with the codec's error
 			return nil, again.err
 		}
 	}
@@ -138,7 +138,7 @@ func (x *extreme[V]) since(digest []byte, message string, up int) (*extreme[V], 
 	if x != nil {
 		other.adopt(x)
 	}
-	if other.codec.Decode == nil { // nothing is known of values, and nothing is held
+	if other.codec.Decode == nil { // x has no codec, so it is empty and has nothing to send: only check the digest's form
 		other.codec.Decode = func([]byte) (v V, err error) { return v, nil }
 	}
 	other, err := other.decode(digest, message)

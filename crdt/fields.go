@@ -67,6 +67,7 @@ func walkFields[L Lattice[L]](part L, w fieldWalk) {
 	}
 }
 
+// The numbers below are those of the parts in the encodings of Pair, LexPair and GMap.
 func (p *Pair[A, B]) walkFields(w fieldWalk) {
 	walkFields(p.First(), w.into(2))
 	walkFields(p.Second(), w.into(3))
@@ -78,7 +79,7 @@ func (p *LexPair[A, B]) walkFields(w fieldWalk) {
 }
 
 func (m *GMap[K, L]) walkFields(w fieldWalk) {
-	if w = w.into(2); w.all {
+	if w = w.into(2); w.all { // the map may be empty, so visit the type of its values
 		var none L
 		walkFields(none, w)
 	}

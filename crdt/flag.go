@@ -181,6 +181,8 @@ type FlagOp struct {
 	Observed []Dot
 }
 
+// effect returns a delta that removes the observed dots. With mint it also adds a dot for op.On. Only the disable of an
+// EWFlag needs none.
 func (op FlagOp) effect(m *Minter, mint bool) *Set[bool] {
 	of := SetOp[bool]{Observed: op.Observed}
 	if mint {

@@ -8,10 +8,18 @@ import (
 )
 
 // Each part of a composition has its own context, but one minter makes the dots of all parts. So a part's context gets a gap
-// for each dot that went to another part, and grows with every change. Only the actor that minted the dots knows that a gap
-// will never be filled: for other replicas, a live dot may still be on its way. That actor closes the gap by a delta that
-// has the gap's dots as dead ones. Effect does this with each change, from what the actor stores in own (trackDots,
-// closeGap). CloseGaps does it later, from a whole state (gapWalk).
+// for each dot that went to another part, and grows with every change. Say that dots 1 and 3 go to part A, and 2 to part B.
+// Then A has the runs 1 and 3. A delta that gives A the dot 2, dead, makes them one run, and changes no value.
+//
+// Only the actor that minted the dots may make that delta. For other replicas, a live dot may still be on its way, and the
+// delta would kill it. There are two ways:
+//
+//  - Effect closes gaps with each change. own has a context for each part, with the dots that the actor has given it.
+//    trackDots collects those of all parts, and closeGap adds the others' dots to a part's delta.
+//  - CloseGaps closes them later, from a whole state (gapWalk).
+//
+// An actor sometimes drops a part of own: the second part of a LexPair, or an old key of a GMap (prune). dotRecord then
+// keeps that part's dots for the other parts.
 
 // CloseGaps returns the delta that closes the gaps which m's dots left in the contexts of a composition's parts, or
 // nil if there are none. A gap takes 2 bytes in the encoding of the state. Join the delta, store it and send it, like
@@ -79,7 +87,8 @@ func closePart[L Lattice[L]](part L, w *gapWalk) (none L) {
 	return none
 }
 
-// of returns the gaps in a context, and adds it to what was seen.
+// of visits one context. Usually it adds c to seen, and returns the gaps between the runs of upTo's actor. With rename set,
+// it changes c instead. With kept set, it returns those dots, once.
 func (w *gapWalk) of(c *Context) (gaps Context) {
 	if w.rename != nil {
 		c.rename(w.rename)
@@ -128,7 +137,7 @@ func (p *LexPair[A, B]) closeGaps(w *gapWalk) *LexPair[A, B] {
 	if !w.kept.IsEmpty() {
 		return nil // a delta of the second part would carry the first part too
 	}
-	seen, only := onlyDots(p.First())
+	seen, only := onlyDots(p.First()) // only read: a change of the first part would drop the second
 	w.seen.Join(&seen)
 	w.more = w.more || !only
 	return p.second(closePart(p.Second(), w))
@@ -153,7 +162,7 @@ func (l *Layout[S]) closeGaps(s *S, w *gapWalk) *S {
 		l.walkFields(s, *w.fields)
 		return nil
 	}
-	w.more = w.more || len(l.sideTable.get(s)) > 0
+	w.more = w.more || len(l.sideTable.get(s)) > 0 // fields that this build lacks may hold anything
 	out := new(S)
 	for _, f := range l.fields {
 		f.closeGaps(s, w, out)
@@ -169,7 +178,8 @@ type mintedDots struct {
 	stored func() Context // reads the dots that own has; nil after the first call
 }
 
-// all returns the dots that a has made for parts.
+// all returns the dots that a has made for parts. The first call adds those in own, also those that dotRecord has stored
+// under draftActor.
 func (t *mintedDots) all(a Actor) *Context {
 	if t.stored != nil {
 		stored := t.stored()
@@ -202,7 +212,7 @@ func trackDots[L Lattice[L]](m *Minter, own L) (done func()) {
 // dot.
 func (m *Minter) closeGap(delta, own *Context, first uint64) {
 	t := m.rules.mintedDots
-	if t == nil || first > m.Next {
+	if t == nil || first > m.Next { // gaps are not closed, or the delta has no new dot
 		return
 	}
 	if last := own.Max(m.Actor); last > 0 && last+1 < first {
@@ -249,7 +259,7 @@ func (m *GMap[K, L]) prune(as *Minter) {
 		last uint64
 	}
 	var keys []key
-	for _, e := range m.entries.sorted(m.keys) { // in order, for the ledgers that must agree
+	for _, e := range m.entries.sorted(m.keys) { // in order, so that all replicas of the ledger drop the same keys
 		if seen, only := onlyDots(e.value); only {
 			keys = append(keys, key{e.key, e.value, seen.Max(as.Actor)})
 		}

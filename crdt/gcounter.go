@@ -183,7 +183,7 @@ type GCounterOp struct {
 func (op GCounterOp) Effect(actor Actor, row *CounterRow) *GCounter {
 	mustOwn(actor)
 	if row.overflows(actor, CounterRow{P: op.N}) {
-		return new(GCounter).Add(overflowActor, 1)
+		return new(GCounter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
 	p := addSaturated(row.P, op.N)
 	if p == row.P {

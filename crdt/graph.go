@@ -59,7 +59,7 @@ func (g *Graph[V]) items() *Set[graphItem[V]] {
 	return &g.set
 }
 
-// index builds the entries by end.
+// index builds g.at, at the first change that needs it. From then on, Join keeps it up to date with note and forget.
 func (g *Graph[V]) index() {
 	if g.at != nil {
 		return
@@ -82,6 +82,7 @@ func (g *Graph[V]) note(e graphItem[V]) {
 	}
 }
 
+// forget is called when a dot of e has died. The edge stays in g.at while it has another live dot.
 func (g *Graph[V]) forget(e graphItem[V]) {
 	if !e.edge || g.at == nil || g.set.Contains(e) {
 		return
@@ -122,7 +123,7 @@ func (g *Graph[V]) AddVertex(m *Minter, vs ...V) *Graph[V] {
 		mustEqualItself(v)
 		op.Add = append(op.Add, vertex(v))
 		if !g.HasVertex(v) {
-			op.Remove = g.edges(op.Remove, v)
+			op.Remove = g.edges(op.Remove, v) // its hidden edges must not come back with it
 		}
 	}
 	return g.perform(m, op)
@@ -200,7 +201,7 @@ func (g *Graph[V]) Neighbours(v V) iter.Seq[Edge[V]] {
 			dot Dot
 			e   graphItem[V]
 		}
-		if g.at == nil { // reading changes nothing
+		if g.at == nil { // a reader must not build the index
 			for e := range g.Edges() {
 				if (e.From == v || e.To == v) && !yield(e) {
 					return

@@ -5,6 +5,16 @@ import (
 	"slices"
 )
 
+// A delta of a sequence lacks the elements that it deletes, and a deleted id never comes back. So undo takes three steps:
+//
+//  - Record calls inverse before the state joins the delta. That makes a step: the elements that are about to be deleted,
+//    and the ids that are about to be inserted.
+//  - Undo calls revert, which makes a new edit of the step. It deletes those ids, and inserts those elements under new ids.
+//  - The other steps may still name the old ids. follow gives them the new ones.
+//
+// Lists do the same through items (listitems.go). There a move is an id too, so reverting a move deletes its id, and
+// restores the move before it.
+
 // Sequence is implemented by *[Text], *[List] and *[MovableList].
 type Sequence[L any] interface {
 	Lattice[L]
@@ -32,7 +42,7 @@ type History[L Sequence[L]] struct {
 	// A step is a sequence without places: its dead ids are to be deleted, and its live elements to be restored. So the join
 	// of two steps takes back both.
 	undo, redo []L
-	open       bool // the last thing that happened was Record
+	open       bool // the last call was Record, so the next Record may merge
 }
 
 // Record notes a change of the writer, and forgets what could be redone. Call it with the result of Prepare, before state
@@ -95,9 +105,9 @@ func (s *sequence[E]) inverse(delta *sequence[E]) *sequence[E] {
 	return step
 }
 
-// revert returns the delta that carries out a step. It first deletes the step's dead ids that are still live. Then it
-// inserts the step's elements again, under new ids, because a deleted id stays deleted. renamed maps each restored run of
-// old ids to its first new id.
+// revert returns the delta that carries out a step. It first deletes the step's dead ids that are still live, and the moves
+// of those elements. Then it inserts the step's elements again, under new ids. renamed maps each restored run of old ids to
+// its first new id.
 func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], renamed spans[Dot], err error) {
 	e, o := s.edit(), s.positionIndex()
 	for d := range step.dead.all {
@@ -114,9 +124,10 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 	for d, element := range step.contents {
 		switch leaf := o.leaf(d); {
 		case leaf == nil || s.dead.at(d) == nil || !e.mayMoveBack(element.moves(), step):
+			// Not restored: the id is not in the order, is not deleted, or is a move that must not come back.
 		case last != nil && last.Actor == d.Actor && renamed.last().To+1 == d.Counter &&
 			(leaf == last || o.next(last, forwards, anyNode) == leaf && anchorAt(s.places.at(d), d) == chained(d)):
-			renamed.last().To++
+			renamed.last().To++ // d follows the id before it directly, in the same leaf or the next
 			last = leaf
 		default:
 			renamed.insert(d.run(), Dot{})
@@ -131,7 +142,7 @@ func (s *sequence[E]) revert(m *Minter, step *sequence[E]) (delta *sequence[E], 
 	if delta, err = e.finish(m); err != nil || renamed.n == 0 {
 		return delta, spans[Dot]{}, err
 	}
-	next := delta.places.first[0].head()
+	next := delta.places.first[0].head() // finish has numbered the insertions consecutively, in this order
 	for old := range renamed.all {
 		old.v = next
 		next.Counter += old.length()

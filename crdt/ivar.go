@@ -78,6 +78,7 @@ func (x *IVar[V]) Set(v V) (*IVar[V], error) {
 		return nil, &IVarConflict{}
 	case x.is(ivarEmpty):
 		return x.Join(delta), nil
+	// Compare the values as this build reads them, without fields that only another build has.
 	case x.value.as.hides() || compareValues(x.codec, plain(x.value.v), delta.value) != 0:
 		return nil, &IVarConflict{Held: fmt.Sprint(x.value.v), Written: fmt.Sprint(v)}
 	}

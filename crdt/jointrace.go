@@ -1,9 +1,12 @@
 package crdt
 
+// This file has JoinTrace of the types that are built on a keyMap. One key may have several entries there, its variants.
+// Callers must hear of each key once, so only the entry that leads its variants is reported.
+
 // JoinTrace is a Join that reports each element that entered the set, once and in no order, after the set has taken
 // the delta. added may be nil. It may read the set, but not change it.
 func (s *GSet[E]) JoinTrace(delta *GSet[E], added func(E)) (novelty *GSet[E]) {
-	var had map[E]bool // elements that are here with other bytes
+	var had map[E]bool // elements that the set shows already: a new variant of one is not reported
 	if s.entries.foreign != nil || delta.inner().list().foreign != nil {
 		had = map[E]bool{}
 		for e := range delta.inner().list().all {

@@ -161,8 +161,9 @@ func compareFullness(a, b []byte) int {
 	return cmp.Or(cmp.Compare(len(a), len(b)), bytes.Compare(a, b))
 }
 
-// compareValues orders two values that have one stamp, by their bytes. So a value wins over itself without an added field.
-// That would not hold where a nested length has two bytes, so long values are ordered by their lengths first.
+// compareValues orders two values that have one stamp, by their bytes. A value should win over a copy of itself that has
+// lost an added field. The order of bytes would not give that where a nested length takes two bytes. So values of 128 bytes
+// or more are ordered by their lengths first.
 func compareValues[V any](codec Codec[V], a, b kept[V]) int {
 	mustHave(codec)
 	x, y := a.append(nil, codec), b.append(nil, codec)

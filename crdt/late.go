@@ -2,11 +2,17 @@ package crdt
 
 import "math"
 
-// This file serves atomic blocks. A block prepares an operation at one replica, and the ledger puts it into effect later,
-// when other operations may have come between. ObserveLate makes the operation observe those too, so that it wins over them
-// as it does over what its replica held. That is not possible for a draft. Dependent tells whether a draft might have come
-// out differently from the later state. Within translates the provisional dots under which a block has seen its own earlier
-// changes.
+// This file serves atomic blocks, and solves two problems.
+//
+// A block prepares an operation at one replica, and the ledger puts it into effect later, when other operations may have
+// come between. ObserveLate makes the operation observe those too, so that it wins over them as it does over what its
+// replica held. That is not possible for a draft. Dependent tells whether a draft might have come out differently from the
+// later state. If so, and the variable has changed, package variable refuses the draft.
+//
+// A block also sees its own changes, before the ledger has minted their dots. So the change with the number c gets the
+// provisional dots c+1, c+2 and so on, of BlockActor. A later change of the block may observe these. In the ledger, the
+// first change gets the dots n+1, n+2 and so on, where n is the minter's counter before it. So Effect shifts the observed
+// dots by n-c (Within, translateBlockRun).
 
 // BlockActor is the replica id under which an atomic block sees its own changes before they are committed. No replica
 // has this id. If a later change of the block observes such a change, it removes what that change has become.
@@ -18,6 +24,7 @@ const BlockActor Actor = draftActor - 1
 // change.
 func (m *Minter) Within(change uint64, before func(change uint64) (Minter, bool)) {
 	if m.Actor == BlockActor {
+		// The block applies the change to its own view, so m mints the provisional dots.
 		m.Next = change
 		return
 	}
@@ -41,7 +48,7 @@ func (m *Minter) translateBlockRun(r Run) (Run, bool) {
 	if m.rules.block == nil {
 		return Run{}, false
 	}
-	change := (r.From - 1) / BlockDots * BlockDots
+	change := (r.From - 1) / BlockDots * BlockDots // the number of the change that has these dots
 	before, ok := m.rules.block.before(change)
 	return Run{m.Actor, before.Next + r.From - change, before.Next + r.To - change}, ok
 }

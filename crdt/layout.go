@@ -12,6 +12,14 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// Each method of a Layout applies one method of Lattice to every field, and then to the struct's opaque parts. Those are the
+// encoded deltas of fields that only another build has (opaque.go). The struct has no room for them, so a side table holds
+// them by the struct's address. They form a set: a join adds those that are beyond the receiver's.
+//
+// A build that has the field joins such parts into it when it decodes them (absorb). If it gets a digest without the field,
+// it answers with a summary: one opaque part that replaces all that the other build has of the field. In an encoding, a
+// field's only part has the field's own number. Summaries, and several parts of one field, have the number opaqueField.
+
 // Layout makes a lattice of a struct whose fields are lattices. The struct is their product: each field is joined by
 // itself. The layout lists the fields once and implements every method of Lattice, so each method of the struct is
 // one line:
@@ -47,7 +55,7 @@ import (
 type Layout[S any] struct {
 	name      string
 	fields    []StructField[S]
-	sideTable *sideTable[S] // the deltas of fields that this build lacks; see opaque.go
+	sideTable *sideTable[S] // the opaque parts of each struct
 }
 
 // StructField is a field of a Layout. Field makes it, as closures that apply each method of the field's lattice type to that
@@ -189,7 +197,8 @@ func (l *Layout[S]) LessOrEqual(s, o *S) bool {
 			return false
 		}
 	}
-	for _, p := range l.sideTable.get(s).beyond(l.sideTable.get(o)) { // Since makes such parts of fields that this build has
+	for _, p := range l.sideTable.get(s).beyond(l.sideTable.get(o)) {
+		// s may be an answer of Since, with a summary of a field that this build has. Compare that as the field.
 		f, part := l.field(p.field), new(S)
 		if f == nil || f.absorb(part, p.state) != nil || !f.lessOrEqual(part, o) {
 			return false
@@ -256,7 +265,7 @@ func (l *Layout[S]) digest(s *S, fine bool) []byte {
 	for _, f := range l.fields {
 		b = appendBytes(b, f.num, f.digest(s, fine))
 	}
-	return l.sideTable.get(s).append(b, 2*maxSummary)
+	return l.sideTable.get(s).append(b, 2*maxSummary) // the opaque parts themselves, up to that many bytes
 }
 
 // Since implements Lattice.Since. The answer is as exact as those of the fields. Bytes that are not the digest of
@@ -286,7 +295,7 @@ func (l *Layout[S]) Since(s *S, digest []byte) (*S, error) {
 			if err := f.since(s, message, d, out); err != nil {
 				return nil, err
 			}
-		} else if p := f.summarise(s, theirs.of(f.num)); p != nil {
+		} else if p := f.summarise(s, theirs.of(f.num)); p != nil { // the digest's build lacks the field
 			l.sideTable.add(out, opaques{p.id(): p})
 		}
 	}
@@ -359,7 +368,7 @@ func (l *Layout[S]) Append(b []byte, s *S) []byte {
 	for _, p := range alone {
 		b = appendBytes(b, p.field, p.state)
 	}
-	return rest.append(b, -1)
+	return rest.append(b, -1) // -1: no limit
 }
 
 // EncodedSize returns the length of the encoding in bytes. It encodes.

@@ -265,7 +265,7 @@ func (op LexCounterOp) Effect(actor Actor, row *LexRow) *LexCounter {
 		next.V += max(op.N, math.MinInt64-min(next.V, 0))
 	}
 	if actor == draftActor && next.V != row.V+op.N {
-		return new(LexCounter).Add(overflowActor, 1)
+		return new(LexCounter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
 	if next == *row {
 		return nil

@@ -82,6 +82,7 @@ func (p *LexPair[A, B]) Join(delta *LexPair[A, B]) *LexPair[A, B] {
 	if isNil(p.none) {
 		p.none = delta.none
 	}
+	// below and above say how the delta's first part lies to p's. If it is neither, both second parts are dropped.
 	below, above := delta.a.LessOrEqual(p.a), p.a.LessOrEqual(delta.a)
 	switch {
 	case below && above:
@@ -232,9 +233,9 @@ func (p *LexPair[A, B]) Since(digest []byte) (*LexPair[A, B], error) {
 		return nil, err
 	case p.IsEmpty():
 		return nil, nil
-	case p.First().Hash() == hash:
+	case p.First().Hash() == hash: // equal first parts: only the second may differ
 		return p.second(lacking), nil
-	case ahead.IsEmpty():
+	case ahead.IsEmpty(): // the other first part is larger, and would ignore this state
 		return nil, nil
 	}
 	return p.Clone(), nil

@@ -11,6 +11,10 @@ import (
 // whose item names the element, and deletes the ids of the earlier moves that it has seen. So concurrent moves all stay, as
 // in a multi-value register. Readers see the element at the greatest id among its live moves, or at its own id if there is
 // none.
+//
+// The sequence calls show for the ids whose item arrives or is deleted, and for those that enter the order (on is false for
+// a deletion). It calls showMoved once after each delta. Both change what readers see with positionIndex.mark. In between,
+// o.pendingMoves lists the elements whose moveState has changed.
 
 // listItem is what an id of a list holds: either a value, as its writer encoded it, or the id of the element that has moved
 // here. The items that read returns have both the value and the element's id.
@@ -43,6 +47,7 @@ func readableAt(live *spans[[]listItem], d Dot) bool {
 	return ok && i.readable()
 }
 
+// read appends the items that readers see at the shown ids r. For a move, it fetches the value from the element's own id.
 func (listItem) read(to []listItem, live *spans[[]listItem], r Run) []listItem {
 	for d := r.head(); d.Counter <= r.To; d.Counter++ {
 		i, _ := elementAt(live, d)
@@ -64,12 +69,12 @@ func (listItem) show(o *positionIndex, live *spans[[]listItem], r Run, items []l
 		id, isMove := cmp.Or(i.element, d), !i.element.IsZero()
 		w := o.moved[id]
 		switch {
-		case i.hidden, isMove && o.leaf(d) == nil:
+		case i.hidden, isMove && o.leaf(d) == nil: // a move counts only once it is in the order
 			continue
 		case !isMove && w == nil:
 			o.mark(d.run(), on, nil)
 			continue
-		case w == nil:
+		case w == nil: // the element's first move
 			if w = new(moveState); readableAt(live, id) && o.shows(id) {
 				w.shown = id
 			}
@@ -110,6 +115,7 @@ func (listItem) showMoved(o *positionIndex, live *spans[[]listItem]) {
 	o.pendingMoves = nil
 }
 
+// showAt hides the element where it shows now, and shows it at d, unless d is zero.
 func (w *moveState) showAt(o *positionIndex, d Dot) {
 	if d == w.shown {
 		return

@@ -6,11 +6,16 @@ import (
 )
 
 // List and MovableList encode their elements, and call the methods here. Most of these pass the call on to a sequence of
-// listItem (sequence.go). Those that edit also handle moves, which listitem.go explains.
+// listItem (sequence.go). Those that edit collect a delta in an editBuilder (sequenceedit.go), whose finish gives the
+// insertions their ids.
+//
+// An id holds either a value or a move (listitem.go). An element keeps the id under which it was inserted, and shows at its
+// greatest live move if it has one. In a stored item, element is zero unless the item is a move. In what shownItems yields,
+// element is always the element's id. To delete or move an element, an edit also deletes its earlier moves (forgetMoves).
 
 // items is a list of encoded elements. It is the part of a [List] that is not generic, and so is compiled once.
 type items struct {
-	s any // a *sequence[listItem], or nil for no list; see charsIn
+	s any // a *sequence[listItem], or nil for no list. It has no type, so that other packages do not compile sequence again
 }
 
 func itemsOf(s *sequence[listItem]) items {
@@ -129,6 +134,7 @@ func (x items) valuesOf(ids []Run) (values []string) {
 func (x items) moved(delta items) []string {
 	s, d := sequenceIn(x), sequenceIn(delta)
 	var ids []Dot
+	// d has the items that the delta inserts, and its inverse those that the delta deletes.
 	for _, places := range []*sequence[listItem]{d, s.inverse(d)} {
 		for _, i := range places.contents {
 			ids = append(ids, i.element)
@@ -166,6 +172,7 @@ func (x items) prepare(m *Minter, pos, remove int, insert []string, bad error) (
 	e := sequenceIn(x).edit()
 	e.fail(bad)
 	e.splice(pos, remove, placed(insert))
+	// splice has deleted the shown ids. For a moved element that is a move, so delete its own id and its other moves too.
 	for i := range shownItems(e.state, pos, remove) {
 		e.delta.kill(i.element.run())
 		e.forgetMoves(i.element)
@@ -179,7 +186,7 @@ func (x items) prepareMove(m *Minter, from, to int) (items, error) {
 		return items{}, e.err
 	}
 	id, _, _ := x.at(from)
-	move := ListEdit[string]{At: x.cursor(to+boolInt(to > from), false), Move: []Dot{id}}
+	move := ListEdit[string]{At: x.cursor(to+boolInt(to > from), false), Move: []Dot{id}} // positions still count the element
 	return x.prepareEdits(m, []itemEdit{{ListEdit: move}})
 }
 

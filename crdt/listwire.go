@@ -81,11 +81,11 @@ func decodeItems(b []byte, movable bool, check func(raw []byte) (hidden bool, er
 		default:
 			r.head()
 		}
-		values = r.reader // it reads the values again, when their number is known
+		values = r.reader // stays just before the first value, where the second pass begins
 	}
 	var since uint64 // values since the last move
 	next := func() listItem {
-		if ahead := moves; moves.off < len(moves.b) && ahead.varint() == since {
+		if ahead := moves; moves.off < len(moves.b) && ahead.varint() == since { // the next move is due
 			moves, since = ahead, 0
 			id := Dot{Actor(moves.varint()), moves.varint()}
 			if !id.run().validIDs() {

@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
+// A MapStore has two views of its live dots, which Take and Drop keep in step. keys leads from a dot to its key, and values
+// from a key to the dot store that has the dot. keys is a Set only to share the code for contexts, digests and kept bytes.
+// Its dots change through putDot and dropDot, because a large store's own methods would also keep an index by element.
+
 // MapStore is a map of dot stores, and is itself a dot store. An [ORMap] consists of a MapStore and a context, and
 // maps nest to any depth by it. A key is in the map while a dot of its value is live, so a key with an empty value is
 // not in the map. Finding the key of a dot costs O(log replicas + log blocks). nil can be read as empty.
@@ -70,7 +74,7 @@ func (s *MapStore[K, S]) Get(k K) (v S, ok bool) {
 			v = other
 			continue
 		}
-		if n == 2 {
+		if n == 2 { // merge into a copy, since readers must not change the map
 			v = cloneStore(v)
 		}
 		for d := range other.Dots() {
@@ -303,12 +307,12 @@ func readKey[K comparable](r *reader, last []byte, keys Codec[K]) (k kept[K], ra
 	if !r.required(1, "the key") {
 		return k, nil
 	}
-	at := *r
+	at := *r // reads the field again, for its bytes
 	k = readKept(r, keys)
 	checkKey(r, k.v)
 	raw = at.bytes()
 	if raw == nil {
-		raw = []byte{}
+		raw = []byte{} // an empty key; nil would mean that there is no last one
 	}
 	if r.err == nil && last != nil && bytes.Compare(raw, last) <= 0 {
 		r.fail("keys are not in order")

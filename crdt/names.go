@@ -6,11 +6,17 @@ import (
 	"strings"
 )
 
-// This file translates the changes of devices. A device makes a change under an actor of its own, also while it is offline,
-// and shows the result. Later the ledger puts the same change into effect under the ledger's actor. A change mints the same
-// number of dots under any actor, so all its dots shift by one offset. A later change that has observed the device's dots
-// must be translated to the ledger's. The caller describes all that in a Naming, and the Effect methods consult it through
-// the minter.
+// This file translates the changes of devices. Effect runs more than once for such a change:
+//
+//  - On the device, also offline, under the device's own actor (its opening). The device shows that delta.
+//  - In the ledger, under the ledger's actor, after the device has handed the change in. Silos join only this delta.
+//
+// A change mints the same number of dots under any actor, so all its dots shift by one offset. A later change may have
+// observed the device's dots, and must remove the ledger's instead. The caller knows the offsets, and supplies them as
+// Naming.Became.
+//
+// The Effect methods find the Naming through the minter, and record in Naming.Found what they meet. Some changes cannot be
+// translated, such as the reset of a counter. They call requiresSilo, and the caller refuses them.
 
 // The ids from FirstOpening up to 2^63-1 are openings: each incarnation of a device makes its changes under one. The ids from
 // FirstOverlay up to FirstOpening are for changes that never leave a device. No replica on a silo has any of them.
@@ -33,7 +39,8 @@ type Naming struct {
 	// Became translates observed dots of a device: it calls each with the runs that these dots have become. If it is nil,
 	// they stay as they are.
 	Became func(observed Run, each func(Run)) error
-	// Writer signs last-writer-wins writes. 0: the minter's replica does.
+	// Writer is the actor in the stamps of last-writer-wins writes. A device names the ledger, so that its write equals the
+	// one that the ledger will make. 0: the minter's actor.
 	Writer Actor
 	// Latest is the greatest timestamp that a write gets. 0: there is no bound.
 	Latest int64
@@ -43,7 +50,7 @@ type Naming struct {
 	// Found is set by Effect.
 	Found Findings
 
-	made any // what a Layout has just returned
+	made any // the delta that a Layout has just returned; see checkNaming
 }
 
 // Findings is what Effect has found out about a device's change.
@@ -111,7 +118,8 @@ func (m *Minter) observesDevice(a Actor) bool {
 	return true
 }
 
-// observe adds observed dots to the context of a delta, under the names that they have now.
+// observe adds the observed dots r to the context of a delta, and translates them if they are a device's. It refuses dots of
+// an atomic block, and dots that m's actor had not minted before this change. The first error goes into Found.Err.
 func (n *Naming) observe(into *Context, r Run, m *Minter) {
 	var err error
 	switch {

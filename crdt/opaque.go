@@ -16,14 +16,17 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
-// Another build may give a struct a field that this build lacks. This build cannot join the deltas of that field. So it keeps
-// each as an opaque part, and passes them on. A build that has the field joins them when it decodes them.
+// Another build may give a struct a field that this build lacks. This build cannot join the deltas of that field. So it
+// keeps each as an opaque part, and passes them on. A build that has the field joins them when it decodes them.
 //
-// A digest contains the opaque parts. A build that has the field answers with one summary, which replaces them. The summary
-// has the hash of the field, so both builds have the same hash from then on.
+// Parts would pile up, and the two builds would never have the same hash. Repair (Layout.Since) ends both:
 //
-// Silos list the fields of such structs in the membership, and the ledger takes a change of one only when all silos have
-// it.
+//  - The build that lacks the field puts its parts into its digest.
+//  - The build that has the field joins them with its own state of the field, and answers with the result: a summary.
+//  - The first build drops the parts that the summary covers. The summary also brings the field's hash. So while it is
+//    the field's only part, both builds have the same hash.
+//
+// Silos list the fields of such structs in the membership, and the ledger takes a change of one only when all silos have it.
 
 const (
 	// opaqueField is the number under which states and digests have their opaque parts.
@@ -46,7 +49,8 @@ func (p *opaque) id() uint64 { return xxh3.HashSeed(p.state, uint64(p.field)) }
 // opaques is parts by their ids.
 type opaques map[uint64]*opaque
 
-// lacks says whether adding a part would change anything.
+// lacks says whether adding a part would change anything. If all has the same bytes, that is so if p makes them a summary,
+// or covers parts that are still there. Otherwise it is so unless a summary covers p.
 func (all opaques) lacks(id uint64, p *opaque) bool {
 	if held := all[id]; held != nil {
 		return p.summary && !held.summary || slices.ContainsFunc(p.covers, func(id uint64) bool { return all[id] != nil })
@@ -115,7 +119,8 @@ func (all opaques) split() (alone []*opaque, rest opaques) {
 	return alone, rest
 }
 
-// hash is what the fields add to the hash of their struct.
+// hash is what the parts add to the hash of their struct. A summary that is alone adds what its field adds in a build that
+// has the field. Any other part adds its id.
 func (all opaques) hash() (sum uint64) {
 	parts := all.counts()
 	for id, p := range all {

@@ -7,6 +7,10 @@ import (
 	"slices"
 )
 
+// An ORMap is a MapStore, whose field keys is a Set that maps each live dot to its key. That set also holds the map's
+// context. So whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and the method of adds the
+// values.
+
 // ORMap is an add-wins map whose values can be changed concurrently. Removing a key resets only what the remover has
 // seen of its value, at any depth. If another replica changes the value at the same time, the key stays, with that
 // change alone.
@@ -113,6 +117,8 @@ func (m *ORMap[K, S]) JoinTrace(delta *ORMap[K, S], touched func(K)) (novelty *O
 	if m.encode == nil {
 		m.encode = delta.encode
 	}
+	// First find all changes, then make them. killed is the dots that are live here and dead in the delta. fresh is the dots
+	// that m has not seen, and births the dots to take from the delta. The novelty has all of these.
 	var killed []Dot
 	for _, run := range theirs.ctx.runs {
 		mine.live.within(run, func(d Dot, k K) {

@@ -53,6 +53,7 @@ func DecodeORMapOp[K comparable, S DotStore[S]](b []byte, keys Codec[K], values 
 	if err != nil {
 		return ORMapOp[K, S]{}, err
 	}
+	// Every live dot must be the operation's own (draftActor), and every dot of its own must be live.
 	seen := uint64(0)
 	for r := range draft.Context().Runs() {
 		if r.Actor == draftActor {

@@ -9,6 +9,10 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// The state of a PartialOrder is a grow-only set of facts: that an element was placed, or that it was removed. A removal is
+// a fact of its own, so no entry of the phases is ever marked as removed. Join, Hash and Digest work on the facts alone, and
+// note derives a graph from them for readers.
+
 // Position is a place in a [PartialOrder]: an element, the start or the end.
 type Position[E comparable] struct {
 	kind uint8 // 0 start, 1 element, 2 end
@@ -162,7 +166,9 @@ func (o *PartialOrder[E]) Remove(e E) (*PartialOrder[E], error) {
 	if o.facts.entries.foreign == nil {
 		return o.fact(orderFact[E]{e: e, gone: true}), nil
 	}
-	removes := o.facts.like() // of the elements that this build reads as e, by their own bytes
+	// Another build has written some facts, perhaps with fields that this build lacks. Remove each variant of e under its
+	// own bytes: copy field 1 of the fact (the element), and add field 2 (removed).
+	removes := o.facts.like()
 	for f := range o.facts.entries.all {
 		if f.v.e != e || f.as.hides() {
 			continue
@@ -264,7 +270,7 @@ func (o *PartialOrder[E]) line() []E {
 	line := make([]E, 0, len(names))
 	done := map[E]struct{}{}
 	for len(line) < len(names) {
-		if len(ready.es) == 0 { // a contradiction: begin it with the smallest
+		if len(ready.es) == 0 { // a cycle: go on with the smallest element that is left
 			for len(rest) > 0 {
 				e := rest[0]
 				rest = rest[1:]

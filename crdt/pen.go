@@ -10,9 +10,15 @@ import (
 // This file gives ids to what a draft inserts into a text or a list, and checks that a writer uses only its own ids.
 //
 // Effect replaces the dots of other drafts, but not these: that would break runs, reorder siblings and invalidate cursors.
-// So the draft of a sequence is its delta already, and repeating it changes nothing. Instead, the actor of the ids (the
-// writer's name) is a hash of a Signature. The draft carries that signature as proof, and Effect checks it and strips it
-// from the delta.
+// So the draft of a sequence is its delta already, and repeating it changes nothing. But a writer must not use another's
+// ids, or one id would get two contents. So the actor of the ids (the writer's name) is a hash of a Signature:
+//
+//  - The writer's Pen gives the ids, and the draft carries the signature.
+//  - Admission and Effect check that all inserted ids have the signature's name (forged).
+//  - Effect strips the signature, so states and deltas never show it.
+//
+// The friends of a device do see its drafts. So its signature also names its principal (Owner), and the ledger takes the
+// draft only from that principal (OwnedBy).
 
 // Signature proves that a writer may use a name, that is, the actor of the ids that it inserts. The name is a hash of the
 // signature. Drafts carry the signature and states do not, so reading a state does not let anyone write under that name.
@@ -31,7 +37,7 @@ func (s Signature) Name() Actor {
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:], s.Owner)
 	binary.BigEndian.PutUint64(b[8:], s.Seed)
-	return min(Actor(shortHash(b[:])), BlockActor-1)
+	return min(Actor(shortHash(b[:])), BlockActor-1) // never BlockActor or draftActor
 }
 
 func shortHash(b []byte) uint64 {
@@ -67,7 +73,7 @@ func (p *Pen) Draft() *Minter { return &Minter{Actor: draftActor, draft: true, w
 func (p *Pen) Take(n int) (first Dot, _ Signature) {
 	p.hashed.Do(func() {
 		if p.principal != "" {
-			p.signature.Owner = shortHash([]byte("clients " + p.principal)) // as the ledger names owners
+			p.signature.Owner = shortHash([]byte("clients " + p.principal)) // must match the ledger's hash; see OwnedBy
 		}
 		p.name = p.signature.Name()
 	})
@@ -148,6 +154,7 @@ func (m *Minter) checkSigned(f Footprint) (bool, error) {
 // OwnedBy says whether a principal may use all signatures in a change. owner is the ledger's hash of that principal. If
 // secret is true, signatures without an owner are allowed too.
 func (f *Findings) OwnedBy(owner [16]byte, secret bool) bool {
+	// A draft passes if it has this owner, or no signature at all, or, with secret, a signature without an owner.
 	for _, s := range f.Sequences {
 		if s.Owner != binary.BigEndian.Uint64(owner[:]) && (s.Owner != 0 || !secret && !s.IsZero()) {
 			return false
@@ -173,7 +180,9 @@ func (a *Admission) sequence(f Footprint, has func(Run) bool, contradicts bool) 
 	if a.Earlier != nil {
 		lacking = lacking.minus(a.Earlier)
 	}
-	var own Actor // the writer of the block's earlier writes. A signature with an owner proves nothing here: other devices know it
+	// The state lacks the block's earlier writes, so a stranger's block may name any id of its own writer. That needs a
+	// signature without an owner, because other devices know the others.
+	var own Actor
 	if a.InBlock && f.Owner == 0 {
 		own = f.Name()
 	}

@@ -27,6 +27,8 @@ func (p *phases[E]) list() (none keyMap[E, bool]) {
 
 func (p *phases[E]) size() int { return p.list().size() }
 
+// len counts the elements that readers get: the plain ones that are not removed, and those that only another variant keeps
+// in the set.
 func (p *phases[E]) len() int {
 	if p == nil {
 		return 0
@@ -78,7 +80,8 @@ func (p *phases[E]) raise(e kept[E], removed bool) bool {
 	return true
 }
 
-// raiseAll raises each element and returns the delta, nil when nothing changed.
+// raiseAll adds the elements, or removes them, and returns the delta or nil. A remove takes all variants that are there, and
+// so skips an unseen element. An add skips an element of which any variant was seen.
 func (p *phases[E]) raiseAll(es []E, removed bool) *phases[E] {
 	var delta *phases[E]
 	raise := func(e kept[E]) {
@@ -199,6 +202,8 @@ func (p *phases[E]) append(b []byte, codec Codec[E]) []byte {
 	return b
 }
 
+// decodePhases reads field 2 as the added elements, and field 3 as the removed ones, if the type removes. Each list must
+// ascend by its bytes.
 func decodePhases[E comparable](b []byte, message string, codec Codec[E], removes bool) (*phases[E], error) {
 	p := &phases[E]{codec: codec}
 	r := reader{message: message, b: b}
@@ -216,7 +221,7 @@ func decodePhases[E comparable](b []byte, message string, codec Codec[E], remove
 		if r.err != nil {
 			break
 		}
-		at := reader{b: b[:r.off], off: from, num: r.num, typ: r.typ}
+		at := reader{b: b[:r.off], off: from, num: r.num, typ: r.typ} // reads the field again, for its bytes
 		raw := at.bytes()
 		if of == r.num && bytes.Compare(raw, last) <= 0 {
 			r.fail("elements are not in order")
@@ -267,7 +272,8 @@ func (p *phases[E]) digest(fine bool) []byte {
 	return b
 }
 
-// phasesDigest is a decoded digest, message SetHashes of crdt.proto: two sorted lists, or buckets.
+// phasesDigest is a decoded digest, message SetHashes of crdt.proto. It has buckets, or else two sorted lists: the hashes of
+// the added elements, and of the removed ones. The value of an entryHash is 0 for added and 1 for removed.
 type phasesDigest struct {
 	buckets
 	lists [2][]uint64

@@ -6,6 +6,9 @@ import (
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 )
 
+// Pieces computes the answer of Since once, and then cuts it up. It cannot know the size of an encoding beforehand. So each
+// type's divide cuts by a number of dots, rows or entries, and encodePieces adapts that number to the sizes that come out.
+
 // Pieces returns what a replica with that digest lacks of l, as Since does, but in pieces. It is for transports and
 // logs that limit the size of a message. Each piece is the encoding of a delta, and has at most limit bytes, unless
 // it is a single dot, row or entry that is larger. An empty digest is that of the least state.
@@ -96,7 +99,9 @@ func divided[L Lattice[L]](l L, n func() int) iter.Seq[L] {
 	}
 }
 
-// divide implements divisible: a piece has all dots of a range, a run counts like a live dot.
+// divide implements divisible. A piece has a range of the context with all live dots in it, because a dot in the context of
+// a piece that lacks its element would count as removed. So a run is cut just before a live dot. room counts live dots, and
+// runs that have none.
 func (s *Set[E]) divide(n func() int) iter.Seq[*Set[E]] {
 	return func(yield func(*Set[E]) bool) {
 		if s.IsEmpty() {

@@ -4,7 +4,12 @@ import "math/bits"
 
 // This file translates between the ids of a sequence and the positions that readers count. The first reader builds the index
 // (sequence.positionIndex). From then on sequence.apply updates it with each change: attach puts new ids into the order, and
-// mark shows or hides them. Edits ask it for the anchor of an insertion. positiontree.go has the B-tree that it uses.
+// mark shows or hides them. Edits ask it for the anchor of an insertion.
+//
+// positiontree.go has the B-tree. A leaf (indexNode) is a run of chained ids that follow each other in the order. It has the
+// two depths of its first id, and a bit for each of its first 64 ids (leafBits) that says whether the id is shown. Along a leaf,
+// the left depth stays, and the right depth grows by one. next finds the nearest leaf that meets a condition. split and insert
+// add leaves, and pointers to other nodes are not valid afterwards.
 
 // positionIndex is the order of the ids of a sequence, and which of them readers see. It is derived from the state, and
 // never encoded.
@@ -44,9 +49,12 @@ func (s *sequence[E]) newPositionIndex() *positionIndex {
 	leaves := branches + s.filled/leafBits + 1
 	childLists := leaves/(initialFanOut-1) + 1
 	o := &positionIndex{places: &s.places, first: forestOf(&s.places), nodes: make([]indexNode, 1, 1+leaves+childLists), childLists: make([]childList, 0, childLists)}
+	// The walk yields branches (parts of runs) in reading order, but o.leaves must be filled in the order of ids. So byID
+	// notes the leaves of each branch, at an index that ascends with the ids. rooted marks the runs that the walk has
+	// reached.
 	byID, rooted := make([]struct{ from, to nodeID }, branches), make([]bool, s.places.n+1)
 	o.first.walk(Dot{}, func(b branch) {
-		made := &byID[b.rank+b.children] // both ascend with the ids
+		made := &byID[b.rank+b.children] // rank is 1 + the index of the run, and children the index of the next child
 		made.from, rooted[b.rank] = nodeID(len(o.nodes)), true
 		for b.To-b.From >= leafBits {
 			chunk := s.live.meeting(Run{b.Actor, b.From + leafBits, b.To})
@@ -144,9 +152,9 @@ func (o *positionIndex) enter(r Run, a anchor) {
 		leaf.right = leaf.right.plus(1)
 	}
 	switch {
-	case !prevSibling.IsZero():
+	case !prevSibling.IsZero(): // the first leaf whose right depth is not greater ends that sibling's subtree
 		o.insert(leaf, o.next(o.leaf(prevSibling), forwards, func(n *indexNode) bool { return !leaf.right.less(n.right) }).self, backwards)
-	case a.left:
+	case a.left: // the parent's subtree begins behind the last leaf whose left depth is less than the new one
 		parent = o.split(parent, a.parent.Counter)
 		o.insert(leaf, o.next(parent, backwards, func(n *indexNode) bool { return n.left < leaf.left }).self, forwards)
 	default:
@@ -185,7 +193,7 @@ func (o *positionIndex) anchor(c Cursor) (anchor, bool) {
 		return anchor{}, false
 	case !c.Before:
 		return o.behind(leaf, c.ID), true
-	case c.ID.Counter > leaf.From:
+	case c.ID.Counter > leaf.From: // inside a leaf, an id has no left child yet
 		return anchor{c.ID, true}, true
 	default:
 		leaf = o.next(leaf, backwards, anyNode)

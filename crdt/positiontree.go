@@ -9,6 +9,10 @@ import (
 // Each node has the number of shown ids below it, which turns a position into an id (find) and back (offsetOf). Each node
 // also has the least left and right depth below it, so next can skip to the end of a subtree of Fugue. All of these cost
 // O(log n).
+//
+// Fugue is the tree of anchors that orders the ids; it is not this B-tree. The left depth of an id is how many left edges lead
+// from that tree's root to it, and the right depth how many right edges. The fields of positionIndex that matter here are nodes
+// and childLists (the storage), root, end (an empty last leaf), and leaves (the leaf of each id).
 
 // indexNode is a node of the B-tree. A leaf is a run of chained ids that follow each other in the order. A deletion only
 // clears bits, so no node is ever removed.
@@ -194,6 +198,7 @@ func (o *positionIndex) find(at int, units bool) (*indexNode, Dot) {
 			at -= width
 		}
 	}
+	// Pass the leaf's shown ids, lowest bit first. A wide character takes two units.
 	for rest := n.shown; ; rest &= rest - 1 {
 		if at--; units && n.wide&rest&-rest != 0 {
 			at--
@@ -212,6 +217,7 @@ func (o *positionIndex) insert(leaf indexNode, beside nodeID, side int) *indexNo
 	for above := o.nodes[beside].up; above != 0; above = o.nodes[above].up {
 		o.nodes[above].include(&leaf)
 	}
+	// Put n into the row of beside. If that fills the row, its upper half becomes a new node, which goes into the row above.
 	for n := id; ; {
 		up := o.nodes[beside].up
 		row, i := o.row(&o.nodes[beside])

@@ -258,6 +258,7 @@ func (r *Register[V]) Since(digest []byte) (*Register[V], error) {
 	if err := in.finish(); err != nil {
 		return nil, err
 	}
+	// The other replica lacks nothing if it has a later write, or this very one.
 	if r.IsEmpty() || set && (r.stamp.compare(theirs) < 0 || r.stamp == theirs && r.Hash() == hash) {
 		return nil, nil
 	}

@@ -43,7 +43,7 @@ func NewRegisterMap[K comparable, V any](keys Codec[K], values Codec[V]) *Regist
 func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
 	all := m.list()
 	e := all.plain[k]
-	if all.foreign != nil { // of keys that differ only in fields that this build lacks, the last that was set
+	if all.foreign != nil { // k may have variants: the latest write among those that are not removed wins
 		for _, other := range all.variants(k) {
 			if other.live && (!e.live || compareEntries(m.values, &other, &e) > 0) {
 				e = other

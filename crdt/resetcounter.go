@@ -229,7 +229,7 @@ type ResetCounterOp struct {
 func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 	op.Observed = nil
 	if op.Reset {
-		for a, left := range c.All() { // a number with something left to reset is named in full
+		for a, left := range c.All() { // name the whole number, not only what is left of it, since joins take the larger
 			row := c.Row(a)
 			if left.P == 0 {
 				row.P = 0
@@ -250,7 +250,7 @@ func (c *ResetCounter) Prepare(op ResetCounterOp) ResetCounterOp {
 // Effect does not check Observed. If you take operations from strangers, check that they may reset.
 func (op ResetCounterOp) Effect(actor Actor, row *CounterRow) *ResetCounter {
 	if op.N != 0 && row.overflows(actor, rowOf(op.N)) {
-		return new(ResetCounter).Add(overflowActor, 1)
+		return new(ResetCounter).Add(overflowActor, 1) // marks the draft as overflowed; see overflow.go
 	}
 	delta := &ResetCounter{}
 	if op.Reset {

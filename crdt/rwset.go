@@ -44,7 +44,8 @@ func holds[E comparable](m *Set[rwMark[E]], e E) bool {
 	if m == nil || len(m.written) == 0 {
 		return m.Contains(rwMark[E]{e, false}) && !m.Contains(rwMark[E]{e, true})
 	}
-	// A remove overrules only the adds of the same bytes.
+	// A remove overrules only the adds of the same bytes. element returns the bytes without the remove's prefix, or "" if
+	// they are plain.
 	element := func(d Dot) string {
 		if as := m.written[d]; as != nil {
 			return strings.TrimPrefix(as.bytes, removedMark)
@@ -139,6 +140,7 @@ func (s *RWSet[E]) JoinTrace(delta *RWSet[E], entered, left func(E)) *RWSet[E] {
 		}
 		done[e] = struct{}{}
 		adds, removes := s.Dots(e)
+		// Before the join, e was in the set if it had an add and no remove. With kept bytes, counts cannot tell that.
 		was := len(adds) > more[rwMark[E]{e, false}] && len(removes) == more[rwMark[E]{e, true}]
 		if before != nil {
 			was = before[e]

@@ -150,7 +150,7 @@ func (s *sequence[E]) unfill(r Run) {
 		s.filled -= len(gone)
 		clear(gone)
 		head, tail := slices.Clip(chunk.v[:part.From-chunk.From]), chunk.v[part.To-chunk.From+1:]
-		if len(head)+len(tail) < len(gone) {
+		if len(head)+len(tail) < len(gone) { // copy a small rest, so that the chunk's memory can be freed
 			head, tail = slices.Clone(head), slices.Clone(tail)
 		}
 		if len(head) > 0 {
@@ -164,7 +164,7 @@ func (s *sequence[E]) unfill(r Run) {
 	})
 }
 
-// kill deletes ids. Some may be dead already.
+// kill deletes ids, and merges them with the dead runs beside them. Some may be dead already.
 func (s *sequence[E]) kill(r Run) {
 	s.unfill(r)
 	s.dead.outside(r, func(part Run) {
@@ -206,7 +206,7 @@ func (s *sequence[E]) lacks(delta *sequence[E]) comparison[E] {
 			d := part.head() // the ids after it are chained on both sides
 			if a := anchorAt(theirs, d); mine == nil {
 				n.place(part, a)
-			} else if had := anchorAt(mine, d); a != had && n.conflict(had != anchor{}) {
+			} else if had := anchorAt(mine, d); a != had && n.conflict(had != anchor{}) { // two anchors join to the root
 				n.place(d.run(), anchor{})
 			}
 		})
@@ -237,7 +237,7 @@ func (s *sequence[E]) join(delta *sequence[E], log *changeLog[E]) *sequence[E] {
 	if n.isEmpty() {
 		return nil
 	}
-	s.signature = cmp.Or(delta.signature, s.signature)
+	s.signature = cmp.Or(delta.signature, s.signature) // only drafts have one: their join keeps it
 	switch {
 	case n.overrules && log != nil:
 		before := s.clone()

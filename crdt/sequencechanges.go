@@ -66,6 +66,8 @@ func (s *sequence[E]) changes(to *sequence[E]) (log changeLog[E]) {
 		}
 		return r
 	}
+	// comes says whether to shows d at pos or later. Before pos, the value is already that of to, so offsets come from its
+	// index.
 	comes := func(d Dot) bool { return o.shows(d) && o.offsetOf(o.leaf(d), d.Counter).pos >= pos }
 	var was, is []E
 	for len(old)+len(now) > 0 {

@@ -107,7 +107,8 @@ func (e *editBuilder[E]) delete(r Run) {
 	}
 }
 
-// finish names the insertions, in their order, and returns the delta or nil.
+// finish gives the insertions consecutive ids, in their order, and returns the delta or nil. The ids come from m's Pen, or
+// else from m itself. It fails with *DotReused if the state has one of them.
 func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 	if e.err != nil {
 		return nil, e.err
@@ -133,7 +134,7 @@ func (e *editBuilder[E]) finish(m *Minter) (*sequence[E], error) {
 	}
 }
 
-// footprint returns the ids that a delta makes, and those that it names.
+// footprint returns the ids that a delta inserts (Made), and those that it hangs on, moves or deletes (Needs).
 func (s *sequence[E]) footprint() Footprint {
 	var named []Dot
 	for p := range s.places.all {
@@ -176,11 +177,13 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 			state.places.inside(r, func(Run, *span[anchor]) { a.Work++ })
 		}
 	}
+	// n is what the draft would add to the state. n.differs says that it gives a known id another anchor or element.
 	n := state.lacks(s)
 	if a.Earlier != nil && a.Earlier.meets(&f.Made) && !n.isEmpty() {
 		// It may contradict an earlier write. Then each reader builds the positionIndex anew.
 		a.Work += state.size() + int(min(a.Earlier.count(), 1<<20))
 	}
+	// This checks the signature, and that the state or earlier writes have all ids that the draft needs.
 	a.sequence(f, state.places.covers, n.differs)
 	for p := range n.places.all {
 		// The parent is known, but not in the order. The writer may have seen it with another anchor, which never arrives here.
@@ -190,8 +193,9 @@ func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
 	}
 }
 
-// unanchored says whether a draft has an element without a place, or may have a cycle. Others could not delete those. An honest
-// writer names a parent before its children.
+// unanchored says whether a draft has an element without a place, or may have a cycle. Others could not delete those. An
+// honest writer gives a parent a lower counter than its children. So a run that hangs on a later id of the same writer and
+// draft counts as a cycle.
 func (s *sequence[E]) unanchored(state *sequence[E]) (found bool) {
 	for p := range s.places.all {
 		parent := p.v.parent

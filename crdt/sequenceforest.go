@@ -28,6 +28,7 @@ func forestOf(places *spans[anchor]) *forest {
 		keys[i] = uint64(runs[i].v.parent.Actor)
 	}
 	radixSort(sorted, spare, keys)
+	// Runs and parents both ascend now, so one pass finds where the children of each run begin. spare becomes children.
 	for i, at := 0, 0; i < len(runs); i++ {
 		for r := &runs[i].Run; at < len(runs); at++ {
 			if p := &runs[sorted[at]].v.parent; p.Actor > r.Actor || p.Actor == r.Actor && p.Counter >= r.From {
@@ -86,6 +87,7 @@ func (f *forest) prevSibling(d Dot, a anchor) Dot {
 	if len(children) == 0 || f.runs[children[0]].v.parent != a.parent {
 		return Dot{}
 	}
+	// Find the first run that sorts at or after d with the anchor a. Left children sort before right ones.
 	i := sort.Search(len(children), func(i int) bool {
 		child := &f.runs[children[i]]
 		if child.v != a {
@@ -134,6 +136,8 @@ func (f *forest) walk(top Dot, yield func(branch)) {
 		if b.To = rest.From - 1; b.From <= b.To {
 			yield(b)
 		}
+		// Push in reverse order, so that the first is visited first. goesOn says that the rest has yet to be pushed. Each
+		// child has the right depth of the rest, whose first id is the parent (for left children) or a right child of it.
 		goesOn := rest.From <= rest.To
 		for i := rest.children - 1; i >= b.children; i-- {
 			child := &runs[byParent[i]]

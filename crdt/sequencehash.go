@@ -136,7 +136,7 @@ func (s *sequence[E]) appendBlock(b []byte, block Run) []byte {
 		}
 		return inside
 	}
-	wider := Run{block.Actor, max(block.From, 1) - 1, block.To}
+	wider := Run{block.Actor, max(block.From, 1) - 1, block.To} // also finds a run that ends just before the block
 	s.places.inside(wider, func(_ Run, p *span[anchor]) {
 		if record('P', p.From) {
 			b = append(p.v.parent.appendFixed(b), byte(boolInt(p.v.left)))

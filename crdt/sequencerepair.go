@@ -52,7 +52,7 @@ func (s *sequence[E]) since(digest []byte) (*sequence[E], error) {
 		out.copyElements(s, lacking)
 	}
 	if out.isEmpty() && hash != s.hash() {
-		if mine := s.digest(); slices.Equal(mine[:len(mine)-8], digest[:len(digest)-8]) {
+		if mine := s.digest(); slices.Equal(mine[:len(mine)-8], digest[:len(digest)-8]) { // all but the hashes
 			out.apply(s)
 		}
 	}
@@ -95,11 +95,12 @@ func (s *sequence[E]) divide(n func() int) iter.Seq[*sequence[E]] {
 	}
 }
 
-// mostParts is up to how many irreducible parts Parts returns. Pieces divides a struct by the Parts of its fields, and a few
-// bytes can name 2^53 ids. A map can have many sequences, so partsPerRun bounds them for each run or element too.
+// A few bytes can name 2^53 ids, and Pieces calls Parts for the fields of a struct. So parts returns at most mostParts
+// irreducible parts. A map can have many sequences, so there are also at most partsPerRun for each run or element.
 const mostParts, partsPerRun = 4096, 64
 
-// parts returns the irreducible parts, or pieces of so many elements if those are too many.
+// parts returns the irreducible parts: each place, element and deletion by itself. If those are too many, it returns pieces
+// of coarse elements or runs each.
 func (s *sequence[E]) parts(coarse int) iter.Seq[*sequence[E]] {
 	most := min(mostParts, partsPerRun*uint64(s.places.n+s.dead.n+s.filled))
 	if addSaturated(addSaturated(s.places.ids().count(), s.dead.ids().count()), uint64(s.filled)) > most {

@@ -67,8 +67,13 @@ func (s *sequence[E]) regular() bool {
 	return covered && n == uint64(s.filled)
 }
 
-// appendPlaces appends the sorted list of writers, and then the runs, which name writers by their index in that list. The
-// signer is written as 0, since the signature gives its name.
+// appendPlaces appends the sorted list of writers, and then the runs. In the list, the signer is written as 0, since the
+// signature gives its name. The runs begin with the first writer, and a 0 goes on to the next. A run has:
+//
+//   - its first counter, minus the last counter of the writer's run before it;
+//   - its length minus 1, shifted by flagBits, with the flags;
+//   - its parent. Of the same writer: the distance between the counters. The root: 0. Otherwise: 1 + the writer's index in
+//     the list, and then the counter.
 func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 	writers := make([]uint64, 0, 4)
 	for p := range places.all {
@@ -115,7 +120,7 @@ func appendPlaces(b []byte, places *spans[anchor], signer Actor) []byte {
 type sequenceReader[E element[E]] struct {
 	reader
 	s               *sequence[E]
-	filled, deleted Context
+	filled, deleted Context // the ids of filledField and deletedField. filled is empty if the live ids follow from the rest
 }
 
 func readSequence[E element[E]](b []byte) sequenceReader[E] {

@@ -45,6 +45,7 @@ func (s *Set[E]) Len() int {
 		return 0
 	}
 	var zero E
+	// The store has hidden elements as the zero E. That does not count, unless the set really contains it.
 	return s.live.len() - boolInt(s.mayHide(zero) && s.live.contains(zero) && !s.Contains(zero))
 }
 
@@ -73,7 +74,7 @@ func (s *Set[E]) All() iter.Seq[E] {
 		if s == nil {
 			return
 		}
-		if len(s.written) > 0 {
+		if len(s.written) > 0 { // some dots may be hidden, which AllDots skips
 			seen := make(map[E]struct{})
 			for _, e := range s.AllDots() {
 				if _, ok := seen[e]; !ok && !yield(e) {
@@ -84,7 +85,7 @@ func (s *Set[E]) All() iter.Seq[E] {
 			return
 		}
 		if x := s.live.byElement(); x != nil {
-			multi := x.multi
+			multi := x.multi // the sorted dots of elements that have several
 			s.live.each(func(d Dot, e E) bool {
 				if len(multi) > 0 {
 					if dots, ok := multi[e]; ok && dots[0] != d {
@@ -184,7 +185,7 @@ func (s *Set[E]) addOne(m *Minter, e E) *Set[E] {
 	delta.live.one[0] = pair[E]{d, e}
 
 	if s.live.indexed() && len(s.written) == 0 {
-		if old, ok := s.live.big().replace(d, e); ok {
+		if old, ok := s.live.big().replace(d, e); ok { // e had at most one dot; old is zero if none
 			delta.ctx.Add(old)
 			return delta
 		}
@@ -236,6 +237,7 @@ func (s *Set[E]) Equal(o *Set[E]) bool {
 		return false
 	}
 	for d, k := range s.allKept {
+		// The same dot must have the same element and the same kept bytes. Two NaNs count as the same.
 		if other, ok := o.live.get(d); !ok || other != k.v && (equalsItself(other) || equalsItself(k.v)) || !k.as.equal(o.written[d]) {
 			return false
 		}

@@ -16,7 +16,7 @@ import (
 
 const exactRuns = 3 // runs of a block that take no more room than the hash
 
-// liveBlock is one block's part of a digest.
+// liveBlock is one block's part of a digest. no is a counter without its last 8 bits, which are the position in the block.
 type liveBlock struct {
 	actor Actor
 	no    uint64
@@ -232,12 +232,13 @@ func (s *Set[E]) sinceApart(digest []byte) (unseen, dead *Set[E], err error) {
 }
 
 // lacks returns the dots of a block that are dead here, and may be live at the digest's sender. both is the dots that both
-// replicas have seen, and mine those that are live here.
+// replicas have seen, and mine those that are live here. If the digest lists runs, the answer is exact. If it has a hash,
+// the answer is nothing or all dead dots.
 func (blk *liveBlock) lacks(both, mine bitmap) bitmap {
 	mine.and(&both)
 	dead := both
 	dead.andNot(&mine)
-	if len(blk.state) < 8 {
+	if len(blk.state) < 8 { // runs, not a hash
 		var theirs bitmap
 		for i := 0; i < len(blk.state); i += 2 {
 			if blk.state[i] <= blk.state[i+1] {

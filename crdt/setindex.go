@@ -30,10 +30,10 @@ func (p location) several() bool { return p&severalDots != 0 }
 // is merged with the one that it was split from. A slot takes 8 bytes, and has no pointer for the garbage collector to
 // follow.
 type elementIndex struct {
-	dir     []*table // 2^n of them; a table stands there once for each value of the bits that it does not look at
-	shift   uint8    // 64 - n
-	n       int
-	deepest int // how many tables use all n bits; if none does, the directory can be halved
+	dir     []*table // 2^d entries, by a hash's first d bits. A table of a lesser depth fills several neighbouring ones
+	shift   uint8    // 64 - d
+	n       int      // entries in all tables
+	deepest int      // how many tables have the depth d; if none has, the directory can be halved
 }
 
 // table is a hash table with linear probing, at most three quarters full, and at least an eighth unless it is
@@ -96,8 +96,10 @@ func (p *elementIndex) put(hash uint64, at location, all hasher) {
 	}
 	t := p.table(hash)
 	for t.full() {
+		// A small table grows. So does one whose split would double a directory that is already larger than the number of
+		// entries: its hashes are so alike that splitting is of no use.
 		if len(t.slots) < tableMost || t.depth == 64-p.shift && len(p.dir) > p.n {
-			t.double() // also where hashes are so alike that splitting is of no use
+			t.double()
 			continue
 		}
 		p.split(t, hash, all)

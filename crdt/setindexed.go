@@ -10,6 +10,11 @@ import (
 // dot: rows by actor lead to blocks of 256 counters, which hold the elements. By element: an elementIndex (setindex.go) has
 // the location of the element's first dot, and multi has the dots of elements with several. insertDot and removeDot change
 // only the blocks. MapStore uses those alone, since it never looks up by element.
+//
+// A block has a bitmap of its live positions (live), and their elements in order (es). A position is the last 8 bits of a
+// counter, and the block's no is the other bits. Its number is something else: its index in indexed.blocks. A location is a
+// number and a position. A slot of the index is a location and some bits of the element's hash (a tag). The location has the
+// flag severalDots if and only if the element is in multi.
 
 // liveRow is the blocks of one actor.
 type liveRow[E comparable] struct {
@@ -58,9 +63,9 @@ type indexed[E comparable] struct {
 	free     []uint32      // the free numbers in blocks
 	n        int           // live dots
 	sum      uint64        // of the live dots' hashes
-	steps    int64         // see Set.Steps; changed by changes only
+	steps    int64         // the work of all changes so far, for tests; see Set.Steps
 	seed     maphash.Seed
-	deltas   []addDelta[E] // allocated and not yet used
+	deltas   []addDelta[E] // spare deltas for Set.Add, which allocates them in batches
 }
 
 func newIndexed[E comparable]() *indexed[E] {
@@ -75,7 +80,7 @@ func (x *indexed[E]) hash(d Dot, e E) uint64 {
 	return maphash.Comparable(x.seed, e)
 }
 
-// hashAt implements hashed.
+// hashAt implements hasher.
 func (x *indexed[E]) hashAt(p location) uint64 {
 	b := x.blocks[p.block()]
 	return x.hash(b.dot(p.pos()), *b.at(p.pos()))
@@ -259,7 +264,7 @@ func (x *indexed[E]) insertDot(b *block[E], d Dot, e E) location {
 
 // insertDots is insertDot of sorted dots of one block.
 func (x *indexed[E]) insertDots(b *block[E], ps []pair[E]) {
-	if b.live.rank(uint8(ps[0].dot.Counter)) < len(b.es) {
+	if b.live.rank(uint8(ps[0].dot.Counter)) < len(b.es) { // the block has later dots, so these cannot be appended
 		for _, p := range ps {
 			x.insertDot(b, p.dot, p.e)
 		}
@@ -307,7 +312,8 @@ func (x *indexed[E]) newBlock(a Actor, no uint64) *block[E] {
 	return b
 }
 
-// remove takes out a dot, live or not.
+// remove takes out a dot, live or not. If its element has other dots, the element's slot stays, and gets the location of the
+// first of them.
 func (x *indexed[E]) remove(d Dot) {
 	e, at, ok := x.removeDot(d)
 	if !ok {

@@ -37,7 +37,7 @@ func (s *Set[E]) Prepare(op SetOp[E]) SetOp[E] {
 	for _, e := range op.Remove {
 		op.Observed = s.appendDots(op.Observed, e)
 	}
-	c := contextOf(op.Observed)
+	c := contextOf(op.Observed) // sorts the dots, and drops repetitions
 	op.Observed = op.Observed[:0]
 	for r := range c.Runs() {
 		for n := r.From; ; n++ {
@@ -60,7 +60,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 		return nil
 	}
 	delta := &Set[E]{ctx: contextOf(append([]Dot(nil), op.Observed...))}
-	if n := m.naming(); n != nil {
+	if n := m.naming(); n != nil { // a device's change: translate the dots that it has observed
 		delta.ctx = n.context(&delta.ctx, m)
 	}
 	add := unique(op.Add)
@@ -86,7 +86,7 @@ func (op SetOp[E]) Effect(m *Minter) *Set[E] {
 }
 
 // AppendSetAdd appends the encoded Effect of an encoded operation that adds one element and has observed no dot. It
-// allocates nothing. For any other bytes, and for the change of a device, ok is false and m is unchanged.
+// is a fast path, and allocates nothing. For any other bytes, and for the change of a device, ok is false and m is unchanged.
 func AppendSetAdd[E comparable](b, op []byte, m *Minter, codec Codec[E]) (delta []byte, ok bool) {
 	r := reader{message: "SetOp", b: op}
 	if r.version(); !r.next() || r.num != 2 || m.naming() != nil {

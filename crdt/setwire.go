@@ -109,6 +109,7 @@ func DecodeSets[E comparable](all [][]byte, codec Codec[E]) (*Set[E], error) {
 		if err := sum.next.decode(b, codec); err != nil {
 			return nil, err
 		}
+		// If all dots of next come after those of s, it can remove nothing from s, and is just appended.
 		if s.live.indexed() || next.live.indexed() || !s.ctx.precedes(&next.ctx) {
 			s.Join(next)
 			continue
@@ -167,7 +168,7 @@ func decodeSetRow[E comparable](s *Set[E], set, r *reader, last Actor, codec Cod
 			packed.fail("live dot %v is not in the context", d)
 		}
 	}
-	if r.inner(&packed); last == 0 && r.err == nil {
+	if r.inner(&packed); last == 0 && r.err == nil { // the first row. A dot takes 3 bytes at least: counter, tag and length
 		if n := min(varints(packed.b), len(r.b)/3) + set.ahead(dotsIn); n > 1 {
 			s.live.more = &more[E]{flat: meter.Grow(r.b, []pair[E](nil), n)}
 		}

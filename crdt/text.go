@@ -137,8 +137,9 @@ func textOf(s *sequence[char]) *Text {
 
 // charsIn returns the sequence of a text for reading, also of nil.
 //
-// A package that can reach a generic type compiles it again. So no field and no method of a text or a list names a sequence.
-// This function is not inlined, which keeps its callers from being inlined into other packages too.
+// Go compiles a generic type again in each package that can reach it. To avoid that, no field and no method signature of a
+// text or a list names the type sequence. This function is not inlined, which keeps its callers from being inlined into
+// other packages too.
 //
 //go:noinline
 func charsIn(t *Text) *sequence[char] {
