@@ -8,7 +8,7 @@ import (
 )
 
 // An ORMap is a MapStore, whose field keys is a Set that maps each live dot to its key. That set also holds the map's
-// context. So whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and the method of adds the
+// context. So whatever depends only on dots (Hash, Digest, Since, Parts) is done by the set, and ORMap.of adds the
 // values.
 
 // ORMap is an add-wins map whose values can be changed concurrently. Removing a key resets only what the remover has
