@@ -133,6 +133,7 @@ func (b *Block) Merge(rec Record) error {
 	case had.Participant.Activation != rec.Participant.Activation:
 		return b.Doom(fmt.Errorf("%w: %v was activated anew in the block's course", ErrContradiction, rec.Participant.Grain))
 	}
+	// A record has all that its participant has done so far. So a late or repeated revision adds nothing.
 	if rec.Revision <= had.Revision {
 		return b.doom
 	}
@@ -251,6 +252,7 @@ func (b *Block) Operations() (ops []Operation) {
 		ops = append(ops, b.records.All[i].Ops...)
 	}
 	ops = append(ops, b.own...)
+	// An older build sets no Order. The operations then stay in the order in which their participants joined.
 	if !slices.ContainsFunc(ops, func(o Operation) bool { return o.Order == 0 }) {
 		slices.SortStableFunc(ops, func(x, y Operation) int { return cmp.Compare(x.Order, y.Order) })
 	}
@@ -297,7 +299,8 @@ func (b *Block) GiveUp(err error) Verdict {
 	return Verdict{Action: InDoubt, Err: &InDoubtError{ID: b.id, Err: err}}
 }
 
-// Resolved takes in the ledger's answer to the decision, or to the inquiry after its loss.
+// Resolved takes in the ledger's answer to the decision, or to the inquiry after its loss. With Aborted and Refused,
+// r.Attempt is the last attempt that the ledger has aborted. A code that is no outcome counts as a lost answer.
 func (b *Block) Resolved(r Result) Verdict {
 	b.phase = Ended
 	switch r.Code {
@@ -309,6 +312,7 @@ func (b *Block) Resolved(r Result) Verdict {
 	case Conflict:
 		return Verdict{Action: Again, Stale: r.Stale, After: r.After, Err: ErrConflict}
 	case Aborted, Refused:
+		// The ledger names the call that this block is a part of, and not the block, if that call has ended.
 		if r.Attempt.ID != b.id {
 			return Verdict{Action: Fail, Err: ErrCallOver}
 		}
@@ -327,7 +331,7 @@ func (b *Block) Resolved(r Result) Verdict {
 			return Verdict{Action: Fail, Err: fmt.Errorf("atomic block %v was refused: %s%w", b.id, why, wire.ErrTooLarge)}
 		}
 		return Verdict{Action: Fail, Err: fmt.Errorf("atomic block %v was refused: %s", b.id, r.Reason)}
-	case Forgotten:
+	case Forgotten: // after a lost answer, the decision may have committed before the ledger forgot the client
 		if b.unsure {
 			return b.GiveUp(ErrClientGone)
 		}

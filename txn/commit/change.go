@@ -106,13 +106,14 @@ func DecodeChange(changes []Change, b []byte) ([]Change, error) { return decodeC
 // ungrouped is a sentinel. It has takeChange refuse the fields of a group, as builds before format 6 do.
 var ungrouped = new(Change)
 
+// decodeChange is DecodeChange. like is nil, or ungrouped for an entry whose format has no groups.
 func decodeChange(changes []Change, b []byte, like *Change) ([]Change, error) {
 	var c Change
 	if n := len(changes); n > 0 {
 		c.Opening, c.Variable = changes[n-1].Opening, changes[n-1].Variable
 	}
 	err := takeChange(b, &c, like)
-	dots := c.Last
+	dots := c.Last // the encoding has the number of dots in place of Last: see appendDots
 	if err == nil && (!c.Opening.Name.IsOpening() || c.Opening.Born <= 0 || c.Variable.Kind() == "" || c.Number == 0 || max(c.Number, c.After, dots) > maxDots) {
 		err = fmt.Errorf("%w: a change without a name", errMalformed)
 	}

@@ -7,7 +7,9 @@ import (
 )
 
 // This file validates reads of variables. Variables have no versions, so a read names the log position that its replica had
-// reached, and the ledger looks for later deltas in its recent past (past.go).
+// reached, and the ledger looks for later deltas in its recent past (past.go). That past is a list of eras, the oldest
+// first. Each has the deltas after its position "after". The list is empty until the first late decision. If the past does
+// not reach back to a read, the ledger cannot tell, and the check fails as Missed.
 
 // Check says that an attempt has read a variable at a replica that had applied the log up to At. It holds while no entry
 // after At has changed the variable. Writes outside of blocks are not in the log, and do not count.
@@ -44,9 +46,11 @@ func (v *variables) since(checks []Check, room int) Since {
 	s, collect := Since{Pos: v.progress.pos}, room > 0
 	missed := Since{Pos: v.progress.pos, Changed: true, Missed: true}
 	for _, c := range checks {
+		// The variable was deleted after the read, or is a global one that takes no operations now.
 		if c.At < v.closedAt(c.Variable) {
 			return missed
 		}
+		// A read that is as new as the ledger holds without any past.
 		if v.faults.skipChecks.On() || c.At >= v.progress.pos && len(v.past.eras) == 0 {
 			continue
 		}
@@ -61,6 +65,7 @@ func (v *variables) since(checks []Check, room int) Since {
 			if s.Changed = true; !collect {
 				return s
 			}
+			// of.at locates the variable's deltas in this era, the oldest first.
 			for _, i := range slices.Backward(of.at) {
 				d := e.log.delta(i, c.Variable)
 				if d.Pos <= c.At {

@@ -23,7 +23,7 @@ type clients struct {
 const pageClients = 64
 
 // clientPage holds clients in the order of their numbers. A record is the number's remainder and the record's size in a
-// byte each, the client's figures as varints, and its owner if that is not the page's.
+// byte each, the client's counters as varints, and its owner if that is not the page's.
 type clientPage struct {
 	owner   Owner
 	records []byte
@@ -70,7 +70,7 @@ func (s *clients) put(n uint64, c client) {
 		p.owner = c.owner
 	}
 	if c.records == 0 && c.highest == c.horizon {
-		c.lowest, c.replies = 0, 0 // as after a snapshot
+		c.lowest, c.replies = 0, 0 // they mean nothing without outcomes, and a restore would leave them 0 too
 	}
 	last := &s.last[n%uint64(len(s.last))]
 	last.client, last.number, last.known = c, n, true

@@ -100,9 +100,9 @@ func (f *Firsts) Admit(key StateKey, v Loaded) bool {
 	return true
 }
 
-// Cut returns the values of the states of reads, in their order, and what [Ledger.Since] says of copies, all at one position.
-// It returns false while a prepare writes one of them, because its home may have committed. As with [Ledger.Validate], the
-// caller first makes sure that this replica is current.
+// Cut returns the values of the states of reads, in their order, and what [Ledger.Since] says of copies and room, all at one
+// position. copies are the block's reads of variables. Cut returns false while a prepare writes one of the states, because
+// its home may have committed. As with [Ledger.Validate], the caller first makes sure that this replica is current.
 func (l *Ledger) Cut(reads []Read, copies []Check, room int) (_ []Value, _ Since, ok bool) {
 	values := make([]Value, len(reads))
 	l.mu.RLock()

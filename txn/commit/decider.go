@@ -9,9 +9,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides whether a block commits. Ledger.Apply calls decide for each Decision, with the ledger's lock held.
-// decide first checks earlier outcomes, prepares, versions and reads of variables (examine), and computes the deltas. Only
-// if all that succeeds does it change states and variables.
+// This file decides whether a block commits. Ledger.Apply calls decide for each Decision, with the ledger's lock held:
+//
+//  1. No earlier outcome forbids the attempt (mayCommit), and the decision is well formed (check).
+//  2. No prepare of another block is in the way (obstacles). If one is, the answer is Held. A share may fail instead.
+//  3. Each version that was read is current, and no variable that was read has changed since.
+//  4. The patches among the writes fit, and the operations on variables yield deltas (effectsOf).
+//  5. Only then does decide change states and variables, and record the commit. So a block takes effect wholly or not at all.
+//
+// Steps 1 to 3 and the patches are in examine, which a participant also runs for its vote. With a Conflict over a variable,
+// Result.After tells the coordinator how far its replica of the variables must come before the next attempt.
 
 // decider has the rules for atomic blocks: it validates reads, decides blocks, and applies those that commit. It also
 // owns the state of blocks that span ledgers, whose rules are in decider_span.go.
@@ -38,7 +45,7 @@ func (b *decider) decide(d Decision, alone bool) Result {
 	switch {
 	case b.progress.haltOn(err):
 		return Result{}
-	case errors.Is(err, wire.ErrMissed):
+	case errors.Is(err, wire.ErrMissed): // an operation was prepared without a change that it must observe
 		return b.outcomes.refuse(d.Attempt, Result{Code: Conflict, After: b.progress.pos})
 	case err != nil:
 		return b.outcomes.refuse(d.Attempt, invalid(err.Error()))
@@ -49,8 +56,8 @@ func (b *decider) decide(d Decision, alone bool) Result {
 	return Result{Code: Committed, Attempt: d.Attempt}
 }
 
-// examine says whether d may commit: every version that it read is current. It records each refusal, so that the same entry
-// cannot commit when it comes a second time. It replaces the patches among the writes by values.
+// examine says whether d may commit. It records each refusal, so that the same entry cannot commit when it comes a second
+// time. Held is no refusal, and is not recorded. examine replaces the patches among the writes by values.
 func (b *decider) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	if refusal, ok := b.outcomes.mayCommit(d.Attempt, d.Call); !ok {
 		return refusal, false
@@ -67,13 +74,13 @@ func (b *decider) examine(d Decision, alone bool) (refusal Result, ok bool) {
 	if stale := b.stale(d.Reads); len(stale) > 0 {
 		return b.outcomes.refuse(d.Attempt, Result{Code: Conflict, Stale: stale}), false
 	}
-	if b.variables.since(d.Checks, 0).Changed {
+	if b.variables.since(d.Checks, 0).Changed { // 0: collect no deltas
 		return b.outcomes.refuse(d.Attempt, Result{Code: Conflict, After: b.progress.pos}), false
 	}
 	if err := b.states.applyPatches(d.Writes); err != nil {
 		return b.outcomes.refuse(d.Attempt, invalid(err.Error())), false
 	}
-	return Result{}, b.states.err() == nil // a patch may have missed its state
+	return Result{}, b.states.err() == nil // the store may have failed to read a state
 }
 
 // stale returns the reads that do not name the current version, with that version, in key order.
@@ -158,7 +165,7 @@ func (d Decision) check() string {
 	}
 	written := make(map[StateKey]bool, len(d.Reads)) // has all that were read
 	for i, r := range d.Reads {
-		if written[r.Key] = false; len(written) == i {
+		if written[r.Key] = false; len(written) == i { // the map has not grown
 			return "two reads of " + r.Key.String()
 		}
 	}

@@ -4,6 +4,10 @@ import "slices"
 
 // This file has the rules of decider for blocks that span ledgers: two-phase commit. Each participant logs a Prepare. The
 // coordinating ledger, the home, logs a Conclude or an Abort. Then each participant logs a Finish, and the home a Settled.
+//
+// The home's log alone decides: whichever of Conclude and Abort comes first there wins. The home keeps a commit in
+// spans.decided until it is settled, even if outcomes forgets the client. So a participant that asks late is never told
+// Aborted or Forgotten for a block that has committed. Any command may come twice, and the second copy changes nothing.
 
 // obstacles says which prepares are in the way of d. d must wait for a prepare that has read what d writes, or that writes
 // what d has read.
@@ -40,6 +44,7 @@ func (b *decider) prepare(c Prepare) Result {
 			return r
 		}
 		b.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
+		// The Trail hears of the prepare, as a step without writes.
 		b.watchers.addStep(nil)
 		b.watchers.stageStep(StagePrepared, c.Sum)
 	}
@@ -50,6 +55,8 @@ func (b *decider) prepare(c Prepare) Result {
 func (b *decider) conclude(c Conclude) Result {
 	a := c.Share.Attempt
 	if _, ok := b.spans.decided[a]; ok {
+		// The attempt has committed, so abort records nothing. It only builds the answer, with Decided if the Sum is the
+		// same.
 		r := b.abort(Abort{Attempt: a, Sum: c.Sum})
 		r.Code = AlreadyCommitted
 		return r
@@ -86,7 +93,8 @@ func (b *decider) finish(c Finish) Result {
 	return Result{Code: Done}
 }
 
-// abort records an abort, unless the block has committed.
+// abort records an abort, unless the block has committed or is forgotten. It is also how a participant asks its home for the
+// outcome of a prepare: the answer then has Decided if that very block, by its Sum, has committed.
 func (b *decider) abort(c Abort) Result {
 	id := c.Attempt.ID
 	b.outcomes.admit(id.Client)
@@ -97,7 +105,7 @@ func (b *decider) abort(c Abort) Result {
 	if c.Bare {
 		r.Reply, r.HasReply = nil, false
 	}
-	if r.Code != Done {
+	if r.Code != Done { // peek answers Done if nothing has committed, and nothing is forgotten
 		r.Decided = commits(b.spans.decided, c.Attempt, c.Sum)
 		r.Counted = r.Decided && b.spans.decided[c.Attempt].counted
 		return r
@@ -111,13 +119,15 @@ func (b *decider) settle(c Settled) Result {
 	return Result{Code: Done}
 }
 
-// count adds to the [Tally] for another ledger.
+// count adds to the [Tally] for another ledger: blocks that this ledger has committed as the home, and finished as a
+// participant.
 func (b *decider) count(other int, committed, finished uint64) {
 	b.spans.count(other, committed, finished)
 	b.progress.raiseFormat(TallyFormat)
 }
 
-// addPrepared adds to stale those of reads that a prepare writes. Its home may have committed already.
+// addPrepared adds to stale those of reads that a prepare writes. Its home may have committed already. A read of another
+// version than the current one is in stale already.
 func (b *decider) addPrepared(stale, reads []Read) []Read {
 	if len(b.spans.holds) == 0 || b.faults.seePastPrepares.On() {
 		return stale
@@ -131,7 +141,7 @@ func (b *decider) addPrepared(stale, reads []Read) []Read {
 	return stale
 }
 
-// readPrepared reads a record of a snapshot.
+// readPrepared reads a prepare from a snapshot. It refuses one that could not have been prepared beside those before it.
 func (b *decider) readPrepared(record []byte) error {
 	c, err := decodeSpanCommand(tagPrepare, record, formatV6)
 	if err != nil {

@@ -139,7 +139,8 @@ type decoding struct {
 	near   []Read // whose names a write may share
 }
 
-// nextWrite lets the next write of a decision share the names of its read, if that is near.
+// nextWrite lets the next write of a decision share the strings of its read. Reads and writes are sorted alike, and each
+// write has a read. So the read of write i is at index i or later, and only a few from there are searched.
 func (c decoding) nextWrite(d *Decision) decoding {
 	near := d.Reads[min(len(d.Writes), len(d.Reads)):]
 	c.near = near[:min(len(near), fewParts)]
@@ -174,7 +175,7 @@ func (c *decoding) key(f wire.Field) (string, error) {
 
 // decision decodes one into memory of its own.
 func (c decoding) decision(b []byte) (Decision, error) {
-	var parts [4]int
+	var parts [4]int                            // counts fields by number: 2 is a read, and 3 a write
 	_ = eachField(b, func(f wire.Field) error { // its error comes again below
 		if int(f.Number) < len(parts) {
 			parts[f.Number]++

@@ -18,7 +18,8 @@ func deletedFamily(kind string) StateKey {
 	return StateKey{Grain: wire.NewID(deletedFamiliesKind, kind), State: wire.PlaceState}
 }
 
-// hiddenName stands for a deleted variable in receipts and hand-ins.
+// hiddenName stands for a deleted variable in receipts and hand-ins, so that its key is not stored again. It has two hashes:
+// a short one, under which tombstones count, and the tag.
 func hiddenName(variable wire.ID) wire.ID {
 	tag := TagOf(variable)
 	return wire.NewID(deletedKind, shortName(variable).Key()+"/"+hex.EncodeToString(tag[:]))
@@ -32,6 +33,7 @@ func (d deletedVariables) at(variable wire.ID) uint64 {
 	tag := TagOf(variable)
 	record := d.records.get(tag.stateKey(deletedKind))
 	if record == nil {
+		// A deletion that came from another region without the variable's key is recorded under a hash of tag and kind.
 		record = d.records.get(tag.In(variable.Kind()).stateKey(deletedKind))
 	}
 	pos, _ := binary.Uvarint(record)

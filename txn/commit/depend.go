@@ -2,8 +2,11 @@ package commit
 
 import "github.com/martinelli-go/martinelli/grains/wire"
 
-// The leader of a ledger calls Dependencies before it appends an entry (see Order in txn/host). It holds a decision back
-// until the decisions whose versions that one has read are in the log.
+// The leader of a ledger calls Dependencies before it appends an entry (see Order in txn/host). Locks are released before a
+// decision reaches the leader, so a successor's decision may arrive first, and would be refused as stale. The leader holds
+// it back until the decisions whose versions it has read are in the log. Safety does not depend on that.
+//
+// A plain decision is not decoded as a whole: only its attempt and its reads are, without copying their names.
 
 // Dependencies says how an entry that is not in the log yet relates to others. Makes is the attempt whose versions it
 // installs, if any. The versions that it has read and that are not current are appended to missing. Only the first command
@@ -26,15 +29,15 @@ func (l *Ledger) Dependencies(entry []byte, missing []Attempt) (makes Attempt, _
 	_, decision := first.Raw()
 	_ = eachField(decision, func(f wire.Field) error {
 		switch _, b := f.Raw(); f.Number {
-		case 1:
+		case 1: // Decision.Attempt
 			attempt = Attempt{}
 			_ = takeAttempt(b, &attempt)
-		case 2:
+		case 2: // one of Decision.Reads
 			var r Read
 			if takeRead(b, &r, decoding{borrow: true}) == nil {
 				missing = l.states.appendMissing(missing, r)
 			}
-		case 3:
+		case 3: // one of Decision.Writes
 			writes = true
 		}
 		return nil

@@ -114,7 +114,8 @@ func (l *Ledger) Derive(ctx context.Context, name, kind string, state uint32) (*
 			return l.nameDerived(name, family), l.halt()
 		}
 		l.mu.Unlock()
-		if err := l.DropDerived(ctx, name); err != nil { // another build has begun that
+		// The name has rows of another family, or a drop of it was left unfinished. Those rows go first.
+		if err := l.DropDerived(ctx, name); err != nil {
 			return nil, err
 		}
 	}
@@ -129,7 +130,7 @@ func (l *Ledger) nameDerived(name, family string) *Derived {
 func (l *Ledger) DropDerived(ctx context.Context, name string) error {
 	const atOnce = 512
 	l.mu.Lock()
-	d := l.nameDerived(name, "")
+	d := l.nameDerived(name, "") // no write has the empty family, so none is queued from here on
 	l.mu.Unlock()
 	for from, more := "", true; more; {
 		rows, err := d.Capture()

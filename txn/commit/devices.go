@@ -8,6 +8,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file bounds what the ledger remembers of devices, without ever applying a change twice. A hand-in takes copyOf each
+// device that it names, changes the copy, and stores it by update. To forget an opening is to drop its receipts, and to
+// raise a horizon to its birth. The ledger takes no change of an unknown opening that was born up to the horizon, because it
+// cannot tell whether it has applied that change. All changes here happen while an entry is applied.
+
 // devices remembers which changes of devices the ledger has counted, so that none takes effect twice. Each device and its
 // openings are in memory. The receipts are rows (receipt_rows.go). A device that is forgotten leaves a tombstone (gone.go,
 // tombstone.go).
@@ -82,7 +87,7 @@ func (d *devices) put(k deviceKey, one device) {
 
 // copyOf returns a device for a hand-in to change. One that is not known begins at the horizon of all forgotten devices.
 func (d *devices) copyOf(k deviceKey) *device {
-	d.purge(k)
+	d.purge(k) // a gone device first gets its tombstone, and then counts as unknown
 	one, known := d.all.get(k)
 	if one.openings = slices.Clone(one.openings); !known {
 		one.horizon = d.times.horizon
@@ -103,9 +108,9 @@ func (d *devices) update(in *HandIn, id uint64, one *device) {
 	d.put(k, *one)
 }
 
-// prunes says whether a hand-in makes the ledger forget o. o is the oldest opening of device id, which has of openings. The
-// opening is still needed if another device hands in, if the device lacks its answers, or if changes of peers may refer to
-// it.
+// prunes says whether a hand-in makes the ledger forget o. o is the oldest opening of device id, and of is the number of
+// that device's openings. The opening is still needed if another device hands in, if the device lacks its answers (it has
+// those of the openings born before in.Open), or if changes of peers may refer to it.
 func (d *devices) prunes(in *HandIn, id uint64, o opening, of int) bool {
 	needed := id != in.Device || o.born >= in.Open || o.shared && d.times.believed(in.Now)-o.touched < sharedTime
 	return of > keptOpenings && (!needed || of > maxOpenings)

@@ -7,13 +7,23 @@
 //
 // # Terms
 //
-//   - An [Attempt] is one try of a block. A version of a state is named after the attempt that has made it.
+//   - A silo is a server of the cluster. A grain is a virtual actor, an activation is its instance on a silo, and a turn is one call
+//     of it while that runs. A principal is an authenticated user. A slot is a part of the key space of grains, which one silo serves.
+//   - A block (atomic block) is a transaction. A ledger is a state machine, replicated by Raft, that decides blocks.
+//   - A state ([StateKey]) is a value that a ledger stores under a grain's id (kind and key) and a number. Fields, journals and
+//     reminders (wire.ReminderState) are the application's. [SlotState] and the numbers just above wire.ReminderState, such as
+//     wire.PlaceState, are for the records of silos: see [OfApplication].
+//   - A variable is a CRDT, whose state is at replicas outside the ledger. A family is the variables of one kind. An operation says
+//     what to change. The ledger turns it into a delta, a small state that replicas join. A dot names one addition by an actor (a
+//     writer's id) and a counter, and a crdt.Run is a range of one actor's dots.
+//   - An [Attempt] is one try of a block: the block's [ID] (a client number and a sequence number) and the try's number N. A version
+//     of a state is named after the attempt that has made it. A read is stale if its version is not the current one.
+//   - A call from outside has an ID too. A block that it causes may have its own ID, and is then a part of that call (Decision.Call).
 //   - A [Decision] is the commit record of an attempt: what it has read, what it writes, and its operations on variables.
 //   - An entry of the log has one or more commands ([Command]). Its position grows with each entry. Its first byte is its
 //     format, which says which builds can apply it.
 //   - A client is a number under which a coordinator, a silo or a client process, names its blocks. An [Owner] stands for the
 //     principal that may use a client number, or that has a device.
-//   - The records of silos are those states that are not the application's: see [OfApplication].
 //   - A [Cut] is a snapshot read: the versions of some states at one moment.
 //   - The home of a block is its coordinating ledger. A share is the part of a decision that concerns one ledger.
 //   - The decision of a block that spans ledgers has a [Sum], its hash. A [Tally] counts the blocks that two ledgers share.
@@ -36,8 +46,14 @@
 //
 // For devices:
 //
-//   - An [Opening] is one incarnation of a device: the time from one opening of its database to the next. It has a random name.
+//   - A device keeps copies of variables in a local database, and changes them also while offline. Its peers are the other devices
+//     of its principal, and its friends are devices of other principals. The gateway is the part of a silo that serves devices.
+//   - A [Change] is one operation of a device. A [Group] is changes that take effect all or none. A unit is a group, or a change
+//     that stands alone. To hand in is to bring changes to the ledger ([HandIn]).
+//   - An [Opening] is one incarnation of a device: the time from one opening of its database to the next. It has a random name,
+//     which is the actor of the dots that the device makes meanwhile, and a time of birth (Born).
 //   - A [Sequence] is the changes that one opening has made to one variable. A change is counted once it is applied or refused.
+//     (Where clients and outcomes are concerned, a sequence is ID.Seq.)
 //   - A [Receipt] says how far the ledger has counted a sequence. A [Fold] in it maps a range of the device's dots to the ledger's.
 //   - A sequence has forked if two different changes have the same number in it, as after a running device was cloned.
 //   - A device is gone if the ledger has forgotten it, but has not yet purged it: replaced its receipts by a [Tombstone].
@@ -123,6 +139,49 @@
 // no operations and under which actor it is changed, and they hear of each delta and of the global deltas of each block. A test keeps
 // it so. The quotas of clients have no state: [Ledger.Surplus] and [Ledger.Excess] read the outcomes, and return commands for a silo
 // to append.
+//
+// # State that several files share
+//
+// For each client, outcomes keeps a horizon, and the outcomes (records) of sequences after it, from lowest to highest. Their number
+// is records, bytes is the size of their replies, and touched is the position of the client's last entry. A keptOutcome says that
+// attempt n has committed, or that all attempts up to n are aborted. N = [AllAttempts] aborts a block for good. [Confirm] raises the
+// horizon, and [End] drops the client. A Confirm with UpTo 0 only touches the client, or has a ledger after ledger 0 admit its number.
+//
+// In spans, prepared has this ledger's votes as a participant. For each state that they have read, holds counts those prepares, and
+// names the one that writes the state, if any. decided has this ledger's commits as a home, until they are settled. A command that a
+// prepare is in the way of is answered [Held], and sent again. Only an answer with Result.Decided lets a participant commit.
+//
+// A device has its remembered openings, the oldest first, and a horizon: the latest birth among those that are forgotten. An opening
+// has the time of its last hand-in (touched), whether peers may have seen its changes (shared), and what its receipts are charged to
+// the owner's quota (bytes, and denied for those that began with a refusal). devices.all has the live devices, and devices.gone the
+// gone ones. Times come from HandIn.Now. A believed time leaves out large jumps of that clock: see deviceTimes.
+//
+// While a hand-in is applied (pendingHandIn), answerOf gives each sequence a working copy of its receipt, and a Stop. Once Stop has
+// a [Cause], no further change of that sequence is counted in this hand-in. Receipt.has says that a change is counted already,
+// precedes that it is the next one, and advance counts it.
+//
+// The [Region] has an [Origin] for each origin that it knows. The ledger has applied the entries up to Number, and its log has those
+// after Trimmed. Others has the linked regions, each with the vector that it has last reported (Has). Founded is false between a
+// restore and the next [SetRegion]. Stage.Whole says that all pieces of a transfer are there, and are being joined.
+//
+// In a [Turnstile], turn has the running call, the calls nested in it, and the block that the turn counts for (holder). readers are
+// plain calls, which belong to no block, that share the turn. lock is the attempt that has the lock. A zero [Holder] "is plain": as
+// the lock it means free. queue waits for the turn, and lockQueue has the turn and waits for the lock. A waiter fits if the lock
+// would let it run. a.before(b) says that a may wound b. An opener whose attempt was aborted yields its turn, and queues to get it back.
+//
+// A table is a map that can be captured. The capture, of type view, reads a frozen map (base) and the changes since (over).
+// ownRecords are records of silos that the ledger writes by itself. Ledger.generation counts restores, so that code which has let go
+// of the lock can tell that the parts were replaced. Errors of the [Store] are often ignored where they occur: the store remembers
+// the first, and the ledger has halted from then on. progress.haltOn halts it for an [Unknown] error.
+//
+// Fields of the type mutations.Switch, such as those of faults, turn a safety check off in tests. In production On is always false.
+//
+// # Encodings
+//
+// Messages are Protocol Buffers. codegen/internal/formatc generates their codecs into format_gen.go, from the pb tags and the pb
+// directives: putName and takeName for each message, and the methods and functions that the options append and decode name.
+// wire.Sealed fills in the length of a field, for which one byte was reserved. meter.Grow is slices.Grow, and it and meter.Take
+// count memory against a limit while a receiver decodes untrusted bytes on trial.
 //
 // # Goroutines and locks
 //

@@ -48,6 +48,9 @@ func (v *variables) effectsOf(d Decision) (e effects, err error) {
 		return e, err
 	}
 	e.own = make(map[wire.ID][]byte, len(d.Ops))
+	// In a late decision, each operation also observes the earlier operations of the same block. made collects their deltas.
+	// all has, for each variable, the own part as it was before each of them, by a name that the variable's type can ask for
+	// (wire.ChangeNames).
 	made, all := &era{}, map[wire.ID]*ownBefore{}
 	for _, o := range d.Ops {
 		own, ok := e.own[o.Variable]
@@ -103,8 +106,8 @@ func (v *variables) globalOf(deltas ...Delta) (global []GlobalChange, _ error) {
 	return global, nil
 }
 
-// effect calls the function of Config for one operation. That function only borrows own and the past. It gets a copy of the
-// operation, which it may keep.
+// effect calls the function of Config for one operation: that of Exact if it applies, else EffectAfter in a late decision,
+// and else Effect. That function only borrows own and the past. It gets a copy of the operation, which it may keep.
 func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
 	variable, op := past.op.Variable, v.copies.of(past.op.Op)
 	var lentPast wire.Past
@@ -147,7 +150,8 @@ func Exactly(entry []byte) []byte {
 	return entry
 }
 
-// exactLattice returns nil unless [Config.Exact] applies to an operation.
+// exactLattice returns nil unless [Config.Exact] applies to an operation. It applies in entries of ExactFormat or later, and
+// always to global variables, which are those whose actor is not Actor.
 func (v *variables) exactLattice(variable wire.ID, op []byte, actor crdt.Actor) (wire.ExactLattice, error) {
 	if !v.progress.exact && actor == Actor || v.config.Exact == nil {
 		return nil, nil

@@ -47,7 +47,8 @@ func (l *Ledger) tellFeed(deltas []Delta, gap bool) {
 	}
 }
 
-// send completes fed with the value of the feed's state, and passes it on if it has anything new.
+// send completes fed with the value of the feed's state, and passes it on if it has anything new. Nothing is told while that
+// value is empty, so the first call after that has a Gap.
 func (f *feed) send(fed Fed, record []byte) {
 	rewritten := string(record) != f.record
 	if rewritten {

@@ -35,7 +35,11 @@ func (g goneDevices) has(k deviceKey) bool {
 	return is
 }
 
-// forgetOld moves the devices that have changed nothing for DeviceTime to those that are gone.
+// forgetOld moves the devices that have changed nothing for DeviceTime to those that are gone. It frees their quota, and
+// raises the horizon for unknown devices, so that none of their changes is applied again.
+//
+// If the time has jumped since the last sweep, a silo's clock may be wrong. Then it forgets nothing, and adds the jump to
+// skipped, so that no device ages by it. touched is a time without those jumps, and touched+skipped is comparable with now.
 func (d *devices) forgetOld(now int64) {
 	since := now - d.times.swept
 	if d.times.swept = now; max(since, -since) > jumpTime {
@@ -91,7 +95,8 @@ func (d *devices) purge(k deviceKey) (wasGone bool) {
 	return true
 }
 
-// withTombstones returns the states in memory as they are when all devices that are gone are purged.
+// withTombstones returns the states in memory as they are when all devices that are gone are purged. So the stream of a
+// snapshot is the same however far purging has come. A checkpoint, whose rows are nil, keeps the gone devices instead.
 func (d *capturedDevices) withTombstones(states view[StateKey, state]) view[StateKey, state] {
 	if d.rows == nil || len(d.gone) == 0 {
 		return states

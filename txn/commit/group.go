@@ -65,6 +65,8 @@ func (h *pendingHandIn) takeGroup(group []Change) {
 		return
 	}
 	var effects []effect
+	// An applied group is counted all at once. So if some of its changes are counted already, those were refused, and the
+	// rest is refused too.
 	refusal := effect{cause: CauseInvalid, reason: "another change of its group was refused"}
 	if len(next) == len(group) {
 		effects, refusal = h.try(group)
@@ -72,6 +74,7 @@ func (h *pendingHandIn) takeGroup(group []Change) {
 	if h.progress.halted != nil {
 		return
 	}
+	// Remember which variables have changed together, for their Ties. A refused group has changed none.
 	h.groups.add(h.Owner, changedBy(group, effects), h.progress.pos, h.devices.times.believed(h.Now))
 	for i, c := range next {
 		switch a := h.answerOf(c); {
@@ -94,9 +97,10 @@ func changedBy(group []Change, effects []effect) (changed []Tie) {
 	return changed
 }
 
-// uncounted returns the changes of a group that the ledger lacks. forked says that one of them does not continue its sequence.
+// uncounted returns the changes of a group that the ledger lacks. forked says that one of them does not continue its
+// sequence, or that a sequence of the group is stopped.
 func (h *pendingHandIn) uncounted(group []Change) (next []*Change, forked bool) {
-	ends := map[Sequence]Receipt{}
+	ends := map[Sequence]Receipt{} // each receipt as it would be after the changes in next
 	for i := range group {
 		c := &group[i]
 		a := h.answerOf(c)
@@ -117,7 +121,7 @@ func (h *pendingHandIn) uncounted(group []Change) (next []*Change, forked bool) 
 // try returns the effects of all changes of a group, or the first refusal. It leaves variables and receipts as they were.
 func (h *pendingHandIn) try(group []Change) (effects []effect, refusal effect) {
 	for i := range group {
-		if c := &group[i]; c.Refusal != 0 { // the others have no operations then
+		if c := &group[i]; c.Refusal != 0 { // the silo has refused it, and the others have no operations then
 			return nil, effect{cause: c.Refusal, reason: c.Reason}
 		}
 	}
@@ -132,7 +136,8 @@ func (h *pendingHandIn) try(group []Change) (effects []effect, refusal effect) {
 		if e.cause != 0 {
 			return nil, e
 		}
-		r := &h.answerOf(c).Receipt // later changes may have observed this one
+		// Later changes may have observed this one, and need its fold to translate those dots. The receipt is put back on return.
+		r := &h.answerOf(c).Receipt
 		defer func(before Receipt) { *r = before }(*r)
 		r.fold(e.fold)
 		r.advance(c)

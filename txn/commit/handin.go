@@ -11,10 +11,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file applies a HandIn, the changes that devices have made. Ledger.Apply calls it with the lock held. Each change is
-// compared with the Receipt of its Sequence. A change that is counted already is skipped, the next one is applied or
-// refused, and any other stops the sequence. Applying replaces the device's dots by dots of the ledger's Actor. At the end,
-// finish publishes one delta for each variable, and stores the receipts. Groups are in group.go.
+// This file applies a HandIn, the changes that devices have made. Ledger.Apply calls it with the lock held. Devices repeat
+// hand-ins, also for each other, so the rule is that each change is counted once, in the order of its sequence:
+//
+//  1. apply forgets old devices, and replaces the names of deleted variables by hashes (Hide), which refuses their changes.
+//  2. take compares each change with the Receipt of its Sequence. A change that is counted already is skipped. The next one is
+//     applied or refused. Any other stops the sequence. Groups are in group.go.
+//  3. effectOf has the variable's type make the delta under the ledger's Actor. The dots of devices that the change has observed
+//     are translated by the folds of receipts (became). The change's own dots get a new fold.
+//  4. finish publishes one delta for each variable, and stores the receipts and the devices.
+//
+// A refusal is counted, so it is final, and later changes of the sequence go on. A Stop counts nothing.
 
 // handIns applies the changes that devices hand in. It decides whether each takes effect, has variables make the deltas, and
 // has devices keep the receipts. The state of one command is a pendingHandIn.
@@ -98,6 +105,7 @@ func (h *pendingHandIn) finish() Handed {
 		h.variables.publish(d)
 	}
 	for _, a := range h.order {
+		// Before is the count before this hand-in. If it is 0, the receipt is new.
 		if a.Receipt.Count > a.Before {
 			h.devices.putReceipt(receiptRecord{receiptKey{h.Owner, a.Sequence}, a.first.Opening.Device, a.Receipt.compact()}, a.Before == 0)
 		}
@@ -105,6 +113,7 @@ func (h *pendingHandIn) finish() Handed {
 		answer.Sequences = append(answer.Sequences, a.Answered)
 	}
 	for id, d := range h.copies { // in any order: each concerns its own receipts
+		// answerOf has added an opening for each change. One that has got no receipt is charged no bytes, and is not kept.
 		if d.openings = slices.DeleteFunc(d.openings, func(o opening) bool { return o.bytes == 0 }); len(d.openings) == 0 {
 			continue
 		}
@@ -128,10 +137,10 @@ func (h *pendingHandIn) receipt(s Sequence) (_ receiptRecord, ok bool) {
 // take applies one change if it is the next of its sequence.
 func (h *pendingHandIn) take(c *Change) {
 	switch a := h.answerOf(c); {
-	case a.Stop != 0, a.Receipt.has(c):
+	case a.Stop != 0, a.Receipt.has(c): // stopped, or counted before
 	case !a.Receipt.precedes(c):
 		a.Stop = CauseForked
-	case c.Refusal != 0:
+	case c.Refusal != 0: // the silo has refused it
 		h.count(c, a, effect{cause: c.Refusal, reason: c.Reason})
 	default:
 		h.count(c, a, h.effectOf(c, h.variables.ownOf(c.Variable)))
@@ -141,6 +150,8 @@ func (h *pendingHandIn) take(c *Change) {
 // count applies the next change of a sequence, or notes its refusal.
 func (h *pendingHandIn) count(c *Change, a *pendingAnswer, e effect) {
 	r, cause, reason := &a.Receipt, e.cause, e.reason
+	// A refusal at the start of a sequence makes a new receipt. That has a quota, because a device can name any number of
+	// variables that it may not write.
 	if cause != 0 && r.Count == 0 && !h.usage.hasRoomForRefusal(h.Owner) {
 		a.Stop, a.Reason = cause, reason
 		return
@@ -157,7 +168,9 @@ func (h *pendingHandIn) count(c *Change, a *pendingAnswer, e effect) {
 	r.advance(c)
 }
 
-// answerOf returns the answer for the sequence of a change, which begins as what is remembered.
+// answerOf returns the answer for the sequence of a change, which begins as what is remembered. It stops the sequence if the
+// opening's name was seen with another device, or in this hand-in with another birth, or if the opening may have been
+// forgotten. It adds a new opening to its device.
 func (h *pendingHandIn) answerOf(c *Change) *pendingAnswer {
 	a := h.answers[c.Sequence()]
 	if a != nil {
@@ -208,25 +221,28 @@ func (h *pendingHandIn) effectOf(c *Change, own []byte) effect {
 	if h.variables.actorOf(c.Variable) != Actor { // a device expects its dots to become those of Actor
 		return effect{cause: CauseInvalid, reason: "the variable is global, so a device can only read it. Write it through a grain"}
 	}
+	// The type calls Became for each run of observed dots, and cuts timestamps down to Latest. It reports in Found what the
+	// change does: the range of the ledger's dots that it has used (after First, up to Last), and its edits of texts and
+	// lists.
 	naming := &crdt.Naming{Latest: h.devices.times.next(h.Now), Became: func(run crdt.Run, each func(crdt.Run)) error {
 		return h.became(c.Variable, run, each)
 	}}
 	delta, newOwn, err := h.effectAs(c.Variable, own, bytes.Clone(c.Op), naming)
 	found := naming.Found
 	switch {
-	case h.progress.haltOn(err):
+	case h.progress.haltOn(err): // apply then drops the answer
 		return effect{cause: CauseLater}
 	case errors.Is(err, ErrNameLost):
 		return effect{cause: CauseTooOld, reason: err.Error()}
 	case err != nil:
 		return effect{cause: CauseInvalid, reason: err.Error()}
-	case found.Online != "":
+	case found.Online != "": // such a change cannot be made under one actor and take effect under another
 		return effect{cause: CauseInvalid, reason: found.Online}
-	case !found.OwnedBy(h.Owner, true) && !h.faults.anyWriter.On():
+	case !found.OwnedBy(h.Owner, true) && !h.faults.anyWriter.On(): // true: an edit may also be signed without an owner
 		return effect{cause: CauseInvalid, reason: crdt.ErrOtherWriter.Error()}
 	case h.orphaned(c.Variable, found.Sequences) && !h.faults.takeOrphans.On():
 		return effect{cause: CauseInvalid, reason: crdt.Orphaned}
-	case found.Last-found.First != c.Last-c.After:
+	case found.Last-found.First != c.Last-c.After: // a fold maps dots one to one
 		return effect{cause: CauseInvalid, reason: "it has another number of dots than on its device"}
 	}
 	return effect{delta: delta, own: newOwn, fold: Fold{c.After, c.Last, found.First}}

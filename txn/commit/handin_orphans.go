@@ -47,7 +47,9 @@ func (h *pendingHandIn) tookEffect(c *Change) bool {
 	return !refused
 }
 
-// orphaned says whether a change builds on one that has failed.
+// orphaned says whether a change builds on one that has failed in this hand-in. found has the change's edits of texts and
+// lists, each with the ids that it inserts (Made), and those that it follows, deletes or moves. The operations of failed
+// changes are run here, when first needed, only to learn their ids. Their deltas are dropped.
 func (h *pendingHandIn) orphaned(variable wire.ID, found []crdt.Footprint) bool {
 	f := h.failed[variable]
 	if f == nil || len(found) == 0 {

@@ -39,7 +39,8 @@ func (h *HandIn) Hide(deleted func(wire.ID) bool) Hidden {
 				hidden[name], c.Variable, refused = c.Variable, name, unit
 			}
 		}
-		for ; len(refused) > 0; refused = refused[1:] { // any reason may have the key
+		// refused is now the whole unit, or empty. Each operation and reason goes, because it may contain the deleted key.
+		for ; len(refused) > 0; refused = refused[1:] {
 			if c := &refused[0]; c.Refusal == CauseDenied {
 				c.Op, c.Reason = nil, wire.ErrDenied.Error()
 			} else {

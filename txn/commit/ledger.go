@@ -105,13 +105,14 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 	if pos <= l.progress.pos || l.halt() != nil {
 		return nil
 	}
-	made := len(l.variables.fresh)
+	made := len(l.variables.fresh) // the deltas from here on are this entry's
 	defer l.scratch.reset()
 	cmds, err := decodeEntry(entry, &l.scratch)
 	if err != nil && l.progress.haltOn(err) {
 		return nil
 	}
 	before := l.progress.pos
+	// Old eras of the recent deltas are dropped between entries, and by their size alone, so all replicas keep the same.
 	l.variables.past.rotate(before, l.config.Past)
 	l.progress.advance(pos)
 	if err == nil {
@@ -122,6 +123,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 		rs = append(rs, invalid(err.Error()))
 	}
 	for _, c := range cmds {
+		// The ledger keeps recent deltas from the first late decision on, be it whole or a share.
 		if d, ok := c.(*Decision); ok && d.Late || !ok && ShareOf(c).Late {
 			l.variables.past.begin(before)
 		}
@@ -155,7 +157,8 @@ func (l *Ledger) halt() error {
 	return l.progress.halted
 }
 
-// applyCommand gives a command to the part that applies it.
+// applyCommand gives a command to the part that applies it. Pointers are commands that were decoded into the scratch. The
+// argument true of decide says that the decision is a whole block, and not a share.
 func (l *Ledger) applyCommand(c Command) Result {
 	switch c := c.(type) {
 	case *Decision:

@@ -166,6 +166,8 @@ func (l *Lines) Tick() []Place {
 // Len is how many attempts have not left.
 func (l *Lines) Len() int { return len(l.plans) }
 
+// remove takes a place out of its line, and lets the next first go if that waits. If a call waits at the removed place, it
+// goes too: a call without a place runs at once.
 func (l *Lines) remove(p *linePlace) {
 	if p.left {
 		return

@@ -52,7 +52,7 @@ func familyOf(kind string, state uint32) string {
 
 func listKey(family, list string) string { return string(protowire.AppendString([]byte(family), list)) }
 
-// positionKey sorts by order, and then by key.
+// positionKey sorts by order, and then by key. Flipping the sign bit puts negative orders first.
 func positionKey(order int64, key string) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(order)^1<<63)) + key
 }
@@ -85,6 +85,8 @@ func (ls *lists) open(lister Lister, store Store) {
 		_ = rows.Scan(lengthRow, "", ls.readLength)
 		return
 	}
+	// Another Lister has made the lists, or none has. Drop all rows that can be made again from the states, those of a
+	// Derived too. Receipts and the log of a region stay.
 	_ = rows.Scan("", "", func(key, _ string) bool {
 		if !strings.HasPrefix(key, replicatedRows) {
 			store.RemoveRow(key)
@@ -115,6 +117,7 @@ func (ls *lists) marksOf(k StateKey) func(value []byte) []Mark {
 	return ls.of(k)
 }
 
+// readLength takes in one lengthRow. In its key, the kind is followed by the 4 bytes of the state's number, and the list.
 func (ls *lists) readLength(key, value string) bool {
 	b := []byte(key[len(lengthRow):])
 	_, kind := protowire.ConsumeString(b)

@@ -51,7 +51,8 @@ func (a Listed) compare(b Listed) int {
 // After has q ask for what follows a state.
 func (q *ListQuery) After(s Listed) { q.Order, q.Key = s.Order, s.Key+"\x00" }
 
-// Merge adds the states of another answer to the same question, and keeps the first size. It also ends where either was cut off.
+// Merge adds the states of another answer to the same question, and keeps the first size. If either page has More, the
+// result ends at that page's last state at the latest, because states that follow it may be missing.
 func (p *ListPage) Merge(o ListPage, size int) {
 	all := slices.Concat(p.States, o.States)
 	slices.SortFunc(all, Listed.compare)
@@ -100,6 +101,9 @@ func (l *Ledger) List(q ListQuery) (page ListPage, _ error) {
 	l.mu.RUnlock()
 	defer rows.Release()
 	more := false
+	// Each list is scanned from the position, and merged into the page. The key of a row is the prefix, the order in 8 bytes
+	// with its sign bit flipped, and the grain's key. A scan ends when it fills a page, or passes the end of the full page
+	// so far.
 	for _, list := range asked {
 		prefix := markRow + listKey(family, list)
 		var one ListPage

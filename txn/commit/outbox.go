@@ -113,6 +113,7 @@ func (o *outbox) trim() {
 		o.floor = slices.Max(slices.Collect(maps.Values(o.logged)))
 	}
 	n := o.upTo(o.floor)
+	// Move the rest to the front if that is cheap, and the array is not mostly unused. Otherwise only cut the front off.
 	switch left := len(o.kept) - n; {
 	case left == 0:
 		o.kept = nil

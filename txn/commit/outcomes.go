@@ -3,6 +3,11 @@ package commit
 // This file makes blocks commit at most once. The decider asks mayCommit before each decision, and records the result by
 // commit or refuse. Inquire and Peek read the same records. All run while an entry is applied. A sequence here is ID.Seq,
 // and a client's horizon is the sequence up to which its outcomes are forgotten. Client numbers are in outcomes_clients.go.
+//
+// A decision may still be on its way when somebody asks for its outcome. So inquire records the abort before it answers
+// Aborted, and mayCommit refuses that decision when it arrives. The same holds for a call from outside whose blocks have ids
+// of their own (its parts): once the call is aborted no part commits, and once a part has committed the call counts as
+// committed.
 
 // outcomes remembers the clients of a ledger, and what became of their blocks. So a retry, a duplicate and a question all get the
 // same answer. Memory is bounded: an id whose outcome was dropped is Forgotten, and can never commit again.
@@ -44,6 +49,7 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 	if id.Seq == 0 || id.Seq > maxSeq || a.N == 0 || a.N == AllAttempts {
 		return invalid("no such attempt"), false
 	}
+	// A ledger after ledger 0 learns of client numbers only by meeting them. This admits all up to the greater one.
 	o.admit(max(id.Client, call.ID.Client))
 	c, known := o.clients.get(id.Client)
 	if !known || id.Seq <= c.horizon {
@@ -58,7 +64,7 @@ func (o *outcomes) mayCommit(a, call Attempt) (refusal Result, ok bool) {
 		}
 	}
 	if o.callHasEnded(call) {
-		o.refuse(a, Result{})
+		o.refuse(a, Result{}) // the answer names the call, so that the coordinator does not retry
 		return Result{Code: Refused, Attempt: call}, false
 	}
 	return Result{}, true
@@ -105,7 +111,9 @@ func (o *outcomes) inquire(q Inquire) Result {
 		return Result{Code: Forgotten, Attempt: Attempt{ID: q.ID}}
 	}
 	k, ok := o.kept.get(q.ID)
-	if ok && (k.committed || k.part && q.N == 0) { // only the block's coordinator names an attempt
+	// A committed part counts only for a question about all attempts. A question about one attempt comes from a coordinator,
+	// which asks about its own block.
+	if ok && (k.committed || k.part && q.N == 0) {
 		return k.result(Committed, q.ID)
 	}
 	if !ok && q.ID.Seq > c.highest && q.ID.Seq-c.highest > uint64(o.config.Window) {
@@ -152,7 +160,7 @@ func (o *outcomes) peek(q Peek) Result {
 	return Result{Code: Done, After: c.highest}
 }
 
-// keep records an outcome of a known client and forgets the oldest that no longer fit.
+// keep records an outcome of a known client and forgets the oldest that no longer fit. It never clears the mark part.
 func (o *outcomes) keep(id ID, k keptOutcome) {
 	c, _ := o.clients.get(id.Client)
 	old, had := o.kept.get(id)
@@ -181,8 +189,9 @@ func (o *outcomes) keep(id ID, k keptOutcome) {
 	o.clients.put(id.Client, c)
 }
 
-// dropReplies drops the replies of a client's lowest sequences until the others fit. A reply of size bytes was just kept for id.
-// The outcomes stay: a call that was reported as aborted may still run, and no part of it may commit.
+// dropReplies drops the replies of a client's lowest sequences until the others fit. A reply of size bytes was just kept for
+// id. c.replies is where the search goes on: no lower sequence has a reply. The outcomes stay: a call that was reported as
+// aborted may still run, and no part of it may commit.
 func (o *outcomes) dropReplies(id ID, size int, c *client) {
 	if size > 0 {
 		c.replies = min(c.replies, id.Seq)

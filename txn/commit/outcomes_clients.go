@@ -150,11 +150,11 @@ func (l *Ledger) Follow(zero *Ledger, since uint64) (here, there []Command) {
 	mine, admitted := l.outcomes.clients.clone(), l.outcomes.nextClient
 	l.mu.RUnlock()
 	if admitted < next {
-		here = append(here, Confirm{Client: next - 1})
+		here = append(here, Confirm{Client: next - 1}) // admits all numbers that ledger 0 has given out
 	}
 	for n := range mine.numbers() {
 		c, _ := mine.get(n)
-		if _, ok := live.get(n); !ok && n < next {
+		if _, ok := live.get(n); !ok && n < next { // zero may lag, so a number from next on has not ended
 			here = append(here, End{Client: n})
 		} else if c.touched > since {
 			there = append(there, Confirm{Client: n})

@@ -210,14 +210,16 @@ func (p *past) remove(v wire.ID) {
 	}
 }
 
-// remove takes the deltas of a variable out. It copies their pages, because a snapshot may be reading them.
+// remove takes the deltas of a variable out. It copies their pages, because a snapshot may be reading them. The other deltas
+// of such a page move up, so their offsets in the index are corrected.
 func (e *era) remove(v wire.ID) {
-	if e.index != nil && e.of(v) == nil { // an index is whole afterwards
+	if e.index != nil && e.of(v) == nil { // e.of also indexes all deltas, which the loop relies on
 		return
 	}
 	delete(e.index, v)
 	name := wire.AppendText(wire.AppendText(nil, v.Kind()), v.Key())
 	for i, page := range e.log {
+		// A page has kinds and keys in the same encoding, so one without these bytes has no delta of v.
 		if !bytes.Contains(page, name) {
 			continue
 		}
@@ -264,7 +266,7 @@ type operationPast struct {
 	op     Operation
 	made   *era // by earlier operations of the same decision; it and before may be nil
 	before *ownBefore
-	change uint64
+	change uint64 // the operation's name among those of its decision; 0 if it is the only one, or not late
 }
 
 // ownBefore has, for one variable, the ledger's own part as it was before each operation of a decision. The keys of own come

@@ -36,6 +36,9 @@ func Diff(old, value []byte) (patch []byte, ok bool) {
 		return nil, false
 	}
 	patch = binary.LittleEndian.AppendUint64(nil, xxh3.Hash(value))
+	// At each offset of value, look for patchBlock equal bytes in old: first where the last copy suggests, then by the
+	// index. A match is extended in both directions, and becomes a step. The bytes that were passed over are the step's new
+	// bytes.
 	blocks := indexBlocks(old)
 	done, next := 0, 0 // of value; where old goes on after the last copy
 	for at := 0; at+patchBlock <= len(value); {

@@ -93,7 +93,8 @@ const (
 // ErrNameLost says that a change has observed another, whose dots cannot be translated.
 var ErrNameLost = errors.New("it refers to an earlier change whose name the ledger does not know")
 
-// Became calls each with the dots that a run of the sequence has become, under the ledger's id. The error is ErrNameLost.
+// Became calls each with the dots that a run of the sequence has become, under the ledger's id. Dots of refused changes have
+// become nothing. The error is ErrNameLost, for dots whose folds were dropped, or whose changes are not counted yet.
 func (r *Receipt) Became(run crdt.Run, ledger crdt.Actor, each func(crdt.Run)) error {
 	move := func(f Fold) {
 		if from, to := max(run.From, f.After+1), min(run.To, f.Last); from <= to {
@@ -123,12 +124,14 @@ func (r *Receipt) Refused(number uint64) (Refusal, bool) {
 	return r.Refusals[i], true
 }
 
-// has says whether a change is counted.
+// has says whether a change is counted. Only the Sum of the last counted change is kept, so an earlier number is not checked
+// for a fork.
 func (r *Receipt) has(c *Change) bool {
 	return c.Number < r.Count || c.Number == r.Count && c.Sum == r.Sum
 }
 
-// precedes says whether a change is the next of the sequence.
+// precedes says whether a change is the next of the sequence: its number, its chain of sums and its dots all continue the
+// receipt.
 func (r *Receipt) precedes(c *Change) bool {
 	return c.Number == r.Count+1 && c.Previous == r.Sum && c.After == r.Dots
 }
@@ -139,14 +142,14 @@ func (r *Receipt) advance(c *Change) { r.Count, r.Sum, r.Dots = c.Number, c.Sum,
 // fold adds a fold that ends after all others.
 func (r *Receipt) fold(f Fold) {
 	switch n := r.Newest; {
-	case f.Last <= n.Last || f.Last == f.After:
+	case f.Last <= n.Last || f.Last == f.After: // known already, or without dots
 		return
-	case n.Last == 0:
-	case f.After <= n.Last && f.To-f.After == n.To-n.After:
+	case n.Last == 0: // the first fold
+	case f.After <= n.Last && f.To-f.After == n.To-n.After: // it continues the newest with the same shift: merge them
 		f.After, f.To = n.After, n.To
 	case f.After < n.Last: // only the receipt of a peer can contradict itself
 		return
-	default:
+	default: // beyond maxFolds, the oldest quarter is dropped
 		if r.Folds = append(r.Folds, n); len(r.Folds) > maxFolds {
 			r.Lost, r.Folds = r.Folds[maxFolds/4-1].Last, slices.Clone(r.Folds[maxFolds/4:])
 		}
@@ -215,7 +218,7 @@ func (r *Receipt) appendFolds(b []byte, n protowire.Number) []byte {
 func (r *Receipt) makeRoom(b []byte) error {
 	refusals := 0
 	err := eachField(b, func(f wire.Field) error {
-		if _, body := f.Raw(); f.Number == 6 && len(body) > 0 {
+		if _, body := f.Raw(); f.Number == 6 && len(body) > 0 { // Receipt.Refusals
 			refusals++
 		}
 		return nil

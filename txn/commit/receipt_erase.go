@@ -22,6 +22,9 @@ func (d *devices) hideReceipts(kind string, variable Tag) {
 	})
 }
 
+// hideReceipt removes a receipt, and stores it again under the hidden name of its variable, with plain reasons. The charge
+// for a receipt depends on the length of the name, so the old one is taken back first. If the device is gone, it is purged
+// instead: a tombstone has only hashes of names.
 func (d *devices) hideReceipt(r receiptRecord) {
 	of, known := d.all.get(r.deviceKey())
 	if !known {
@@ -40,14 +43,15 @@ func (d *devices) hideReceipt(r receiptRecord) {
 	d.removeReceipt(r)
 
 	r.Variable = hiddenName(r.Variable)
-	if other, taken := d.receipt(r.receiptKey); taken && !d.purge(other.deviceKey()) { // a device has made that name up
+	// A live receipt has the hidden name already, because a device has made that name up. That receipt stays.
+	if other, taken := d.receipt(r.receiptKey); taken && !d.purge(other.deviceKey()) {
 		return
 	}
 	for i := range r.receipt.Refusals {
 		r.receipt.Refusals[i].Reason = wire.ErrDeleted.Error()
 	}
 	d.chargeReceipt(r.owner, o, r.Variable, refused)
-	d.putReceipt(r, true)
+	d.putReceipt(r, true) // true: new, so its index rows are written too
 }
 
 // receiptsAtOnce is how many receipts one Erase looks at. No block commits meanwhile.
@@ -55,7 +59,7 @@ const receiptsAtOnce = 4096
 
 // dropReasons gives denials the plain reason, in the receipts from a name on. It returns where to go on, or "".
 func (d *devices) dropReasons(from string) (next string) {
-	for len(d.gone) > 0 { // replicas may differ in the receipts of these
+	for len(d.gone) > 0 { // replicas may differ in how far they have purged, and next must be the same at all
 		d.purge(d.gone[0].deviceKey)
 	}
 	rows := d.rows.CaptureRows()

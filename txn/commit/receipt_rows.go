@@ -10,18 +10,20 @@ import (
 
 // This file stores the receipts of devices in Rows, and finds them by sequence, by opening or by the tag of their variable.
 
-// A receipt is three rows, whose keys end with its name: one has the value, and two are indexes. They are no states, so no list, export or feed shows them. A row that
-// cannot be read counts as absent here, and the ledger has halted then.
+// A receipt is three rows, whose keys end with its name (receiptKey.name). One has the value, and two are indexes, by
+// opening and by tag. They are no states, so no list, export or feed shows them. A row that cannot be read counts as absent
+// here, and the ledger has halted then.
 //
-// A checkpoint has these rows in its files. The stream of a snapshot, and a backup, have the receipts as the records that earlier
-// releases wrote. Devices and their openings stay in memory.
+// A checkpoint has these rows in its files. The stream of a snapshot, and a backup, have the receipts as the records that
+// earlier releases wrote. Devices and their openings stay in memory.
 const (
 	receiptRow = replicatedRows + "r" // its value is the receiptRecord
 	openingRow = replicatedRows + "o" // then owner, device and opening
 	tagRow     = replicatedRows + "t" // then the tag of the variable
 )
 
-// name sorts by variable, opening and owner, as snapshots do.
+// name sorts by variable, opening and owner, as snapshots do. Kind and key each end with 00 01, and a zero byte in them
+// becomes 00 ff. That keeps their order, which a length in front would not.
 func (k receiptKey) name() string {
 	text := func(s string) string { return strings.ReplaceAll(s, "\x00", "\x00\xff") + "\x00\x01" }
 	return text(k.Variable.Kind()) + text(k.Variable.Key()) + bigEndian(uint64(k.Opening)) + string(k.owner[:])
@@ -98,7 +100,8 @@ func (d *devices) removeReceipt(r receiptRecord) {
 	}
 }
 
-// eachReceipt follows the rows of an opening or a tag, in the order of the names.
+// eachReceipt follows the index rows under a prefix, that of an opening or a tag, in the order of the names. Captured rows
+// have no look-up by key, so each receipt is read as the first row of a scan.
 func eachReceipt(rows CapturedRows, prefix string, each func(receiptRecord)) {
 	_ = rows.Scan(prefix, "", func(key, _ string) bool {
 		return rows.Scan(receiptRow+key[len(prefix):], "", func(_, row string) bool {

@@ -52,6 +52,8 @@ func (l *Ledger) readUnlocked(read func(capturedDevices, CapturedRows)) {
 	read(d, rows)
 }
 
+// receiptsOf returns the receipts for a variable, without those of gone devices. Shared says that peers may still have the
+// changes: the opening was shared, and has handed in within sharedTime. The last sweep stands for the present time.
 func (d capturedDevices) receiptsOf(rows CapturedRows, tag Tag) (all []Owned) {
 	eachReceipt(rows, tag.rows(), func(r receiptRecord) {
 		of, known := d.all.get(r.deviceKey())

@@ -7,9 +7,15 @@ import (
 	"slices"
 )
 
-// This file finishes two-phase commits whose Router has died. Coordinator.Tend in txn/host drives it in rounds. As a
-// participant, the ledger asks the coordinating ledger (the home) about each old prepare: Overdue and Recover. As a home, it
-// repeats Finish to the participants of each commit, and then logs Settled: Settle.
+// This file finishes two-phase commits whose Router has died. Coordinator.Tend in txn/host drives it in rounds.
+//
+// As a participant, the ledger asks the coordinating ledger (the home) about each old prepare: Overdue and Recover. The
+// question is an Abort. The home logs it unless it has committed, so a router that is only slow cannot commit afterwards.
+// The participant then logs a Finish, which commits only if the answer has Decided. A home that does not answer is asked
+// again.
+//
+// As a home, the ledger repeats Finish to the participants of each commit, and logs Settled once all have answered: Settle.
+// Only then does it forget the commit. Logs.Ask appends entries, and a request that has failed has no Results.
 
 // Recovery is what the leader of a ledger does for blocks whose routers may have died. It only passes on what homes have
 // logged, so a replica that wrongly believes to lead does no harm. Only Recover and Settle may run concurrently.

@@ -31,6 +31,7 @@ type RegionID struct {
 
 // Origin names the entries that the cluster makes. It is also the actor of their dots. No silo and no device has that actor.
 func (id RegionID) Origin() crdt.Actor {
+	// Origins are in the upper half of the actors below those of devices, which begin at crdt.FirstOverlay.
 	const first = crdt.FirstOverlay / 2
 	return first + crdt.Actor(xxh3.HashString(id.Cluster))%first
 }

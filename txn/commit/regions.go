@@ -69,7 +69,7 @@ func (r *regions) logOwn(e GlobalEntry) Serial {
 	return e.Serial
 }
 
-// apply applies a command for regions.
+// apply applies a command for regions. Each but SetRegion also trims a bounded part of the region's log.
 func (r *regions) apply(c Command) Result {
 	r.changed = true
 	if c, ok := c.(SetRegion); ok {
@@ -158,6 +158,8 @@ func (r *regions) checkSettings(c SetRegion) string {
 	if len(added) == 0 {
 		return ""
 	}
+	// A kind for which the ledger has an own part was changed as a local variable, and no other region would get those
+	// changes.
 	if used := r.variables.ownedOf(func(kind string) bool { return slices.Contains(added, kind) }); len(used) > 0 {
 		return fmt.Sprintf("variable %q has data of this cluster alone, and cannot become global. Declare a new variable", used[0].Kind())
 	}
@@ -196,7 +198,8 @@ func (r *regions) setOther(c SetOther) Result {
 	return Result{Code: Done}
 }
 
-// take applies an Import.
+// take applies an Import. It notes what the sender has and has dropped, even if it then refuses the entries. c.After has the
+// entries that the sender has left out. The ledger must have them all, or it would apply an entry before its causes.
 func (r *regions) take(c Import) *LinkError {
 	if err := r.admit(c.From); err != nil {
 		return err
@@ -236,7 +239,8 @@ func (r *regions) checkPast(v Vector) *LinkError {
 	return r.Contradicts(v)
 }
 
-// takeEntry applies an entry of another origin, unless the ledger has it.
+// takeEntry applies an entry of another origin, unless the ledger has it. It logs the entry too, to pass it on to third
+// regions.
 func (r *regions) takeEntry(e GlobalEntry) *LinkError {
 	if err := r.checkPast(Vector{e.Serial}); err != nil {
 		return err
@@ -290,7 +294,8 @@ func (r *regions) checkChanges(changes []GlobalChange) ([]GlobalChange, *LinkErr
 	return changes, nil
 }
 
-// join lets changes of other regions take effect, as those of a block do.
+// join lets changes of other regions take effect, as those of a block do: first the deltas, then the deletions. Deletions
+// that are new here are logged as an entry of this region.
 func (r *regions) join(changes []GlobalChange) {
 	for _, c := range changes {
 		if c.IsDeletion() {
@@ -306,6 +311,7 @@ func (r *regions) join(changes []GlobalChange) {
 		if !c.IsDeletion() {
 			continue
 		}
+		// A deletion has only the tag. The ledger knows the variable's key if it has ever logged a delta of it.
 		switch name, named := r.nameOf(c.Deletes); {
 		case name.isDeleted():
 			continue

@@ -22,12 +22,14 @@ func (l *Ledger) Export(to RegionID, has Vector, room int) (_ Import, next Vecto
 		return Import{}, nil, err
 	}
 	c := r.emptyImport()
+	// The receiver has all entries of its own origin, whatever has says.
 	if theirs := r.origin(to.Origin()); theirs != nil {
 		has = has.With(theirs.serial(theirs.Number))
 	}
 	if !has.Covers(r.Trimmed()) {
 		return c, has, LinkTrimmed.Errorf("the log of region %q does not go back far enough, so region %q catches up by states", r.ID.Name, to.Name)
 	}
+	// After names the entries that are left out. The receiver takes the Import only if it has them all.
 	c.After = r.vector(func(o *Origin) uint64 { return min(o.Number, has.Of(o.ID)) })
 	entries, _, err := r.read(has, min(room, MaxGlobalBytes))
 	c.Entries = entries
@@ -45,7 +47,8 @@ func (l *Ledger) ExportRest(to RegionID, has Vector, room int) (_ Import, next V
 		return Import{}, nil, err
 	}
 	c := r.emptyImport()
-	// The log may have dropped entries because the receiver has got them from another region.
+	// The log may have dropped entries that the states lack, because the receiver has got them from another region. After names
+	// them. If the receiver lacks one, it discards the transfer.
 	c.After = slices.DeleteFunc(r.Trimmed(), func(s Serial) bool { return s.Number <= has.Of(s.Origin) })
 	has = has.With(c.After...)
 	entries, all, err := r.read(has, min(room, MaxGlobalBytes))

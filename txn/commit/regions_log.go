@@ -124,7 +124,7 @@ var errLogRow = errors.New("commit: a row of the region's log cannot be read")
 // entry never shows the rest of the block beside the old value of that variable.
 func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) (GlobalEntry, error) {
 	e := GlobalEntry{Serial: Serial{origin, number, logged.era}, Erases: logged.erases}
-	if logged.size == 0 {
+	if logged.size == 0 { // each entry counts globalCost at least, so its row was not found
 		return e, errLogRow
 	}
 	for i, c := range logged.changes {
@@ -132,7 +132,7 @@ func (r *regions) entryOf(origin crdt.Actor, number uint64, logged loggedEntry) 
 		if !c.deletes {
 			if row, ok := r.rows.Row(deltaKey(c.tag, entryName(origin, number), i)); ok {
 				change, _ = decodeGlobalChange([]byte(row))
-			} else if name, _ := r.nameOf(c.tag); !name.isDeleted() {
+			} else if name, _ := r.nameOf(c.tag); !name.isDeleted() { // only a deletion may have removed the row
 				return e, errLogRow
 			}
 		}
@@ -174,8 +174,9 @@ func (r *Region) Untidy() bool {
 	return r.Pressed()
 }
 
-// Pressed says that some of the work of [Region.Untidy] is urgent. Trimming entries that all other regions have is not: they
-// only take room.
+// Pressed says that some of the work of [Region.Untidy] is urgent: the log is over its bound, a transfer waits to be joined,
+// pieces of a discarded transfer are still stored, or deleted data is. Trimming entries that all other regions have is not
+// urgent: they only take room.
 func (r *Region) Pressed() bool {
 	return r.LogBytes > r.LogLimit || r.Stage.Whole || r.Stage.removed < r.Stage.stale || r.Scrubbing()
 }

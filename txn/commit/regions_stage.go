@@ -3,9 +3,15 @@ package commit
 import "slices"
 
 // This file is the receiving side of a transfer of states. A region that lacks entries which the sender's log has dropped
-// gets the states of all global variables instead, in pieces. The ledger only stores (stages) the pieces until it has all,
-// so nothing shows of a transfer whose sender dies. Then it joins one piece for each Tidy, without the sender. A stream is
-// the answer to one request. A transfer that was interrupted goes on in a new stream.
+// gets the states of all global variables instead, in pieces. A stream is the answer to one request.
+//
+//  1. Piece 0 begins a stream (beginStream). The sender goes through the variables in the order of their tags, and Transfer.Done
+//     is the tag up to which all are sent. So a transfer that was interrupted goes on from there in a new stream.
+//  2. stage stores each further piece, in order, and shows nothing. So nothing shows of a transfer whose sender dies.
+//  3. The last piece names the origins, with the entries that the pieces add up to. The stage is then Whole.
+//  4. Each Tidy joins one piece, without the sender (tidyStage). After the last, the ledger takes over those origins.
+//
+// One command removes only a bounded number of rows. So discard only marks the pieces as stale, and later Tidys remove them.
 
 // stageOrigin is a made-up origin, under which the pieces are stored as rows of the region's log. So a deletion scrubs its
 // variable from the pieces too.
@@ -48,7 +54,7 @@ func (r *regions) stage(sender string, after Vector, p *Piece) *LinkError {
 		return r.beginStream(sender, p)
 	case sender != s.Sender || p.Stream != s.stream || p.Number != s.next:
 		return lostMessage()
-	case !r.Has().Covers(after):
+	case !r.Has().Covers(after): // the sender's log has dropped entries that neither the pieces nor this ledger have
 		s.discard()
 		return LinkTrimmed.Errorf("the log of region %q has overflowed while it sent its states, so they are sent again. If that repeats, raise the bound of its log", sender)
 	}
@@ -82,8 +88,9 @@ func (r *regions) beginStream(sender string, p *Piece) *LinkError {
 	case sender != s.Sender || t.Era != s.Transfer.Era || t.Done != s.Transfer.Done || !slices.Equal(t.Start, s.Transfer.Start):
 		return lostMessage()
 	}
+	// Remove the pieces that came after Transfer.Done last moved, because the new stream sends their changes again.
 	for left := trimAtOnce; s.unfinished > 0; s.last, s.unfinished = s.last-1, s.unfinished-1 {
-		if left <= 0 { // no stream goes on, and the next removes more
+		if left <= 0 { // too many for one command: refuse this stream, and the next one removes more
 			s.next = 0
 			return lostMessage()
 		}
@@ -140,7 +147,7 @@ func (r *regions) tidyStage() *LinkError {
 		s.removed++
 		r.removeEntry(stageOrigin, s.removed)
 		r.join(changes)
-	case s.Whole && r.trimOvertaken():
+	case s.Whole && r.trimOvertaken(): // all pieces are joined; the entries that they stand for are in no log here
 		for _, theirs := range s.origins {
 			if ours := r.origin(theirs.ID); ours.Number < theirs.Number {
 				*ours = theirs

@@ -95,6 +95,7 @@ func (d Decision) IsSave() bool {
 func (r Router) Spans(d Decision) bool { return r.spans(d, r.home(d)) }
 
 func (r Router) spans(d Decision, home int) bool {
+	// Without Whole, ledger 0 has the claims and all that grains save, whatever LedgerOf says of the other states.
 	if !r.Whole && d.IsSave() {
 		return false
 	}
@@ -113,6 +114,8 @@ func (r Router) home(d Decision) int {
 	case len(d.Reads) > 0:
 		return r.LedgerOf(d.Reads[0].Key)
 	}
+	// A block without reads and writes needs only its outcome recorded. Such blocks are spread over the ledgers after ledger
+	// 0.
 	return 1 + int((d.Attempt.ID.Client+d.Attempt.ID.Seq)%uint64(r.Ledgers))
 }
 
@@ -164,6 +167,7 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 	if r.spans(d, x.home) && !r.faults.noSums.On() {
 		x.sum = sha256.Sum256(d.body(nil))
 	}
+	// If the client of the call has ended, no outcome of the call is kept, and the block commits by itself.
 	if !d.Call.IsZero() {
 		switch live, err := r.isLive(logs, d.Call.ID.Client); {
 		case err != nil:
@@ -252,7 +256,8 @@ type decideCall struct {
 }
 
 // vote has all participants prepare, and repeats the prepares that are held or unanswered. It returns nil, nil if all have
-// voted to commit.
+// voted to commit. Of several votes against, one that is no Conflict wins, and Conflicts add up their stale reads. If a
+// prepare was not executed, or stays held or unanswered for too long, that counts as a Conflict, so the block may run again.
 func (x *decideCall) vote(prepares []Request) (against *Result, err error) {
 	for tries := 1; len(prepares) > 0; tries++ {
 		var again []Request
@@ -262,7 +267,7 @@ func (x *decideCall) vote(prepares []Request) (against *Result, err error) {
 				again = append(again, prepares[i])
 			case reply.Err != nil:
 				err = reply.Err
-			case reply.Results[0].Code == Done:
+			case reply.Results[0].Code == Done: // a vote to commit
 			case against == nil || against.Code == Conflict && reply.Results[0].Code != Conflict:
 				against = &reply.Results[0]
 			case against.Code == Conflict:
@@ -295,7 +300,7 @@ func (x *decideCall) conclude(cmds []Command) (Result, error) {
 			return reply.Results[0], nil
 		case reply.Err == nil && (tries >= tuning.Get().MaxHeld || !x.logs.Pause(tries)):
 			return x.abort(&Result{Code: Conflict, Attempt: x.attempt}, nil)
-		case reply.Err == nil:
+		case reply.Err == nil: // Held, and the pause is over: send it again
 		case !isRetryable(reply.Err):
 			return x.abort(nil, reply.Err)
 		case !x.logs.Pause(tries):
@@ -316,12 +321,14 @@ func (x *decideCall) abort(against *Result, cause error) (Result, error) {
 	switch {
 	case r.Code == Committed:
 		r.Code = AlreadyCommitted
-	case r.Code != Aborted:
-	case r.Attempt != x.attempt:
+	case r.Code != Aborted: // Forgotten or Invalid: pass it on
+	case r.Attempt != x.attempt: // later attempts were aborted before, as by an inquiry
 		r.Code = Refused
 	case against == nil:
 		return Result{}, cause
 	default:
+		// This attempt is surely aborted, so the vote is the answer. If that says the same attempt has committed at a
+		// participant, the id was used for two blocks.
 		x.unsure = false
 		if r = *against; r.Code == AlreadyCommitted && r.Attempt == x.attempt {
 			r = invalid("another block has committed under the name of this one")
@@ -361,6 +368,8 @@ func (r Router) Validate(logs Logs, reads []Read, checks []Check) (stale []Read,
 			if len(requests[i].Checks) > 0 {
 				since = reply.Since
 			}
+			// Absence tells whether a state that was absent in both rounds may have been deleted in between. If so, all
+			// reads of absent states in this ledger count as stale.
 			if first != nil && len(reply.Stale) == 0 && !reply.Absence.lastsSince(first[i].Absence) {
 				reply.Stale = slices.DeleteFunc(slices.Clone(requests[i].Reads), func(x Read) bool { return !x.Version.IsZero() })
 			}

@@ -13,7 +13,9 @@ const cutTries = 4
 // ledger 0, if that takes part.
 //
 // Ledgers share no clock. So Cut reads all, then reads one of them again, preferably one that has changed, and then checks
-// that the others are unchanged. If states of two ledgers change all the time, the reply says NoCut.
+// that the others are unchanged. Their values then held before and after the read of that one, which is the moment of the
+// cut. If states of two ledgers change all the time, the reply says NoCut. It says CutAt only if ledger 0 alone was read.
+// Otherwise the moment is at or after the position in Since (CutAfter).
 func (r Router) Cut(logs Logs, reads []Read, checks []Check) Reply {
 	x := cutCall{logs: logs, requests: r.questions(reads, checks), absences: map[int]Absence{}}
 	all := make([]int, len(x.requests))
@@ -91,7 +93,9 @@ func (x *cutCall) ask(which []int) (changed []int, ok bool) {
 	return changed, true
 }
 
-// take notes the answer to a request, and says whether a state may have changed.
+// take notes the answer to a request, and says whether a state may have changed. It puts the newer versions into the
+// request, so that the next answer names only what has changed since this one. An absent state may have been made and
+// deleted between two answers without showing as stale, which only their Absence tells.
 func (x *cutCall) take(r *Request, reply Reply) (changed bool) {
 	if r.Ledger == 0 && x.since.Pos == 0 {
 		x.since, r.Checks = reply.Since, nil

@@ -4,8 +4,17 @@ package commit
 
 import "cmp"
 
-// This file asks for a block's outcome in a cluster with several ledgers. Inquire first peeks at all ledgers, which records
-// nothing. If none has a commit, it has all of them record the abort, and combines their answers.
+// This file asks for a block's outcome in a cluster with several ledgers. The answer Aborted must mean that no ledger can
+// commit the block any more:
+//
+//  1. Peek at all ledgers, which records nothing. A commit anywhere, or a ledger that has forgotten the id, is the answer.
+//     Otherwise each answers Done, with the client's highest sequence there as After.
+//  2. Choose the last attempt to abort (through): q.N, or all attempts if that is 0. With q.Past a new coordinator takes the
+//     block over, and ledger 0 chooses, so that no two coordinators get the same numbers.
+//  3. Have all ledgers record that abort. One may answer Committed instead, for a decision that has arrived since step 1.
+//  4. If a ledger had all attempts aborted already, record that in all ledgers too.
+//
+// With parts, a call counts as committed if a block that is a part of it has. That is for questions about all attempts.
 
 // Inquire returns what one ledger would answer. The asker does not know the home of a block, and each attempt and each
 // part of a call may have another. So every ledger records the abort before the answer is Aborted.
@@ -16,7 +25,9 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	live, _ := r.Zero.Knows(q.ID.Client)
 	var highest uint64
 	for n := range first {
-		if known, ok := committedOf(first); ok && live && (known.HasReply || q.Past == 0) { // no need to wait for the others
+		// A commit is the answer without waiting for ledgers that have not answered, once the client is known to be live. A
+		// coordinator that takes over needs the reply, which another ledger may have.
+		if known, ok := committedOf(first); ok && live && (known.HasReply || q.Past == 0) {
 			return known, nil
 		}
 		if isRetryable(first[n].Err) {
@@ -50,7 +61,7 @@ func (r Router) Inquire(logs Logs, q Inquire) (Result, error) {
 	}
 	a, err := r.abortAll(logs, Abort{Attempt: through, Parts: parts || through.N == AllAttempts && q.Past > 0})
 	switch {
-	case err != nil || a.Code != Aborted || a.Attempt == through:
+	case err != nil || a.Code != Aborted || a.Attempt == through: // that is the answer
 	case a.Attempt.N == AllAttempts: // another asker has got as far as some ledgers, and may have been told Committed
 		a, err = r.abortAll(logs, Abort{Attempt: a.Attempt, Parts: parts || q.Past > 0})
 	case q.Past > 0: // the attempts after a later one belong to the coordinator that has taken the block over since

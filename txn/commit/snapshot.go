@@ -96,6 +96,7 @@ func (s *Snapshot) Release() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// A restore has replaced the parts. The captures are of the old tables, so the present ones must not be released.
 	if l.generation != s.generation {
 		return
 	}
@@ -185,7 +186,8 @@ type stateRecord struct {
 	state
 }
 
-// magics are those of snapshots, by the newest format of the entries that were applied.
+// magics are those of snapshots, by progress.format. That is never 6, because format 6 adds no record. The number in a magic
+// is not the format.
 var magics = map[byte]string{
 	formatV1: snapshotMagic, formatV2: snapshotMagicPast, formatV3: snapshotMagicOwners, formatV4: snapshotMagicEdge, formatV5: snapshotMagicSpans,
 	formatV7: snapshotMagicTally,
@@ -239,6 +241,7 @@ func (s *Snapshot) writeStates(e *recordWriter) {
 		e.record(recState, func(b []byte) []byte { return putStateRecord(b, &stateRecord{k, st}) })
 		return e.err == nil
 	}
+	// A detached snapshot is a backup, and has only the records that AllStored declares for backups.
 	inMemory := sortedStates(only(s.devices.withTombstones(s.states), func(k StateKey) bool { return !s.detached || StoredAs(k).Backup }))
 	if s.stored == nil {
 		inMemory(write)

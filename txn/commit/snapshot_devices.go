@@ -47,7 +47,7 @@ func (d *capturedDevices) write(e *recordWriter) {
 	all := maps.Collect(d.all.all)
 	for _, k := range slices.SortedFunc(maps.Keys(all), deviceKey.compare) {
 		one := all[k]
-		if d.rows != nil { // earlier releases read a stream, and count its receipts
+		if d.rows != nil { // a stream has no byte counts: earlier releases read it, and readReceipt adds them up
 			one.openings = slices.Clone(one.openings)
 			for i := range one.openings {
 				one.openings[i].bytes, one.openings[i].denied = 0, 0
@@ -61,7 +61,7 @@ func (d *capturedDevices) write(e *recordWriter) {
 		}
 		return
 	}
-	err := d.rows.Scan(receiptRow, "", func(_, row string) bool { // it also fails if withTombstones has missed a row
+	err := d.rows.Scan(receiptRow, "", func(_, row string) bool { // also reports a store that failed in withTombstones
 		if r := receiptOf(row); !d.gone.has(r.deviceKey()) {
 			e.record(recReceipt, func(b []byte) []byte { return append(b, row...) })
 		}

@@ -35,6 +35,8 @@ func (s *capturedOutcomes) write(e *recordWriter) {
 // restoreNextClient takes the number in the head of a snapshot.
 func (o *outcomes) restoreNextClient(n uint64) { o.nextClient = n }
 
+// readClient reads a client from a snapshot. It refuses a number that was not given out, an owner before format 3, and
+// sequences that do not fit the window. The client's counts and its lowest sequence are not stored: readKept rebuilds them.
 func (o *outcomes) readClient(b []byte) error {
 	r, err := decodeClient(b)
 	num, c := r.number, r.client
@@ -92,7 +94,9 @@ func (o *outcomes) copyFrom(s *capturedOutcomes) {
 	}
 }
 
-// absorb takes over what another ledger knows of blocks, and forgets what that has forgotten.
+// absorb takes over what another ledger knows of blocks, and forgets what that has forgotten, because a forgotten block may
+// have committed there. Of two outcomes of one id a commit wins, and else the later abort. The mark part stays if either has
+// it.
 func (o *outcomes) absorb(s *capturedOutcomes) {
 	for _, n := range slices.Collect(o.clients.numbers()) {
 		c, _ := o.clients.get(n)

@@ -38,6 +38,8 @@ func (l *Ledger) replaceParts(next parts) (old parts) {
 	defer l.mu.Unlock()
 	old, l.parts = l.parts, next
 	l.generation++
+	// A snapshot does not say when states were deleted, or when the last group was applied. Both count as having happened at
+	// its position. Listeners are told that they have missed entries.
 	l.decider.spans.inheritWaiters(&old.decider.spans)
 	l.states.floors.restore(l.progress.pos)
 	l.groups.noteApplied(l.progress.pos)
@@ -75,11 +77,12 @@ func (p *parts) read(r io.Reader) error {
 	p.progress.setFormat(format)
 	p.variables.forgetFounders()
 	for last, silo := uint64(0), ""; ; {
-		before := d.sum.Sum64()
+		before := d.sum.Sum64() // the checksum covers all before the last record
 		tag, body, err := d.record()
 		if err != nil {
 			return err
 		}
+		// Records come in the order of their numbers. The head is the first, and comes once.
 		if tag < last || tag > end || (tag == recHead) != (last == 0) {
 			return fmt.Errorf("%w: record %d after %d", ErrSnapshot, tag, last)
 		}

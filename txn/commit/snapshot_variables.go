@@ -59,7 +59,8 @@ func (v *variables) readOwn(b []byte) error {
 	return err
 }
 
-// readLogged reads a silo that is waited for, and returns its name. That must sort after the name before it.
+// readLogged reads a silo that is waited for, and returns its name. That must sort after the name before it. Its position
+// must be before that of the snapshot, and the record must have the very bytes that write would make.
 func (v *variables) readLogged(b []byte, after string) (silo string, err error) {
 	s, err := decodeLogged(b)
 	if err != nil {
@@ -73,7 +74,8 @@ func (v *variables) readLogged(b []byte, after string) (silo string, err error) 
 	return s.Silo, nil
 }
 
-// readOwed reads a delta that some silo waits for.
+// readOwed reads a delta that some silo has not logged yet. So its position must be after the outbox's floor, the least that
+// a silo has reported. The delta is also queued for Drain, because this replica may have lost it.
 func (v *variables) readOwed(b []byte) error {
 	d, err := decodeDelta(b)
 	if err != nil {
@@ -100,7 +102,8 @@ func (p *past) readEra(b []byte, pos uint64) error {
 	return err
 }
 
-// readDelta reads a delta, and adds it to the era that covers its position.
+// readDelta reads a delta, and adds it to the era that covers its position: the last one that begins before it. All eras are
+// read first. Deltas come in the order of the log, so the next era must still be empty.
 func (p *past) readDelta(b []byte, pos uint64) error {
 	d, err := decodeDelta(b)
 	if err != nil {

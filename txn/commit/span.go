@@ -44,6 +44,8 @@ type hold struct {
 	reads  int // of all, the writer too
 }
 
+// hold records a prepare. The caller has checked that no other prepare is in its way, so a writer is the only one to hold
+// its state. Each write has a read of the same state, so release finds all holds by the reads.
 func (s *spans) hold(c Prepare) {
 	if s.prepared == nil {
 		s.prepared, s.holds = map[Attempt]*prepared{}, map[StateKey]hold{}
@@ -116,7 +118,7 @@ func (l *Ledger) AwaitState(ctx context.Context, state uint32) error {
 
 // AwaitReads is Await before [Ledger.Validate], which calls a state stale while a prepare writes it.
 func (l *Ledger) AwaitReads(ctx context.Context, reads []Read) error {
-	if l.config.Number == 0 {
+	if l.config.Number == 0 { // ledger 0 is always the home, and has no prepares
 		return nil
 	}
 	for _, r := range reads {

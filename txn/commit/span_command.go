@@ -134,6 +134,7 @@ func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, er
 	a, err := decodeAbort(b)
 	switch tag {
 	case tagFinish:
+		// Commit and Counted have the field numbers of Parts and Bare.
 		return Finish{Attempt: a.Attempt, Commit: a.Parts, Sum: a.Sum, Counted: a.Bare && format >= formatV7}, err
 	case tagAbort:
 		return a, err

@@ -44,7 +44,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 		return errors.New("commit: only ledger 0 absorbs others")
 	}
 	all := []*Snapshot{l.Snapshot()}
-	all[0].Release() // its spans are a copy
+	all[0].Release() // only its spans are needed, and they are a copy; all is indexed by the number of the ledger
 	for _, part := range parts {
 		s := part.Snapshot()
 		defer s.Release()
@@ -67,6 +67,7 @@ func (l *Ledger) Absorb(parts []*Ledger) error {
 		l.outcomes.absorb(&s.outcomes)
 	}
 	l.decider.spans.forgetCommits()
+	// No prepares, commits or tallies are left, so the snapshot needs none of the later formats. That of a region does.
 	if !l.regions.exists() {
 		l.progress.setFormat(min(l.progress.format, formatV4))
 	}

@@ -113,7 +113,9 @@ func StoredAs(k StateKey) Stored {
 	return Stored{Backup: true} // a later build may know it
 }
 
-// IsDeclared says whether a state has a declaration. OfApplication says that a build has its kind.
+// IsDeclared says whether a state has a declaration. ofApplication says that a build has its kind. A declaration without a
+// Kind fits any kind with that number. It does not count for one of the framework's own kinds (ownKinds), which needs a line
+// of its own, unless the application has a kind of that name.
 func IsDeclared(k StateKey, ofApplication bool) bool {
 	s := StoredAs(k)
 	return s.Erasure != 0 && (s.Kind != "" || ofApplication || !strings.HasPrefix(k.Grain.Kind(), ownKinds))

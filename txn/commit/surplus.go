@@ -13,6 +13,7 @@ import "slices"
 func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	// All clients together are within both bounds, so the quiet ones are too.
 	if l.outcomes.bytes <= min(most*outcomeCost, limit) {
 		return nil
 	}
@@ -35,6 +36,7 @@ func (l *Ledger) Surplus(since uint64, most, limit int) (forget []Command) {
 		limit = limit * 3 / 4
 	}
 	slices.SortFunc(quiet, byQuiet)
+	// First drop outcomes, by Confirm. Then, if that is not enough, end the numbers of clients that had no outcomes.
 	for _, c := range largeOwnersFirst(quiet, max(most/16, 1)) {
 		if c.records > 0 && (full > most || bytes > limit) {
 			forget = append(forget, Confirm{Client: c.n, UpTo: c.highest})

@@ -11,8 +11,9 @@ type table[K comparable, V any] struct {
 	removed int             // from base, since it was made
 }
 
-// A base from which renewAfter were removed, and eight times as many as it has, is made anew: where keys come and go, a
-// map of Go takes up to four times what it needs. One with more than mostRenewed stays, because copying it holds up others.
+// Where keys come and go, a Go map takes up to four times what it needs. So base is copied into a new map once the removals
+// reach renewAfter, and eight times its size. A base with more than mostRenewed keys stays, because copying it holds up
+// others.
 const (
 	renewAfter  = 1 << 13
 	mostRenewed = 1 << 16

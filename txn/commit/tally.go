@@ -99,9 +99,13 @@ func FindGap(first, second map[int]Tallies) (_ Gap, found bool) {
 				continue
 			}
 			after := tallies.with(has)
+			// A participant finishes a commit only after the home has logged it. So the other ledger has lost commits as the
+			// home.
 			if before.Finished > after.Committed {
 				return Gap{before.Other, has, before.Finished - after.Committed}, true
 			}
+			// A home commits only after the participant has prepared. So the other ledger must by now have finished each
+			// commit, or still have its prepare. Otherwise it has lost blocks as a participant.
 			if kept := after.Finished + common(before.Decided, after.Prepared); before.Committed > kept {
 				return Gap{before.Other, has, before.Committed - kept}, true
 			}

@@ -59,7 +59,9 @@ func (g *groups) putSeats(variable Tag, s seats) {
 	g.records.put(variable.stateKey(seatsKind), s.body(nil))
 }
 
-// add records that a group of an owner changes some variables together, at a position and a time.
+// add records that a group of an owner changes some variables together, at a position and a time. Each variable gets a seat,
+// which names the circle by the hash of its members, and has the position of its last group. A circle that exists already
+// only gets a new time of use, and stays in the queue that it is in.
 func (g *groups) add(o Owner, members []Tie, pos uint64, now int64) {
 	slices.SortFunc(members, func(a, b Tie) int { return bytes.Compare(a.Variable[:], b.Variable[:]) })
 	if members = slices.Compact(members); len(members) < 2 {
@@ -84,7 +86,8 @@ func (g *groups) add(o Owner, members []Tie, pos uint64, now int64) {
 	g.trim(o, q, now, maxCircleBytes)
 }
 
-// enqueue stores a circle as the last of a queue.
+// enqueue stores a circle as the last of a queue. The queue is a list from q.first to q.last, linked by next. q.bytes is 0
+// if it is empty, and c.queued is 0 only for a circle that does not exist.
 func (g *groups) enqueue(q *circleQueue, hash Tag, c circle, now int64) {
 	if q.bytes == 0 {
 		q.first = hash
@@ -98,7 +101,8 @@ func (g *groups) enqueue(q *circleQueue, hash Tag, c circle, now int64) {
 	q.last, q.bytes = hash, q.bytes+c.size()
 }
 
-// trim drops the first circles of a queue that are old or have no room, and stores the queue.
+// trim drops the first circles of a queue that are old or have no room, and stores the queue. A circle that was queued long
+// ago, but used lately, moves to the end instead, if there is room.
 func (g *groups) trim(o Owner, q circleQueue, now int64, room int) {
 	isOld := func(at int64) bool { return now-at > circleTime }
 	for q.bytes > 0 {
@@ -120,7 +124,8 @@ func (g *groups) trim(o Owner, q circleQueue, now int64, room int) {
 	}
 }
 
-// removeCircle deletes a circle. Its members forget it, and all before it.
+// removeCircle deletes a circle. Its members forget it, and all their seats before it, because Ties.Forgotten is one
+// position.
 func (g *groups) removeCircle(hash Tag, c circle) {
 	members, _ := DecodeTies(c.members)
 	for _, m := range members.All {
@@ -156,7 +161,7 @@ func (s *seats) add(next seat) {
 	}
 }
 
-// forget drops the seats up to one.
+// forget drops the seats up to the index last, and notes the position of that seat's group as forgotten.
 func (s *seats) forget(last int) { s.all, s.forgotten = s.all[last+1:], s.all[last].position }
 
 // ties returns the other variables of the latest groups that have changed a variable.

@@ -13,11 +13,16 @@ import (
 
 // When the ledger forgets a device (gone.go), it keeps a tombstone: how many changes of each sequence it had counted. A
 // device that returns asks for it, and so learns which of its changes were never applied, whatever its copies and peers have
-// handed in.
+// handed in. It can hand those in again under a new opening. That is safe only where the counts are complete, which is for
+// the openings born after Unsure and up to Horizon. So Unsure rises wherever counts are lost:
+//
+//  - devices.update has dropped openings of a live device, which leaves no counts (with).
+//  - The counts are over maxCounts (counting).
+//  - An earlier release has forgotten devices (unsureUpTo).
 //
 // Earlier releases keep no tombstones, and replicas of both run side by side. So tombstones are stored as records of silos,
 // which those releases carry along, and no result of an entry depends on them. Each replica works out by itself for which
-// openings it may lack counts (unsureUpTo).
+// openings it may lack counts.
 
 // Tombstone is what a replica of the ledger knows of the forgotten openings of one device. What it says of one stays true.
 //
@@ -51,6 +56,7 @@ func (t *Tombstone) Counts() func(Sequence) uint64 {
 		all[hash], b = max(all[hash], count), b[8+n:]
 	}
 	return func(s Sequence) uint64 {
+		// The receipt of a deleted variable was counted under its hidden name.
 		deleted := Sequence{Opening: s.Opening, Variable: shortName(s.Variable)}
 		return max(all[s.hash()], all[deleted.hash()])
 	}
@@ -103,7 +109,8 @@ func (d *devices) tombstoneOf(k deviceKey) Tombstone {
 }
 
 // with sets the Horizon to that of a device. While a device is remembered, only devices.update raises its horizon, and keeps
-// no counts of the openings that it drops. So if the horizon has risen, Unsure rises with it.
+// no counts of the openings that it drops. So if the horizon has risen, Unsure rises with it. update leaves keptOpenings at
+// least, so it has dropped nothing of a device with fewer.
 func (t Tombstone) with(d device) Tombstone {
 	if len(d.openings) >= keptOpenings && d.horizon > t.Horizon {
 		t.Unsure = max(t.Unsure, d.horizon)
@@ -135,8 +142,9 @@ func (t Tombstone) counting(d deviceRecord, rows CapturedRows) Tombstone {
 	return t
 }
 
-// unsureUpTo returns up to which birth an earlier release may have forgotten openings, in this replica or in one whose snapshot it
-// has taken.
+// unsureUpTo returns up to which birth an earlier release may have forgotten openings, in this replica or in one whose
+// snapshot it has taken. Such a release moves times.swept, but not the record under sweptKey. So if the two differ, any
+// opening up to the horizon of all forgotten devices may lack counts.
 func (d *devices) unsureUpTo() int64 {
 	if last := d.getTombstone(sweptKey); last.Horizon == d.times.swept {
 		return last.Unsure

@@ -9,7 +9,11 @@ import (
 // A Turnstile is the admission queue and the lock of one activation. grains/host calls Arrive or Share for each call, Lock
 // before a block's call uses transactional state, Leave when a turn ends, and Release when an attempt is submitted or
 // aborted. No method blocks: each returns signals, which tell the host whom to wake, refuse or wound. A plain call is one
-// outside of any block. The queues are in turnstile_queue.go, and early lock release is in turnstile_pass.go.
+// outside of any block. Early lock release is in turnstile_pass.go.
+//
+// The helpers in turnstile_queue.go append their signals to t.out. admit gives a free turn to the next waiter.
+// woundForWaiters wounds each holder that an older block waits for, once. settle grants a free lock, and then does both.
+// supersede ends the earlier attempts of a block, and refuses their waiting calls.
 
 // CallID names one call at one activation; the host gives them out, from 1.
 type CallID uint64
@@ -332,7 +336,8 @@ func (t *Turnstile) Yield(call CallID, next Holder) (granted bool, out []Signal)
 	return t.requeue(waiter{call: call, by: next, yielded: &yielded})
 }
 
-// Resume is the second half of Yield, for a call that has left before an attempt of its block.
+// Resume is the second half of Yield, for a call that has given up its turn by Leave, and needs it back for an attempt of
+// its block. It waits as the block next, and gets a plain turn.
 func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, out []Signal) {
 	t.out = t.out[:0]
 	if len(t.queue) == 0 && t.vacant() && t.fits(next) {
@@ -432,6 +437,7 @@ func (t *Turnstile) Cancel(call CallID) []Signal {
 func (t *Turnstile) Drop(client uint64) []Signal {
 	t.out = t.out[:0]
 	of := func(by Holder) bool { return !by.IsPlain() && by.Attempt.ID.Client == client }
+	// Sequence 0 stands for all ids of the client.
 	t.end(Attempt{ID: ID{Client: client}})
 	if of(t.lock) {
 		t.release(t.lock.Attempt)
@@ -451,7 +457,7 @@ func (t *Turnstile) Outwait(by Holder) (younger bool, out []Signal) {
 	if by.Need == NeedsTurn { // the activation does not end while its lock is held
 		by.Need = NeedsLock
 	}
-	t.woundFor(by, true)
+	t.woundFor(by, true) // true: by waits for the turn too
 	younger = t.lockWounded || t.turn.wounded
 	for i := range t.queue {
 		if w := &t.queue[i]; w.yielded != nil && !w.by.IsPlain() && !by.IsPlain() && by.before(w.by) {

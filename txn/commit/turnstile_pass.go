@@ -31,7 +31,9 @@ type earlyRelease struct {
 
 func (p *earlyRelease) required() uint32 { return tuning.Get().PassStreak << p.extra }
 
-// endStreak follows a failure. It requires a longer streak if passing has not paid off, and a shorter one if it has.
+// endStreak follows a failure. The attempts beyond the required streak were advised to release early. If there were
+// WorthStreak of them, that has paid off, and the required streak halves. If there were fewer, it doubles. A failure before
+// the required streak was reached changes neither.
 func (p *earlyRelease) endStreak() {
 	switch required := p.required(); {
 	case p.streak >= required+tuning.Get().WorthStreak && p.extra > 0:
@@ -54,15 +56,17 @@ func (t *Turnstile) Returned(a Attempt) (pass bool) {
 		t.earlyRelease = &earlyRelease{}
 	}
 	p := t.earlyRelease
+	// The attempt has called this grain again. It would have failed if it had released the lock after its first call.
 	if p.returned == a {
 		p.endStreak()
 		return false
 	}
 	p.returned = a
+	// A streak grows only while calls wait here. Once it is long enough, it goes on growing without them.
 	if len(t.queue) > 0 || p.streak >= p.required() {
 		p.streak = min(p.streak+1, longestStreak+tuning.Get().WorthStreak)
 	}
-	return p.required() > 0 && p.streak > p.required()
+	return p.required() > 0 && p.streak > p.required() // PassStreak 0: never advise it
 }
 
 // Failed notes that an attempt which was here is aborted. It comes before Release. A wound at this grain does not count:

@@ -2,7 +2,13 @@ package commit
 
 import "slices"
 
-// This file has the queues of a [Turnstile]: which waiting call goes next, and which holders the waiting calls wound.
+// This file has the queues of a [Turnstile]: which waiting call goes next, and which holders the waiting calls wound. Two
+// rules must hold after each change. A younger block never keeps an older one waiting without being wounded, which prevents
+// deadlocks. (A call with AwaitsTurn cannot be part of one, and wounds nobody.) And blocks overtake each other by age, but
+// never push a plain call back, so nobody starves.
+//
+// queue is in order of arrival, and is a window into buffer. While the grain is not activated yet (cold), readers get the
+// turn one at a time. Signals collect in t.out, which the exported method has emptied and returns.
 
 func (t *Turnstile) emit(s Signal) []Signal {
 	t.out = append(t.out, s)
@@ -140,15 +146,16 @@ func (t *Turnstile) woundForWaiters() []Signal {
 	return t.out
 }
 
-// woundFor wounds the holders of the lock and of the turn, if by is older and waits for them. An attempt that holds both
-// gets one signal.
+// woundFor wounds the holders of the lock and of the turn, if by is older and waits for them. needsTurn is false for a call
+// that has the turn already. An attempt that holds both gets one signal.
 func (t *Turnstile) woundFor(by Holder, needsTurn bool) {
 	if by.IsPlain() || by.Need == AwaitsTurn {
 		return
 	}
 	woundsLock := by.Need == NeedsLock && !t.lock.IsPlain() && by.before(t.lock)
 	woundsTurn := needsTurn && !t.blindToTurns.On() && !t.turn.free() && !t.turn.holder.IsPlain() && by.before(t.turn.holder)
-	woundsTurn = woundsTurn && (t.turn.holder.Need == NeedsLock || t.fits(by)) // else it is not the reader that by waits for
+	// A block that reads a cut has the turn without needing the lock. Wounding it is of use only if by could then run.
+	woundsTurn = woundsTurn && (t.turn.holder.Need == NeedsLock || t.fits(by))
 	same := t.lock.Attempt == t.turn.holder.Attempt
 	if woundsLock && !t.lockWounded {
 		t.lockWounded = true
@@ -188,7 +195,8 @@ func (t *Turnstile) refuse(match func(Holder) bool) {
 	t.lockQueue = in
 }
 
-// dropQueued forgets a call that waits for the turn; in a yielded one it is one of several.
+// dropQueued forgets a call that waits for the turn. A yielded turn may have several calls, and stays queued until the last
+// has left. Once the call that yielded it has left, it waits as a plain one.
 func (t *Turnstile) dropQueued(call CallID) {
 	rest := t.queue[:0]
 	for _, w := range t.queue {

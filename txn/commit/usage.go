@@ -89,8 +89,10 @@ func (l *Ledger) Frees(in HandIn) (newest Opening, bytes int64) {
 	if d.find(newest.Name) < 0 {
 		count++
 	}
+	// This predicts devices.update, which drops the oldest openings while prunes says so. It stops at an opening that the
+	// hand-in names, or that is no older than one of those, because the hand-in itself may make that opening needed.
 	for i, o := range d.openings {
-		if named[o.name] || o.born >= oldest || !l.devices.prunes(&in, in.Device, o, count-i) { // the hand-in itself may make one needed
+		if named[o.name] || o.born >= oldest || !l.devices.prunes(&in, in.Device, o, count-i) {
 			break
 		}
 		bytes += o.bytes

@@ -32,20 +32,22 @@ func (v *Versions) Tentative() bool { return len(v.open) > 0 }
 // Undecided says whether the outcome of a is unknown, and the current version is a's or is built upon a's.
 func (v *Versions) Undecided(a Attempt) bool { return slices.Contains(v.open, a) }
 
-// Unsettled says that a block should wait for outcomes before it reads or loads the state, because a version has failed
-// lately. A load would miss what is about to commit. It should also wait for a deletion: the zero version does not tell
+// Unsettled says that a block should wait for the outcomes of undecided versions before it reads or loads the state. There
+// are three cases. A version has failed lately (wary), so the next may fail too, with all that read it. The current version
+// is unknown, and a load would miss what is about to commit. Or it is a tentative deletion: the zero version does not tell
 // the leader which decision must come first. Safety does not depend on that wait.
 func (v *Versions) Unsettled() bool { return len(v.open) > 0 && (v.current.IsZero() || v.wary > 0) }
 
-// Trust ends that wait, when the outcomes have not come.
+// Trust ends the wait that Unsettled asks for, when the outcomes have not come in time. If the current version is unknown or
+// a tentative deletion, the state must then be loaded again.
 func (v *Versions) Trust() {
 	if v.wary = 0; v.current.IsZero() {
 		v.Unknown()
 	}
 }
 
-// Has says whether the current version is that one, or is built upon it and was not decided since. If not, a stale read of it
-// says nothing about the current one.
+// Has says whether a version is the current one, an undecided one, or the last that is known to be committed. If an attempt
+// has failed on a stale read of any other version, that says nothing about the current one.
 func (v *Versions) Has(version Attempt) bool {
 	return v.known && version == v.current || version == v.decided || v.Undecided(version)
 }
@@ -86,7 +88,7 @@ func (v *Versions) Finished(a Attempt, committed, stale bool) (keep bool) {
 	case !committed && at >= 0: // and so do those that were built upon it
 		v.open = v.open[:at]
 		fallthrough
-	case !committed && stale && v.known:
+	case !committed && stale && v.known: // the ledger has a version that this activation does not know
 		v.known, v.current, v.wary = false, Attempt{}, tuning.Get().WaryVersions
 	}
 	return v.known
