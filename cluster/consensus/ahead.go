@@ -73,6 +73,8 @@ func (l *aheadLog) StoreLogs(entries []*raft.Log) error {
 	if err := l.settle(); err != nil {
 		return err
 	}
+	// An open pipeline means that a follower can be sent the entries during the sync. Only batches go early: a configuration
+	// has effects as soon as it is stored (rosterLog.StoreLogs).
 	early := tuning.Get().SendAhead && l.leads() && l.net.pipelines.Load() > 0
 	if len(entries) == 0 || !early || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
 		return l.LogStore.StoreLogs(entries)
@@ -88,7 +90,8 @@ func (l *aheadLog) StoreLogs(entries []*raft.Log) error {
 	return nil
 }
 
-// GetLog implements raft.LogStore.
+// GetLog implements raft.LogStore. A leader reads the entries of the running write from memory, to send them. Any other
+// replica waits until they are durable: raft reads an entry before it tells a new leader that it has that entry.
 func (l *aheadLog) GetLog(index uint64, entry *raft.Log) error {
 	if w := l.last.Load(); w != nil && index >= w.first() && index-w.first() < uint64(len(w.entries)) && l.leads() {
 		*entry = *w.entries[index-w.first()]

@@ -6,8 +6,10 @@ import (
 	"sync/atomic"
 )
 
-// Bundle lets one goroutine propose several entries and wait for all of them. Each entry is queued separately, when the
-// caller lets it go, and has its own outcome. The leader of a ledger uses a bundle for the entries of one request.
+// Bundle lets one goroutine propose several entries and wait for all of them. The caller may hold some entries back, and
+// queue them later. Each has its own outcome. The leader of a ledger uses a bundle for the entries of one request.
+//
+// An entry is a Pending (propose.go) without a channel of its own: Pending.resolve stores its outcome and calls resolved.
 type Bundle struct {
 	members []Pending     // the entries
 	left    atomic.Int64  // entries without an outcome
@@ -40,6 +42,8 @@ func (b *Bundle) Refuse(i int, err error) { b.members[i].resolve(nil, 0, err) }
 // resolved counts the outcome of an entry, and wakes Wait if it may return.
 func (b *Bundle) resolved(p *Pending) {
 	b.left.Add(-1)
+	// Queued entries get their outcomes soon, so Wait reports them together. The caller may hold other entries back for
+	// long.
 	if !p.queued || b.queued.Add(-1) == 0 {
 		select {
 		case b.news <- struct{}{}:
@@ -86,6 +90,7 @@ var errUnanswered = errors.New("the context ended before the entry was applied")
 // Queue queues entries of bundles in this order, all at once: so they share a batch if they fit one.
 func (g *Group) Queue(entries []*Pending) {
 	err := g.proposable()
+	// The entries wait in the queue until the new leader is confirmed.
 	if errors.Is(err, errUnconfirmed) {
 		err = nil
 	}

@@ -187,11 +187,12 @@ func (g *Group) alter(ctx context.Context, decided uint64, plan func(Members) (r
 		return err
 	}
 	if g.cfg.off.versions.On() {
-		decided = 0
+		decided = 0 // raft then compares no version
 	}
 	return g.request(ctx, decided, submit)
 }
 
+// request submits a change and waits for raft's answer. If the wait ends first, the change is in doubt.
 func (g *Group) request(ctx context.Context, decided uint64, submit request) error {
 	g.cfg.Lull.Stir(idle.AfterChange)
 	patience := enqueueTimeout
@@ -229,7 +230,7 @@ func (g *Group) classifyChange(err error, index, decided uint64) error {
 		return classify(err, g.leaderOtherThanSelf())
 	case index == 0 && errors.Is(err, raft.ErrRaftShutdown):
 		return ErrClosed
-	case index == 0:
+	case index == 0: // plan has excluded raft's other reasons to refuse, so the log has a newer configuration
 		now, _ := g.roster.members()
 		return &MembersChanged{Decided: decided, Now: now.Version}
 	}

@@ -108,7 +108,8 @@ func (f sharedFile) send(w io.Writer, on disk.FS, dir string) error {
 	return err
 }
 
-// check says what is wrong with the file. Unless it is thorough, it leaves out what the FSM would notice.
+// check says what is wrong with the file. Unless thorough is set, it compares only the size of a table (*.sst), because the
+// FSM notices damage there when it reads it.
 func (f sharedFile) check(on disk.FS, dir string, thorough bool) error {
 	if thorough || !strings.HasSuffix(f.Name, ".sst") {
 		return f.send(io.Discard, on, dir)
@@ -161,7 +162,9 @@ func sentSize(files []sharedFile) int64 {
 	return int64(len(filesHead(files))) + sizeOf(slices.DeleteFunc(slices.Clone(files), func(f sharedFile) bool { return f.Omitted }))
 }
 
-// receiveFiles reads the files that a snapshot begins with, if any, into a new directory.
+// receiveFiles reads the files that a snapshot begins with, if any, into a new directory. It leaves r at the rest of the
+// snapshot. Each complete file is also linked into fetchedDir, under its size and checksum, so that the leader can omit it
+// if this transfer breaks (resume.go).
 func (s *diskSnapshots) receiveFiles(r *bufio.Reader, dir string) (files []sharedFile, _ error) {
 	if magic, _ := r.Peek(len(filesMagic)); string(magic) != filesMagic { // the next read returns the error again
 		return nil, nil

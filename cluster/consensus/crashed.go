@@ -23,6 +23,7 @@ type leaderlessVoter struct {
 // itself, so that it may have led, and a majority has found no other leader.
 func (g *Group) callSuccessor() {
 	term := g.raft.CurrentTerm()
+	// Raft stores its last vote under candidateKey, as "<id> at <addr>".
 	if chosen, err := g.storage.stable.Get([]byte(candidateKey)); err != nil || !bytes.HasPrefix(chosen, []byte(g.cfg.Self.ID+peerSeparator)) {
 		return
 	}
@@ -62,6 +63,8 @@ func (g *Group) callSuccessor() {
 // term or does not answer. It sends two requests that change nothing. The pre-vote is granted only by a leaderless voter.
 // The append of term 0 is refused, and the refusal has the end of the log.
 func (g *Group) askLeaderless(s raft.Server, term uint64) leaderlessVoter {
+	// The greatest LastLogTerm keeps the voter from refusing because of this replica's log. A voter that still takes this
+	// replica for its leader grants the pre-vote too.
 	var vote raft.RequestPreVoteResponse
 	ask := raft.RequestPreVoteRequest{RPCHeader: g.header(), Term: term, LastLogTerm: math.MaxUint64}
 	if g.net.RequestPreVote(s.ID, s.Address, &ask, &vote) != nil || !vote.Granted {

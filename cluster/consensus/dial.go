@@ -51,6 +51,7 @@ func (s *stream) find(peer string, timeout time.Duration) (net.Conn, error) {
 		}
 	}
 	var failed error
+	// The addresses share the timeout, so that a silent first one leaves time for the second.
 	until := time.Now().Add(timeout)
 	for i, at := range addrs {
 		c, err := s.connect(at, store, time.Until(until)/time.Duration(len(addrs)-i))
@@ -70,7 +71,7 @@ func (s *stream) connect(addr, store string, timeout time.Duration) (net.Conn, e
 	}
 	c := s.track(raw)
 	if s.guard != nil {
-		late := time.AfterFunc(timeout, func() { _ = raw.Close() }) // a guard has a patience of its own
+		late := time.AfterFunc(timeout, func() { _ = raw.Close() }) // Guard.Dial takes no timeout
 		over, err := s.guard.Dial(c, addr, store)
 		if !late.Stop() && err == nil {
 			err = errors.Join(fmt.Errorf("no answer within %v", timeout), over.Close())
@@ -79,7 +80,7 @@ func (s *stream) connect(addr, store string, timeout time.Duration) (net.Conn, e
 			_ = c.Close()
 			return nil, err
 		}
-		c = &tracked{Conn: over, of: s} // closing it closes the one that drop finds
+		c = &tracked{Conn: over, of: s} // over wraps the tracked connection, which stream.drop closes
 	}
 	if err := s.greet(c, timeout); err != nil {
 		_ = c.Close()

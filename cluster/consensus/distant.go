@@ -30,8 +30,9 @@ const (
 	distantElection = time.Second
 )
 
-// noteDistance recomputes t.distant after a peer's answer. It keeps the peer's shortest round trip, because a busy machine
-// makes single answers slow. After a silence it forgets that time: the peer may have moved. The caller holds t.mu, and has
+// noteDistance recomputes t.distant after a peer's answer to a heartbeat. A contact has the time of that answer (at) and its
+// round trip (took). The peer's shortest round trip is kept, because a busy machine makes single answers slow. After a
+// silence of t.repeat, 2.5 times Config.Heartbeat, it is forgotten: the peer may have moved. The caller holds t.mu, and has
 // just replaced the peer's contact; before is the old one.
 func (t *transport) noteDistance(id raft.ServerID, before contact) {
 	if c, ok := t.contacts[id]; ok && c.at.Sub(before.at) < t.repeat {
@@ -42,7 +43,7 @@ func (t *transport) noteDistance(id raft.ServerID, before contact) {
 	for _, c := range t.contacts {
 		distant = distant || c.took > t.beat/4
 	}
-	t.distant.Store(distant && t.mayBeFar)
+	t.distant.Store(distant && t.mayBeFar) // mayBeFar is Config.Distant
 }
 
 // overlapHeartbeats sends a heartbeat now, and at each beat until one has ended. It returns the outcome of that one.
@@ -82,7 +83,7 @@ func (p *pipeline) awaitRoom(sent *raft.AppendEntriesRequest) {
 	if size < piece && p.of.distant.Load() {
 		return
 	}
-	for p.unanswered.Load() > 1 {
+	for p.unanswered.Load() > 1 { // 1 is the request just sent
 		select {
 		case <-p.answered:
 		case <-p.closed:

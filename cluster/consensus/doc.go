@@ -37,9 +37,43 @@
 //   - [Run]: one incarnation of a store. Its marks are times that it notes in the directory (incarnations.go). They have
 //     nothing to do with disk.Marks, which say how much of a file is durable.
 //   - greeting: the handshake that begins each connection (transport.go).
-//   - to stand: to start an election as a candidate.
+//   - to stand: to start an election as a candidate. [Standing] is unrelated: waiting, nonvoter, voter or removed.
+//   - confirmed: a leader is confirmed once it has applied the first batch of its term (leadership.go).
+//   - request: an AppendEntries call of raft. It names the entry before its own (PrevLogEntry), and tells the commit index.
+//     A heartbeat is a request with a term and nothing else.
+//   - pipeline: the stream of requests to one follower, which raft opens once their logs match (pace.go).
+//   - segment: one file of raft-wal. Only the last, the tail, is appended to. A full one ends with an index and is sealed.
 //   - idle period: simulated time that a test lets pass while periodic work is suspended ([Config.Lull]).
-//   - the first release: the oldest release of Martinelli. Its data directories must still open.
+//   - the first release: the oldest release of Martinelli. Its data directories must still open. Releases are named by
+//     their commits: 811117a is the one before this.
+//
+// # Inside a replica
+//
+// A Group has these parts:
+//
+//   - machine (fsm.go) applies batches, and keeps the replica's first failure. machine.fail stops the replica.
+//   - queue (propose.go) has the entries that wait, and the batches in flight: given to raft, and not answered yet.
+//   - roster (members.go) has the configurations.
+//   - net, the transport (transport.go), carries raft's calls. It keeps each peer's last answer to a heartbeat, a contact.
+//   - storage (storage.go) has the log, the snapshots, and the stable store: raft's term and vote.
+//
+// Raft reaches the log through four layers. watchedLog wakes idle pipelines (idle.go). rosterLog reports configurations
+// (members.go). aheadLog lets a leader send during its sync (ahead.go). raftLog is raft-wal on checked files (raftlog.go).
+// A log in memory lacks the last two. Snapshots pass rosterSnapshots, and then diskSnapshots or memorySnapshots.
+//
+// Group.proposable says whether the replica takes entries: nil on a confirmed leader, errUnconfirmed on a new leader, where
+// entries wait, and otherwise the error to refuse them with. Group.changing lets one change of the members, or one
+// hand-over, run at a time. Close closes Group.closed first, Group.halted when raft has ended, and Group.done last.
+//
+// Store.now returns what store.json holds, and Store.change replaces that durably. Its fields are set as follows:
+//
+//	a founder   Promise (whom it will found with), then ClusterID and Founders
+//	a joiner    Joining (the cluster that it will join), then ClusterID and JoinedAt when it applies its addition
+//	both        Begun once the log holds a configuration, and Removed when the store learns of its removal
+//
+// Three things serve tests, and can be read as absent. A faults.Switch, in a value called off, turns one rule off; On is
+// false in a normal build. Config.Lull, the transport's idleClock, is nil over TCP, and its methods then do nothing.
+// tuning.Get returns constants that tests vary; SendAhead and TellCommits are true by default.
 //
 // # Positions
 //

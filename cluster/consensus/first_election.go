@@ -22,6 +22,7 @@ func (g *Group) callFirst() {
 	began := time.Now()
 	leaderless := func() bool { return time.Since(began) < g.cfg.Heartbeat && g.knownLeader() == (Server{}) }
 	for leaderless() {
+		// there: the first founder is reachable. up: how many founders are, this one included.
 		there, up := false, 1
 		for _, f := range founders {
 			if f.ID != g.cfg.Self.ID && g.reaches(f.Addr) {
@@ -50,6 +51,7 @@ func (g *Group) standIfAlone() {
 	if members, _ := g.roster.members(); members.Self != Voter || members.Voters() > 1 {
 		return
 	}
+	// prod ends the follower's wait for a leader.
 	if err := g.net.prod(g.raft); err != nil {
 		g.log.Debug("standing for election at once", "error", err)
 	}

@@ -42,8 +42,9 @@ const formOfZones = 6
 // Zoned is what SetZoned was told last.
 func (s *Store) Zoned() bool { return s.now().Zoned }
 
-// SetZoned says whether builds without zones must refuse the store. It returns when that is durable. Unlike Require, it can be
-// taken back.
+// SetZoned says whether builds without zones must refuse the store. A silo sets it while zones put variables on other silos
+// than such a build expects. The file then shows at least formOfZones. SetZoned returns when that is durable. Unlike
+// Require, it can be taken back.
 func (s *Store) SetZoned(zoned bool) error {
 	if s.Zoned() == zoned {
 		return nil
@@ -51,7 +52,8 @@ func (s *Store) SetZoned(zoned bool) error {
 	return s.change(func(state *storeState) { state.Zoned = zoned })
 }
 
-// require notes the newest form of entries that are about to be stored.
+// require notes the newest form of entries that are about to be stored. l.form is Config.Form, and l.identity is
+// Config.Identity.
 func (l *raftLog) require(entries []*raft.Log) error {
 	if l.form == nil || l.identity == nil || l.identity.now().Format >= newestForm {
 		return nil

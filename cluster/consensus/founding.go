@@ -332,8 +332,9 @@ func (off foundingSwitches) decide(self string, list []string, answers map[strin
 	return step{kind: stepFound, founders: founders}, reasons, nil
 }
 
-// foundedElsewhere returns the founders that others have founded with, where
-// this store is one of them.
+// foundedElsewhere looks at the stores that already belong to a cluster. If they have founded it with this store, it returns
+// the founders, and this store follows without waiting for all answers: nobody founds before all have promised. If the
+// cluster is not this store's, it returns a *ForeignStore. If no store has a cluster, it returns nil.
 func foundedElsewhere(self string, own Answer, list []string, answers map[string]Answer) ([]Server, error) {
 	var founders []Server
 	for _, addr := range list {

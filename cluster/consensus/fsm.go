@@ -80,8 +80,8 @@ type logPoint struct {
 // wakes those who wait for one.
 type machine struct {
 	fsm   FSM
-	due   *snapshotSchedule
-	ahead *aheadLog // nil in memory
+	due   *snapshotSchedule // counts the log since the last snapshot, and says when the next is due
+	ahead *aheadLog         // nil in memory
 
 	checkpointer Checkpointer  // fsm, if it is one and has a disk
 	shared       *[]sharedFile // the files of the last checkpoint, taken or restored; nil if there was none since the last restore
@@ -101,7 +101,7 @@ type machine struct {
 	// caughtUp is closed when the state covers what this replica's log held
 	// when the group was opened.
 	caughtUp chan struct{}
-	started  bool
+	started  bool     // startFrom has been called
 	target   logPoint // index and term of the log's end at opening
 	waiting  bool     // for this store to be a member, see Waiting
 }
@@ -129,6 +129,7 @@ func (m *machine) Apply(log *raft.Log) any {
 	if failed != nil {
 		return outcome{err: failed}
 	}
+	// A leader may see its batch committed before its own copy is durable (ahead.go).
 	if err := m.ahead.await(log.Index); err != nil {
 		m.fail(err)
 		return outcome{err: err}
@@ -304,6 +305,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if failed != nil {
 		return nil, failed // the log must stay for a version that can read it
 	}
+	// The newest snapshot already covers all that is applied.
 	if m.snapshots != nil && at.index <= m.snapshots.base.get().index {
 		return nil, raft.ErrNothingNewToSnapshot
 	}
@@ -348,6 +350,7 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 	}
 	m.shared = shared
 	m.restores.Add(1)
+	// Raft does not call StoreConfiguration for the configuration that comes with a snapshot.
 	if m.snapshots != nil {
 		index, conf, err := m.snapshots.newest()
 		if err != nil {
@@ -374,6 +377,7 @@ func filesOf(snapshot io.ReadCloser, source *counted, r *bufio.Reader) (on disk.
 	return on, filesDir, files, err
 }
 
+// readMark reads the head of a snapshot: the point of the log that it covers.
 func readMark(r *bufio.Reader) (at logPoint, err error) {
 	magic := make([]byte, len(snapshotMagic))
 	if _, err := io.ReadFull(r, magic); err != nil {
@@ -395,7 +399,7 @@ type capture struct {
 	at     logPoint
 	state  Capture
 	due    *snapshotSchedule
-	covers int64 // see snapshotSchedule.now
+	covers int64 // the cost of the log that the snapshot replaces: see snapshotSchedule.now
 
 	files  Checkpoint    // state, if it is one
 	shared *[]sharedFile // see machine
@@ -417,6 +421,7 @@ func (c *capture) Persist(sink raft.SnapshotSink) error {
 		err = w.Flush()
 	}
 	if err == nil && c.files != nil {
+		// Only a replica on a disk takes checkpoints, so the sink is a diskSink.
 		err = sink.(*rosterSink).SnapshotSink.(*diskSink).share(c.files, c.shared)
 	}
 	if err != nil {

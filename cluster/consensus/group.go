@@ -321,13 +321,15 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		trans.snapshots.Store(onDisk)
 		g.machine.checkpointer, _ = cfg.FSM.(Checkpointer)
 	}
+	// From here on the roster hears of each configuration that is stored.
 	snapshots, err := store.watch(roster)
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
 	}
+	// The replica is Ready when it has applied up to end. restored says that a snapshot reaches that far.
 	end, restored, err := store.end()
 	if err == nil {
-		err = g.guardSnapshot()
+		err = g.guardSnapshot() // against a leader that was restored from an older copy: see mixed.go
 	}
 	if err != nil {
 		return nil, errors.Join(err, trans.Close(), store.Close())
@@ -387,7 +389,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	go g.takeSnapshots()
 	go g.watch(leading, seen)
 	go g.checkMembership()
-	if end.index == 1 && !restored && !cfg.uncalled { // the founders, and nothing else
+	if end.index == 1 && !restored && !cfg.uncalled { // the log has only the founders: the group is new, and has no leader to wait for
 		g.tasks.Add(1)
 		go g.callFirst()
 	}
@@ -461,6 +463,7 @@ func (g *Group) Propose(ctx context.Context, entry []byte) (result []byte, err e
 // applied although an earlier one was not. The entry belongs to the group.
 func (g *Group) Submit(entry []byte) (*Pending, error) { return g.submit(entry, false) }
 
+// submit queues an entry. With read it queues a ReadIndex, which adds no entry and only waits for its batch.
 func (g *Group) submit(entry []byte, read bool) (*Pending, error) {
 	if len(entry) > g.cfg.MaxEntry {
 		return nil, &TooLarge{Size: len(entry), Limit: g.cfg.MaxEntry}
@@ -577,7 +580,7 @@ func (g *Group) Close() error {
 		g.queue.stop()
 		g.net.release() // raft waits for its calls to other replicas
 		if g.storage.disk != nil {
-			close(g.storage.disk.over)
+			close(g.storage.disk.over) // ends raft's goroutines that a failed disk has blocked: see raftLog.stop
 		}
 		err := g.raft.Shutdown().Error()
 		close(g.halted)

@@ -51,6 +51,7 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 	if len(voters) == 0 {
 		return errNoSuccessor
 	}
+	// No new batch leaves until this function returns, so the log stops growing.
 	defer g.queue.hold()()
 	g.drain(ctx)
 
@@ -91,7 +92,8 @@ func (g *Group) drain(ctx context.Context) {
 	}
 }
 
-// catchesUp asks a voter until it has the whole log.
+// catchesUp asks a voter until it has the whole log. The answer to a heartbeat tells only the length of the voter's log, so
+// has then checks that the last entry is this leader's.
 func (g *Group) catchesUp(ctx context.Context, s raft.Server, term uint64) bool {
 	for g.leadsIn(term) {
 		answer, err := g.beat(s.ID, s.Address, term)

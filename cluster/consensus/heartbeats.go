@@ -13,11 +13,14 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 // SetHeartbeatHandler implements raft.Transport. Raft's handler is never called.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// receive hands raft the requests that are no heartbeats, until release.
+// receive hands raft the requests that are no heartbeats, until the transport is released. Two sorts never reach raft:
+// entries that would overwrite this replica's snapshot (refuses, mixed.go), and the question for the files of a broken
+// transfer (answerFetched, resume.go).
 func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.serving.Consumer():
+			// TimeoutNow tells this replica to start an election at once.
 			if _, standIn := rpc.Command.(*raft.TimeoutNowRequest); standIn {
 				t.CloseStreams() // raft asks for each vote once, and an idle connection may lead to a process that has ended
 			}

@@ -13,6 +13,10 @@ import (
 // blocks raft's sending goroutines instead. awaitBeat aligns heartbeats to the wall clock. waitWhileIdle blocks the
 // replication to a follower that is up to date, until watchedLog reports a new entry. repeats drops requests that say
 // nothing new. See "Idle groups" in doc.go.
+//
+// Of a pipeline (pace.go) this file uses: stored, the last entry that the follower has acknowledged; told, what the last
+// request without entries said; and again, when that request is to be repeated. The channel sending is the lock of the last
+// two. p.of is the transport. Each failed heartbeat raises its failures, and wakes its logEnd.
 
 // awaitBeat waits for the first multiple of Config.Beat after a peer's last answer.
 func (t *transport) awaitBeat(id raft.ServerID) {
@@ -62,6 +66,7 @@ func (p *pipeline) repeats(r *raft.AppendEntriesRequest) bool {
 	if tells == p.told && now.Before(p.again) {
 		return true
 	}
+	// Repeat after 2.5 times Config.Heartbeat, at a moment when the process wakes for a heartbeat anyway.
 	untilBeat := now.Add(p.of.repeat).Round(p.of.beat).Sub(now)
 	p.told, p.again = tells, now.Add(untilBeat) // with the monotonic clock
 	return false
@@ -71,6 +76,7 @@ func (p *pipeline) repeats(r *raft.AppendEntriesRequest) bool {
 // would look for a new commit every Config.CommitLag, but there is none without a new entry. The wait ends with such an
 // entry, with a failed heartbeat, or when the request is to be repeated. It returns whether the request is still to be sent.
 func (p *pipeline) waitWhileIdle(r *raft.AppendEntriesRequest) (send bool) {
+	// Without entries, PrevLogEntry is the end of what was sent. Wait only if all of that is committed and acknowledged.
 	if len(r.Entries) > 0 || r.LeaderCommitIndex != r.PrevLogEntry || p.stored.Load() != r.PrevLogEntry {
 		return true
 	}
@@ -78,7 +84,7 @@ func (p *pipeline) waitWhileIdle(r *raft.AppendEntriesRequest) (send bool) {
 	p.sending <- struct{}{}
 	known, again := p.tells(r) == p.told, p.again
 	<-p.sending
-	if news == nil || !known {
+	if news == nil || !known { // the log has grown, or the follower has not been told this yet
 		return true
 	}
 	timer := time.NewTimer(time.Until(again))

@@ -52,7 +52,8 @@ func (g *Group) postponeElection() {
 	_ = g.raft.ReloadConfig(usual)
 }
 
-// stir ends an idle period, because raft's main loop is needed.
+// stir ends an idle period, because raft's main loop is needed. After a Routine entry the next period may begin a moment
+// later. After any other it waits for the periodic work that follows a write.
 func (g *Group) stir() {
 	if g.cfg.Routine {
 		g.cfg.Lull.Stir(idle.Moment)

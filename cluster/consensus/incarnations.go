@@ -44,7 +44,9 @@ type Run struct {
 	KnowsZones bool `json:"knowsZones,omitempty"`
 }
 
-// follows says whether r is the incarnation known, or a successor that remembers all that known has told others.
+// follows says whether r is the incarnation known, or a successor that remembers all that known has told others. If both
+// note Served and the marks differ, the directory that has served later wins. Otherwise r must have begun with the newest
+// mark that is known.
 func (r Run) follows(known Run) bool {
 	switch {
 	case r.Number == known.Number:
@@ -165,7 +167,9 @@ func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	after = max(after, r.self.Mark)
 	number = max(number, after+1)
 	served := r.self.Served
-	if served == 0 { // it was never noted. An incarnation that has made no mark may have been refused
+	// A new directory, or one of an older build, has no Served. Take the last incarnation's newest mark, unless that
+	// incarnation made none after its start: it may have been a refused copy. Then take the mark that it began with.
+	if served == 0 {
 		if served = r.self.After; r.self.Mark > r.self.Number {
 			served = r.self.Mark
 		}
@@ -231,14 +235,15 @@ func (r *incarnations) meet(other Run) (news bool, err error) {
 			return false, nil
 		}
 		known := r.self
-		known.Mark, known.Served = max(known.Mark, other.After+1), 0 // this store is running here, so the other is a copy whatever it remembers
+		// This store is running here, so the other is a copy whatever it remembers. With these values, follows fails there.
+		known.Mark, known.Served = max(known.Mark, other.After+1), 0
 		return false, &OldCopy{Copy: other, Known: known}
 	}
 	known, met := r.others[other.Store]
 	if met && !other.follows(known) {
 		return false, &OldCopy{Copy: other, Known: known}
 	}
-	if other.Number == known.Number {
+	if other.Number == known.Number { // what it says may arrive out of order
 		other.Mark, other.Served = max(other.Mark, known.Mark), max(other.Served, known.Served)
 	}
 	if other == known {

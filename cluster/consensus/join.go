@@ -225,12 +225,13 @@ func (off joinSwitches) accept(own storeState, seed string, a Admission) (joinKi
 		return joinWait, &OtherSettings{Addr: seed, Given: own.Settings, Theirs: a.Settings}
 	case a.Standing == Removed:
 		return joinWait, &StoreRemoved{StoreID: own.StoreID, ClusterID: a.ClusterID}
+	// The cluster knows of a step that the store does not remember: its promise (step 1), or the entry that added it.
 	case own.Joining == "" && a.Standing != Waiting && !off.copies.On(),
 		a.Standing == Voter && !own.Begun && !off.copies.On():
 		foreign.Reason = forgotten
 	case own.Joining == "", own.Joining != a.ClusterID: // the second case arises only if a test has switched the rule off
 		return joinPromise, nil
-	case a.Standing == Waiting:
+	case a.Standing == Waiting: // it has promised, and is not added yet
 		return joinWait, nil
 	default:
 		return joinOpen, nil
@@ -276,7 +277,7 @@ func judge(a Application, cluster string, members Members) (standing Standing, a
 	switch {
 	case a.ClusterID != cluster: // it only asks, or belongs elsewhere and will see that
 		return standing, false
-	case !member && a.Joined:
+	case !member && a.Joined: // it has been a member, and removal is final
 		return Removed, false
 	case !member:
 		return Nonvoter, true

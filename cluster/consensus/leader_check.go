@@ -29,6 +29,8 @@ type checkRound struct {
 }
 
 // confirmIdle returns the applied position, if no entry is on its way and a majority confirms that this replica leads.
+// g.confirmed is the last term in which this replica was a confirmed leader. The round must confirm the term that was read
+// at the start. QuestionTime bounds a round; 0 turns this path off.
 func (g *Group) confirmIdle(ctx context.Context) (position uint64, ok bool) {
 	// In this order: if this term's leader has nothing in flight now, it has applied all that was committed.
 	term := g.confirmed.Load()

@@ -105,8 +105,9 @@ func observed(o *raft.Observation) bool {
 	return ok
 }
 
-// watch follows raft until the group closes. It must not block: raft waits for
-// it at every change of leadership.
+// watch follows raft until the group closes. leading says that this replica has won or lost the lead, and seen that it knows
+// another leader. After each event, watch publishes the state and has the queue look again at its waiting entries. It must
+// not block: raft waits for it at every change of leadership.
 func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 	defer g.tasks.Done()
 	was, members := g.roster.members()
@@ -142,7 +143,7 @@ func (g *Group) watch(leading <-chan bool, seen <-chan raft.Observation) {
 func (g *Group) confirm() {
 	defer g.tasks.Done()
 	for g.raft.State() == raft.Leader && !g.isClosed() {
-		future := g.apply([]byte{batchVersion}, enqueueTimeout)
+		future := g.apply([]byte{batchVersion}, enqueueTimeout) // a batch without entries
 		if future.Error() == nil {
 			if out, ok := future.Response().(outcome); ok {
 				g.confirmTerm(out.term)

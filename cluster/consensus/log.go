@@ -96,7 +96,7 @@ func (r *logThrottle) due(message string) bool {
 	}
 	if _, known := r.all[message]; !known {
 		if maps.DeleteFunc(r.all, ended); len(r.all) >= maxThrottled {
-			message = ""
+			message = "" // all further messages share one throttle
 		}
 	}
 	this := r.all[message]

@@ -298,7 +298,7 @@ func (r *roster) cut(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.named >= index {
-		r.named = r.committed.Version // the one before is committed
+		r.named = r.committed.Version // raft has one uncommitted configuration at most, so the one before is committed
 	}
 	if r.opened.Version >= index {
 		r.opened = Members{}
@@ -321,6 +321,7 @@ func (r *roster) commit(index uint64, conf raft.Configuration) error {
 	case next.Self != Waiting && !r.joined:
 		r.joined, r.joinedAt = true, max(r.joinedAt, index)
 		err = r.save(func(st *storeState) { st.ClusterID, st.JoinedAt, st.Begun = st.Joining, r.joinedAt, true })
+	// A replay also passes the configurations from before this store joined. Those lack it too, and are no removal.
 	case next.Self == Waiting && r.joined && index > r.joinedAt && (!r.returns || index > r.named):
 		err = r.remove()
 	}
@@ -415,7 +416,9 @@ func (l *rosterLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange implements raft.LogStore. Raft calls it for three reasons: to drop the whole log after it has installed a
+// snapshot, to compact the log's front after it has taken one, and to cut off an end that differs from the leader's. The
+// first two are narrowed here.
 func (l *rosterLog) DeleteRange(first, last uint64) error {
 	end, err := l.LastIndex()
 	if err != nil {
@@ -439,7 +442,8 @@ func (l *rosterLog) DeleteRange(first, last uint64) error {
 	return nil
 }
 
-// GetLog implements raft.LogStore.
+// GetLog implements raft.LogStore. A leader that finds no entry sends the snapshot instead. For the base, which the log may
+// lack, raft gets a made-up entry with the right term (base.go).
 func (l *rosterLog) GetLog(index uint64, entry *raft.Log) error {
 	// Without the first entry, a new replica begins with the snapshot. Its build may be unable to apply entries of long ago.
 	if index == 1 && l.base.get().index > 1 {
@@ -491,6 +495,7 @@ func (s *rosterSnapshots) newest() (index uint64, conf raft.Configuration, err e
 	return list[0].ConfigurationIndex, list[0].Configuration, nil
 }
 
+// rosterSink is a snapshot that is being written, taken here or sent by the leader. Close makes it the base.
 type rosterSink struct {
 	raft.SnapshotSink
 	roster *roster

@@ -47,7 +47,7 @@ type metaStore struct {
 	mu     sync.Mutex
 	path   string
 	held   buckets
-	change uint64
+	change uint64 // the number of the file's last change; 0 without a file
 	term   []byte // of a vote whose candidate is still to come
 }
 
@@ -149,8 +149,9 @@ func (m *metaStore) GetStable(key []byte) ([]byte, error) {
 	return slices.Clone(m.held[voteBucket][string(key)]), nil
 }
 
-// SetStable implements types.MetaStore. Raft sets the term of a vote and then its candidate, and here both are one change.
-// After a crash between them, the candidate of the vote before would get this one, whatever its log (hashicorp/raft issue 661).
+// SetStable implements types.MetaStore. Raft sets the term of a vote and then its candidate. Here the term waits in m.term,
+// and both are one change. Otherwise a crash between them would leave the new term with the previous candidate, which would
+// then get the vote whatever its log (hashicorp/raft issue 661).
 func (m *metaStore) SetStable(key, value []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

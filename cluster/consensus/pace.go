@@ -109,7 +109,13 @@ func (p *pipeline) pass() {
 	}
 }
 
-// AppendEntries implements raft.AppendPipeline.
+// AppendEntries implements raft.AppendPipeline. A request passes these steps:
+//
+//  1. waitWhileIdle blocks or drops it if it has nothing new (idle.go).
+//  2. shorten cuts it to size.
+//  3. limit lowers its commit index to what is durable here (ahead.go).
+//  4. raise lifts that index to the last announced commit, which is durable too (prompt.go).
+//  5. send drops it if it repeats the last one (idle.go), and otherwise sends it and waits for room (distant.go).
 func (p *pipeline) AppendEntries(r *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if !p.waitWhileIdle(r) {
 		return nil, nil
@@ -198,7 +204,7 @@ func (p *pacedConn) Write(b []byte) (n int, err error) {
 func (p *pacedConn) extendDeadlines(size int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.unanswered += size; p.unanswered < piece {
+	if p.unanswered += size; p.unanswered < piece { // small requests keep the deadlines that raft has set
 		return nil
 	}
 	at := time.Now().Add(p.timeout + time.Duration(p.unanswered)*time.Second/slowest)

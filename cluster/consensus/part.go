@@ -41,8 +41,8 @@ func (s *Store) Part(name string) (*Store, error) {
 	return p, nil
 }
 
-// FoundPart makes a part a founder of its group, with those who founded the first one, and returns the id of
-// the group. It is for founders of the first, and may be called again.
+// FoundPart makes a part a founder of its group, and returns the id of the group. Only a founder of the first group may call
+// it. The founders need no promises here, because they have already agreed on the cluster. It may be called again.
 func (s *Store) FoundPart(name string, founders []Server) (*Store, string, error) {
 	first, founded := s.Founded()
 	if !founded || len(first.Founders) == 0 {

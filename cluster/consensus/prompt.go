@@ -44,7 +44,9 @@ func (c *commit) raise(r *raft.AppendEntriesRequest) {
 	}
 }
 
-// tell sends the commits after c to the follower, until the pipeline ends. A slow follower delays no other.
+// tell sends the commits after c to the follower, until the pipeline ends. A slow follower delays no other. p.next is the
+// request without entries that continues the last one sent, and the channel p.sending is its lock. So the follower hears
+// only of commits among the entries that it has been sent.
 func (p *pipeline) tell(c *commit) {
 	for {
 		select {

@@ -107,7 +107,7 @@ type queue struct {
 	waiting  []*Pending
 	inFlight []*batch
 	closed   bool
-	held     bool           // see hold
+	held     bool           // a hand-over keeps entries waiting (handover.go)
 	idle     sync.WaitGroup // run
 
 	batches, packed uint64 // for Stats
@@ -186,6 +186,7 @@ func (q *queue) step() bool {
 		q.failWaiting(err)
 		q.mu.Unlock()
 		return false
+	// The leader is not confirmed yet, it is handing over, or enough batches are in flight. The end of each wakes run.
 	case err != nil, q.held, !q.hasRoom():
 		q.mu.Unlock()
 		return false
@@ -223,7 +224,8 @@ func (q *queue) pack() *batch {
 	return b
 }
 
-// finish settles a batch by raft's answer.
+// finish settles a batch by raft's answer. That is the outcome which machine.Apply has returned (fsm.go): the results of the
+// entries, and the position of the first.
 func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 	err := classify(future.Error(), q.leader())
 	var out outcome
@@ -248,6 +250,7 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 		return
 	}
 	q.inFlight = slices.Delete(q.inFlight, at, at+1)
+	// No further batch will carry this commit to the followers, so tell them now (prompt.go).
 	if err == nil && len(q.waiting) == 0 && q.commits != nil && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}
@@ -259,6 +262,7 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 			p.resolve(nil, 0, q.readError(err))
 		case err != nil:
 			p.resolve(nil, 0, err)
+		// A read gets the position of the batch's last entry. For an empty batch, out.first is the last position applied.
 		case p.read:
 			last := out.first
 			if n := len(out.results); n > 0 {

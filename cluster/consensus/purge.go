@@ -47,12 +47,15 @@ func (g *Group) Purge(ctx context.Context, advance func(context.Context) error) 
 		return g.purgeMemory(ctx, advance)
 	}
 	sealing, snapshots := &log.files.sealing, g.machine.snapshots.SnapshotStore.(*diskSnapshots)
+	// Have the last file sealed. Every entry so far is then in a file that can be deleted whole.
 	sealing.last.Store(0)
 	for sealing.wanted.Store(true); sealing.last.Load() == 0; {
 		if err := advance(ctx); err != nil {
 			return err
 		}
 	}
+	// Each round takes a snapshot, and the two newest are kept. The new entry is needed because raft takes no snapshot of an
+	// unchanged state.
 	for round := range purgeRounds {
 		if round >= snapshotsKept && !backoff.Sleep(ctx, purgePause) {
 			return context.Cause(ctx)
@@ -88,6 +91,7 @@ func (g *Group) purgeMemory(ctx context.Context, advance func(context.Context) e
 
 // purge drops the log up to an index that ends a file. It fails unless the directories then have nothing from up to there.
 func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
+	// keep is the last index that neither a kept snapshot nor a transfer needs in the log.
 	if snapshots.keep() <= upTo {
 		return errors.New("another replica is fetching a snapshot")
 	}
@@ -103,7 +107,7 @@ func (l *raftLog) purge(snapshots *diskSnapshots, upTo uint64) error {
 	}
 	files, unlisted := on.List(l.dir)
 	for _, name := range files {
-		first, _, _ := strings.Cut(name, "-")
+		first, _, _ := strings.Cut(name, "-") // a file is named after its first index
 		if index, _ := strconv.ParseUint(first, 10, 64); strings.HasSuffix(name, segmentSuffix) && index <= upTo {
 			return fmt.Errorf("the file %s of the log is still in use", name)
 		}

@@ -46,8 +46,8 @@ func DiskError(dir string, err error) error {
 	return err
 }
 
-// diskError says what an error means for the directory: that the disk does not do what it is asked for, or that
-// something else is there than was written.
+// diskError sorts any error of the log or the snapshots: *DiskFailed if the disk does not do what it is asked for, and
+// otherwise *Damaged. Unlike DiskError, it leaves no error as it is.
 func diskError(dir string, err error) error {
 	if errors.As(err, new(*Damaged)) || errors.As(err, new(*DiskFailed)) {
 		return err
@@ -114,6 +114,8 @@ func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 	if !last.SealTime.IsZero() {
 		return nil
 	}
+	// held is what the file has up to its last whole append. held.index is 0 unless the file ends with an index, and so is
+	// full.
 	held, err := files.check(*last)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // it was to be made next
@@ -121,6 +123,7 @@ func finishFile(meta *metaStore, files *logFiles, dir string, size int) error {
 	if err != nil || held.index == 0 {
 		return err
 	}
+	// settle erases what follows that append, and syncs the file.
 	if _, err := files.settle(segment.FileName(*last), held.end); err != nil {
 		return err
 	}

@@ -36,6 +36,7 @@ func (t *transport) resume(id raft.ServerID, at raft.ServerAddress, args *raft.I
 	for i, f := range files {
 		_, files[i].Omitted = slices.BinarySearch(fetched, f.content())
 	}
+	// The receiver compares what arrives with this size: the state, and the files that are not omitted.
 	args.Size = r.about.Size + sentSize(files)
 	return nil
 }

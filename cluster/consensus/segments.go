@@ -63,7 +63,9 @@ func (s *segments) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	return s.checking(w, info, nil), nil
 }
 
-// RecoverTail implements types.SegmentFiler.
+// RecoverTail implements types.SegmentFiler. It opens the log's last file, which a crash may have torn. It checks the file
+// against its mark, lets raft-wal recover it, and erases all after the last whole append. If that erased anything, raft-wal
+// recovers the file again.
 func (s *segments) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	held, err := s.files.check(info)
 	if err != nil {
@@ -153,7 +155,7 @@ type logFiles struct {
 	failed func(error) // is told when a file could not be made or written; nil: only the caller gets the error
 	synced *disk.Marks
 
-	sealing sealing
+	sealing sealing // a purge's request to end the last file early (purge.go)
 }
 
 // syncedFile holds the marks of the log's files. Wrong bytes before a mark are damage. After the mark they may be an append
@@ -242,7 +244,7 @@ func readSegment(r io.Reader) (held content, err error) {
 		return held, ended(err)
 	}
 	for {
-		sum := of.Sum32()
+		sum := of.Sum32() // before the header is read: a checksum does not cover its own frame
 		if _, err = io.ReadFull(in, head[:]); err != nil {
 			return held, ended(err)
 		}
@@ -261,7 +263,7 @@ func readSegment(r io.Reader) (held content, err error) {
 			}
 			frame := crc32.New(castagnoli)
 			if _, err = io.CopyN(frame, in, int64(value)); err == nil {
-				_, err = io.CopyN(io.Discard, in, int64(-value%frameHeader))
+				_, err = io.CopyN(io.Discard, in, int64(-value%frameHeader)) // the padding up to a multiple of 8
 			}
 			if err != nil {
 				return held, ended(err)
@@ -272,7 +274,7 @@ func readSegment(r io.Reader) (held content, err error) {
 				full = at
 			}
 			at += int64(value + -value%frameHeader)
-		default:
+		default: // unwritten room, which is zeros, or the rest of a torn append
 			return held, nil
 		}
 	}

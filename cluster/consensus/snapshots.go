@@ -78,7 +78,7 @@ type aboutSnapshot struct {
 func (a aboutSnapshot) sum() uint64 {
 	a.Sum = 0
 	b, _ := json.Marshal(a) // numbers, texts and bytes
-	return xxh3.Hash(b) | 1
+	return xxh3.Hash(b) | 1 // never 0, which means no checksum
 }
 
 func openSnapshots(on disk.FS, dir string, log *slog.Logger) (*diskSnapshots, error) {
@@ -162,7 +162,8 @@ func (s *diskSnapshots) List() ([]*raft.SnapshotMeta, error) {
 			continue
 		}
 		a, err := s.about(name)
-		if refused(err) { // too many open files, say: what is judged damaged is removed
+		// refused says that the disk has failed, which is no sign of damage.
+		if refused(err) { // too many open files, say. A snapshot that is judged damaged would be removed
 			return nil, fmt.Errorf("reading about snapshot %s: %w", name, err)
 		}
 		if err != nil {
@@ -252,6 +253,7 @@ func (s *diskSnapshots) check(first, last uint64) error {
 	switch {
 	case err != nil:
 		return err
+	// The mark remembers the newest snapshot that was ever stored, so it shows that one is lost.
 	case max(newest, last) < s.marked():
 		return &Damaged{Dir: s.dir, Cause: fmt.Errorf("the snapshot up to entry %d is missing, and the log does not make up for it", s.marked())}
 	case len(names) > 0 && first > newest+1:
@@ -261,6 +263,7 @@ func (s *diskSnapshots) check(first, last uint64) error {
 	case len(names) == 0:
 		return nil
 	}
+	// Look for the newest snapshot that is whole.
 	var damage error
 	for _, name := range names {
 		a, err := s.about(name)
@@ -275,12 +278,13 @@ func (s *diskSnapshots) check(first, last uint64) error {
 			damage = errors.Join(damage, err)
 			continue
 		}
+		// An older snapshot will do only if the log leads from it to the end of the newest, damaged one.
 		if damage != nil && (last < newest || first > a.Index+1) {
 			break
 		}
 		return nil
 	}
-	if damage != nil && first == 1 && last >= newest {
+	if damage != nil && first == 1 && last >= newest { // no snapshot will do, but the log has everything
 		return nil
 	}
 	return &Damaged{Dir: s.dir, Cause: damage}
@@ -300,7 +304,7 @@ func (s *diskSnapshots) marked() uint64 {
 // mark notes a snapshot that is durable.
 func (s *diskSnapshots) mark(index uint64) {
 	if s.marks != nil {
-		s.marks.Drop(newestMark) // a first mark is durable
+		s.marks.Drop(newestMark) // Marks.Set syncs only the first mark of a name
 		s.marks.Set(newestMark, disk.Mark{End: int64(index)})
 	}
 }
@@ -382,6 +386,7 @@ func (s *diskSink) Close() error {
 		return errors.Join(fmt.Errorf("writing snapshot %s: %w", s.about.ID, err), s.of.on.RemoveAll(s.dir))
 	}
 	s.of.mark(s.about.Index)
+	// The files kept for resuming a transfer (resume.go) are of no more use once a snapshot this new is stored.
 	if sent := s.of.fetching.Load(); sent > 0 && s.about.Index >= sent {
 		_ = s.of.on.RemoveAll(s.of.path(fetchedDir)) // the next snapshot tries again, and a purge checks that it is gone
 	}
@@ -413,7 +418,7 @@ func (s *diskSink) Cancel() error {
 	return errors.Join(s.file.Close(), s.of.on.RemoveAll(s.dir))
 }
 
-// reap removes the snapshots that are not needed any more, and those that are damaged.
+// reap removes all snapshots but the two newest that are whole. One with files stays while it is being read (condemn).
 func (s *diskSnapshots) reap() error {
 	kept, err := s.List()
 	if err != nil {

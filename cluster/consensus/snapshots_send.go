@@ -29,6 +29,9 @@ type snapshotReader struct {
 
 func (r *snapshotReader) dir() string { return r.of.path(r.about.ID, filesDir) }
 
+// Read returns the state alone for a snapshot without files. Otherwise a goroutine writes the list, the files and the state
+// into a pipe. Each Read notes in diskSnapshots.reading that the transfer is alive. A reader that stood still for too long
+// has been dropped from there by needed, and fails.
 func (r *snapshotReader) Read(b []byte) (int, error) {
 	if len(r.about.Files) == 0 {
 		return r.state.Read(b)
@@ -40,7 +43,9 @@ func (r *snapshotReader) Read(b []byte) (int, error) {
 		go func() {
 			defer close(r.ended)
 			err := r.send(w)
-			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) && r.renew() { // the FSM reads the same files
+			// Unless the reader was closed, the disk failed or the snapshot was given up, a file is damaged. The FSM
+			// reads the same files, so the replica must stop.
+			if err != nil && !errors.Is(err, io.ErrClosedPipe) && !refused(err) && r.renew() {
 				r.of.damaged(&Damaged{Dir: r.of.dir, Cause: err})
 			}
 			w.CloseWithError(err)
@@ -99,6 +104,7 @@ func (r *snapshotReader) Close() error {
 		<-r.ended
 	}
 	r.of.mu.Lock()
+	// After a complete transfer, keep the log for twice as long as the transfer took.
 	if last, held := r.of.reading[r]; held && r.whole {
 		r.of.sent[r.about.Index] = time.Now().Add(max(catchUp, 2*last.Sub(r.opened)))
 	}
@@ -136,7 +142,8 @@ func (s *diskSnapshots) condemn(id string) bool {
 	return true
 }
 
-// hold keeps the files of a snapshot until its reader is closed. It fails if they are being removed.
+// hold keeps the files of a snapshot until its reader is closed. It fails if reap is removing them (condemned), or has done
+// so (the Stat).
 func (s *diskSnapshots) hold(r *snapshotReader) error {
 	s.mu.Lock()
 	gone := s.condemned == r.about.ID

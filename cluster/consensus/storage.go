@@ -53,7 +53,7 @@ type storage struct {
 }
 
 func (s *storage) Close() error {
-	_ = s.ahead.settle() // a failure has been told
+	_ = s.ahead.settle() // waits for a write in the background, which reports its own failure
 	var err error
 	for _, c := range s.closers {
 		err = errors.Join(err, c.Close())
@@ -104,10 +104,12 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 		}
 		if err == nil {
 			snapshots.thorough = cfg.CheckTables
+			// check refuses a gap between the snapshots and the log.
 			err = snapshots.check(first, last)
 			snapshots.thorough = false
 		}
 		if err == nil {
+			// follow drops a log that ends before the newest snapshot.
 			err = log.follow(snapshots)
 		}
 	}
@@ -215,6 +217,7 @@ func (s *storage) configuration(snapshots *rosterSnapshots, id string) (index ui
 	if names(conf, id) {
 		named = base
 	}
+	// Go backwards. The first configuration found is the newest, and the search ends at the first that names the store.
 	for i := last; i >= max(first, base+1); i-- {
 		var entry raft.Log
 		if err := s.log.GetLog(i, &entry); err != nil {

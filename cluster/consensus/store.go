@@ -85,6 +85,7 @@ func (s storeState) check() error {
 		return fmt.Errorf("%s has no format, or is incomplete", storeFile)
 	case joins && (founder || s.Promise != nil):
 		return fmt.Errorf("%s founds a cluster and joins one", storeFile)
+	// Founders need a cluster. A cluster needs founders, or a promise to join it. Only a member can be removed.
 	case founder && s.ClusterID == "",
 		!founder && s.ClusterID != "" && s.ClusterID != s.Joining,
 		s.Removed && s.ClusterID == "":
@@ -218,6 +219,7 @@ func readState(on disk.FS, dir string) (storeState, error) {
 func (s *Store) save(state storeState) error {
 	if s.dir != "" {
 		file := state
+		// A build without zones reads only Format, and refuses one that it does not know. readState undoes this.
 		if file.Zoned {
 			file.Format, file.Form = max(formOfZones, file.Format), file.Format
 		}

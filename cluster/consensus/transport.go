@@ -39,9 +39,9 @@ type transport struct {
 	ahead     *aheadLog     // nil in memory
 	pipelines atomic.Int64  // that are open
 	beat      time.Duration // Config.Beat
-	repeat    time.Duration // see pipeline.repeats
+	repeat    time.Duration // how often an idle leader repeats what is committed: see pipeline.repeats
 	idleClock *idle.Clock
-	commits   commits
+	commits   commits       // the last commit to announce: see prompt.go
 	end       logEnd        // wakes idle pipelines: see idle.go
 	failures  atomic.Uint64 // of heartbeats
 	mayBeFar  bool          // Config.Distant
@@ -116,7 +116,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	}
 	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
 	t.unused = time.AfterFunc(keptUnused, func() {
-		if !t.idleClock.During() { // else a leader would dial anew after each
+		if !t.idleClock.During() { // else a leader would dial anew after each idle period
 			t.CloseStreams()
 		}
 	})
@@ -150,15 +150,18 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	t.idleClock.AwaitBeat(t.quit)
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	if heartbeat {
+		// Heartbeats wait for the next beat (idle.go), and overlap while followers are distant (distant.go).
 		t.awaitBeat(id)
 		if t.distant.Load() {
 			return t.overlapHeartbeats(id, target, *args, resp)
 		}
 		return t.heartbeat(id, target, args, resp)
 	}
+	// Raft sends this way until it opens a pipeline. Cut the request to size (pace.go), and lower its commit index to what
+	// is durable here (ahead.go).
 	shorten(args)
 	t.ahead.limit(args)
-	back := t.awaited(id)
+	back := t.awaited(id) // before the call, so that no answer is missed
 	err := t.NetworkTransport.AppendEntries(id, peerAt(id, target), args, resp)
 	if err == nil {
 		return nil
@@ -182,6 +185,7 @@ func (t *transport) heartbeat(id raft.ServerID, target raft.ServerAddress, args 
 	if err == nil {
 		t.answered(id, contact{at: time.Now(), end: resp.LastLog, took: time.Since(sent)})
 	} else {
+		// The follower may be restarting. Wake the idle pipelines, so that they tell it again what is committed (idle.go).
 		t.failures.Add(1)
 		t.end.wake()
 	}
@@ -379,7 +383,7 @@ func (s *stream) receive(c *tracked) {
 	if s.guard != nil {
 		var over net.Conn
 		if over, err = s.guard.Accept(c); err == nil {
-			c = &tracked{Conn: over, of: s} // closing it closes the one that drop finds
+			c = &tracked{Conn: over, of: s} // over wraps the tracked connection, which drop closes
 		}
 	}
 	if err == nil {
@@ -430,6 +434,7 @@ func (s *stream) admit(c net.Conn) error {
 		_, _ = c.Write([]byte{foreign})
 		return fmt.Errorf("it names cluster %q, this is %q", cluster, s.cluster)
 	}
+	// The store was removed if a configuration later than version is committed here, and lacks it.
 	if s.roster.dismissed(store, version) {
 		_, _ = c.Write([]byte{dismissed})
 		return fmt.Errorf("store %s was removed from this cluster", store)

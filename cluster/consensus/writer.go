@@ -13,7 +13,7 @@ import (
 // Raft-wal reads a full file through its writer until the file is deleted. A writer keeps the position of each entry and
 // a buffer for its largest append. So a reader takes its place when the file is full.
 type checkedWriter struct {
-	checked checked
+	checked checked // the checksum of each entry, in memory (segments.go)
 	info    types.SegmentInfo
 	filer   *segment.Filer
 	sealing *sealing
@@ -28,6 +28,7 @@ func (s *segments) checking(w types.SegmentWriter, info types.SegmentInfo, sums 
 
 // Append appends entries. Nothing is appended after one that failed.
 func (w *checkedWriter) Append(entries []types.LogEntry) error {
+	// The checksums are noted first, because a reader may see an entry as soon as the file has it.
 	sums := make([]uint32, len(entries))
 	for i, e := range entries {
 		sums[i] = crc32.Checksum(e.Data, castagnoli)
@@ -39,7 +40,7 @@ func (w *checkedWriter) Append(entries []types.LogEntry) error {
 	err := w.file.Append(entries)
 	w.mu.RUnlock()
 	if err == nil {
-		err = w.sealIfWanted()
+		err = w.sealIfWanted() // a purge may want the file to end here (purge.go)
 	}
 	if err == nil {
 		w.retire()

@@ -7,4 +7,7 @@
 //
 // Watched and Stalling both build on observed, which reports the beginning and the end of each operation. [Marks] let
 // the owner of a log tell damage from a write that a crash cut short. Package pebblefs adapts an FS for pebble.
+//
+// FS is the interface of pebble's package vfs. "The first release" is the oldest release of Martinelli, whose data
+// directories must still open.
 package disk

@@ -52,6 +52,7 @@ func OpenMarks(on FS, path string) *Marks {
 	if b = b[marksHead:]; uint64(size) > uint64(len(b)) || xxh3.Hash(b[:size]) != sum {
 		return m
 	}
+	// An entry has 17 bytes before its name, and byte 16 is the name's length: see marksHead.
 	for b = b[:size]; len(b) > 17 && len(b) >= 17+int(b[16]); b = b[17+int(b[16]):] {
 		m.held[string(b[17:][:b[16]])] = Mark{int64(binary.LittleEndian.Uint64(b)), binary.LittleEndian.Uint64(b[8:])}
 	}
@@ -82,6 +83,7 @@ func (m *Marks) Set(name string, mark Mark) {
 	defer m.mu.Unlock()
 	_, known := m.held[name]
 	m.held[name] = mark
+	// Sync only a file's first mark, and the directory only once. Later marks cost no sync.
 	if m.write() == nil && !known && m.file.SyncData() == nil && !m.named {
 		m.named = SyncDir(m.on, m.on.PathDir(m.path)) == nil
 	}

@@ -125,6 +125,7 @@ type observedFile struct {
 func (f *observedFile) pieces(op string, b []byte, move func(b []byte, at int64) (int, error)) (n int, err error) {
 	for {
 		next := b[n:min(n+piece, len(b))]
+		// Sync before more than a piece is unsynced. The sync resets the count, so this piece is counted again.
 		if op == opWrite && f.unsynced.Add(int64(len(next))) > piece {
 			if err := f.SyncData(); err != nil {
 				return n, err

@@ -39,6 +39,7 @@ func IsOS(on FS) bool {
 	return on == OS
 }
 
+// begin and end implement observer (observed.go). begin returns the operation's index in running, which end frees.
 func (w *Watched) begin(op, name string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -64,7 +65,7 @@ func (w *Watched) Pass(d time.Duration) (longest Stalled) {
 	w.now += d
 	for i, o := range w.running {
 		switch {
-		case o.op == "":
+		case o.op == "": // a free element
 		case o.began == notSeen:
 			w.running[i].began = w.now
 		case w.now-o.began > longest.For:

@@ -248,6 +248,7 @@ func (Remove) tag() protowire.Number  { return tagRemove }
 func (Promote) tag() protowire.Number { return tagPromote }
 func (Demote) tag() protowire.Number  { return tagDemote }
 
+// appendHeld encodes Release.Held, whose slots must rise. addHeld decodes it. The generated code calls both.
 func appendHeld(b []byte, n protowire.Number, held []Held) []byte {
 	var packed []byte
 	last := -1

@@ -167,7 +167,8 @@ type probe struct {
 	helped bool // helpers were asked, if there were any
 }
 
-// relay is a probe that is made for another silo.
+// relay is a Ping that this silo has sent as a helper. seq is the number of that Ping, and theirs that of the Help, which by
+// has sent. If about has not answered by until, by gets a Nack.
 type relay struct {
 	seq, theirs uint64
 	by          Member
@@ -197,6 +198,7 @@ func (d *Detector) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Probed:
 		out = d.received(now, in.Probe, out)
 	case Tick:
+		// Ticks come every 50 ms. A long gap means that this silo stood still.
 		if d.last > 0 && now-d.last > d.cfg.Interval/2 {
 			d.stalled(now)
 		}
@@ -286,7 +288,8 @@ func (d *Detector) helpers(of *target) []Member {
 	return all[:min(len(all), d.cfg.Helpers)]
 }
 
-// missed judges a probe that nobody has answered with an Ack.
+// missed judges a probe that nobody has answered with an Ack. A helper that does not reach the neighbour answers with a
+// Nack. So a missing Nack suggests that this silo is slow. If no helper has answered, the miss does not count.
 func (d *Detector) missed(now time.Duration, t *target, out []Effect) []Effect {
 	p := t.probe
 	switch {
@@ -348,7 +351,7 @@ func (d *Detector) acked(now time.Duration, p Probe, out []Effect) []Effect {
 			continue
 		}
 		if t.misses >= d.cfg.Misses {
-			out = append(out, Verdict{Vote{By: d.cfg.Self, About: t.member.Run}})
+			out = append(out, Verdict{Vote{By: d.cfg.Self, About: t.member.Run}}) // Dead is false: the vote is withdrawn
 		}
 		t.next = t.probe.began + d.scaled(d.cfg.Interval)
 		t.misses, t.probe = 0, nil

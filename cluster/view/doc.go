@@ -21,7 +21,35 @@
 //   - [Gather], gathering: placing grains on the silo that leads their ledger.
 //   - grouping: the rule that co-locates the grains of one tenant (//grain:group).
 //   - [Electorate], [Roster]: the rules for who votes in the logs that all silos have, and in each further ledger.
-//   - host: the code that drives these machines, package cluster/silo/internal/membership.
+//   - host: the code that drives these machines, package cluster/silo/internal/membership. But a member that hosts a kind
+//     is one that can run it, and such members are the kind's hosts.
+//   - voter, server: a replica of a Raft log with a vote, and any replica ([Server]). A [Vote] is something else: a
+//     Detector's opinion that a member is dead.
+//   - ledger: a Raft log with transactional state. Ledger 0 is on all silos. Further ledgers divide the slots ([Ledgers]).
+//   - leaders' zone: the zone in which the silos are configured to have the leaders of the logs ([Table.LeaderZone]).
+//   - weight: mix(seedOf(id), x), a hash of a store and a slot, a ledger or a variable. In rendezvous hashing the store
+//     with the highest weight wins.
+//   - format: the version of what a build writes ([Format]). Releases are named by their commits: 811117a has format 6.
+//   - hooks, faults: switches with which tests turn a safety check off. On is false in a normal build.
+//
+// # What a table holds
+//
+// Table.Members has the newest incarnation of each store, sorted by ID. An incarnation goes through these states:
+//
+//	Joining   after its Join. It renews its lease, and holds no slots.
+//	Active    after its Ready. Only an active member that hosts a kind becomes the target of its slots (Member.takes).
+//	Leaving   after its Leave. It serves its slots until it has released them.
+//	Dead      after its Left, or a Remove in any state. It holds nothing, and stays listed for a while.
+//
+// Alive means not Dead. Member.Since is the view in which the member got its state. Member.Voter says that its store votes
+// in the membership log, which it may do while the incarnation is dead.
+//
+// Table.pools has the pools, each with an id, its kinds, and [Slots] rows. A row has the seats of holder and target, 0 for
+// nobody, and the token. All kinds of a pool have the same hosts, so the code asks about kinds[0] only. A pool gets a new
+// id when it is split or merged. Tables are immutable, and share the members, pools and rows that have not changed.
+//
+// Table.index derives the rest: kinds has the pool of each kind, and seats the index in Members of each living seat. keep
+// lists the members that store variables. In a zoned view, zoneKeepers divides these by zone.
 //
 // # Views, leases and slots
 //

@@ -25,7 +25,7 @@ func (e *StaleToken) Error() string {
 type Fence struct {
 	table  *Table
 	raised raised
-	seen   map[string]*[Slots]uint64
+	seen   map[string]*[Slots]uint64 // by kind: tokens from grants, which may be newer than the table
 	hooks  hooks
 }
 
@@ -57,6 +57,8 @@ func (f *Fence) Newest(kind string, slot int) (token uint64) {
 	}
 	if f.table != nil {
 		if p := f.table.kinds[kind]; p != nil {
+			// A merge of pools may have raised the row's token without a new holder. The former token then still counts,
+			// because its turns may finish (raised.go).
 			token = max(token, cmp.Or(f.raised.former(kind, slot), p.rows[slot].token))
 		}
 	}

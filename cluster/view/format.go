@@ -80,7 +80,7 @@ func (t *Table) ForClients(copies func(SiloID) bool) *Table {
 	told := *t
 	for i := range t.Members {
 		if m := &t.Members[i]; !m.Alive() && !m.Voter && m.Format() < Format && !copies(m.ID) {
-			if &told.Members[0] == &t.Members[0] {
+			if &told.Members[0] == &t.Members[0] { // still shared with t: copy before the first change
 				told.Members = slices.Clone(t.Members)
 			}
 			told.Members[i].Versions = []Pair{FormatVersion()}

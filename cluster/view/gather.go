@@ -65,7 +65,8 @@ func (m *Member) gathers(kind string) bool {
 	return false
 }
 
-// WithLedger says whether the grains of a kind are placed with their ledgers in this view.
+// WithLedger says whether the grains of a kind are placed with their ledgers in this view: Gather is logged, and all living
+// hosts of the kind ask for it.
 func (t *Table) WithLedger(kind string) bool {
 	objects := func(m Member) bool { return m.Alive() && m.Hosts(kind) && !m.gathers(kind) }
 	return t.gathering && !slices.ContainsFunc(t.Members, objects)
@@ -109,6 +110,7 @@ func (t *Table) WantedLeader() SiloID {
 // With only one ledger, all such pools should go to one silo. others is the silo chosen for the earlier pools, or 0, and the
 // result is the value to pass for the next pool.
 func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat {
+	// Table.index has not run yet, and the choices below need to know whether the view is zoned.
 	t.indexZones()
 	ledgers := t.Ledgers()
 	if ledgers.Count == 0 {
@@ -118,6 +120,8 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 		}
 		return cmp.Or(others, target)
 	}
+	// Place all slots as usual, and then override the targets ledger by ledger. Ledger i+1 has the slots i, i+Count, and so
+	// on.
 	before, takers := *rows, candidates(t.Members, kind)
 	place(rows, takers)
 	for i, replicas := range ledgers.PlaceIn(t) {
@@ -144,6 +148,7 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 // upgrade will not stop again.
 func (t *Table) chooseLeader(kind string, others, present seat) seat {
 	zone := t.LeaderZone()
+	// Merits are compared in this order, and the first difference decides.
 	merits := func(m *Member) []uint64 {
 		return []uint64{bit(m.Voter), bit(zone != "" && m.Zone() == zone), bit(m.seat == others), bit(m.seat == present), m.Since}
 	}

@@ -50,7 +50,8 @@ func (t *Table) Knows(kind string) bool {
 	return t != nil && (t.kinds[kind] != nil || slices.ContainsFunc(t.Members, func(m Member) bool { return m.Hosts(kind) }))
 }
 
-// GroupingVersions are the versions by which a member shows the groupings among its kinds.
+// GroupingVersions are the versions by which a member shows the groupings among its kinds. A wire.Grouping is the number of
+// the key's field that names the tenant, or -1 for the whole key. It is written as one character: 'A' plus that number.
 func GroupingVersions(kinds map[string]wire.Kind) (pairs []Pair) {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {

@@ -100,8 +100,8 @@ type Keeper struct {
 	asked     time.Duration // last Join, Ready, Leave or Left
 	asking    Command       // what was asked for then; nil: nothing is outstanding
 	sealed    map[Place]*sealing
-	raised    raised
-	unscanned bool // the table may have rows to seal
+	raised    raised // the former tokens of slots whose token a merge has raised (raised.go)
+	unscanned bool   // the table may have rows to seal
 	standing  *Standing
 }
 
@@ -181,6 +181,8 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 	k.table, k.raised = a.Table, k.raised.after(old, a.Table)
 	m, is := a.Table.Has(k.join.Member.Run)
 	if !is {
+		// This incarnation has ended if it was a member, or if the view shows it dead or has a later one. Otherwise its Join
+		// is still to come.
 		if m, known := a.Table.Member(k.join.Member.ID); k.member.seat != 0 || known && m.Incarnation >= k.join.Member.Incarnation {
 			return k.end(old, out), true
 		}
@@ -191,6 +193,8 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 	if m.State == Active && was != Active {
 		out = append(out, Serving{})
 	}
+	// Forget the sealed slots that are no longer held under their token, or whose pool has another id. If one of them still
+	// has to move, it is sealed anew.
 	for place, s := range k.sealed {
 		if r, ok := k.table.Row(place); !ok || r.Holder != m.Run || r.Token != s.row.Token {
 			delete(k.sealed, place)
@@ -206,7 +210,9 @@ func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect
 	return out, resealed
 }
 
-// sealRaised seals all rows of this silo whose tokens a merge has raised. No bound applies: nothing may begin in them.
+// sealRaised seals all rows of this silo whose tokens a merge of pools has raised. MaxSealed does not apply: no activation
+// may begin under the raised token while others still run under the former one. The release gives the slot back to this
+// silo, under a new token.
 func (k *Keeper) sealRaised() (rows []Row) {
 	for _, kind := range slices.Sorted(maps.Keys(k.raised)) {
 		p := k.table.kinds[kind]
@@ -228,6 +234,7 @@ func (k *Keeper) sealRow(p *pool, slot int) Row {
 // end ends the incarnation, old being the last view that had it as a member, if one had.
 func (k *Keeper) end(old *Table, out []Effect) []Effect {
 	held, _ := old.Held(k.join.Member.Run)
+	// Only a leaving member without slots has ended by its own wish.
 	out = append(out, Ended{Removed: k.member.State != Leaving || held > 0})
 	k.ended, k.member = true, Member{}
 	k.lease.End()
@@ -264,6 +271,7 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 	for _, p := range k.table.pools {
 		for slot := range p.rows {
 			r := &p.rows[slot]
+			// A slot without a target stays open, unless this silo leaves.
 			if r.holder != k.member.seat || r.target == r.holder || r.target == 0 && k.member.State != Leaving {
 				continue
 			}
@@ -283,6 +291,8 @@ func (k *Keeper) seal(out []Effect) (_ []Effect, sealed bool) {
 	return append(out, Seal{rows}), true
 }
 
+// tick asks for what is due: a renewal, the next step of the incarnation's life, and releases. A new step is asked for at
+// once, and repeated after Times.Retry. The Join after a crash is repeated at each tick (urgent).
 func (k *Keeper) tick(now time.Duration, out []Effect) []Effect {
 	if k.member.seat != 0 {
 		if mark, due := k.lease.Due(now); due {
@@ -341,7 +351,8 @@ func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
 	return out
 }
 
-// publish makes a new Standing if the one before does not hold any more.
+// publish makes a new Standing if the one before does not hold any more. resealed says that k.sealed has changed. Otherwise
+// the new Standing shares the map of the old one.
 func (k *Keeper) publish(resealed bool) {
 	s := k.standing
 	if s != nil && !resealed && s.table == k.table && s.until == k.lease.until && s.heard == k.heard && s.seat == k.member.seat {

@@ -158,6 +158,8 @@ func (l *Lead) applied(a Applied) {
 	}
 }
 
+// asked handles a silo's command. Renewals are batched, and the Ready of founders waits for the others. A Join is checked
+// first. Every other command that a silo may ask for is proposed as it is.
 func (l *Lead) asked(c Command, out []Effect) []Effect {
 	switch c := c.(type) {
 	case Renew:
@@ -183,7 +185,9 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		m, known := l.table.Member(c.Member.ID)
 		occupied := known && m.Alive() && m.Incarnation < c.Member.Incarnation
 		if occupied {
-			l.records[m.Run].over = true // its next incarnation has the store
+			// The old incarnation gets no lease any more. It is removed at once only if the new one has proof of its
+			// death (outlived.go).
+			l.records[m.Run].over = true
 			if !c.Member.Outlived(m.Run) {
 				return out // the new incarnation asks again, until the old one is removed
 			}
@@ -191,7 +195,8 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
-		if c.Member.Format() < GatherFormat { // the table does not show it yet
+		// This build does not know Gather, and the table will show that only when the Join is applied. Put Gather off.
+		if c.Member.Format() < GatherFormat {
 			l.gatherAt = l.now + gatherAfterOlder*l.cfg.Times.Retry
 		}
 		if occupied {
@@ -208,7 +213,8 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 // gatherAfterOlder is for how many retries Gather waits for the Join of an older build to be applied.
 const gatherAfterOlder = 10
 
-// gather proposes Gather when a member needs it, and all know it.
+// gather proposes Gather, which places grains with their ledgers from then on (gather.go). It waits until a member has such
+// kinds, and the builds of all know the command.
 func (l *Lead) gather(out []Effect) []Effect {
 	if l.now < l.gatherAt || !l.table.awaitsGather() || l.cfg.Format(l.table) < GatherFormat {
 		return out
@@ -316,9 +322,11 @@ func (l *Lead) remove(out []Effect) []Effect {
 		if k.removal >= 0 && l.now-k.removal < t.Retry {
 			continue
 		}
+		// Safety: before Wait, 1.1 leases, the member's lease may still run. The second bound matters only with the hook.
 		if !l.hooks.noWait.On() && l.now-k.renewed < t.Wait() || l.now-k.renewed < 2*t.Renew {
 			continue
 		}
+		// Without a sign of death, wait for two leases.
 		if l.now-k.renewed < 2*t.Lease && !l.condemned(r) && !l.probersSilent(r) && !l.hooks.noWait.On() {
 			continue
 		}

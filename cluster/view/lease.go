@@ -58,7 +58,7 @@ func (t Times) Wait() time.Duration {
 // what quartz does; a silo's clock that runs fast, or jumps ahead, costs only the lease.
 type Lease struct {
 	times Times
-	asked time.Duration
+	asked time.Duration // when the last renewal was asked for; negative: never
 	until time.Duration // 0 before the first renewal; negative after End
 	hooks hooks
 }
@@ -81,6 +81,7 @@ func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
 // it was logged.
 func (l *Lease) Granted(now time.Duration, mark uint64) { l.grantFor(now, mark, l.times.Lease) }
 
+// grantFor is Granted for a lease of that length: see Keeper.leaseIn.
 func (l *Lease) grantFor(now time.Duration, mark uint64, length time.Duration) {
 	if mark > uint64(max(now, 1)) {
 		return // not a mark of this incarnation's clock

@@ -121,6 +121,7 @@ func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.Staying()) }
 func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	silos = slices.Sorted(slices.Values(silos))
 	p := placement{replicas: make([][]int, l.Count), load: make([]int, len(silos))}
+	// A domain is a zone, or a silo without one. It is numbered by the index of its first silo.
 	var zones []domain
 	leaders := t.LeaderZone()
 	for _, id := range silos {
@@ -129,6 +130,7 @@ func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	}
 	p.leaders = slices.Index(zones, domain{zone: leaders})
 	if len(silos) > 0 {
+		// First the leaders alone, so that they are spread evenly. Then the other replicas, while the leaders stay.
 		p.fill(1)
 		p.even(0)
 		p.fill(min(l.Replicas, len(silos)))
@@ -192,6 +194,7 @@ func (p *placement) fill(n int) {
 // replicas of each ledger stay.
 func (p *placement) even(fixed int) {
 	for {
+		// Find the move across the greatest gap in load. Among equal gaps, the highest weight wins.
 		var replica *int
 		to, gap, heaviest := 0, 2, uint64(0)
 		for ledger, replicas := range p.replicas {

@@ -115,6 +115,7 @@ func sortedPairs(p []Pair) []Pair {
 // check says what is wrong with a member that somebody sent.
 func (m *Member) check() error {
 	tooLong := func(s string) bool { return len(s) > maxName }
+	// The -1 makes equal names count as out of order, so duplicates are refused. The same holds for the kinds below.
 	rising := func(p []Pair) bool {
 		return slices.IsSortedFunc(p, func(a, b Pair) int { return cmp.Or(cmp.Compare(a.Name, b.Name), -1) })
 	}

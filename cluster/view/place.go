@@ -54,8 +54,8 @@ func place(rows *[Slots]row, from []candidate) {
 	}
 }
 
-// rooms says how many slots each candidate is to get, or, if negative, to give away. Where the slots do not divide evenly,
-// the candidates that have the most now keep one more.
+// rooms says how many slots each candidate is to get, or, if negative, to give away. load is how many slots each is the
+// target of now. Where the slots do not divide evenly, the candidates that have the most now keep one more.
 func rooms(load []int, from []candidate) []int {
 	n := len(from)
 	order := make([]int, n)
@@ -106,7 +106,8 @@ func shed(rows *[Slots]row, from []candidate, at map[seat]int, room []int) (free
 	return free
 }
 
-// deal gives the free slots to those who have room, each to the one with the highest weight for it.
+// deal gives the free slots to those who have room, each to the one with the highest weight for it. The positive rooms add
+// up to the number of free slots, so each slot finds a candidate.
 func deal(rows *[Slots]row, from []candidate, free []int, room []int) {
 	var isFree [Slots]bool
 	for _, slot := range free {

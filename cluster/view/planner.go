@@ -61,6 +61,7 @@ func (p *Planner) Round(t *Table, loads []Load) Steer {
 		return Steer{}
 	}
 	r := newRound(t, loads, p.busy)
+	// Test the plan of the last round on the calls of this one.
 	if len(last.plan) > 0 && r.busiestAfter(last.plan) <= r.worthwhile() {
 		return Steer{t.Number, last.plan}
 	}
@@ -96,6 +97,7 @@ func newRound(t *Table, loads []Load, busy map[Place]int) *round {
 		for _, c := range candidates(t.Members, p.kinds[0]) {
 			hosts = append(hosts, t.seats[c.seat])
 		}
+		// Slots that follow their ledger's leader, and busy ones, count as load but cannot move.
 		fixed := t.WithLedger(p.kinds[0])
 		for slot, row := range p.rows {
 			if at := (Place{p.id, slot}); calls[at] > 0 {
@@ -157,6 +159,8 @@ func (r *round) fit(limit float64) (moves []Move, fits bool) {
 	expected := slices.Clone(r.silos)       // these, and those of the other slots that it holds
 	for _, s := range r.slots {
 		to := s.holder
+		// The slot must move if it does not fit beside those that are decided. It may move if its silo expects too much, but
+		// then only to a silo that stays under the limit with all its own slots.
 		must := placed[to]+s.calls > limit
 		if must || placed[to] > 0 && expected[to] > limit {
 			switch other := s.emptiest(placed, expected, limit); {

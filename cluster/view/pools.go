@@ -16,7 +16,8 @@ import (
 var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
 
 // arrange brings the pools, targets and holders of t in line with its members. It is called once for each entry that changed
-// members or rows, while t is still being made. Unless members is set, it leaves the targets alone.
+// members or rows, while t is still being made. members says that the members have changed. Otherwise the targets stay, so
+// those of a Steer last until the next such change.
 func (g *Registry) arrange(t *Table, members bool) {
 	hosts := t.hostsByKind()
 	if members {
@@ -26,7 +27,7 @@ func (g *Registry) arrange(t *Table, members bool) {
 	}
 	rows := drafts.Get().(*[Slots]row)
 	defer drafts.Put(rows)
-	var leader seat
+	var leader seat // with one ledger: the silo that the earlier pools with //grain:place ledger have gone to
 	for i, p := range t.pools {
 		*rows = *p.rows
 		if members {
@@ -36,7 +37,7 @@ func (g *Registry) arrange(t *Table, members bool) {
 				place(rows, candidates(t.Members, p.kinds[0]))
 			}
 			for _, first := range t.pools[:i] {
-				if hosts[first.kinds[0]] == hosts[p.kinds[0]] { // so that the two can become one
+				if hosts[first.kinds[0]] == hosts[p.kinds[0]] { // the same hosts get the same targets, so that merge can join the two
 					for slot := range rows {
 						rows[slot].target = first.rows[slot].target
 					}
@@ -53,7 +54,8 @@ func (g *Registry) arrange(t *Table, members bool) {
 	t.pools = g.merge(t.pools, hosts)
 }
 
-// acquire gives each row that no living member holds to its target, under the number of this view.
+// acquire gives each row that no living member holds to its target, under the number of this view. A Release has set the
+// holder to 0, and a removal has made it dead. So no slot is taken from a holder that may still serve it.
 func (t *Table) acquire(rows *[Slots]row) {
 	alive := map[seat]bool{}
 	for _, m := range t.Members {
@@ -104,7 +106,7 @@ func candidates(members []Member, kind string) (from []candidate) {
 // the pool with the same hosts, or to a new pool.
 //
 // The parts of a split pool get new ids, and begin with its rows. A Release that is still on its way names the old id, and
-// so has no effect. Nobody releases a slot that it has not sealed.
+// so has no effect. The holder seals the slot again in each part, and releases it there.
 func (g *Registry) repool(old []*pool, hosts map[string]string) (pools []*pool) {
 	known := map[string]bool{}
 	for _, p := range old {

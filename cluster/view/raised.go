@@ -34,10 +34,10 @@ func (r raised) after(old, next *Table) (now raised) {
 		for slot, row := range p.rows {
 			before, former := was.rows[slot], r.former(kind, slot)
 			switch {
-			case row.holder == 0 || row.holder != before.holder:
-			case row.token == before.token, repooled && former != 0:
+			case row.holder == 0 || row.holder != before.holder: // it has moved, and is not raised any more
+			case row.token == before.token, repooled && former != 0: // unchanged, or merged again: the first former token stays
 				tokens[slot] = former
-			case repooled:
+			case repooled: // raised in this view. In the same pool, a new token comes from a release instead
 				tokens[slot] = before.token
 			}
 		}

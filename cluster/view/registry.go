@@ -13,7 +13,7 @@ import (
 // goroutine at a time drives it, in the log's order. The same entries give the same views everywhere.
 type Registry struct {
 	table *Table
-	marks map[SiloID]uint64 // of the living: their last renewals
+	marks map[SiloID]uint64 // the mark of each living member's last renewal, 0 before the first; so its length counts the living
 	seats seat              // the last seat that was given to an incarnation
 	pools uint64            // made so far
 }
@@ -157,7 +157,7 @@ func (c *change) join(m Member) Outcome {
 		case was.Alive():
 			return Occupied
 		}
-		m.Voter = was.Voter
+		m.Voter = was.Voter // the vote belongs to the store, and outlasts the incarnation
 	} else {
 		m.Voter = false
 		if len(c.registry.marks) >= maxMembers {
@@ -210,6 +210,7 @@ func (c *change) remove(x Remove) Outcome {
 	if c.living(x.Run) == nil {
 		return Unknown
 	}
+	// The leader has waited out the lease of x.Mark only. A later renewal means that a lease may still run.
 	if c.registry.marks[x.Run.ID] != x.Mark {
 		return Renewed
 	}
@@ -244,7 +245,7 @@ func (c *change) release(x Release) Outcome {
 	counts := 0
 	for _, h := range x.Held {
 		if r := &rows[h.Slot]; r.holder == m.seat && r.token == h.Token {
-			r.holder = 0
+			r.holder = 0 // arrange gives the slot to its target, in this same view
 			counts++
 		}
 	}

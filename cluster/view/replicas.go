@@ -66,7 +66,8 @@ type ranked struct {
 // before orders keepers, the best first. Members are sorted by ID.
 func before(a, b ranked) int { return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.at, b.at)) }
 
-// spread is Replicas with zones, for the hash of a variable.
+// spread is Replicas with zones, for the hash of a variable. In each round, every zone offers its best keeper after the one
+// that it gave last (taken), and the offers are taken by weight. n is at most the number of keepers, so the loop ends.
 func (t *Table) spread(h uint64, n int) []Member {
 	replicas := make([]Member, 0, n)
 	var few [8]ranked
@@ -124,6 +125,8 @@ func (t *Table) rank(variable wire.ID, at int) (better int) {
 	if !t.zoned {
 		return own.beatenBy(t.keep, h)
 	}
+	// The member is taken in the round that equals its position in its own zone. Before it come the keepers of all earlier
+	// rounds, and the better ones of that round.
 	round := own.beatenBy(t.zoneKeepersOf[at], h)
 	for _, keepers := range t.zoneKeepers {
 		better += min(len(keepers), round)

@@ -37,7 +37,9 @@ func (r Roster) Next() (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// Successor names the replica that should lead in place of the leader, if there is one that can.
+// Successor names the replica that should lead in place of the leader, if there is one that can. The first of Wanted is to
+// lead. A leader that is wanted as a replica hands over only to that one. Any other leader hands over to the first wanted
+// voter that has caught up.
 func (r Roster) Successor() (SiloID, bool) {
 	for i, id := range r.Wanted {
 		if id == r.Leader || i > 0 && r.wants(r.Leader) {
@@ -89,7 +91,7 @@ func (r Roster) drop() (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// move notes the new address of a replica.
+// move notes the new address of a replica. For a server that is there already, AddServer changes only the address.
 func (r Roster) move() (VoterChange, bool) {
 	for _, s := range r.Servers {
 		if c, ok := r.at(s.ID); ok {
@@ -119,6 +121,8 @@ func (r Roster) demote() (VoterChange, bool) {
 			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && r.demotedLater(s.ID) {
 				continue
 			}
+			// A vote is needless if there are too many, or if its silo is dead and is gone for good or only enlarges the
+			// majority. dispensable checks that a majority of the remaining voters answers.
 			needless := all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID))
 			if needless && dispensable(s.ID, r.Servers, r.answers) {
 				return VoterChange{Op: DemoteVoter, ID: s.ID}, true
@@ -142,7 +146,7 @@ func (r Roster) AwaitsZone() (lost bool) {
 	for _, s := range r.Servers {
 		m, _ := r.Table.Member(s.ID)
 		switch {
-		case !s.Voting, m.State == Active, m.State == Joining:
+		case !s.Voting, m.State == Active, m.State == Joining: // no voter, or one that stays
 		case r.Table.ZoneLost(s.ID) && !r.Gone(s.ID) && !r.answers(s.ID): // one that answers has left, and waits to be replaced
 			lost = true
 		default:
@@ -152,6 +156,7 @@ func (r Roster) AwaitsZone() (lost bool) {
 	return lost
 }
 
+// promote gives a vote to a replica that has caught up. drop has already removed those that are not wanted.
 func (r Roster) promote() (VoterChange, bool) {
 	for _, s := range r.Servers {
 		if !s.Voting && r.CaughtUp(s.ID) {

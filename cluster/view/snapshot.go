@@ -137,6 +137,8 @@ func (g *Registry) Restore(r io.Reader) error {
 	return nil
 }
 
+// decodeSnapshot, like decodeTable, encodes the result again and requires the same bytes (decodeMessage). If that fails,
+// decodeKnown tries once more without the fields of later builds (unknown_fields.go).
 func decodeSnapshot(b []byte) (*Registry, error) {
 	next := NewRegistry()
 	return next, decodeMessage("snapshot", b, next.take, next.Snapshot)

@@ -99,7 +99,7 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 	if reason != 0 {
 		return s.refuse(reason, g)
 	}
-	if s.sealed[place] == g.Token && g.Token != 0 {
+	if s.sealed[place] == g.Token && g.Token != 0 { // a slot that is not sealed reads as 0
 		return s.refuse(Moving, g)
 	}
 	return nil
@@ -117,6 +117,8 @@ func (s *Standing) Reply(now time.Duration, g Grant) error {
 	return s.goOn(now, g, s.hooks.anyoneReplies.On())
 }
 
+// goOn is the check of a turn that has begun. Unlike Begin, it ignores seals and newer views that were only heard of.
+// without is a test's switch that lets everything pass.
 func (s *Standing) goOn(now time.Duration, g Grant, without bool) error {
 	if !s.Leased(now) && !without {
 		return s.refuse(NoLease, g)
@@ -127,7 +129,8 @@ func (s *Standing) goOn(now time.Duration, g Grant, without bool) error {
 	return nil
 }
 
-// Finishes says that a merge of pools has raised the token of a grant. Its slot is sealed, and its turns may finish.
+// Finishes says that a merge of pools has raised the token of a grant's slot, which this silo still holds (raised.go). The
+// slot is sealed, and the turns under the former token may finish.
 func (s *Standing) Finishes(g Grant) bool {
 	_, reason := s.holds(g)
 	return reason == Moving && g.Token != 0 && g.Token == s.raised.former(g.Kind, g.Slot)
@@ -148,7 +151,7 @@ func (s *Standing) holds(g Grant) (Place, Reason) {
 	case r.holder != s.seat:
 		return Place{}, Elsewhere
 	case r.token != g.Token:
-		return Place{}, Moving // it was away, or is of another pool since
+		return Place{}, Moving // the slot was released and came back, or a merge has raised its token
 	}
 	return Place{p.id, g.Slot}, 0
 }

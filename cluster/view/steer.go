@@ -35,6 +35,7 @@ func (Steer) tag() protowire.Number { return tagSteer }
 
 func (c *change) steer(x Steer) Outcome {
 	t := c.registry.table
+	// The plan fits only the view that it was made for. An earlier command of this entry may have changed that view.
 	if x.View != t.Number || c.members || c.rows {
 		return Outdated
 	}
@@ -44,7 +45,7 @@ func (c *change) steer(x Steer) Outcome {
 		if i < 0 || m.To >= len(t.Members) || !t.Members[m.To].takes(pools[i].kinds[0]) || t.WithLedger(pools[i].kinds[0]) {
 			return Unknown
 		}
-		if p := pools[i]; p == t.pools[i] {
+		if p := pools[i]; p == t.pools[i] { // still shared with the old table: copy before the first move
 			rows := *p.rows
 			pools[i] = &pool{p.id, p.kinds, &rows}
 		}

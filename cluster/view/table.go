@@ -276,6 +276,7 @@ func DiffOf(old, t *Table) Diff {
 		}
 	}
 	for _, p := range t.pools {
+		// Find the old pool by a kind, because a split or a merge changes the id. Shared rows have not changed.
 		was := old.kinds[p.kinds[0]]
 		if was != nil && was.rows == p.rows {
 			continue

@@ -50,7 +50,7 @@ type Electorate struct {
 	Leader  SiloID   // is never demoted nor removed: a leader that leaves hands over first
 	// Addr is the consensus listener of a member.
 	Addr func(Member) string
-	// CaughtUp says whether a non-voter's log is near the leader's, so that its vote counts at once.
+	// CaughtUp says whether a replica answers, and its log is near the leader's. Then its vote counts at once.
 	CaughtUp func(SiloID) bool
 	// Gone says that a store will not come back: an administrator has expelled it, or this leader has waited for
 	// it as long as the administrator allows, an hour unless that was configured, and has heard nothing. That
@@ -117,6 +117,7 @@ func (e Electorate) survey() survey {
 	if s.want > 2 && s.want%2 == 0 {
 		s.want--
 	}
+	// Five become three where the zones are too uneven for five.
 	s.want = e.spreadable(s.want)
 	for _, v := range slices.SortedFunc(slices.Values(e.Servers), func(a, b Server) int { return cmp.Compare(a.ID, b.ID) }) {
 		s.servers[v.ID] = v
@@ -161,12 +162,13 @@ func (e Electorate) promote(s survey) (VoterChange, bool) {
 	if len(s.serving) >= s.want || len(s.ready) == 0 {
 		return VoterChange{}, false
 	}
+	// The zone with the fewest voters goes first.
 	v := e.candidate(s)
 	return VoterChange{PromoteVoter, v.ID, v.Addr}, true
 }
 
-// promoteWanted gives the silo that should lead an extra vote, beyond survey.want. Once it leads, demote takes another's
-// vote.
+// promoteWanted gives the silo that should lead an extra vote, beyond survey.want. It waits until the voters are complete
+// and all answer (mayExchange). Once that silo leads, demote takes another's vote.
 func (e Electorate) promoteWanted(s survey) (VoterChange, bool) {
 	i := slices.IndexFunc(s.ready, func(v Server) bool { return v.ID == e.Wanted })
 	if i < 0 || !e.mayExchange(s) {
@@ -208,6 +210,7 @@ func (e Electorate) mayDemote(id SiloID) bool {
 // again.
 func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 	living := len(s.serving) + len(s.leaving)
+	// A majority of n voters is n/2 + 1.
 	helps := len(s.serving) > 0 && living/2 != (living+len(s.dead))/2
 	for _, v := range s.dead {
 		if (helps || e.gone(v.ID)) && e.mayDemote(v.ID) {
@@ -222,6 +225,8 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 	if len(s.serving) < s.want {
 		return VoterChange{}, false // whoever leaves votes until there is another
 	}
+	// The list is tried from its end: first the voters that leave, then those of the most crowded zone. A serving voter is
+	// listed only if there are too many, none is dead, the founding is over, and no hand-over to Wanted is due.
 	candidates := s.leaving
 	_, handsOver := e.Successor() // to Wanted, which keeps its vote as the leader
 	if len(s.serving) > s.want && len(s.dead) == 0 && s.allCame(e.Table) && !(handsOver && e.Wanted != "") {

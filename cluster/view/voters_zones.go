@@ -7,7 +7,11 @@ import (
 
 // These are the Electorate's rules for zones (see voters.go). They spread the voters so that the log survives the loss of a
 // zone, keep one vote for a lost zone, and move the lead to the zone that the silos want. Without zones each silo is a zone
-// of its own, and the spreading changes no choice.
+// of its own (domainOf), and the spreading changes no choice.
+//
+// The rules work on a survey of the log's servers. Its voters are serving, leaving or dead. ready are the non-voters that
+// are active and have caught up, and want is how many voters there should be. A store is gone if it is no living member and
+// will not come back. It is Awaited if it has died a short while ago.
 
 // evenVoters is the number of voters that needs an even spread: five survive the loss of a zone only if no zone has more
 // than two.
@@ -25,6 +29,7 @@ func (e Electorate) spreadable(want int) int {
 			sizes[e.Table.domainOf(m.ID)]++
 		}
 	}
+	// A zone may have two of five voters. If that does not add up to five, three zones can still have one voter each.
 	votersAllowed := 0
 	for _, size := range sizes {
 		votersAllowed += min(size, want/2)

@@ -141,6 +141,8 @@ func (t *Table) SameKeepers(o *Table) bool {
 // MostReplicas is the greatest number of a variable's n replicas that can lie on the given silos. Silos that are no keepers
 // count as if they were.
 func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
+	// Replicas are dealt in rounds, one to each zone (replicas.go). Assume the worst: the given silos come first in their
+	// zones, and their zones first in each round. By zone, all counts the keepers and some the given silos.
 	all, some := map[domain]int{}, map[domain]int{}
 	for _, k := range t.keep {
 		if id := t.Members[k.at].ID; !slices.Contains(silos, id) {
@@ -151,7 +153,7 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 		all[t.domainOf(id)]++
 		some[t.domainOf(id)]++
 	}
-	if n = cmp.Or(n, DefaultReplicas); n < 0 {
+	if n = cmp.Or(n, DefaultReplicas); n < 0 { // wire.Everywhere
 		return len(silos)
 	}
 	for round := 0; n > 0 && round < len(silos); round++ { // in each, every zone gives one replica
@@ -169,5 +171,6 @@ func (t *Table) MostReplicas(n int, silos []SiloID) (most int) {
 	return most
 }
 
-// Spreads says whether variables have other replicas in this view than a build without zones computes.
+// Spreads says whether variables have other replicas in this view than a build without zones computes. With one zone, or one
+// keeper in each, the rounds give the plain order of the weights.
 func (t *Table) Spreads() bool { return len(t.zoneKeepers) > 1 && len(t.zoneKeepers) < len(t.keep) }

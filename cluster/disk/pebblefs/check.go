@@ -48,6 +48,7 @@ func (d *FS) check() error {
 	if err != nil {
 		return err
 	}
+	// Compare each marked file with its mark (d.synced). Those that are gone are judged below.
 	var lost []string
 	for _, name := range slices.Sorted(slices.Values(d.synced.All())) {
 		if err := d.compare(name); errors.Is(err, fs.ErrNotExist) {
@@ -74,14 +75,15 @@ func (d *FS) check() error {
 				return err
 			}
 		}
-		for _, name := range lost { // pebble has removed an older one, and the power was cut before that was noted
+		// A log before first is no loss: pebble has removed it, and the power was cut before its mark was dropped.
+		for _, name := range lost {
 			if numberOf(name) >= first {
 				return fmt.Errorf("%s, which holds the newest writes, is missing", name)
 			}
 		}
 	}
-	// Earlier releases left no marks. While pebble opens, it may have no log for a moment: it has begun a new manifest then, and
-	// not yet written its options.
+	// Earlier releases left no marks, so a directory without any log is judged by its other files. Pebble opens in this
+	// order: a new manifest, a log, an options file. Options that are newer than the manifest show that there was a log.
 	if !hasLog && numberOf(d.FS.PathBase(found.OptionsFilename)) > numberOf(d.FS.PathBase(found.ManifestFilename)) {
 		return errors.New("the files *.log, which hold the newest writes, are missing")
 	}

@@ -12,5 +12,9 @@
 //   - table: an immutable sorted file, *.sst.
 //   - manifest: pebble's record of which tables make up the database.
 //   - mark: how much of a log or manifest was synced, with a checksum (disk.Marks).
+//   - marker: an empty file of pebble, marker.*, whose name says which manifest or format is the present one.
 //   - span: a range of keys.
+//   - tombstone: the record that deletes a key. A compaction merges tables, and drops the values that tombstones cover.
+//   - sequence number: pebble's count of writes. A snapshot of pebble sees the records below its own number.
+//   - range key: a sort of record that applies to a whole span, apart from the ordinary keys.
 package pebblefs

@@ -28,11 +28,11 @@ import (
 type FS struct {
 	vfs.FS
 	dir     string
-	memory  vfs.FS // holds what is made after the failure
-	synced  *disk.Marks
+	memory  vfs.FS      // holds what is made after the failure
+	synced  *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
 	failure atomic.Pointer[error]
 	tell    func(error)
-	purges  atomic.Int32 // that are under way
+	purges  atomic.Int32 // calls of Purge.Run that are under way; meanwhile no log is reused
 }
 
 // Open returns the file system for the database in a directory, which must be there. It fails if a file is damaged or missing,
@@ -233,7 +233,7 @@ func (f *written) do(what string, operation func() error) error {
 }
 
 func (f *written) Write(b []byte) (int, error) {
-	if f.sum != nil { // before: what is written may be changed
+	if f.sum != nil { // hash first, because File.Write may change b
 		_, _ = f.sum.Write(b)
 		f.end += int64(len(b))
 	}

@@ -48,9 +48,10 @@ func (p Purge) Run(ctx context.Context) error {
 		defer p.Logs.purges.Add(-1)
 	}
 	spans := slices.Concat(p.Mixed, p.Gone)
+	// All that is to be purged was deleted below this sequence number.
 	before, err := p.pad()
 	if err == nil {
-		err = p.repeat(ctx, func() (bool, error) { // a merge keeps what an older snapshot sees
+		err = p.repeat(ctx, func() (bool, error) { // a compaction keeps what an older snapshot sees
 			open := p.DB.Metrics().Snapshots
 			return open.Count == 0 || open.EarliestSeqNum > before, nil
 		})
@@ -80,7 +81,7 @@ func (p Purge) repeat(ctx context.Context, step func() (done bool, err error)) e
 	return ErrInUse
 }
 
-// merge has the tables of a span written anew, unless it is clean.
+// merge has the tables of a span written anew, unless it is clean. gone says that the span is one of Purge.Gone.
 func (p Purge) merge(ctx context.Context, span pebble.KeyRange, gone bool, before pebble.SeqNum) (clean bool, err error) {
 	if clean, err = isClean(ctx, p.DB, span, gone, before); clean || err != nil {
 		return clean, err
@@ -130,6 +131,7 @@ func isClean(ctx context.Context, db *pebble.DB, span pebble.KeyRange, gone bool
 			}
 			return nil
 		},
+		// Any deletion of a range of ordinary keys counts as a tombstone. Range keys, next, are left to hasSunk.
 		func(_, _ []byte, _ pebble.SeqNum) error { clean = false; return nil },
 		func(_, _ []byte, _ []rangekey.Key) error { return nil }, nil, nil)
 	return clean, err
@@ -157,7 +159,8 @@ func (p Purge) outliveFiles(ctx context.Context) error {
 	isOldLog := func(name string) bool {
 		return p.Logs != nil && strings.HasSuffix(name, ".log") && slices.Contains(old, name)
 	}
-	// Pebble keeps one manifest beside the present one. Each flush uses up one of the logs that it keeps for reuse.
+	// Pad until two new manifests have been seen, and no old log is left. Two, because pebble keeps one manifest beside the
+	// present one. Each flush uses up one of the logs that pebble keeps for reuse.
 	for seen, logs := map[string]bool{}, true; (len(seen) < 2 || logs) && err == nil; {
 		_, unwritten := p.pad()
 		now, unlisted := p.On.List(p.Dir)
@@ -178,6 +181,7 @@ func (p Purge) outliveFiles(ctx context.Context) error {
 		for _, t := range slices.Concat(levels...) {
 			live[t.BackingSSTNum.String()+".sst"] = true
 		}
+		// Go on waiting only for old manifests and replaced tables that are still on the disk.
 		old = slices.DeleteFunc(old, func(name string) bool {
 			return live[name] || !slices.Contains(now, name) || !isManifest(name) && !strings.HasSuffix(name, ".sst")
 		})
