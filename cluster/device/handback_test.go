@@ -328,6 +328,17 @@ func TestAFullDiskGivesUpAcknowledgedChanges(t *testing.T) {
 	require.Equal(t, "3 0", fmt.Sprint(len(batch), len(rest)))
 }
 
+// A fetch that ends deletes its pieces, and writes the base in the same step.
+func TestAFullDiskIsNotGivenTheBaseOfAFetchThatEnds(t *testing.T) {
+	t.Parallel()
+	id := wire.NewID("kind", "key")
+	piece, header, base := Record{Key: pieceKey(id, 1)}, Record{headerKey(id), []byte("complete")}, Record{deltaKey(id, 1), []byte("large")}
+	batch, rest, incomplete := MakeRoom([]Record{piece, header, base})
+	require.ElementsMatch(t, []Record{piece, {header.Key, []byte{}}, {Key: base.Key}}, batch)
+	require.Equal(t, []Record{header, base}, rest)
+	require.Equal(t, []wire.ID{id}, incomplete)
+}
+
 func TestTheMarksOfStoresDoNotDisplaceThoseOfTheLedger(t *testing.T) {
 	t.Parallel()
 	var p Past

@@ -23,13 +23,13 @@ var vital = []byte{handBackPrefix, changePrefix, remadePrefix, leftoverPrefix, m
 // gives incomplete to StoreHeaders.
 func MakeRoom(records []Record) (batch, rest []Record, incomplete []wire.ID) {
 	frees := false
-	// released has the variables of which a header or a piece is deleted. behind has those with a record of their base,
+	// released has the variables whose header is deleted. behind has those with a record of their base,
 	// which will not be written now.
 	released, behind := map[wire.ID]bool{}, map[wire.ID]bool{}
 	for _, r := range records {
 		if id, delta, ok := VariableOf(r.Key); ok && delta && r.Key[0] != piecePrefix {
 			behind[id] = true
-		} else if ok && r.Value == nil {
+		} else if ok && !delta && r.Value == nil {
 			released[id] = true
 		}
 	}
