@@ -195,7 +195,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
-		// This build does not know Gather, and the table will show that only when the Join is applied. Put Gather off.
+		// The joiner does not know Gather, and the table shows that only when its Join is applied. Put Gather off.
 		if c.Member.Format() < GatherFormat {
 			l.gatherAt = l.now + gatherAfterOlder*l.cfg.Times.Retry
 		}
