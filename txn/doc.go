@@ -183,3 +183,25 @@ package txn
 //   - forgotten: deleted, after the saga's Keep or by Run.Delete.
 //   - page: a part of a list of runs; in inPage, a program that wasmc has built for a browser.
 //   - 811117a: an earlier release, whose silos may share the cluster and whose records are still read.
+//   - turn: one execution of a grain's method. Other turns run while it waits in grains.Receive.
+//   - driver: the turn of the reminder that makes the steps, a sagaDriver.
+//   - build: the program that a silo runs. Silos of different builds may serve one run, one after the other.
+//   - stuck: five tries in a row have failed, or this build cannot go on with the run (sagaProgram.planOf).
+//   - summary: a record without its data, as callers and lists get it.
+//
+// The record
+//
+// Phase is 0 if there is no run. A run is Running, and then Completed, or else Compensating and then Compensated. Abandon ends it in
+// either of the two unfinished phases. These fields say where it is:
+//
+//	Step, Begun    the label of the step, and whether the sleep before it is over
+//	Done, Undo     the labels of the steps that are passed, and of those to compensate, which is done from the last one back
+//	Firm, Past     a pivot may have taken effect, so Cancel is refused; a pivot has succeeded, so the run cannot fail
+//	Version, Plan  the version whose steps the run follows, and the hash of their labels
+//	Tries, Spent   the failed tries at this position, and those of them that count towards the limit of Retry
+//	Due, Again     the end of the sleep, or of a finished run's Keep; the end of the pause after a failed try
+//	Until          the end of the wait for a signal; Deadline is the end of the saga's Timeout
+//	Nonce, Change  a random name of the run, and a counter of its positions and tries: isAt compares both
+//
+// Two rules make each step happen. The block that makes a run wait also sets its reminder, so no crash leaves work without one. And
+// the driver changes the record only in a block that finds it where the driver saw it (isAt), so a stale driver changes nothing.

@@ -36,6 +36,7 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 			return err
 		}
 	}
+	// A driver lets other turns run while it waits, also those of advance. The token keeps them from driving too.
 	if _, ok := grains.Receive(ctx, g.driverToken); !ok {
 		return errLeaving
 	}
@@ -48,6 +49,7 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 	for !d.idle && err == nil {
 		err = d.next(ctx)
 	}
+	// Wake the turns that serve Wait.
 	if !d.seen.unfinished() && g.end != nil {
 		g.end.run = d.seen
 		close(g.end.found)
@@ -124,8 +126,9 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the run is left untouched: %w", err)
 	}
-	// The run moves, and takes this build's options, before it may time out. The new rules may give it more time.
+	// The run moves, and takes this build's options, before it may time out: those may give it more time.
 	s := plan.step(r.Step)
+	// After a move has failed, the next try waits for r.Again. A run that is about to time out gets one try at once.
 	if plan.version != r.Version && (!r.Again.After(now) || r.overdue(now) && !d.triedMove) {
 		return d.move(ctx, plan)
 	}
@@ -225,12 +228,13 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 	if err == nil {
 		return nil
 	}
+	// The step is made up, and only gives the first pause.
 	return d.failed(ctx, &sagaStep{stepRules: stepRules{pause: time.Second}}, err, false)
 }
 
-// block tries a Step or an Await, or its compensation, in the block that also advances the position. After an error it
-// decides whether the try counts towards the step's limit: the application's errors and timeouts do, faults of the cluster
-// do not.
+// block tries a Step or an Await, or its compensation, in the block that also advances the position. After an error it calls
+// failed, whose last argument says whether the try counts towards the step's limit. The application's errors and timeouts
+// count. Faults of the cluster or the build do not, so an outage fails no run.
 func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	action, try := d.action(ctx, s)
 	if s.sort != awaitStep {
@@ -295,14 +299,16 @@ func isFault(err error) bool {
 	return panicked || errors.Is(wire.Undone(err), wire.ErrAborted) || errors.Is(err, wire.ErrNotExecuted)
 }
 
-// ownDeadline says whether a step's function has failed because a context of its own has ended.
+// ownDeadline says whether a step's function has failed because a context of its own has ended. A failed call of a grain
+// counts only if the end of its context was the cause (Ended).
 func ownDeadline(err error) bool {
 	call, _ := errors.AsType[*grains.CallError](err)
 	ended := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 	return ended && !isFault(err) && (call == nil || call.Ended != nil)
 }
 
-// isAnswer says whether the error of a block is the application's own answer, and not a fault of the cluster or the build.
+// isAnswer says whether the error of a block is the application's own answer. It is none if it is a fault, if a call has
+// failed and not its method (a CallError), or if a call or the block has got no answer (unreached).
 func isAnswer(err error) bool {
 	_, call := errors.AsType[*grains.CallError](err)
 	return !call && !isFault(err) && !unreached(err)
@@ -338,7 +344,7 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 	got, ok := grains.Receive(wait, done)
 	g.calling = nil
 	switch {
-	case !ok && (ctx.Err() != nil || wait.Err() == nil):
+	case !ok && (ctx.Err() != nil || wait.Err() == nil): // Receive has ended for another reason than the deadline of wait
 		return errLeaving
 	case !ok:
 		got.err = fmt.Errorf("no answer within %v, and the function ignores the end of its context: %w", s.timeout, context.DeadlineExceeded)
@@ -352,6 +358,7 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 	if err == nil {
 		return nil
 	}
+	// The Call has succeeded, and only its record has failed. So the try does not count, and the Call is made again.
 	return d.failed(ctx, s, err, false)
 }
 

@@ -82,6 +82,7 @@ func (p *sagaProgram) grain() grains.Kind {
 	for op := opStatus; op <= opDelete; op++ {
 		methods = append(methods, op.method())
 	}
+	// Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
 		g.driverToken <- struct{}{}
@@ -107,6 +108,7 @@ func advanceMethod() *wire.Method[wire.Tick, struct{}] {
 
 // method describes any method but Advance, for both the caller and the grain.
 func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
+	// The methods from Status to List only read. Each other one may be repeated.
 	reads := op >= opStatus && op <= opList
 	return &wire.Method[sagaRequest, sagaReply]{
 		Number: uint32(op), Traits: wire.Traits{ReadOnly: reads, Idempotent: !reads},
@@ -127,7 +129,7 @@ func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
 	switch op {
 	case opList:
-		if g.GrainID().Key() != "" { // hooks know a list by its empty key
+		if g.GrainID().Key() != "" { // Config.Authorize recognises a list by its empty key
 			return sagaReply{}, fmt.Errorf("only the grain with the empty key lists runs. Use List of the saga: %w", wire.ErrDenied)
 		}
 		return g.list(ctx, q)
@@ -136,7 +138,10 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	case opStatus, opData:
 		return g.read(ctx, op == opData)
 	}
-	guess := op == opStart && wire.BlockOf(ctx) == nil // that the id is new; only in the first attempt, so not in a caller's block, whose attempts each come here anew
+	// Start guesses that the id is new, which saves loading the state. If the guess is wrong, the ledger refuses the
+	// attempt. So only the first attempt may guess. A caller's block never does, because each of its attempts comes here
+	// anew.
+	guess := op == opStart && wire.BlockOf(ctx) == nil
 	return AtomicValue(ctx, g, func(ctx context.Context) (sagaReply, error) {
 		if g.started = nil; guess {
 			ctx, guess = wire.ExpectAbsent(ctx), false
@@ -194,7 +199,7 @@ func (g *sagaGrain) remind(ctx context.Context, at time.Time) error {
 // the last opAbandon are those of Cancel.
 func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *sagaRecord, now time.Time) (changed bool, err error) {
 	switch {
-	case op == opStart && q.Name != "": // rules would take the data for that signal
+	case op == opStart && q.Name != "": // permissions would judge the data as the value of that signal: see Carried
 		return false, fmt.Errorf("a start names no signal. Use Start of the saga: %w", wire.ErrDenied)
 	case op == opStart && r.Phase != 0:
 		return false, nil
@@ -238,6 +243,7 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now t
 	if len(data) > maxSagaData {
 		return tooMuchData(len(data))
 	}
+	// Decoding checks the data. newer keeps the caller's bytes unless they are of an older version of the type.
 	recoded, err := p.recode(data)
 	if err != nil {
 		return err
@@ -249,6 +255,7 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now t
 		Phase: Running, Nonce: fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()), Version: p.present.version, Plan: p.present.hash,
 		Data: data, Values: wire.ValuesOf(ctx).WithClaims(nil), Started: now, Keep: p.keep,
 	}
+	// The values of a context have a size limit, and each step adds its key to them. Find out now whether that fits.
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
 		return fmt.Errorf("%w: no room for the key of a step: %w", ErrRunLimit, context.Cause(longest))
 	}

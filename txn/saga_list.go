@@ -78,11 +78,12 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	return r.brief()
 }
 
-// brief returns the record without the fields that no summary needs. Of signals it keeps only the names.
+// brief returns the record without the fields that no summary needs. Of signals it keeps only the names. Done stays only if
+// an earlier release has dropped the names of the run's pivots, because planOf then judges by Done whether the run can move.
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
 	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
-	if !r.lostPivots() { // see lacksForMove
+	if !r.lostPivots() {
 		r.Done = nil
 	}
 	for name := range names {
@@ -150,6 +151,7 @@ func (g *sagaGrain) list(ctx context.Context, q sagaRequest) (a sagaReply, err e
 			return a, fmt.Errorf("%w: %.40q is not the Next of a page of this list: start again with the first page", ErrRunLimit, q.Name)
 		}
 	}
+	// Follow fills in the query's Entries, Total and More.
 	query := &wire.Query{From: entries.Append(nil, from), After: q.Name != "", Size: q.Size}
 	if _, err := wire.Of(g).Follow(wire.WithQuery(ctx, query), g.program.view()); err != nil {
 		return a, err

@@ -303,7 +303,9 @@ type stepPanic struct {
 
 func (p *stepPanic) Error() string { return "panic: " + p.value }
 
-// functionName is the name with which a function or method was declared, "" for a literal.
+// functionName is the name with which a function or method was declared, "" for a literal. The runtime adds "-fm" to the
+// name of a method value, and "[...]" to that of a generic function. It calls a literal "func1", or "1" inside another
+// literal.
 func functionName(f any) string {
 	full := runtime.FuncForPC(reflect.ValueOf(f).Pointer()).Name()
 	full = strings.TrimSuffix(strings.TrimSuffix(full, "-fm"), "[...]")

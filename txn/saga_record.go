@@ -127,6 +127,8 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 			r.Done = append(r.Done, s.label)
 			continue
 		}
+		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it has one, a move has put the step off,
+		// and what the run has waited there still counts.
 		switch w := r.wait(s.name); {
 		case w == nil && (s.after > 0 || at.After(now) || s.sort == awaitStep):
 			r.Waits = append(r.Waits, sagaWait{Step: s.name, Reached: now, At: at})
@@ -182,6 +184,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 	if s.sort != callStep {
 		r.noteEffect(s)
 	}
+	// Firm without Past says that this step was a pivot when it began.
 	if s.pivot || r.Firm && !r.Past {
 		r.Pivots = append(r.Pivots, s.name)
 	}

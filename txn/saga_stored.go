@@ -73,6 +73,7 @@ func (m startMethod) AnswerRuns(q *wire.Query, room int, read readLists) error {
 	}
 	order, id := int64(math.MinInt64), ""
 	if q.After {
+		// That is the first possible position after the row.
 		order, id = from.Value.Order, from.Value.ID+"\x00"
 	}
 	full := false

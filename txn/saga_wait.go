@@ -45,8 +45,9 @@ func (r *sagaRecord) signalDeadline(s *sagaStep) time.Time {
 	return time.Time{}
 }
 
-// noteWait adds an entry for the run's step to Waits, unless there is one. It derives the entry from Due and Until, and
-// leaves Reached zero. s is that step, or nil if this build lacks it.
+// noteWait adds an entry for the run's step to Waits, unless there is one. A run of 811117a has none, nor has a step without
+// a sleep or a signal. The entry is derived from Due and Until. Its Reached stays zero, which says that At is the end of the
+// whole sleep. s is that step, or nil if this build lacks it.
 func (r *sagaRecord) noteWait(s *sagaStep, now time.Time) {
 	if r.wait(nameOf(r.Step)) != nil {
 		return

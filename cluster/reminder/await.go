@@ -19,7 +19,7 @@ import (
 // AwaitCalls waits until the durable calls to the grain to, which grains of these kinds store now, are gone from the replica
 // l. It lists all those calls before it waits, so later calls do not prolong the wait.
 func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], to wire.ID) error {
-	keepers := map[wire.ID][]uint64{to: nil} // the list of its own calls names no kind
+	keepers := map[wire.ID][]uint64{to: nil} // findKeepers cannot find the calls that a grain stores for itself
 	for kind := range kinds {
 		if err := findKeepers(ctx, l, kind, to.Kind(), keepers); err != nil {
 			return err
@@ -45,7 +45,8 @@ func AwaitCalls(ctx context.Context, l *commit.Ledger, kinds iter.Seq[string], t
 	return nil
 }
 
-// findKeepers adds to keepers each grain of kind that stores calls to grains of the kind to.
+// findKeepers adds to keepers each grain of kind that stores calls to grains of the kind to. A query without Lists returns
+// the names of all lists. The name of a list of calls has the receiver's kind, which sampleOf reads.
 func findKeepers(ctx context.Context, l *commit.Ledger, kind, to string, keepers map[wire.ID][]uint64) error {
 	q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Size: 1024}
 	page, err := l.List(q)

@@ -77,6 +77,7 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	if !s.isEvent(e) && !e.isSaga() { // else the host need not check that the work is wanted: nobody withdraws an event, and a saga checks its own record
 		try.Keeper, try.ID = e.grain, e.ID
 	}
+	// The function is asked before the call is sent again. It ends the try if the slot has left this silo meanwhile.
 	engine := wire.InBackground(wire.Of(s.Caller), try, func() error {
 		if !s.serves(e) {
 			return errLeft
@@ -127,7 +128,8 @@ func (s *Service) triesOf(e *entry) int64 {
 	return int64(cmp.Or(e.Schedule.Tries, declared, 1))
 }
 
-// judge says what follows from the result of a try.
+// judge says what follows from the result of a try. e.tries is the limit, and tick.Try counts the failures before this try.
+// Only a failure of the method uses up a try, and for a durable call also a grain that fails to activate.
 func (s *Service) judge(e *entry, tick wire.Tick, err error) verdict {
 	call, _ := err.(*wire.CallError)
 	_, invalid := errors.AsType[*wire.Invalid](err)
@@ -142,6 +144,7 @@ func (s *Service) judge(e *entry, tick wire.Tick, err error) verdict {
 			return unready
 		}
 		return givenUp
+	// This very call is too large, and not one that the method has made (PassedOn). Or the stream refuses the event.
 	case call != nil && !call.PassedOn && errors.Is(err, wire.ErrTooLarge), s.isEvent(e) && (invalid || errors.Is(err, wire.ErrTooLarge)):
 		return givenUp // no other try would do better
 	case wire.Untaken(err):
@@ -153,7 +156,8 @@ func (s *Service) judge(e *entry, tick wire.Tick, err error) verdict {
 	return givenUp
 }
 
-// giveUp stores the work as a dead letter. If that fails, the work stays, and the error has both the cause and that failure.
+// giveUp stores the work as a dead letter. If that fails, the work is tried again, and the error has both the cause and that
+// failure. But a recurring reminder skips its tick if there is no room for letters, so that its later ticks go on.
 func (s *Service) giveUp(e *entry, tick wire.Tick, cause error) (verdict, error) {
 	s.mu.Lock()
 	_, there := e.slot.entries[e]
@@ -266,7 +270,8 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	_, single := e.plan.(once)
 	s.setBusy(e, false)
-	if !single || v != delivered || e.named { // else the progress says nothing of it
+	// The progress changes, unless this is a single tick that has succeeded and has no exception there.
+	if !single || v != delivered || e.named {
 		e.slot.dirty = true
 	}
 	if e.Post {
@@ -281,6 +286,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 	if !single && (v == delivered || v == givenUp || v == skipped) {
 		e.slot.delivered(e, tick)
 	}
+	// The entry may have been dropped during the try.
 	if _, there := e.slot.entries[e]; !there {
 		return
 	}

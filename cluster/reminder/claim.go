@@ -59,7 +59,9 @@ const commitAllowance = 10 * time.Second
 // knows says whether a silo knows a reminder, if it has heard of all commits up to a time.
 func knows(heard time.Time, e *entry) bool { return heard.Sub(e.Set) > commitAllowance }
 
-// covered returns up to when the ticks of a reminder were delivered, if the progress has no exception for it.
+// covered returns up to when the ticks of a reminder were delivered, if the progress has no exception for it. The general
+// time and each claim count only if their writer knew the reminder. A claim must also be for its method, and lie after it in
+// the list. If nothing counts, no tick was delivered, and the result is when the reminder was set.
 func (p *progress) covered(e *entry) time.Time {
 	after := e.Set
 	if e.unconfirmed {
@@ -83,8 +85,9 @@ func (p *progress) implies(e *entry, after, due time.Time) bool {
 	return !after.After(covered) && (due.IsZero() || due.After(later(covered, p.upTo)))
 }
 
-// claimed returns the progress of the slot's reminders that are not in memory. Until all lists have had their first round, that
-// adds to the progress with which the slot began.
+// claimed returns the progress of the slot's reminders that are not in memory. Its time is the earliest in o.reach, and not
+// after now. Each part of the reach that goes further becomes a claim. While the slot is partial, or a list is in its first
+// round, the reach proves nothing for the whole slot. The claims are then added to the progress with which the slot began.
 func (o *slot) claimed(now time.Time) progress {
 	heard := earlier(o.current, now)
 	p := progress{upTo: now, heard: heard}
@@ -101,8 +104,9 @@ func (o *slot) claimed(now time.Time) progress {
 	return p
 }
 
-// startCatchUp catches up with the ledger in the background, and then advances the time heard. It does so only while a
-// reminder that has ticked is too young for that time, and so cannot leave memory: see Service.youngest.
+// startCatchUp catches up with the ledger in the background, and then advances the time heard, up to which this silo knows
+// all commits. A progress covers a reminder only once heard is commitAllowance after its Set, and until then the reminder
+// cannot leave memory. So startCatchUp acts only while the youngest reminder that has ticked is not covered.
 func (s *Service) startCatchUp() {
 	s.mu.Lock()
 	waits := !s.youngest.IsZero() && s.horizon.heard.Sub(s.youngest) <= commitAllowance

@@ -48,16 +48,18 @@ func (s *Service) begin(now time.Time) time.Duration {
 			}
 			heap.Pop(q)
 			e.unfetch()
+			// This queue is for reminders that have replaced one whose tick still runs. That tick has ended.
 			if of.overlapping && !s.overlapsTick(e) {
 				s.requeue(e)
 				continue
 			}
+			// If too many calls are under way to the receiver, enter parks this one.
 			if e.Post && !q.enter(e, s.limitPerGrain(e)) {
 				e.stick()
 				continue
 			}
 			tick := wire.Tick{Due: e.due, Missed: e.missed, Try: e.try}
-			if e.try == 0 { // another try is for the same ticks
+			if e.try == 0 { // a first try stands for all ticks that are due by now; a later try repeats those
 				tick.Due, tick.Missed = last(e.plan, e.due, now)
 				tick.Missed += e.missed
 			}
@@ -70,7 +72,8 @@ func (s *Service) begin(now time.Time) time.Duration {
 	return idle
 }
 
-// limitPerGrain returns how many calls like that of e may be under way to its grain.
+// limitPerGrain returns how many calls like that of e may be under way to its grain. A stateless worker has up to Workers
+// activations on each silo, and each of them can serve one more.
 func (s *Service) limitPerGrain(e *entry) int {
 	if s.method(e).Info().Reentrant {
 		return perReentrant

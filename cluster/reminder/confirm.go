@@ -45,7 +45,7 @@ func (s *Service) confirm() {
 }
 
 // confirmIn confirms the entries of some grains of one ledger. It halves a batch that is too large, or in which a record has
-// changed. A grain whose record keeps changing is left until its next tick.
+// changed. A grain whose record keeps changing is left until its next tick, which enters it in toConfirm again.
 func (s *Service) confirmIn(batch []wire.ID, ticked map[wire.ID][]*entry) error {
 	err := wire.ErrTooLarge
 	if len(batch) <= slotsPerWrite {

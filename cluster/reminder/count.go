@@ -82,6 +82,7 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 		}
 		for _, l := range lists.Lengths {
 			q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{l.List}, Order: math.MinInt64, Size: pageSize}
+			// Lists of ticks are skipped.
 			for more := strings.HasPrefix(l.List, callList); more && s.life.Err() == nil; {
 				page, err := s.listIn(ledger, q)
 				if err != nil {
@@ -122,7 +123,7 @@ func (s *Service) sleepingAt(grain wire.ID, list string, listed commit.Listed) i
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.held[grain] {
-		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) { // a call that was postponed in memory keeps its old mark: see delay
+		if e.mark.List == list && (e.mark.Order == listed.Order || secondOf(e.Reminder) == listed.Order) { // a call that was postponed in memory keeps its old mark
 			n--
 		}
 	}

@@ -25,6 +25,38 @@
 //   - The progress of a slot is the record of which ticks were delivered. A note is one write of it. A progress names a
 //     reminder if it has an exception for it. Claims and exceptions are explained under Rounds.
 //   - A sweep removes finished work from the ledger.
+//   - A slot is a part of a kind's keys. Config.Holds gives its fencing token, which grows with each new holder.
+//   - A turn is one execution of a grain's method. A try is one call of the method for a tick or a durable call.
+//   - A plan computes the times of a reminder's ticks (plan.go). That of a single tick or a durable call has the type once.
+//   - Room is the memory that one list may fill: mostFetched entries. A durable call is stuck while it waits for another try, or for
+//     a busy grain.
+//   - The source is where the service reads records and lists: this silo's replica of ledger 0, or the leaders of the other ledgers.
+//     The latter is the case if view.Ledgers.Whole is set.
+//   - Service.Blocks writes to the ledger by compare-and-swap. A write fails with host.ErrStale unless the versions read are current.
+//   - Views.Lull pauses periodic work while a test lets simulated time pass. It does nothing on a real network.
+//
+// # What is in memory
+//
+// An entry embeds its stored wire.Reminder. There, Set is when it was set, and periods count from then. ID tells it from each earlier
+// one of its method. To is the receiver of a durable call, and zero for the keeper itself. The entry adds:
+//
+//	after, due  its ticks were delivered up to after, and due is the next one
+//	next        when its queue starts the next try
+//	try         how many tries of that tick or call have failed; failed counts the calls in a row that reached no method
+//	busy, done  a try is under way; its only tick is over, and it waits for the sweep
+//	named       the stored progress may have an exception for it
+//	list        the cursor of its list; nil if its work never sleeps
+//
+// Service.held has each entry under its keeper. Between tries an entry waits in the queue of its method, a heap by next, or is parked
+// because too many calls are under way to its receiver.
+//
+// Each entry belongs to a slot, which the code calls o. A slot is partial when it comes to this silo, and after each change of the
+// membership. It is complete once the loop has loaded all reminders that its progress names (completeSlots). It is frozen when the
+// silo loses it, and dirty while its progress has to be written.
+//
+// The invariant is that a progress covers no tick that is still to be delivered. Rounds names the one case in which it may. A slot's
+// reach says up to when rounds have loaded all ticks. So an earlier tick was delivered, or its entry is in memory. A note therefore
+// has the reach, but no time after now, and an exception for each entry that is behind it (slot.go).
 //
 // # A try
 //

@@ -58,7 +58,9 @@ func without(record commit.Write, grains []wire.ID) (value []byte, named bool) {
 		}
 	}
 	for i, c := range p.claims {
-		if key, ok := strings.CutSuffix(c.key, "\x00"); ok && isErased(key) { // see commit.ListQuery.After
+		// The position after a grain in a list is its key and a zero byte. An empty key claims less, so ticks may repeat,
+		// but none is lost.
+		if key, ok := strings.CutSuffix(c.key, "\x00"); ok && isErased(key) {
 			p.claims[i].key, named = "", true
 		}
 	}

@@ -75,6 +75,8 @@ func (h *horizon) limit(list string) int64 {
 }
 
 // beyond says whether a mark is after the limit of its list. If so, it lowers h.first, so that the mark is fetched in time.
+// The loop fetches ahead/2 before h.first (untilFetch). For a call, h.first is later by that much, so the call is fetched
+// when it is due.
 func (h *horizon) beyond(list string, order int64) bool {
 	limit := h.limit(list)
 	if order > limit {
@@ -98,6 +100,8 @@ func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 // asks, or nil. s.mu is held.
 func (s *Service) admits(e *entry, by *cursor) bool {
 	c := e.list
+	// Only a durable call whose list may sleep can be refused. One whose tries the progress counts comes in, so that the
+	// count is kept. So does one that its own cursor brings, because advance has checked the room.
 	if _, tried := e.slot.tries[e.name()]; tried || !e.Post || c == nil || c == by || !c.paused && c.load() < mostFetched {
 		return true
 	}
@@ -175,6 +179,7 @@ func (s *Service) rewind() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.slots {
+		// The rounds begin anew, so what they have reached becomes the progress that the slot starts from.
 		if !o.partial {
 			o.progress = o.claimed(now)
 			o.partial, o.reach = true, nil
@@ -206,7 +211,7 @@ func (s *Service) fetch(sleeping bool) {
 func (s *Service) wakeUp() {
 	s.horizon.first = math.MaxInt64
 	for _, c := range s.horizon.cursors {
-		c.paused = c.paused && c.round != nil // its list may be gone
+		c.paused = c.paused && c.round != nil // advance pauses it again if need be; its list may be gone
 	}
 	s.fetch(true)
 }
@@ -217,7 +222,7 @@ func (s *Service) advance(c *cursor, sleeping bool) {
 		if c.paused = sleeping && s.loadOf(c) >= mostFetched; c.paused {
 			return
 		}
-		page, _ := s.source.list(c.ListQuery) // see learn
+		page, _ := s.source.list(c.ListQuery) // a failed read loses no tick: see source
 		for _, listed := range page.States {
 			if sleeping && s.horizon.beyond(c.Lists[0], listed.Order) {
 				page.More = false

@@ -27,6 +27,7 @@ func remindersOf(grain wire.ID) commit.StateKey {
 // Kept says whether the work of a try is still stored: a reminder, a durable call, or the order to retry a dead letter. It
 // sees all changes that were answered before the call.
 func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
+	// wants is nil unless the try retries a dead letter. It then tests that letter's record, under key.
 	key, wants := deadletter.Wants(b)
 	if r, is := s.source.(*remote); is && wants == nil {
 		return r.keeps(ctx, b.Keeper, b.ID)
@@ -65,7 +66,8 @@ func (s *Service) load(ctx context.Context, key commit.StateKey) (commit.Attempt
 	return s.Blocks.Load(ctx, key)
 }
 
-// has says whether the encoded reminders of a grain have one of that ID. It decodes nothing else.
+// has says whether the encoded reminders of a grain have one of that ID. It decodes nothing else. Each reminder is a field 1
+// of the record, and its ID is its field 4.
 func has(value []byte, id uint64) (found bool) {
 	err := wire.EachField(value, func(f wire.Field) error {
 		if found || f.Number != 1 {

@@ -38,6 +38,7 @@ func Marks(record []byte) (marks []commit.Mark) {
 			return nil
 		}
 		_, one := f.Raw()
+		// A durable call is only counted. One like the call before it reuses that mark.
 		if r, err := skim(one, last.To); err != nil || r.Post {
 			if !last.Post || r.Method != last.Method || r.To != last.To || secondOf(r) != secondOf(last) {
 				last, lastMark = r, markOf(r)
@@ -45,6 +46,7 @@ func Marks(record []byte) (marks []commit.Mark) {
 			calls[lastMark]++
 			return err
 		}
+		// A reminder needs its whole schedule, so it is decoded as a record of one.
 		set, err := wire.ReminderCodec.Decode(wire.AppendBytes(nil, 1, one))
 		for _, r := range set {
 			marks = append(marks, markOf(r))
@@ -78,6 +80,7 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 		if off, err = f.Read(one, off); err != nil {
 			break
 		}
+		// The numbers are those of the pb tags of wire.Reminder. Field 14 is the kind of To.
 		switch n, body := f.Raw(); f.Number {
 		case 1:
 			r.Method = uint32(n)
@@ -118,6 +121,7 @@ func markOf(r wire.Reminder) commit.Mark {
 	return commit.Mark{List: roundList + method, Order: orderOf(p, when.Cron), Brief: string(brief)}
 }
 
+// phaseBits is how many low bits of an order have the phase. The period is above them: see orderOf.
 const phaseBits = 31
 
 // orderOf puts reminders together that tick together. A crontab has its hash, which is negative. A period of whole seconds
@@ -136,7 +140,7 @@ func orderOf(p plan, crontab string) int64 {
 
 func modulo(a, b int64) int64 { return (a%b + b) % b }
 
-// sampleOf returns an entry that calls the method of a list.
+// sampleOf returns a made-up entry with what the name of a list says: the method, and for durable calls the receiver's kind.
 func sampleOf(kind, list string) *entry {
 	number, to, post := strings.Cut(list[1:], " ")
 	method, _ := strconv.ParseUint(number, 10, 32)

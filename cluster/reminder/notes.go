@@ -33,14 +33,14 @@ func (s *Service) notes() (notes []note) {
 			}
 			continue
 		}
-		if o.claiming && len(o.claimed(now).claims) == 0 { // the stored claims have the key of a grain, so replace them
+		if o.claiming && len(o.claimed(now).claims) == 0 { // stored claims have keys of grains, so they go as soon as they can
 			o.dirty = true
 		}
 		if !o.dirty || o.frozen != nil {
 			continue
 		}
 		p := o.undelivered(now)
-		o.dirty, o.claiming = o.partial, len(p.claims) > 0 // a shorter note follows
+		o.dirty, o.claiming = o.partial, len(p.claims) > 0 // a partial slot gets a shorter note once it is complete
 		notes = append(notes, note{o, progressKey(at), p.append(nil)})
 	}
 	s.mu.Unlock()
@@ -48,9 +48,10 @@ func (s *Service) notes() (notes []note) {
 }
 
 // Settle notes what was delivered of slots of a kind that are about to be given away: their next holder goes on from there.
+// It then removes the finished work of their grains, which that holder would repeat.
 func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 	defer s.handOver(ctx, func(grain wire.ID) bool {
-		g, _ := s.Holds(grain) // the slots are sealed by now, and so not held
+		g, _ := s.Holds(grain) // false by now, because the slots take no new calls, but g still names the slot
 		return grain.Kind() == kind && slices.Contains(slots, g.Slot)
 	})
 	var notes []note
@@ -64,7 +65,7 @@ func (s *Service) Settle(ctx context.Context, kind string, slots []int) {
 		}
 	}
 	s.mu.Unlock()
-	for range 3 { // flush may be about to write the same
+	for range 3 { // a note of the loop may be under way, and change the version first
 		if notes = s.write(ctx, notes); len(notes) == 0 {
 			return
 		}

@@ -105,7 +105,8 @@ func invalidCron(s wire.Schedule, reason string) error {
 	return &wire.Invalid{What: "the schedule of a reminder", Value: "Cron(" + strconv.Quote(s.Cron) + ")", Reason: reason, Example: `grains.Cron("30 6 * * 1-5")`}
 }
 
-// cronOf returns the parsed Cron of a schedule whose plan is p, for its Doubt and Recent. Both are empty if it has no Cron.
+// cronOf returns the parsed Cron of a schedule whose plan is p. Its Doubt says why it may not tick as its author thinks. Its
+// Recent is a part of the text that the first releases cannot read. Both are empty if the schedule has no Cron.
 func cronOf(s wire.Schedule, p plan) *cron.Schedule {
 	if f, ok := p.(crontabPlan); ok {
 		return f.Schedule

@@ -79,7 +79,7 @@ func (s *Service) delay(e *entry, now time.Time) wire.Schedule {
 		e.Schedule = wire.Schedule{At: at.Add(postponeStep - 1).Truncate(postponeStep), Tries: -int(e.try)}
 		e.unqueue()
 	}
-	if e.heapIndex < 0 {
+	if e.heapIndex < 0 { // it is in no queue
 		s.plan(e, e.Schedule.At)
 	}
 	return e.Schedule

@@ -89,7 +89,7 @@ func (e *prefetchCache) load(grain wire.ID, read func([]commit.StateKey) ([]link
 	e.mu.Lock()
 	for i := 1; i < len(keys); i++ {
 		switch r := asked[i]; {
-		case e.records[keys[i].Grain] != r:
+		case e.records[keys[i].Grain] != r: // dropped or asked for anew meanwhile, so this answer may be old
 		case err != nil || i >= len(states):
 			e.drop(keys[i].Grain)
 		default:

@@ -58,7 +58,8 @@ type followedLedger struct {
 	stalls   int // in a row
 }
 
-// penalty returns how long a lost ledger is left alone.
+// penalty returns how long a lost ledger is left alone. That is 0 unless it has held up the service's loop twice or more in
+// a row.
 func (l *followedLedger) penalty() time.Duration {
 	if !l.stalled.Swap(false) {
 		return 0
@@ -132,12 +133,13 @@ func (r *remote) stall(l *followedLedger, err error) {
 	r.lose(l, err)
 }
 
-// miss has the service read the grains of a ledger anew.
+// miss has the service read the grains of a ledger anew. The zero ID makes the loop call missed, and read all lists again.
 func (r *remote) miss(l *followedLedger) {
 	l.gap.Store(true)
 	r.noteChange(wire.ID{})
 }
 
+// missed implements source. It selects the grains of the ledgers for which miss was called since the last time.
 func (r *remote) missed() func(wire.ID) bool {
 	gaps := make([]bool, len(r.ledgers))
 	for i := range gaps {
@@ -191,7 +193,9 @@ func (r *remote) regain(l *followedLedger) (uint64, error) {
 	return pos, err
 }
 
-// readNews passes on the news up to the position that it returns.
+// readNews passes on the news up to the position that it returns. The leader waits up to a second for some. It answers Lost
+// if it no longer remembers the writes since l.told. If there are no news, a cache that no load has used since the last such
+// answer is cleared.
 func (r *remote) readNews(l *followedLedger) (uint64, error) {
 	reply, err := r.read(r.life, l, link.ReadRequest{News: true, Since: l.told.Load()})
 	if len(reply.States) > 0 {
@@ -220,6 +224,8 @@ func (r *remote) catchUp(ctx context.Context) error {
 	return asking.Wait()
 }
 
+// catchUpWith is catchUp for one ledger. A read with Await returns a position after the prepares that write reminders now.
+// catchUpWith then waits until follow has passed on the news up to there.
 func (r *remote) catchUpWith(ctx context.Context, l *followedLedger) error {
 	if _, err := r.Blocks.Position(ctx, l.number); err != nil { // the next read is not behind it
 		return err
@@ -299,6 +305,7 @@ func (r *remote) list(q commit.ListQuery) (page commit.ListPage, _ error) {
 		return page, nil
 	}
 	size, parts := q.Size, make([]commit.ListPage, len(r.ledgers))
+	// Each ledger is asked for about twice its share of the page.
 	q.Size = min(size, 2*size/len(parts)+1)
 	var asking sync.WaitGroup
 	for i := range parts {

@@ -53,7 +53,9 @@ func (s *Service) untilRound() time.Duration {
 	return time.Unix(next, 0).Sub(now)
 }
 
-// advanceRound goes on with the rounds of a cursor.
+// advanceRound goes on with the rounds of a cursor, for up to pagesAtOnce pages. A round begins when r.done is at most
+// ahead/2 from now. Its span goes from r.done to r.until. It reads the list once to count, and once to fetch, and then
+// r.until becomes r.done. The first round, which rewind sets up, only fetches.
 func (s *Service) advanceRound(c *cursor) {
 	r := c.round
 	for pages := 0; pages < pagesAtOnce && (!c.paused || s.mayResume(c)); pages++ {
@@ -63,6 +65,7 @@ func (s *Service) advanceRound(c *cursor) {
 		}
 		s.horizon.advanced = true
 		if r.until == 0 {
+			// No tick sleeps before r.first, so that time needs no round.
 			if r.done = max(r.done, min(r.first, now+ahead)); r.done > now+ahead/2 {
 				return
 			}
@@ -103,13 +106,13 @@ func (s *Service) walk(c *cursor, page []commit.Listed, now int64) {
 		}
 		r.first = min(r.first, r.until) // its tick after this one is not known
 		switch id := wire.NewID(c.Kind, listed.Key); {
-		case !s.needsFetch(c, id, listed):
-		case r.counts == nil:
+		case !s.needsFetch(c, id, listed): // another silo has it, it is in memory, or its progress shows no tick in the span
+		case r.counts == nil: // the pass that fetches
 			if c.paused = s.loadOf(c) >= mostFetched; c.paused {
 				return
 			}
 			s.refresh(id, c)
-		case !r.count(due, now):
+		case !r.count(due, now): // the span cannot get shorter, so skip the rest of the count
 			c.Order = math.MaxInt64
 			return
 		}
@@ -123,6 +126,8 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 	if r.done == 0 {
 		return 0, listed.Order
 	}
+	// The marks of one period are in the order of their phases, and start is the phase that ticks at r.done. So ticks get
+	// later from the period's first mark up to start, and again from start to the period's end.
 	if period := listed.Order >> phaseBits; period > 0 {
 		start := period<<phaseBits | modulo(r.done, period)
 		if due = r.done + modulo(listed.Order-start, period); listed.Order < start {
@@ -131,6 +136,7 @@ func (r *round) look(listed commit.Listed) (due, jump int64) {
 		return due, (period + 1) << phaseBits
 	}
 	p, _ := r.planOf(listed)
+	// All marks with this order have the same crontab.
 	if _, shared := p.(crontabPlan); shared {
 		listed.Order++
 	}
@@ -160,6 +166,7 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 	if r.done != 0 {
 		return true
 	}
+	// In the first round, the progress of the slot says up to when the ticks were delivered. e has only what that needs.
 	p, brief := r.planOf(listed)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -229,6 +236,8 @@ func (s *Service) evict() {
 	defer s.mu.Unlock()
 	for e := range s.resting {
 		r := e.list.round // it is beyond the horizon if learn was slow
+		// The entry stays if its tick is near, or in a span that no later round reads. It also stays if it is not queued, or
+		// has counts of failures that the progress would lose.
 		if e.due.Unix() < max(s.horizon.at+2, r.done, r.until) || e.heapIndex < 0 || e.try > 0 || e.missed > 0 || e.failed > 0 {
 			delete(s.resting, e)
 			continue

@@ -240,9 +240,10 @@ func (s *Service) run() {
 		select {
 		case <-s.life.Done():
 			return
-		case <-s.Views.Lull.Tick(flush):
+		case <-s.Views.Lull.Tick(flush): // flush.C, on a real network
 			backoff.Align(flush, flushEvery)
-			if s.learn(); !s.horizon.advanced { // before the notes: they count the ticks of unknown reminders as delivered
+			// learn comes before the notes, which count the ticks of unknown reminders as delivered.
+			if s.learn(); !s.horizon.advanced { // else the slots do not know yet how far the rounds are
 				s.evict()
 			}
 			s.startCatchUp()
@@ -264,7 +265,7 @@ func (s *Service) run() {
 // learn brings the entries up to date: it reloads the grains in the news, moves the cursors on, and after a change of the
 // membership reads all lists again. See source for reads that fail.
 func (s *Service) learn() {
-	if heard := s.news.heard.Swap(nil); heard != nil { // before the news are taken
+	if heard := s.news.heard.Swap(nil); heard != nil { // read first, so that the news below have all commits before it
 		s.horizon.heard, s.horizon.advanced = *heard, true
 	}
 	news, all, restored := s.news.take()
@@ -278,7 +279,7 @@ func (s *Service) learn() {
 	}
 	s.refreshAll(news)
 	if all {
-		s.fetch(false)
+		s.fetch(false) // the lists whose work never sleeps
 	}
 	if all || s.untilFetch() <= 0 {
 		s.wakeUp()
@@ -367,7 +368,9 @@ func (s *Service) completeSlots() {
 	s.partial, s.horizon.advanced = nil, false
 }
 
-// refresh makes the entries of a grain what the ledger says, without those that sleep. by is the cursor that asks, or nil.
+// refresh makes the entries of a grain what the ledger says, without those that sleep. An entry stays if it is still stored,
+// and its slot has the same token. The others are dropped, and a slot that was lost is frozen first, while it still has
+// them. Then each stored reminder without an entry gets one, if its list has room. by is the cursor that asks, or nil.
 func (s *Service) refresh(id wire.ID, by *cursor) {
 	var set wire.Reminders
 	var err error
@@ -438,7 +441,9 @@ func (s *Service) hold(id wire.ID, kept []*entry) {
 	}
 }
 
-// adopt finds the next tick of a new entry from the progress of its slot, and queues the entry. s.mu is held.
+// adopt finds the next tick of a new entry, and queues the entry. Ticks were delivered up to the entry's exception in the
+// progress of its slot, if it has one. Otherwise none was delivered if it is a newcomer, and else all that the progress
+// covers. s.mu is held.
 func (s *Service) adopt(e *entry) *entry {
 	e.plan, e.queue, e.tries = s.storedPlan(e), s.queueOf(e), s.triesOf(e)
 	e.slot.entries[e] = struct{}{}
@@ -462,7 +467,7 @@ func (s *Service) adopt(e *entry) *entry {
 		e.due = e.plan.next(e.after)
 	}
 	switch e.done = s.Finished(e.grain, e.ID); {
-	case e.done:
+	case e.done: // it waits for its sweep
 	case e.plan == unread{}: // it stays undelivered, for a silo that reads it
 		_, err := planOf(e.Schedule, e.Set)
 		e.fails(noSchedule, err)
@@ -470,7 +475,7 @@ func (s *Service) adopt(e *entry) *entry {
 		s.warn(e, "this build lacks a method: its reminders and durable calls are kept for a build that has it")
 		e.fails(noMethod, nil)
 	case s.isEvent(e):
-		e.order = waiting
+		e.order = waiting // releaseEvents queues it when the events before it have gone out
 	default:
 		if s.plan(e, e.due); !single {
 			s.noteResting(e)

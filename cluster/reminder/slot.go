@@ -18,7 +18,8 @@ type slotKey struct {
 	slot int
 }
 
-// slot is a part of the key space with reminders that this silo serves.
+// slot is a part of the key space with reminders that this silo serves. The embedded progress is the one that it has started
+// from. Its exceptions and tries are dropped when the slot is complete, because the entries have them then.
 type slot struct {
 	progress
 	grain    wire.ID        // one of the slot's
@@ -41,14 +42,17 @@ type slot struct {
 // mostTried bounds for how many durable calls of a slot the ledger has the number of tries. The others count anew after a move.
 const mostTried = 2048
 
-// undelivered returns the progress to store: that of claimed, with an exception for each entry for which that is not true.
+// undelivered returns the progress to store: that of claimed, with an exception for each entry that needs one. An entry does
+// if its try is under way or has failed, or if claimed does not say how far its ticks are. A partial slot also keeps the
+// exceptions that it has started from. A single tick stays stored until it is delivered, so its exception only keeps the
+// count of its tries.
 func (o *slot) undelivered(now time.Time) progress {
 	p := o.claimed(now)
 	p.after, p.tries = map[name]time.Time{}, maps.Clone(o.tries)
 	maps.Copy(p.after, o.after)
 	for e := range o.entries {
 		_, single := e.plan.(once)
-		if single && (e.try == 0 || len(p.tries) >= mostTried) { // it is there until it was delivered
+		if single && (e.try == 0 || len(p.tries) >= mostTried) {
 			continue
 		}
 		if e.busy || e.try > 0 || o.partial && e.named || !p.implies(e, e.after, e.due) {

@@ -117,7 +117,7 @@ func (s *Service) clear(grain wire.ID, ids map[uint64]uint32) error {
 		return err
 	}
 	for id, method := range ids {
-		if !has(value, id) { // this replica has had it, so it was removed
+		if !has(value, id) { // the source has shown it before and never goes back, so it was removed
 			continue
 		}
 		if s.Active(grain) {

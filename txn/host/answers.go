@@ -112,6 +112,8 @@ func (c *Coordinator) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcom
 	return c.outcome(ctx, id, true)
 }
 
+// outcome is Outcome. own says that the id belongs to the asker. A question about another's id could abort a block that
+// still runs, so it must pass MayInquire first.
 func (c *Coordinator) outcome(ctx context.Context, id wire.BlockID, own bool) (wire.Outcome, error) {
 	if id.IsZero() {
 		return 0, errors.New("txn: the zero ID names no atomic block")
@@ -147,12 +149,13 @@ func (c *Coordinator) inquire(ctx context.Context, q commit.Inquire) (commit.Res
 // inquireAs is inquire. The ledger refuses an id that is too far ahead of those that it knows. If the id is the asker's own,
 // inquireAs then has the ledger forget the ids far behind it, and asks again.
 func (c *Coordinator) inquireAs(ctx context.Context, q commit.Inquire, own bool) (commit.Result, error) {
+	// ahead says that the ledger was told to forget old ids. That is tried once.
 	ahead := false
 	for tries := 0; ; tries++ {
 		pause(ctx, tries)
 		r, err := c.propose(ctx, q)
 		switch {
-		case errors.Is(err, wire.ErrUnknown) && ctx.Err() == nil:
+		case errors.Is(err, wire.ErrUnknown) && ctx.Err() == nil: // the answer was lost: ask again
 		case err != nil:
 			return r, err
 		case r.Code == commit.Invalid && own && !ahead && q.ID.Seq > window:
@@ -167,7 +170,7 @@ func (c *Coordinator) inquireAs(ctx context.Context, q commit.Inquire, own bool)
 	}
 }
 
-// window is how far back, in its own sequence, a client may ask for outcomes.
+// window is how many ids back, from its newest, a client may ask for outcomes. It is half of what the ledger remembers.
 const window = 1 << 15
 
 // attemptsBetween is how many attempts one execution of a call may make before the attempts of a retry of
@@ -181,7 +184,7 @@ const attemptsBetween = 1 << 16
 func (c *Coordinator) Resume(ctx context.Context, root wire.BlockID, anew bool) (reply []byte, after uint32, done bool, err error) {
 	q := commit.Inquire{ID: commit.ID(root), Past: attemptsBetween}
 	if anew {
-		q.N = 1
+		q.N = 1 // with any N but 0, a part of the call that has committed does not count as its outcome
 	}
 	r, err := c.inquire(ctx, q)
 	switch {

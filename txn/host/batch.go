@@ -22,7 +22,8 @@ const (
 	saveOverhead = 96
 )
 
-// save writes one record, if the record and the claim of its slot have the versions that were read.
+// save writes one record, if the record and the claim of its slot still have the versions that were read. Reading the claim
+// makes the save fail once another silo has claimed the slot.
 type save struct {
 	slot          *claim
 	claim, record commit.Read
@@ -58,6 +59,7 @@ func (b *batch) add(s save) bool {
 	if b.bytes+s.size() > batchBytes {
 		return false
 	}
+	// The saves of one slot share one read of its claim.
 	if read := (batchRead{b.number, s.claim.Version}); s.slot.read != read {
 		s.slot.read, b.reads = read, append(b.reads, s.claim)
 	}

@@ -205,8 +205,8 @@ func (c *Coordinator) Atomic(ctx context.Context, cl wire.Closure, opener host.O
 	}
 	err = x.execute(ctx)
 	switch {
-	case x.hasCallID:
-	case wire.AsksAbout(err, wire.BlockID(x.id)):
+	case x.hasCallID: // the id belongs to the call, whose caller notes when it has the answer
+	case wire.AsksAbout(err, wire.BlockID(x.id)): // the caller gets the id, so the ledger must keep the outcome
 		c.noteInDoubt(x.id)
 	default:
 		c.Answer(wire.BlockID(x.id))
@@ -241,6 +241,7 @@ func (x *execution) execute(ctx context.Context) error {
 			if x.failed != nil { // the function's own error
 				return wire.Undone(x.failed)
 			}
+			// If only its id was at fault, the block goes on under a new one.
 			if x.renew(ctx, v.Err) {
 				break
 			}
@@ -291,10 +292,10 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	x.needsEntry = !tuning.Get().AskReads
 	var before uint32
 	switch {
-	case root.Own:
+	case root.Own: // the first block of the turn that serves the call; After counts the attempts before a retry of the call
 		before = root.After
 		x.id, x.hasCallID, x.upTo = commit.ID(root.ID), true, root.Answered
-	case !root.ID.IsZero():
+	case !root.ID.IsZero(): // any other block that the call has led to
 		x.call = commit.Attempt{ID: commit.ID(root.ID), N: min(root.After, commit.AllAttempts-attemptsBetween) + attemptsBetween - 1}
 	}
 	if !x.hasCallID {
@@ -309,7 +310,10 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 	return x, nil
 }
 
-// attempt runs the function once and, if it goes well, has the attempt decided.
+// attempt runs the function once, and ends in one of three ways. If the function has succeeded and the attempt is not
+// doomed, it is submitted. If the function has failed by itself, its error ends the block, but only if all that it has read
+// is valid. Otherwise the attempt is abandoned, and the block runs again unless the caller's context has ended, or the
+// function has failed and another attempt would be doomed too.
 func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Verdict {
 	x.failed, x.ticket = nil, ticket
 	defer x.leaveSerializer(false) // if the function panics
@@ -317,7 +321,7 @@ func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Ve
 	x.blockMu.Lock()
 	branch := link.RootBranch(x.block, x.Addr, &x.blockMu)
 	x.blockMu.Unlock()
-	if branch.After = x.after; !x.Late() { // else the ledger has operations observe what they missed
+	if branch.After = x.after; !x.Late() { // without late decisions, replicas first apply this coordinator's earlier blocks
 		branch.After = max(branch.After, x.changed.Load())
 	}
 	branch.Mode, branch.Copies = x.mode(), x.copies
@@ -333,7 +337,7 @@ func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Ve
 	x.mu.Lock()
 	x.attempts[name] = &running{branch: branch, stop: stop}
 	x.mu.Unlock()
-	if away {
+	if away { // enter has given up the opener's turn
 		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // the turn checks its right again before it goes on
 		if err := x.await(inside, branch, told); err != nil {
 			return x.abandon(branch, err)
@@ -351,7 +355,7 @@ func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Ve
 	if err == nil && doom == nil && ctx.Err() == nil {
 		return x.submit(inside, branch)
 	}
-	if doom != nil { // its locks go first
+	if doom != nil { // abandon releases the locks before the next attempt gets the serializer
 		defer x.leaveSerializer(errors.Is(doom, commit.ErrWounded))
 	} else {
 		x.leaveSerializer(false)
@@ -407,7 +411,8 @@ func isRetryable(doom error) bool {
 	return false
 }
 
-// abandon ends an attempt that was not submitted.
+// abandon ends an attempt that was not submitted, and tells its participants. With an error the verdict is Fail. With nil it
+// is Again.
 func (x *execution) abandon(branch *link.Branch, err error) (v commit.Verdict) {
 	branch.With(func(b *commit.Block) {
 		v = b.Abandon(err)
@@ -450,7 +455,8 @@ func (x *execution) answered(v commit.Verdict) error {
 	return x.cl.Restore(x.opener.Result(), v.Reply)
 }
 
-// again waits a little, gives the opener's turn up and gets it back, and begins the next attempt.
+// again prepares the next attempt. It pauses from the second retry on, and takes the cut that is due. It also gives the
+// opener's turn up and gets it back, so that an older block which waits for the turn can go on.
 func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	x.tries++
 	x.counts.again.Add(1)
@@ -472,7 +478,7 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	next := x.block.Holder()
 	x.blockMu.Unlock()
 	if x.cut != nil {
-		next.Need = commit.AwaitsTurn
+		next.Need = commit.AwaitsTurn // an attempt that reads a cut takes no lock, so it waits for the turn and wounds nobody
 	}
 	if x.usesSerializer() && x.serializer.isOn() {
 		x.yieldFor = next

@@ -46,7 +46,11 @@ const (
 	valueCost = 160
 )
 
-// Take answers a link.OpValidate with Cut. The caller has made sure that the ledger is current. Room bounds the deltas, in bytes.
+// Take answers a link.OpValidate with Cut: it keeps the current values of r.Reads under the block's id. The reply has the
+// cut's position, the versions that differ from those of r.Reads (Stale), and the deltas that bring r.Copies to that
+// position. Room bounds the deltas, in bytes. The caller has made sure that the ledger is current.
+//
+// The reply says commit.NoCut if the values are too large, or if a prepare writes one of them.
 func (c *Cuts) Take(ledger *commit.Ledger, r *link.LeaderRequest, room int) *link.LeaderReply {
 	values, since, ok := ledger.Cut(r.Reads, r.Copies, room)
 	if !ok {
@@ -97,6 +101,7 @@ func (c *Cuts) age() {
 	}
 }
 
+// ageLater sets the timer that drops the old generation, and makes the young one old. mu is held.
 func (c *Cuts) ageLater() {
 	if c.aging != nil {
 		c.aging.Reset(commit.CutLife)
@@ -112,7 +117,8 @@ func (c *Cuts) ageLater() {
 	})
 }
 
-// Load answers a link.OpLoad with a kept value; nil if there is none.
+// Load answers a link.OpLoad with a kept value; nil if there is none. Left in the reply is for how many milliseconds the
+// value may still be read. Stale has the state's current version, if that is known.
 func (c *Cuts) Load(ledger *commit.Ledger, r *link.LeaderRequest) *link.LeaderReply {
 	if r.Cut == (commit.ID{}) {
 		return nil
@@ -148,7 +154,7 @@ func (c *Coordinator) LoadCut(ctx context.Context, block commit.ID, key commit.S
 		return commit.Loaded{}, nil, err
 	}
 	left := commit.CutLife
-	if reply.Since.Pos != 0 {
+	if reply.Since.Pos != 0 { // the value is from the cut
 		left = time.Duration(reply.Left) * time.Millisecond
 	}
 	return commit.Loaded{Value: commit.Value{Version: reply.Version, Bytes: reply.Value}, Pos: reply.Since.Pos, Until: asked.Add(left)}, reply.Stale, nil

@@ -31,7 +31,8 @@ type Directory struct {
 
 var _ host.Directory = Directory{}
 
-// Find implements host.Directory.
+// Find returns the slot that a grain has chosen, if the replica has that. The record of an erased grain is under a hash of
+// its name (commit.HiddenPlace). It implements host.Directory.
 func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	_, value, ok := d.Ledger.Get(commit.StateKey{Grain: id, State: wire.PlaceState})
 	if !ok { // an erasure moves the record there and never back, so this order cannot miss it
@@ -41,7 +42,8 @@ func (d Directory) Find(id wire.ID) (slot int, ok bool) {
 	return int(n % view.Slots), ok
 }
 
-// Record implements host.Directory. The write has read that there is no record, so the first of several wins.
+// Record stores slot as the choice of a grain, and returns when the replica has some choice for it. The write has read that
+// there is no record, so the first of several wins. It implements host.Directory.
 func (d Directory) Record(ctx context.Context, id wire.ID, slot int) error {
 	key, value := commit.StateKey{Grain: id, State: wire.PlaceState}, binary.AppendUvarint(nil, uint64(slot))
 	for at := uint64(0); ; {
@@ -115,7 +117,8 @@ func (c *Coordinator) Position(ctx context.Context, ledger int) (uint64, error) 
 	return c.positionAfter(ctx, ledger)
 }
 
-// positionAfter is Position. It also waits for the prepares that write some states.
+// positionAfter is Position. It also waits for the prepares that write the states of reads. It asks the leader for a
+// validation, because the answer to a check has the position. The check is of a position in the future, so it always holds.
 func (c *Coordinator) positionAfter(ctx context.Context, ledger int, reads ...commit.Read) (uint64, error) {
 	always := commit.Check{Variable: wire.NewID(locationsKind, ""), At: math.MaxInt64} // the answer to a check has the position
 	reply, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpValidate, Ledger: ledger, Reads: reads, Checks: []commit.Check{always}})

@@ -19,8 +19,22 @@
 //
 // # Terms
 //
-// Package commit defines attempt, decision, wound, client number, plan, line and home. In addition:
-//
+//   - An attempt is one try of a block. Its name (commit.Attempt) is the block's id and a number from 1. The version of a state is
+//     the name of the attempt that wrote it, and zero if the state is absent. It is tentative until that attempt is decided.
+//   - A participant is a grain that an attempt has called. A turn is one execution of a grain's method.
+//   - A decision (commit.Decision) is the commit record of an attempt: the versions that it has read, its writes of states, its
+//     operations on variables (Ops), and its checks. A check says that no entry has changed a variable since some position.
+//   - A ledger is a Raft log with the states that it decides. A position is the number of an entry. Ledger 0 has the variables and
+//     the client numbers. With several ledgers, ledgers 1 and up have the states of grains.
+//   - A block that spans ledgers commits in two phases. Its home is the ledger that decides. Each other one first logs a prepare,
+//     which holds the block's states until a commit.Finish brings the outcome.
+//   - An id is a client number, which ledger 0 gives to a silo or a client, and a sequence. A commit.Confirm lets the ledger forget
+//     the outcomes up to a sequence. The owner of a number is who may use its ids.
+//   - A block's age is its timestamp. An older block wounds a younger one that holds what it needs: the younger attempt is aborted.
+//   - A plan names the grains that a block will call. A line is the queue of planned attempts at one grain.
+//   - A slot is a part of a kind's keys, which one silo holds at a time. Its fencing token grows with each new holder.
+//   - A provider (state.Provider) stores the states that grains save outside of blocks.
+//   - A format is a version of the encoding of entries. Config.Format is the newest that all silos know.
 //   - An execution is one block, from its first attempt to its end. A branch (link.Branch) is one attempt as its calls carry it.
 //   - The opener is the grain's turn in which a block was begun.
 //   - An attempt is doomed when it can no longer commit, as after a wound or a failed call.
@@ -34,7 +48,23 @@
 //   - The location of a kind ([HomeOf]) says which provider has its states. A mark is a provider's random name. The enrolment of a
 //     kind says which silos would move its states.
 //   - Ledgers have whole grains (commit.Router.Whole) if a grain's ledger also has its saved states, journals and reminders.
-//   - "The tuning X" is the field X of tuning.Values.
+//   - "The tuning X" is the field X of tuning.Values. A field named faults has switches that only tests turn on.
+//
+// # Phases and verdicts
+//
+// An execution keeps its attempts in a commit.Block, which it reaches under a lock through Branch.With. An attempt is Running, then
+// Submitted, then Asking if the leader's answer was lost, and at last Ended. Each way to end it gives a commit.Verdict:
+//
+//	Answer   the block has committed: by this attempt if Verdict.Committed is set, and else by an earlier one
+//	Again    this attempt is aborted, and another may run
+//	Fail     the block is aborted for good
+//	Ask      the outcome is unknown: send Verdict.Inquire, which aborts the attempt unless it has committed
+//	InDoubt  the outcome is still unknown, and nobody asks any more
+//
+// Safety rests on the ledger alone. It commits a decision only if all versions that it has read are current, and at most one attempt
+// of an id. Locks, lines, serial execution and [Order] only make attempts fail less often.
+//
+// After wire.ErrNotExecuted a request has had no effect. After wire.ErrUnknown it may have had one.
 //
 // # The way of a commit record
 //

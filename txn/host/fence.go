@@ -10,6 +10,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// A backfill is a background pass over the stored states of a kind. It calls Fence before it lists the states of the slots
+// that its silo holds. Otherwise an earlier holder could still save a state that the list has missed. Each save reads the
+// claim of its slot, so it fails once the claim is rewritten. With whole grains, a slot's claim is in the slot's ledger, or
+// in each ledger if the kind's grains choose their slots.
+
 // fencedAtOnce is how many claims fit a batch, with the longest name of a kind.
 const fencedAtOnce = 64
 
@@ -25,6 +30,7 @@ func (d Directory) Fence(ctx context.Context, kind string, tokens map[int]uint64
 		return d.fenceIn(ctx, 0, kind, slots, tokens)
 	}
 	for ledger := 1; ledger <= layout.Count; ledger++ {
+		// Later reads of this ledger are not behind that position.
 		if _, err := d.Blocks.Position(ctx, ledger); err != nil {
 			return err
 		}

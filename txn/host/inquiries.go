@@ -37,15 +37,18 @@ func (c *Coordinator) MayInquire(ctx context.Context, id commit.ID) error {
 	if c.Replica == nil {
 		return nil
 	}
+	// commit.Blocks owns the numbers of the blocks that silos begin. Only their ids need this protection.
 	if by, _ := c.Replica.Owner(id.Client); by != commit.Blocks {
 		return nil
 	}
+	// Displaces says that the id is so far ahead that the question would make the ledger forget earlier outcomes.
 	if !c.routes() && c.Replica.Displaces(id) || c.isOpen(id) || c.isOpenElsewhere(ctx, id) {
 		return fmt.Errorf("atomic block %v is a silo's, and has not ended. Ask again later: %w", id, wire.ErrNotExecuted)
 	}
 	return nil
 }
 
+// isOpenElsewhere asks all living silos whether the id is that of a block of theirs which has not returned: see Status.
 func (c *Coordinator) isOpenElsewhere(ctx context.Context, id commit.ID) bool {
 	if s, _ := c.seriesOf(id.Client); s != nil || c.Views == nil || c.Views.Current() == nil {
 		return false

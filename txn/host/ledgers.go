@@ -85,7 +85,9 @@ func (c *Coordinator) do(ctx context.Context, r *link.LeaderRequest) (*link.Lead
 	return nil, fmt.Errorf("operation %d concerns one ledger: %w", r.Op, wire.ErrDenied)
 }
 
-// route has the commands of an entry applied where they belong.
+// route has the commands of an entry applied where they belong. Those that concern no block go to ledger 0. A decision or a
+// question must come first, and only confirmations of its client may follow it. The reply has one result for each command,
+// as that of a single ledger would.
 func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*link.LeaderReply, error) {
 	if !slices.ContainsFunc(commands, isOfBlock) {
 		return c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commands...)})
@@ -99,7 +101,7 @@ func (c *Coordinator) route(ctx context.Context, commands []commit.Command) (*li
 			results[0], err = c.decideAmong(via, first, commands[1:])
 		}
 	case commit.Inquire:
-		if confirmsOnly(commands[1:], first.ID.Client) { // they come again with the next decision
+		if confirmsOnly(commands[1:], first.ID.Client) { // the confirmations are dropped: they come again with the next decision
 			results[0], err = c.router().Inquire(via, first)
 		}
 	}
@@ -122,8 +124,8 @@ func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.
 	return result, err
 }
 
-// finish tells the participants of a block what its coordinating ledger has decided. They hold its states until then. So it is
-// sent again if a leader has failed, until recovery is due or the coordinator stops.
+// finish tells the ledgers that have prepared a block what its home has decided. They hold its states until then. So a
+// request whose answer is lost is sent again, for the tuning AskTime. After that, recovery (tend.go) finishes the prepare.
 func (c *Coordinator) finish(requests []commit.Request) {
 	via, began := &logs{leader: c.Leader, ctx: c.life}, time.Now()
 	for tries := 1; ; tries++ {
@@ -220,6 +222,8 @@ type logs struct {
 	now     int64  // likewise
 }
 
+// Ask sends the requests at once, and returns their replies in order. A commit.Peek at several ledgers is only a first look
+// for an outcome, which records nothing. So it gets less time.
 func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 	if len(requests) == 0 {
 		return nil
@@ -242,6 +246,7 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 	return replies
 }
 
+// ask sends one request: an entry if it has commands, and otherwise a validation of its reads and checks.
 func (l *logs) ask(ctx context.Context, r commit.Request) commit.Reply {
 	request := &link.LeaderRequest{Op: link.OpValidate, Ledger: r.Ledger, Reads: r.Reads, Checks: r.Checks}
 	if r.Cut {

@@ -21,6 +21,14 @@ import (
 // This file finds out which provider has the states of a kind. Providers.resolve calls enrol before the silo's first load or
 // save of the kind. enrol compares the silo's Config.States with two records in ledger 0, the location and the enrolment.
 // The result is a provider, a Move (move.go), or a *Misplaced error.
+//
+// A move has three steps. Each is a compare-and-swap on both records, so no silo decides by old values:
+//
+//  1. Each silo with a state.Move enrols as a mover, with its plan. Its grains go on using the old provider.
+//  2. When all members that host the kind have enrolled with one plan, the location becomes "moving". From then on locate refuses a
+//     silo without that Move or its reverse, because such a silo would miss states.
+//  3. When the old provider is empty, Move.Finish sets the location to the new one. It fails if the enrolment's Round has changed,
+//     because a silo with another plan may have put states there again.
 
 // The first load of a kind records in the ledger where its durable state is: its location. So a silo that has gained or lost
 // its Config.States never takes stored grains for new ones. A provider that takes part in a move gets a mark: a random name,
@@ -112,7 +120,7 @@ func (p *Providers) location(kind string) (string, enrolment) {
 }
 
 func decodeEnrolment(b []byte) (r enrolment) {
-	_ = json.Unmarshal(b, &r) // noIDsUntil one, all enrol again
+	_ = json.Unmarshal(b, &r) // without one, all enrol again
 	return r
 }
 
@@ -125,6 +133,7 @@ func (e *Misplaced) Error() string { return "the states of " + e.Kind + " " + e.
 // the ledger. Other errors are those of a provider.
 func (p *Providers) Check(ctx context.Context, kind string) error {
 	location, r := p.location(kind)
+	// A location without a mark, and no mover so far: the kind has never moved.
 	if !strings.Contains(location, " ") && r.Round == 0 {
 		return nil
 	}
@@ -154,6 +163,7 @@ func (p *Providers) enrol(ctx context.Context, kind string) (at state.Provider, 
 		if at, err = p.locate(ctx, kind, *location, *r); err != nil {
 			return err
 		}
+		// The membership r.View may lack this silo, which came to its present state in the membership self.Since.
 		if r.View == 0 || r.View < self.Since {
 			r.View = table.Number
 		}
@@ -187,7 +197,7 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 	}
 	r.Movers[m.p.Self.ID] = mover{m.p.Self.Incarnation, m.plan}
 	switch {
-	case r.Round > 0: // else the marks in the location are missing, or those of a backup
+	case r.Round > 0: // only the first mover writes its marks: the location has none so far, or those of a backup
 	case strings.HasPrefix(*location, moving):
 		*location = m.plan.movingLocation()
 	default:
@@ -200,16 +210,18 @@ func (m *Move) enrol(location *string, r *enrolment, table *view.Table) {
 	m.begin(location, r, table)
 }
 
-// locate returns the provider that finds all states of a kind with that location.
+// locate returns the provider that finds all states of a kind with that location, or a *Misplaced. from and to are the ends
+// of this silo's state.Move. Without a Move, from is its one provider, and to is nil. Providers are compared by their marks,
+// because a Config cannot tell whether two silos mean the same storage.
 func (p *Providers) locate(ctx context.Context, kind, location string, r enrolment) (state.Provider, error) {
 	from, to := Ends(p.configured, kind)
 	words := strings.Fields(location)
 	switch {
 	case len(words) == 0:
 		return nil, fmt.Errorf("the ledger has no record of where the states of %s are", kind)
-	case location == inLedger && (from != state.Ledger || to == nil):
+	case location == inLedger && (from != state.Ledger || to == nil): // no move takes them out of the ledger
 		return p.ledger, nil
-	case words[0] == atProvider && from == state.Ledger && to != nil: // it began there, or has arrived
+	case words[0] == atProvider && from == state.Ledger && to != nil: // the states never were in the ledger, or have left it
 		from, to = to, nil
 	}
 	if to == nil {
@@ -235,8 +247,10 @@ func (p *Providers) locate(ctx context.Context, kind, location string, r enrolme
 		m.plan.Fields = fmt.Sprint(p.DurableFields(kind))
 	}
 	back := movePlan{From: m.plan.To, To: m.plan.From}
+	// The Move fits if the states are at its old provider, or on their way between its two in either direction, or at a
+	// provider without a mark. Before the first mover, the marks in the location may be those of a backup, so any Move fits.
 	switch fits := location == locationAt(m.plan.From) || location == m.plan.movingLocation() || location == back.movingLocation() || location == atProvider; {
-	case m.plan.From == m.plan.To:
+	case m.plan.From == m.plan.To: // both ends are one provider, or one is a copy
 		if err := checkNotCopy(ctx, kind, from, to); err != nil {
 			return nil, err
 		}
@@ -285,6 +299,7 @@ func (p *Providers) locateWithoutMove(ctx context.Context, kind string, at state
 		return at, nil
 	}
 	mark, err := p.mark(ctx, kind, at, false)
+	// A provider without a mark passes until there was a mover: see enrolment.Movers.
 	if err == nil && mark != location[1] && (mark != "" || r.Round > 0) {
 		err = &Misplaced{kind, "are at another provider than this silo has: set Config.States to the one that has them, or to a state.Move from there. siloctl migrations says when a move is done"}
 	}

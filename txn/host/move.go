@@ -111,7 +111,7 @@ func (m *Move) Load(ctx context.Context, by state.Owner, fields []state.Field) (
 // moveRecord moves one record, and returns it as the new provider has it. Over is its version there before.
 func (m *Move) moveRecord(ctx context.Context, by state.Owner, f state.Field, old state.Record, over string) (state.Record, error) {
 	// A silo that stood still before its loads may have been left out of a later move.
-	host := m.p.Host
+	host := m.p.Host // Resume fails if this silo no longer holds the slot under that token
 	if err := host.Standing().Resume(host.Now(), view.Grant{Kind: m.kind, Slot: by.Slot, Token: by.Token}); err != nil {
 		return state.Record{}, err
 	}
@@ -125,7 +125,9 @@ func (m *Move) moveRecord(ctx context.Context, by state.Owner, f state.Field, ol
 	return state.Record{Version: atNew + version, Value: old.Value}, nil
 }
 
-// Save implements state.Provider. A value stays where it was loaded.
+// Save implements state.Provider. A value stays at the provider where it was loaded, which the first letter of its version
+// names. A new value goes to the old provider until the move has begun, and to the new one afterwards. Advance waits for the
+// saves of the first sort, so that the backfill finds their values.
 func (m *Move) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	at := atNew
 	switch {
@@ -144,7 +146,7 @@ func (m *Move) Save(ctx context.Context, by state.Owner, f state.Field, r state.
 			break
 		}
 		unlock()
-		// The owner may have loaded before the move began.
+		// The grain may have loaded before the move began, and so only at the old provider. This load asks both.
 		if now, err := m.Load(ctx, by, []state.Field{f}); err != nil || now[0].Version != "" {
 			return "", cmp.Or(err, state.ErrChanged)
 		}
@@ -163,7 +165,8 @@ func (m *Move) From() state.Provider { return m.from }
 // To returns the new provider.
 func (m *Move) To() state.Provider { return m.to }
 
-// others returns the addresses of the members that may use the states, and would not move them as this silo does.
+// others returns the addresses of the members that may use the states, and have not enrolled with this plan in their present
+// incarnation.
 func (m *Move) others(r enrolment, table *view.Table) (addrs []string) {
 	for i := range table.Members {
 		member := &table.Members[i]
@@ -174,7 +177,8 @@ func (m *Move) others(r enrolment, table *view.Table) (addrs []string) {
 	return addrs
 }
 
-// begin sets the location to "moving" if all silos that may use the states have the same plan.
+// begin sets the location to "moving" if all silos that may use the states have the same plan. A table that is older than
+// r.View may lack such a silo, so it decides nothing.
 func (m *Move) begin(location *string, r *enrolment, table *view.Table) {
 	if *location != locationAt(m.plan.To) && table.Number >= r.View && len(m.others(*r, table)) == 0 {
 		*location = m.plan.movingLocation()

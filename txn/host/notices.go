@@ -18,8 +18,10 @@ func (c *Coordinator) tell(branch *link.Branch, n link.Notice) {
 	var room [4]string
 	nodes := append(room[:0], c.Addr) // the opener's silo may have been wounded without being a participant
 	branch.With(func(b *commit.Block) {
+		// Participants that have released their locks early need not hear of the submission.
 		nodes = b.AppendNodes(nodes, n.Kind == link.NoticeSubmitted)
 	})
+	// The reply to a call was lost, so grains on any silo may be locked.
 	if n.Kind == link.NoticeAborted && branch.Lost() {
 		nodes = c.appendSilos(nodes)
 	}

@@ -96,8 +96,9 @@ func (c *Coordinator) Register(ctx context.Context) error {
 	return err
 }
 
-// number returns the series that ids are from. One that the ledger gave out before all silos knew about owners is
-// replaced, and so is one that is crowded.
+// number returns the series that ids are from. It gets a new client number if there is none, if the present one is crowded,
+// or if the ledger gave it out before all silos knew about owners. If that fails, the old series stays in use. Of several
+// callers that get a number at once, the first to store it wins, and the others use that.
 func (c *Coordinator) number(ctx context.Context, of *currentSeries) (*series, error) {
 	for {
 		s := of.Load()
@@ -112,7 +113,10 @@ func (c *Coordinator) number(ctx context.Context, of *currentSeries) (*series, e
 			owner = of.owner
 		}
 		before, err := c.NewSeries(ctx, owner)
-		if err == nil && of == &c.blocks && before.Seq > 0 { // others ask by these ids, and may not move the ledger's window
+		if err == nil && of == &c.blocks && before.Seq > 0 {
+			// The ids do not begin at 1, because the cluster has gone back in time. The ledger refuses questions about ids
+			// that are far ahead, and only their owner may tell it to forget those before. Clients ask about these ids, so
+			// tell it now.
 			_, err = c.propose(ctx, commit.Confirm{Client: before.Client, UpTo: before.Seq})
 		}
 		switch {

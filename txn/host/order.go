@@ -68,6 +68,8 @@ func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Pr
 		slack = min(slack, p.Slack)
 		var makes commit.Attempt
 		missing := room[:0]
+		// Locked is set by the sender for an entry that has to be ordered: see isOrdered. missing gets the versions that the
+		// entry has read and that are not current. Each is the name of an attempt whose decision may still be on its way.
 		if p.Locked && tuning.Get().OrderTime > 0 {
 			makes, missing = ledger.Dependencies(p.Entry, missing)
 		}
@@ -87,7 +89,8 @@ func (o *Order[E]) Submit(log Log[E], ledger *commit.Ledger, proposals []link.Pr
 	o.flush()
 }
 
-// linger says whether what is ready may wait for more. Each batch costs all replicas a write to their disks.
+// linger says whether what is ready may wait for more, and sets the timer that queues it. Each batch costs all replicas a
+// write to their disks. slack is how long the entries of this Submit may wait. The earliest deadline holds.
 func (o *Order[E]) linger(slack time.Duration) bool {
 	now := time.Now()
 	switch {
@@ -126,6 +129,7 @@ func (o *Order[E]) unqueued(missing []commit.Attempt) []commit.Attempt {
 	return missing
 }
 
+// await puts h at the head of the list of those that wait for its first missing attempt.
 func (o *Order[E]) await(h *waiter[E]) {
 	if o.awaited == nil {
 		o.awaited = map[commit.Attempt]*waiter[E]{}
@@ -207,7 +211,8 @@ func (o *Order[E]) watch() {
 	}
 }
 
-// expire queues the decisions that have waited in vain.
+// expire queues the decisions that have waited in vain: for the tuning OrderTime, or chainFactor times as long if the
+// decision that they need is held here too. The alarm calls it.
 func (o *Order[E]) expire() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -236,7 +241,8 @@ func (o *Order[E]) waiting() map[commit.Attempt]*waiter[E] {
 	return all
 }
 
-// breakRings releases decisions that wait for each other. The ledger refuses them.
+// breakRings releases one decision of each cycle of decisions that wait for each other. The ledger refuses them. From each
+// held decision it follows what that waits for. A search that meets its own number again has found a cycle.
 func (o *Order[E]) breakRings(here map[commit.Attempt]*waiter[E]) {
 	reached := make(map[*waiter[E]]int, len(here)) // by which search
 	for i, h := range o.held {

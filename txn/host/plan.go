@@ -38,6 +38,8 @@ func (x *execution) enter(ctx context.Context) (told []commit.Participant, away 
 	}
 	x.planner.Away()
 	var after int64
+	// Lines are in the order of age. If a younger attempt has gone ahead in one, the reply is Late, and its After is the
+	// time to beat.
 	for range tuning.Get().EnterTries {
 		x.blockMu.Lock()
 		x.block.SetTime(max(x.clock.at(x.Now()), after+1))

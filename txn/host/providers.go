@@ -91,6 +91,8 @@ func (p *Providers) resolutionOf(kind string) *resolution {
 	return known.(*resolution)
 }
 
+// resolve returns the provider of a kind. One caller at a time enrols. After a success r.finding stays taken, so nobody
+// enrols again. After a failure the next caller tries.
 func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (state.Provider, error) {
 	select {
 	case <-r.found:
@@ -119,8 +121,9 @@ func (p *Providers) resolve(ctx context.Context, kind string, r *resolution) (st
 	return at, nil
 }
 
-// ownerAt returns by with Forget set for the provider at. A provider may forget cleared records only if it is a
-// state.Fencer: a backfill cannot list forgotten records, and so must fence them.
+// ownerAt returns by with Forget set for the provider at. Forget lets a provider remove the record of a cleared field. The
+// backfill, which lists all records of a kind, would not find that record, and an earlier holder of the slot could still
+// save there. So it is set only for a state.Fencer, which can refuse the earlier holders of whole slots.
 func (p *Providers) ownerAt(at state.Provider, by state.Owner) state.Owner {
 	_, fences := at.(state.Fencer)
 	by.Forget = fences && p.Blocks.Deletes()
@@ -152,7 +155,9 @@ func (p *Providers) Save(ctx context.Context, by state.Owner, f state.Field, rec
 // failureLasts is how long failed loads and saves are a trouble if no other follows them.
 const failureLasts = time.Minute
 
-// note takes the result of a load or a save. A ledger that fails is a problem of the cluster, and is told as one.
+// note takes the result of a load or a save, for Examine. It ignores a caller that has left, and failures of the ledger,
+// which the cluster reports as its own problem. at is nil if resolve has failed. Without a configured provider that is the
+// ledger's failure too, unless the states are misplaced.
 func (p *Providers) note(r *resolution, at state.Provider, by state.Owner, err error) {
 	switch {
 	case err == nil, errors.Is(err, state.ErrChanged):

@@ -51,7 +51,9 @@ type cut struct {
 var ErrNoChecks = fmt.Errorf("reads of variables cannot be validated while a silo, or the client that began the block, runs an "+
 	"older release. Upgrade them: %w", wire.ErrUnsupported)
 
-// mode is that of the next attempt.
+// mode returns the flags that the calls of the next attempt carry. ModeChecks and ModeDeletes say what all silos know. With
+// ModeLight, a grain that was only read is unlocked when its call returns. With ModeCut, the attempt reads the cut and takes
+// no lock. ModePass allows early lock release.
 func (x *execution) mode() (m link.Mode) {
 	switch format := x.Format(); {
 	case format >= commit.DeleteFormat:
@@ -113,12 +115,18 @@ func (x *execution) validate(ctx context.Context, branch *link.Branch) error {
 
 // validateReads returns nil if reads and the attempt's checks were all current at one moment during the block. Otherwise it
 // returns a commit.ErrConflict, and chooses how the next attempt reads: from a cut, from copies of variables, or with locks.
+//
+// The leader's reply has the states that have other versions now (Stale), and its position (Since.Pos). Since.Changed says
+// that a check has failed, and Since.Missed that the ledger does not remember far enough back to tell. A branch is settled
+// if all its checks are of copies that the ledger has brought to one position. Those need no validation by themselves.
 func (x *execution) validateReads(ctx context.Context, branch *link.Branch, reads []commit.Read) error {
 	if len(reads) == 0 && branch.Settled() {
 		return nil
 	}
 	request := &link.LeaderRequest{Op: link.OpValidate, Reads: reads, Checks: branch.Checks()}
 	widened := false // a check must hold for longer than it would with locks
+	// If the cut has all versions that were read, the states were current at the cut, and only the variables are left to
+	// check. That requires the cut's position in ledger 0, which is 0 if it is unknown.
 	if x.cut != nil && len(reads) > 0 && x.cut.Covers(reads) && (len(request.Checks) == 0 || x.cut.Pos > 0) {
 		if len(request.Checks) == 0 || branch.Settled() && x.cut.isAt(request.Checks) {
 			return nil
@@ -129,7 +137,7 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 			request.Checks[i].At = min(request.Checks[i].At, x.cut.Pos)
 		}
 	}
-	cuts := len(reads) > 0 && x.mayCut(branch)
+	cuts := len(reads) > 0 && x.mayCut(branch) // after a conflict, the next attempt would read a cut
 	if x.copies != nil && !cuts {
 		request.Copies = x.copies.Positions()
 	}
@@ -158,8 +166,8 @@ func (x *execution) validateReads(ctx context.Context, branch *link.Branch, read
 	switch {
 	case reply.Since.Missed:
 		x.missed, x.copies, x.cut = true, nil, nil
-	case x.copies != nil && x.copies.Advance(request.Copies, reply.Since) == nil: // they are settled
-	case x.cl.ReadOnly:
+	case x.copies != nil && x.copies.Advance(request.Copies, reply.Since) == nil: // the reply's deltas bring the copies to one position
+	case x.cl.ReadOnly: // the next attempt copies the variables that it reads
 		x.copies = &link.Copies{}
 	}
 	return errVariable
@@ -172,7 +180,8 @@ func (c *cut) isAt(checks []commit.Check) bool {
 	return c.Moment == commit.CutAt && !slices.ContainsFunc(checks, func(one commit.Check) bool { return one.At != c.Pos })
 }
 
-// mayCut says whether the attempt after that of branch may read a cut.
+// mayCut says whether the attempt after that of branch may read a cut. It may not if this attempt has changed something, or
+// was refused a change because it read a cut itself.
 func (x *execution) mayCut(branch *link.Branch) (may bool) {
 	if x.expectsNoChange && !x.needsEntry && x.planner == nil && !branch.Refused() {
 		branch.With(func(b *commit.Block) { may = !b.Changes() })
@@ -211,7 +220,8 @@ func (x *execution) prepareAfterConflict(reads []commit.Read, checks []commit.Ch
 	return errVariable
 }
 
-// wantCut notes that the next attempt requires a new cut, with reads in it.
+// wantCut notes that the next attempt requires a new cut, with reads in it. The cut keeps the states of earlier attempts
+// too. If too many attempts have counted as failures, the block uses locks instead.
 func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, countsAsFailure bool) {
 	if countsAsFailure {
 		x.failedCuts++
@@ -227,7 +237,9 @@ func (x *execution) wantCut(reads []commit.Read, checks []commit.Check, countsAs
 	x.cut.Moment, x.cut.due, x.cut.checks = commit.NoCut, len(x.cut.Versions) > 0, checks
 }
 
-// takeCut takes the cut that is due, if any, and brings the copies of variables to it.
+// takeCut takes the cut that is due, if any: the leader keeps the current values of its states, and answers with the
+// versions that differ from those asked for. The reply also brings the copies of variables to the cut. If it cannot, the
+// next attempt copies them anew.
 func (x *execution) takeCut(ctx context.Context) {
 	c := x.cut
 	if c == nil || !c.due {

@@ -27,7 +27,9 @@ func (c *Coordinator) KeeperOf(grain wire.ID) int {
 	return c.router().Of(grain)
 }
 
-// Read asks the leader of a ledger after ledger 0.
+// Read asks the leader of a ledger other than ledger 0. For r.Keys the reply may have only the first states, but at least
+// one. The leader does not confirm that it still leads, so the reply may lack what other silos have committed: see
+// LoadConfirmed.
 func (c *Coordinator) Read(ctx context.Context, ledger int, r link.ReadRequest) (link.ReadReply, error) {
 	r.Position = c.reached[ledger].Load()
 	answer, err := c.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpRead, Ledger: ledger, Entry: r.Append(nil)})
@@ -63,7 +65,7 @@ func (c *Coordinator) choosesSlot(kind string) bool {
 }
 
 // ScanSaved calls each with the saved states and journals that some slots of a kind have throughout the call, and with some
-// other records. Field is as in link.Scan. It is for ledgers with whole grains.
+// other records. A field other than 0 asks only for that state or journal. It is for ledgers with whole grains.
 func (c *Coordinator) ScanSaved(ctx context.Context, kind string, field uint32, slots view.SlotSet, each func(commit.StateKey, []byte)) error {
 	if c.choosesSlot(kind) {
 		slots = view.SlotsWhere(func(int) bool { return true })

@@ -63,7 +63,8 @@ func (s *serializer) count() uint64 {
 	return s.served
 }
 
-// enter says whether the attempt has to wait.
+// enter makes the ticket the holder, or queues it, and says whether the attempt has to wait. While the serializer is off, it
+// does neither.
 func (v *serialTicket) enter() (waits bool) {
 	s := v.serializer
 	s.mu.Lock()
@@ -112,10 +113,10 @@ func (v *serialTicket) end(wounded bool) {
 	switch {
 	case s.holder == v:
 		s.next(false)
-	case s.on && v.ready != nil:
+	case s.on && v.ready != nil: // it may still be queued, if its context has ended
 		s.waiting = slices.DeleteFunc(s.waiting, func(w *serialTicket) bool { return w == v })
-	case s.on:
-	case s.left > 0:
+	case s.on: // it began while the serializer was off, or has given it up already
+	case s.left > 0: // the pause after serial execution that did not pay
 		s.left--
 	case s.weigh(wounded && !v.waited):
 		s.on, s.left = true, tuning.Get().LaneBlocks
@@ -188,7 +189,11 @@ func (x *execution) usesSerializer() bool {
 	return x.Silo && x.guest == nil && x.planner == nil && !x.expectsNoChange && tuning.Get().LaneTime > 0
 }
 
-// queue returns when the next attempt may run. An error ends the block. The ticket is nil if the block does not use the serializer.
+// queue returns when the next attempt may run. An error ends the block. The ticket is nil if the block does not use the
+// serializer.
+//
+// In a grain's turn it waits through Opener.Queue, which gives the turn up meanwhile if no program can notice. yields says
+// that this is a retry, for which again has left it to Queue to give the turn up.
 func (x *execution) queue(ctx context.Context) (*serialTicket, error) {
 	next, yields := x.yieldFor, !x.yieldFor.IsPlain()
 	x.yieldFor = commit.Holder{}

@@ -60,7 +60,9 @@ func keyOf(by state.Owner, f state.Field) commit.StateKey {
 	return commit.StateKey{Grain: by.Grain, State: f.Number}
 }
 
-// claim makes the slot of a grain this silo's, if it is not yet, and returns its record as it was read.
+// claim makes the slot of a grain this silo's, if it is not yet. It returns the claim, and the read of its record that a
+// save includes. by.Token is the fencing token under which the grain was activated. The error is state.ErrFenced if a
+// greater one is known.
 func (s *States) claim(ctx context.Context, by state.Owner) (*claim, commit.Read, error) {
 	at := slotOfKind{by.Grain.Kind(), by.Slot, s.Blocks.KeeperOf(by.Grain)}
 	s.mu.Lock()
@@ -219,7 +221,9 @@ func (s *States) read(ctx context.Context, c *claim, keys []commit.StateKey) (al
 	return all, err
 }
 
-// Save implements state.Provider.
+// Save implements state.Provider. The ledger refuses the write if the claim or the record has another version than was read.
+// Save then asks the leader why. A greater token is state.ErrFenced, and another value is state.ErrChanged. Otherwise it
+// tries again with the record's present version.
 func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (string, error) {
 	var record []byte
 	if r.Value != nil {
@@ -230,7 +234,9 @@ func (s *States) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	if !ok {
 		return "", state.ErrChanged
 	}
-	if known.IsZero() && s.Blocks.KeeperOf(by.Grain) == 0 { // it may have been cleared before commit.DeleteFormat: that has a version here
+	if known.IsZero() && s.Blocks.KeeperOf(by.Grain) == 0 {
+		// The grain knows no value. But a field that was cleared before commit.DeleteFormat has an empty record with a
+		// version, which the write must name. If the replica has a value, it may be behind, so the leader decides.
 		var value []byte
 		var err error
 		if known, value, err = s.Ledger.Load(w.Key); err == nil && len(value) > 0 {

@@ -59,9 +59,12 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	}
 	x.missed, x.cut = false, nil
 	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: x.completed(d)}
+	// A guest's decision must pass Guest.Check first, and several ledgers need the router. decide does both.
 	if x.guest == nil && !x.routes() {
 		s.send()
 	}
+	// While it waits for the commit, a planned block gives its turn up. Another block tells its opener whether the next turn
+	// may begin already: only if the locks are released, and no later turn can tell the decision from a committed one.
 	if x.planned {
 		x.planner.Away()
 	} else if x.opener != nil && x.planner == nil {
@@ -82,13 +85,16 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	return s.pursue(ctx)
 }
 
-// changesOnlyStates says that a decision writes nothing but fields of grains. Only blocks read those, and see them from the submission
-// on. Variables, reminders, events and durable calls are seen from the commit on.
+// changesOnlyStates says that a decision writes nothing but fields of grains, whose numbers are below wire.ReminderState.
+// Only blocks read those, and see them from the submission on. Variables, reminders, events and durable calls are seen from
+// the commit on.
 func changesOnlyStates(d commit.Decision) bool {
 	return len(d.Ops) == 0 && !slices.ContainsFunc(d.Writes, func(w commit.Write) bool { return w.Key.State >= wire.ReminderState })
 }
 
-// completed returns a decision in the newest format that all silos know.
+// completed adds what only newer formats have, if all silos know it. With Late, the operations observe the blocks that
+// commit before this one. With Call, the ledger refuses the block if the call that it is a part of was reported as aborted,
+// or was retried.
 func (x *execution) completed(d commit.Decision) commit.Decision {
 	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
 	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
@@ -102,7 +108,7 @@ type submission struct {
 	*execution
 	branch   *link.Branch
 	decision commit.Decision
-	release  func() // may be nil
+	release  func() // releases the locks of a block that spans ledgers; nil if they are released already
 
 	// The first try costs no goroutine. Proposal is nil if it was not made.
 	proposal *link.Proposal
@@ -110,7 +116,8 @@ type submission struct {
 	commands int
 }
 
-// send makes the first try.
+// send makes the first try, and does not wait. If Config.Check refuses the decision, it sends nothing, and decide reports
+// why.
 func (s *submission) send() {
 	if s.Check(s.decision) != nil {
 		return
@@ -156,12 +163,14 @@ func (s submission) pursue(ctx context.Context) commit.Verdict {
 	}
 }
 
-// decide submits the decision until its outcome is known, and tells the participants.
+// decide finds the outcome of the decision, and tells the participants. It takes the result of the first try, or sends the
+// decision if there was none or no log has taken it. If an answer is lost, the decision may have committed. So from then on
+// decide sends a commit.Inquire instead, until that is answered or ctx ends.
 func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 	d := s.decision
 	var cmd commit.Command = d
 	var applied uint64
-	var wrong error
+	var wrong error // why the decision must not be submitted
 	if s.proposal == nil {
 		wrong = s.check(ctx, d)
 	}

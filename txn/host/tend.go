@@ -18,8 +18,12 @@ import (
 // its clients with ledger 0, and forgets the outcomes that are over the quotas. A home is the coordinating ledger of a
 // block.
 
-// Tend does the work of a ledger's leader in a cluster with several, whenever this silo leads it: it recovers prepares, settles
-// commits and forgets clients. It returns when ctx ends.
+// Tend does the work of a ledger's leader in a cluster with several, whenever this silo leads it. It returns when ctx ends.
+//
+// The silo that routes a block may die between its two phases. So at each tick, Recover asks the home of each old prepare,
+// which logs an abort unless it has a commit, and finishes the prepare accordingly. Settle tells the other ledgers again of
+// the commits that were decided here, so that this ledger can forget them. Both only pass on what a home has logged, so a
+// silo that wrongly believes to lead does no harm.
 func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledger, leads func() bool) {
 	via := &logs{leader: c.Leader, ctx: ctx}
 	recovery := commit.Recovery{Router: c.router(), Replica: replica}
@@ -27,6 +31,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		at  time.Time
 		pos uint64
 	}
+	// When the clients were last compared with ledger 0, and when outcomes were last checked against the quotas.
 	followed, quiet := mark{at: time.Now()}, mark{at: time.Now()}
 	// A ledger without a leader keeps its askers waiting. That must not hold up the recovery of blocks that other ledgers decide.
 	var tasks sync.WaitGroup
@@ -64,6 +69,8 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		}
 		now := mark{time.Now(), replica.Pos()}
 		if leads() {
+			// here brings this ledger's clients up to date. there tells ledger 0 which clients were active here, so that it
+			// keeps them.
 			here, there := replica.Follow(c.Replica, followed.pos)
 			via.send(number, here)
 			via.send(0, there)
@@ -72,7 +79,8 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 			continue
 		}
 		if leads() && quiet.pos > 0 {
-			// Numbers end in ledger 0 alone.
+			// Surplus forgets outcomes of clients that had no entry after quiet.pos, and Excess those of principals that take
+			// too much. Only ledger 0 may end a client number, so each commit.End is left out.
 			forget := append(replica.Surplus(quiet.pos, commit.KeptQuiet, commit.KeptForQuiet), replica.Excess(c.Replica, commit.KeptForOwner)...)
 			via.send(number, slices.DeleteFunc(forget, func(c commit.Command) bool {
 				_, ends := c.(commit.End)

@@ -24,10 +24,12 @@ func (c *Coordinator) Write(ctx context.Context, reads []commit.Read, writes []c
 	err = c.Atomic(wire.WithBlock(ctx, nil), wire.Closure{ // a block that ctx is inside of has nothing to do with it
 		Run: func(ctx context.Context) error {
 			branch := link.BranchOf(wire.BlockOf(ctx))
+			// Another attempt would read the same versions, so the caller has to read again.
 			if !version.IsZero() { // a second attempt
 				return ErrStale
 			}
 			version = branch.Holder.Attempt
+			// No grain is called. So the reads and writes enter the attempt as the first report of a made-up participant.
 			branch.Merge(commit.Record{
 				Participant: commit.Participant{Node: c.Addr, Grain: writes[0].Key.Grain, Activation: 1}, Revision: 1,
 				Reads: reads, Writes: writes,
@@ -72,7 +74,8 @@ func (c *Coordinator) Swap(ctx context.Context, key commit.StateKey, change func
 // Deletes says whether all silos know deletions of states. It implements host.Coordinator.
 func (c *Coordinator) Deletes() bool { return c.Format() >= commit.DeleteFormat }
 
-// Replacing returns the write of a record that means nothing when it is empty. It deletes such a record, if all silos can.
+// Replacing returns the write of a record that means nothing when it is empty. It deletes such a record, if all silos can,
+// unless it is one of the silos' own records.
 func (c *Coordinator) Replacing(key commit.StateKey, value []byte) commit.Write {
 	return commit.Write{Key: key, Value: value, Delete: len(value) == 0 && commit.OfApplication(key.State) && c.Deletes()}
 }
@@ -129,6 +132,8 @@ func (c *Coordinator) Operate(ctx context.Context, op commit.Operation, reads []
 		c.noteInDoubt(x.id)
 		return fmt.Errorf("the ledger has not answered in time: %w", wire.ErrUnknown)
 	}
+	// A failure that only the id has caused is worth another try too. renew then drops a client number that the ledger has
+	// ended.
 	again := v.Action == commit.Again || v.Action == commit.Fail && x.renew(ctx, v.Err)
 	if c.Answer(wire.BlockID(x.id)); again {
 		return ErrStale

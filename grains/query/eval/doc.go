@@ -25,6 +25,19 @@
 //   - An operator is that of a condition, such as "eq".
 //   - A page is a part of a result. Where the size of code matters, it is a program for the browser.
 //   - A parameter named at is the position in the query's JSON, such as "where.and[1]", for errors.
+//   - A family is a kind of variable with one variable for each key. A view is the output of a dataflow graph. A delta is one change
+//     of a variable, as replicas exchange it.
+//
+// # Types and encodings
+//
+// A transcode.Type describes a Go type. Class says what it is, such as Int, Struct or Map. Of has the types inside it: the element of
+// a slice, the target of a pointer, or the key and then the value of a map. Fields are those of a struct, with their protobuf numbers.
+// A field that JSON leaves out has the Name transcode.Hidden. An Entry is a pair of key and value. A Reference names a grain, and an
+// Observer is the address and the secret of a callback. Len is the bits of a number. Lattice names the CRDT of a variable.
+//
+// A struct, an entry or a reference is a message by itself. Any other value that stands alone is field 1 of a message. An entry has
+// its key in field 1 and its value in field 2, and each stands alone there. So does the target of a pointer. Signed numbers are in
+// zigzag form. A stored value may be wrapped with its version, for migrations, and Type.Present removes that layer.
 //
 // # Words
 //

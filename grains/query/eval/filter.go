@@ -48,6 +48,7 @@ func (f *filter) condition(at string, json []byte) (condition, error) {
 		return nil, wrong(at, `a condition has one operator, such as "eq". Join several with "and"`)
 	}
 	var operator string
+	// This takes the name of the only member that is left.
 	for operator = range given {
 	}
 	operandAt, operand := at+"."+operator, given[operator]
@@ -83,6 +84,7 @@ func (f *filter) logic(at, operator string, json []byte) (condition, error) {
 		all = append(all, c)
 		return err
 	})
+	// One true condition decides an "or", and one false condition an "and".
 	decisive := operator == "or"
 	return func(row value) bool {
 		for _, c := range all {
@@ -128,7 +130,7 @@ func (f *filter) comparison(at string, p *path, operator string, json []byte) (c
 	case operator == "eq" || operator == "ne":
 		wanted := operator == "eq"
 		return func(row value) bool { return bytes.Equal(f.keyOf(p.in(row)), key) == wanted }, nil
-	case key[0] == absent:
+	case key[0] == absent: // the query's value is null
 		return nil, wrong(at, `nothing is less or greater than null. Use "eq" or "ne"`)
 	}
 	side, orEqual := +1, operator == "le" || operator == "ge"
@@ -138,6 +140,7 @@ func (f *filter) comparison(at string, p *path, operator string, json []byte) (c
 	return func(row value) bool {
 		v := p.in(row)
 		order := bytes.Compare(f.keyOf(v), key)
+		// A field that is null has no type, and is neither less nor greater.
 		return v.typ != nil && (order == side || order == 0 && orEqual)
 	}, nil
 }
@@ -167,7 +170,8 @@ func (f *filter) contains(at string, p *path, json []byte) (condition, error) {
 	}, err
 }
 
-// words matches a row if each word of the search begins a word in one of the fields.
+// words matches a row if each word of the search begins a word in one of the fields. Texts and terms are put into one form,
+// with a space before each word (words.go). So a term begins a word exactly if the text contains it.
 func (f *filter) words(at string, fields, json []byte) (condition, error) {
 	paths, err := f.texts(at+".field", fields)
 	if err != nil {

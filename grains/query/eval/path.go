@@ -53,8 +53,8 @@ func hasFields(t *transcode.Type) bool {
 	return t.Class == transcode.Struct || t.Class == transcode.Entry
 }
 
-// fieldNamed returns a field that JSON shows, or nil. Package query writes names in Go, so an exact one comes before a
-// name in JSON that only resembles it.
+// fieldNamed returns a field that JSON shows, or nil. An exact name in JSON comes first. Then comes an exact name in Go,
+// which package query writes. Last comes a looser match that FieldIndex has found.
 func fieldNamed(t *transcode.Type, name string) *transcode.Field {
 	at := t.FieldIndex(name)
 	if at < 0 || t.Fields[at].Name != name {

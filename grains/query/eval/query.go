@@ -87,6 +87,8 @@ func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
 	return q, q.setAfter(given["after"])
 }
 
+// setRows finds the type of the rows: the elements of a view or a set, the values under one key of a view, or the entries of
+// a map. A map's key breaks ties only if JSON shows all of it, because a sort key leaves hidden fields out.
 func (q *Query) setRows(k *transcode.Kind, grouped bool) error {
 	switch t := k.Value; {
 	case k.Is == wire.IsView && !grouped:
@@ -141,7 +143,9 @@ func (q *Query) setSize(json []byte) error {
 	return nil
 }
 
-// finishOrder adds what breaks ties, and computes the signature.
+// finishOrder adds what breaks ties: the key of a map, or the whole row. It then computes the signature from the numbers,
+// directions and types of the order's fields. So a cursor is refused if another order, or a build with other fields, has
+// made it.
 func (q *Query) finishOrder() {
 	ties := &path{typ: q.filter.row}
 	if q.byKey {
@@ -167,7 +171,7 @@ func (q *Query) appendKey(key []byte, row value) []byte {
 		begin := len(key)
 		key = s.in(row).appendNullable(key)
 		for i := begin; s.descending && i < len(key); i++ {
-			key[i] = ^key[i]
+			key[i] = ^key[i] // no key begins with another, so this reverses their order
 		}
 	}
 	return key

@@ -97,7 +97,7 @@ func (r *Result) addWeight(key string, row Row) {
 	case found == nil && m.weight > 0:
 		r.matches.insert(at, m)
 		r.matchBytes += matchOverhead + len(m.key) + len(m.row)
-	case found == nil:
+	case found == nil: // a row leaves that is not among the matches
 	case found.weight+m.weight > 0:
 		found.weight += m.weight
 	default:
@@ -132,7 +132,9 @@ func (p Page) Equal(other Page) bool {
 	return p.Total == other.Total && p.Next == other.Next && slices.Equal(p.Rows, other.Rows)
 }
 
-// Page returns the page that the query asks for.
+// Page returns the page that the query asks for. Several rows may have the cursor's key, if they differ only in hidden
+// fields. So Page begins at the first of them, and skips as many as the cursor has counted. A page ends at the query's size
+// or at maxPageBytes, but has at least one row.
 func (r *Result) Page() Page {
 	page, after := Page{Total: r.matches.len}, r.query.after
 	start, _ := r.matches.search(&match{key: after.key})

@@ -42,12 +42,13 @@ func eachField(message []byte, number uint32, visit func(typ protowire.Type, bit
 	}
 }
 
+// lastField returns the last field of a message that has the given number: bits for a number, and else content.
 func lastField(message []byte, number uint32) (bits uint64, content []byte) {
 	eachField(message, number, func(_ protowire.Type, n uint64, b []byte) { bits, content = n, b })
 	return bits, content
 }
 
-// alone returns a value that fills a message.
+// alone returns a value that stands alone in a message, as a row does. doc.go has the encodings.
 func alone(t *transcode.Type, message []byte) value {
 	message, _ = t.Present(message)
 	if t.Class == transcode.Struct || t.Class == transcode.Entry || t.Class == transcode.Reference {
@@ -97,7 +98,7 @@ func (v value) each(visit func(value)) {
 		switch {
 		case v.typ.Class == transcode.Map:
 			visit(entryPart(elem, content, 1))
-		case typ != protowire.BytesType || elem.Class == transcode.String:
+		case typ != protowire.BytesType || elem.Class == transcode.String: // the field is the element itself
 			visit(value{typ: elem, bits: bits, bytes: content})
 		case elem.Class == transcode.Bool || elem.Class == transcode.Int || elem.Class == transcode.Uint || elem.Class == transcode.Float:
 			eachPacked(elem, content, visit)
@@ -107,6 +108,7 @@ func (v value) each(visit func(value)) {
 	})
 }
 
+// eachPacked visits the numbers of a packed repeated field.
 func eachPacked(t *transcode.Type, packed []byte, visit func(value)) {
 	for len(packed) > 0 {
 		bits, size := protowire.ConsumeVarint(packed)

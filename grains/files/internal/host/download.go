@@ -37,6 +37,7 @@ type reader struct {
 // Open implements seam.Host.
 func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.Info, error) {
 	done := func() {}
+	// The block may run several times, and only the name of its last try stays in use.
 	record, err := h.find(ctx, id, func(r seam.Record) {
 		done()
 		done = h.use(r.Name)

@@ -96,7 +96,7 @@ type requestBody struct {
 // watch returns the context of the upload. Its end interrupts a read. Call stop before the handler returns.
 func (b *requestBody) watch(request context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(request)
-	// A deadline would not do: silo.Serve replaces it by a later one.
+	// A timer limits the silence. A read deadline would not do, because silo.Serve replaces it by a later one.
 	b.ctx, b.stalled = ctx, time.AfterFunc(stallTime, func() { cancel(brokenOff(errors.New("nothing has come for a minute"))) })
 	b.stalled.Stop()
 	interrupted := make(chan struct{})
@@ -105,6 +105,7 @@ func (b *requestBody) watch(request context.Context) (_ context.Context, stop fu
 		_ = b.control.SetReadDeadline(time.Now())
 	})
 	return ctx, func() {
+		// If the interruption has begun, wait for it: the connection must not be used after the handler has returned.
 		if !unlink() {
 			<-interrupted
 		}
@@ -124,7 +125,7 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	b.stalled.Reset(stallTime)
 	n, err := b.from.Read(p)
 	b.stalled.Stop()
-	b.Pace(n)
+	b.Pace(n) // may wait, if other principals need the silo
 	switch {
 	case err == io.EOF:
 		if refusal := b.Allowed(); refusal != nil { // A right may have ended during the upload.

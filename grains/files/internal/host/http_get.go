@@ -39,6 +39,7 @@ func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) 
 		r = r.Clone(r.Context())
 		r.Header.Del("Range")
 	}
+	// The buffer has one byte more than a small file, because io.CopyBuffer refuses an empty one.
 	to := &response{Request: q, to: w, header: headerOf(q.ID.Key(), info), buffer: make([]byte, min(info.Size+1, sentAtOnce))}
 	http.ServeContent(to, r, "", info.Time, content)
 	if to.failure != nil && !to.begun {
@@ -100,6 +101,7 @@ func (r *response) Write(p []byte) (int, error) {
 
 // ReadFrom is how http.ServeContent sends the content. ServeContent drops the error, so ReadFrom keeps it in r.failure.
 func (r *response) ReadFrom(content io.Reader) (n int64, _ error) {
+	// The struct hides this method, which CopyBuffer would call again.
 	n, r.failure = io.CopyBuffer(struct{ io.Writer }{r}, content, r.buffer)
 	return n, r.failure
 }

@@ -88,7 +88,8 @@ func (h *Host) Sweep(ctx context.Context) error {
 	return err
 }
 
-// Erase implements seam.Host.
+// Erase deletes a file, and removes all bytes that its key has had. It fails if some of them are still in use. It implements
+// seam.Host.
 func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 	old, err := h.delete(ctx, id, nil)
 	if err != nil {
@@ -106,8 +107,9 @@ func (h *Host) Erase(ctx context.Context, id wire.ID) (existed bool, _ error) {
 	return existed, err
 }
 
-// notesOf returns all notes of a file. With several ledgers a scan lacks those of a block that has committed and is not finished.
-// So it scans until the notes have the file's checksum.
+// notesOf returns all notes of a file. With several ledgers, a block may have committed in one and not yet be applied in
+// another, so a scan may lack its notes. The file's checksum is the sum of checksumTerm over its notes, and is read in a
+// block. notesOf scans until its notes have that sum.
 func (h *Host) notesOf(ctx context.Context, file string) (map[string]seam.Note, error) {
 	for pause := firstPause; ; pause *= 2 {
 		var missing int64
@@ -140,7 +142,9 @@ func (h *Host) notes(ctx context.Context, wanted func(seam.Note) bool) (map[stri
 	return notes, cmp.Or(err, unreadable)
 }
 
-// remove removes the bytes of some notes, and then the notes. Kept says that some are in use.
+// remove removes the bytes of some notes, and then the notes. Kept says that some are in use. No new download can begin on
+// released bytes, so their note goes at once. An upload that no silo uses has failed or died. A request of it may still be
+// running at the provider, so it is not settled.
 func (h *Host) remove(ctx context.Context, notes map[string]seam.Note) (kept bool, failure error) {
 	for names := range slices.Chunk(slices.Collect(maps.Keys(notes)), askedAtOnce) {
 		used, err := h.silo.InUse(ctx, names)

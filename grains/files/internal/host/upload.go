@@ -71,6 +71,7 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 	if err != nil {
 		undoing, cancel := context.WithTimeout(h.silo.Life, undoTime)
 		defer cancel()
+		// If the provider's Put was cut off or has failed, its request may still store bytes later.
 		settled := ctx.Err() == nil && !errors.Is(err, seam.ErrStorage)
 		_ = h.removeUpload(undoing, u.name, settled) // the sweep tries again, and reports
 		return seam.Info{}, false, err
@@ -123,7 +124,7 @@ func (u *upload) reserve(ctx context.Context) (room int64, err error) {
 		if err != nil {
 			return err
 		}
-		if room = u.Size; room < 0 {
+		if room = u.Size; room < 0 { // the size is unknown, so reserve the most that a file may have
 			room = u.store.Size
 		}
 		if u.Counted && u.store.Quota >= 0 {

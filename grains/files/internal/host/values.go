@@ -114,6 +114,7 @@ func (v *values) release(id wire.ID, r seam.Record) {
 	if r.Counted {
 		n.Account, n.Reserved = accountOf(id.Kind(), r.Owner), uint64(chargeOf(int64(r.Size)))
 	}
+	// This takes off the record's charge, and setNote adds the same for the note.
 	v.charge(n.Account, -int64(n.Reserved))
 	v.setNote(r.Name, n)
 }
