@@ -75,6 +75,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 	}
 	m.reach.pos = max(m.reach.pos, deltas[len(deltas)-1].Pos)
 	m.applied.push(a)
+	// Deltas do not wait if the queue is full, or if tuning has switched waiting off.
 	for m.applied.bytes += a.bytes; m.applied.bytes > m.cfg.Window || m.applied.len() > 0 && !tuning.Get().SendLate; {
 		m.releaseApplied()
 	}
@@ -83,6 +84,7 @@ func (m *Machine) onApplied(deltas []Delta) {
 // tendApplied tells the neighbours how far this node is, and sends them what they have not reached in time.
 func (m *Machine) tendApplied() {
 	for _, p := range m.order {
+		// The acknowledgement carries the reach, and told is the position that the last one had.
 		p.ackDue = p.ackDue || p.told != m.reach.pos
 	}
 	for m.applied.len() > 0 {
@@ -116,6 +118,7 @@ func (m *Machine) releaseApplied() {
 			continue
 		}
 		if e := m.entry(d.Key, m.cfg.Self); e != nil {
+			// spread skips the neighbours in also. true marks the novelty as spare.
 			m.spread(logging{entry: e, novelty: d.Bytes, from: m.cfg.Self, also: have}, true)
 		}
 	}

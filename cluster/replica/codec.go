@@ -134,7 +134,9 @@ func (k *kinds) name(f wire.Field, first uint64) (string, error) {
 	return k.list[n-first], nil
 }
 
-func (k *kinds) get(f wire.Field) (string, error)        { return k.name(f, 0) }
+func (k *kinds) get(f wire.Field) (string, error) { return k.name(f, 0) }
+
+// getFromOne and putFromOne are for a kind that may be "": its indexes count from 1, and "" has no field.
 func (k *kinds) getFromOne(f wire.Field) (string, error) { return k.name(f, 1) }
 
 func (k *kinds) put(b []byte, n protowire.Number, kind string) []byte {
@@ -177,6 +179,8 @@ func (k *kinds) decodeFrame(b []byte) (frame, error) {
 	return f, err
 }
 
+// appendFrames encodes a batch's frames in order. An announcement is only the id of its news, in the field fieldLazy. A mark
+// is an empty element of field n, and any other frame is a payload there. addFrame decodes all three.
 func (k *kinds) appendFrames(b []byte, n protowire.Number, all []frame) []byte {
 	for _, f := range all {
 		switch {
@@ -206,6 +210,8 @@ func (k *kinds) addFrame(all []frame, f wire.Field) ([]frame, error) {
 	return append(all, one), err
 }
 
+// check refuses a batch whose numbers are impossible. Streams and frames count from 1, base is the sender's oldest frame,
+// and the frames' numbers, which begin at first, must not overflow.
 func (m *batch) check() error {
 	if m.stream == 0 || m.base == 0 || m.base > m.first || m.first > math.MaxUint64-uint64(len(m.frames)) {
 		return errRange
@@ -232,6 +238,8 @@ func addSums(all []uint64, f wire.Field) ([]uint64, error) {
 	return all, nil
 }
 
+// check refuses a request without ranges, or with ranges beyond the last position. Each sum is of one range of 1<<shift
+// positions, and the first range has lo.
 func (s *sums) check() error {
 	if n := uint64(len(s.sums)); n == 0 || n-1 > math.MaxUint64>>s.shift-s.lo>>s.shift {
 		return errRange

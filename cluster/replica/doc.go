@@ -79,4 +79,30 @@
 //   - A dirty variable may differ from a neighbour's, and waits for a question: a message with its digest (repair.go).
 //   - A node's standing is where it is in its two streams with a neighbour (underway.go).
 //   - A variable rests while its object is out of memory, and the machine keeps only its key and hash (rest.go).
+//   - A digest is a short description of a state, from which another replica computes the delta that the state lacks.
+//   - A bucket is the variables in one of a pass's ranges of positions. An index is a list of buckets (index.go).
+//   - An eager link gets payloads, and a lazy link announcements. A graft asks for a payload and makes the link eager.
+//     A prune makes it lazy. To settle news is to say that all sharers of its root have logged it.
+//   - Machine.hooks switch single safety measures off in tests. Otherwise every On() is false.
+//
+// # State that the files share
+//
+// A variable comes to the machine by Machine.Add, or by Config.Open when a message names it. It leaves by Evicted or
+// Machine.Rest. Its entry is then gone: queues may still point to the entry, and must skip it. A state that nobody has
+// written has the hash 0, and counts as absent in all comparisons.
+//
+// Each kind has a sum of state hashes for each neighbour. A variable is counted while its hash is in the sums of its sharers.
+// kind.uncounted is the number of the other variables, and the sums are valid only while it is 0. When Config.Shares may answer
+// differently, the kind begins a new generation: its sums are cleared, and all its variables are uncounted until a pass visits
+// them. Within a generation Config.Shares must not change, because entries cache their sharers (kinds.go).
+//
+// A peer has these parts, which begin anew with each incarnation of the neighbour:
+//
+//   - The stream to the neighbour has the id stream. Its window holds the frames base to next-1. Later streams have higher ids.
+//   - The stream from the neighbour has the id inStream. The frames below expected are taken, and those below durable are logged.
+//   - pass is the comparison that this side drives. It puts the variables that differ into dirty.
+//   - A dirty variable moves to a question in asked, until the answer comes. It is stuck if it cannot be repaired, or if the
+//     neighbour's host is sending it in pieces. It is in bringing while this node's host sends it in pieces.
+//
+// Handlers touch the peers that may have something to send. Step ends by calling pump for each of those.
 package replica

@@ -10,8 +10,8 @@ import (
 // it asks an announcer for the payload (tendTrees). Grafts and prunes travel in notes, outside the stream.
 
 const (
-	// maxSeen is the number of ids in each of the two generations that are remembered. An id that is forgotten too soon
-	// costs one more payload.
+	// maxSeen is the number of ids in each of the two generations of Machine.seen, which remembers recent news. An id that
+	// is forgotten too soon costs one more payload.
 	maxSeen = 1 << 15
 	// seenTime is the age, in Config.Retry, at which a generation ends.
 	seenTime = 8
@@ -32,21 +32,25 @@ func (m *Machine) sawNews(id uint64) *news {
 	return nil
 }
 
-// notePayload notes a payload that is about to be joined. It returns the news to pass on, nil if the payload is a duplicate or came
-// along no tree.
+// notePayload notes a payload that is about to be joined, and ends the wait for it in Machine.missing. It returns the news
+// to pass on, nil if the payload is a duplicate or came along no tree. supplied says that the payload answers a graft.
 func (m *Machine) notePayload(p *peer, e *entry, f frame, supplied bool) *news {
+	// With so few sharers this node begins no tree, and it waits for no payload. So it saves hashing the delta.
 	if f.news == nil && len(m.sharersOf(e)) <= maxFlooded && m.missing.Len() == 0 {
 		return nil
 	}
 	id := newsID(e.position, f.delta)
 	known := m.sawNews(id)
 	m.missing.Arrived(id)
-	if f.news == nil {
+	if f.news == nil { // from a repair, say; an announcement may still name the same delta
 		if known == nil {
 			m.seen.Put(id, &news{id: id, entry: e})
 		}
 		return nil
 	}
+	// Update the root's tree. A spare novelty has none. The root itself, or a neighbour that supplies what was missing,
+	// becomes this node's parent, which is never pruned. Any other neighbour is pruned if it brings a duplicate from the
+	// same root.
 	switch root := f.news.root; {
 	case root == rootless:
 	case root == p.tag || supplied && known == nil:

@@ -186,6 +186,7 @@ func (m *Machine) sharedEntry(key wire.ID, p *peer) *entry {
 	return e
 }
 
+// add makes the entry of a variable, in place of its record if it rests. The entry begins uncounted.
 func (m *Machine) add(key wire.ID, object Object) *entry {
 	k := m.kinds[key.Kind()]
 	if k == nil {
@@ -202,6 +203,8 @@ func (m *Machine) add(key wire.ID, object Object) *entry {
 	return e
 }
 
+// evict drops an entry, and takes it out of the sums. It first makes the entry uncounted, so kind.uncounted falls by one in
+// either case.
 func (m *Machine) evict(e *entry) {
 	m.uncount(e)
 	e.gone, e.object = true, nil

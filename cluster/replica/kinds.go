@@ -39,7 +39,8 @@ func newKind(name string) *kind {
 
 func (k *kind) id(r resting) wire.ID { return wire.NewID(k.name, string(r.key)) }
 
-// sharingChanged notes that Shares may answer otherwise now for this kind. It costs nothing for each variable.
+// sharingChanged notes that Shares may answer otherwise now for this kind. It visits no variable: the new generation makes
+// entry.counted, entry.sharers and bucket.counted out of date.
 func (k *kind) sharingChanged() {
 	k.generation++
 	clear(k.sums)
@@ -67,6 +68,7 @@ func (m *Machine) uncount(e *entry) bool {
 	return true
 }
 
+// noteChanged lists an uncounted variable for the next total, if the list has room. entry.listed prevents duplicates.
 func (k *kind) noteChanged(e *entry) {
 	if !e.listed && len(k.changed) < max(maxChanged, k.index.len/32) { // a pass over all would cost far more
 		e.listed = true
@@ -134,7 +136,8 @@ func (m *Machine) total(k *kind, p *peer) (sum uint64, known bool) {
 	return k.sums[p], k.uncounted == 0
 }
 
-// sharersOf returns the neighbours that hold the variable, too.
+// sharersOf returns the neighbours that hold the variable, too. It asks Config.Shares once in each generation. It then also
+// clears entry.counted, because the sums were cleared when that generation began.
 func (m *Machine) sharersOf(e *entry) []*peer {
 	if e.generation != e.of.generation {
 		e.generation, e.counted = e.of.generation, false
@@ -154,7 +157,8 @@ func (m *Machine) sharersOf(e *entry) []*peer {
 
 func (m *Machine) shares(e *entry, p *peer) bool { return slices.Contains(m.sharersOf(e), p) }
 
-// askTotals sends the sums of the kinds that a pass is about.
+// askTotals sends the sums of the kinds that a pass is about: those in pass.only, or all if that is empty. Kinds without a
+// valid sum go into pass.unknown, and are compared whatever the answer says.
 func (m *Machine) askTotals(p *peer) {
 	ps := &p.pass
 	t := &totals{id: ps.request, only: len(ps.only) > 0}
@@ -168,6 +172,7 @@ func (m *Machine) askTotals(p *peer) {
 			ps.unknown = append(ps.unknown, name)
 		}
 	}
+	// The neighbour may have variables of a kind that is unknown here. The sum of such a kind is 0.
 	for _, name := range ps.only {
 		if m.kinds[name] == nil {
 			t.kinds = append(t.kinds, kindSum{kind: name})
@@ -182,7 +187,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 	if m.cfg.Fetching(p.id) {
 		return // it asks again
 	}
-	p.pass.wait = 0 // what this side has asked in vain, while the neighbour was fetching, it asks again
+	p.pass.wait = 0 // the neighbour has ignored questions while it was fetching, so repeat an open one at once
 	m.serving(p)
 	answer := &unequal{id: t.id}
 	named := map[string]bool{}
@@ -198,6 +203,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 		}
 	}
 	for name, k := range m.kinds {
+		// What remains is the kinds that the asker has not named, in a question about all kinds.
 		if t.only || named[name] {
 			continue
 		}
@@ -212,6 +218,7 @@ func (m *Machine) onTotals(p *peer, t *totals) {
 // onUnequal takes the answer to askTotals. The pass goes on with the kinds that may differ, one after the other.
 func (m *Machine) onUnequal(p *peer, u *unequal) {
 	ps := &p.pass
+	// Ignore an answer that is late or comes twice. told says that the pass has had this answer.
 	if ps.request == 0 || u.id != ps.request || ps.told {
 		return
 	}
@@ -219,10 +226,10 @@ func (m *Machine) onUnequal(p *peer, u *unequal) {
 	ps.todo = append(ps.unknown, u.kinds...)
 	slices.Sort(ps.todo)
 	ps.todo = slices.Compact(ps.todo)
-	ps.listed = len(ps.todo) == 0
+	ps.listed = len(ps.todo) == 0 // nothing is left to compare
 }
 
-// scope returns the variables of a kind, or all for "".
+// scope returns the variables of a kind. For "" it returns those of all kinds, without the resting ones.
 func (m *Machine) scope(kind string) *index {
 	if kind == "" {
 		return &m.index

@@ -43,10 +43,10 @@ type Machine struct {
 
 	tag       uint64 // of this incarnation
 	trees     *tree.Forest[uint64, machine.NodeID]
-	held      announcementQueue
-	seen      tree.Recent[uint64, *news] // by id
-	seenUntil time.Duration              // when its generation ends
-	missing   tree.Missing[uint64, machine.NodeID]
+	held      announcementQueue                    // announcements that wait to be sent: see spread.go
+	seen      tree.Recent[uint64, *news]           // by id
+	seenUntil time.Duration                        // when seen next forgets its older half
+	missing   tree.Missing[uint64, machine.NodeID] // announced payloads that have not come, and who has them
 
 	reach   reach // of this node
 	applied appliedQueue
@@ -211,6 +211,7 @@ func (m *Machine) local(in Local) {
 // join merges what a neighbour sent, has the novelty logged, and returns it. supplied says that it answers a graft.
 func (m *Machine) join(p *peer, e *entry, f frame, supplied bool) []byte {
 	delta, news := f.delta, m.notePayload(p, e, f, supplied)
+	// Skip the join if the state has this very delta: as its last spare novelty, or as one that waits for the log.
 	if e.spare != 0 && e.spare == xxh3.Hash(delta) || m.sentTwice(p, e, delta) {
 		return nil
 	}
@@ -350,6 +351,8 @@ func (m *Machine) replaced(in Replaced) {
 // durable. It is false while a variable is being brought over in pieces (Large) or cannot be (Failed).
 func (m *Machine) Synced(id machine.NodeID) bool {
 	p := m.peers[id]
+	// caughtUp is the last ticket at the end of the pass. owed is the point in the neighbour's stream before which its
+	// answers have left frames out.
 	return p != nil && p.pass.complete && p.dirty.len() == 0 && len(p.asked) == 0 && len(p.stuck)+len(p.bringing) == 0 &&
 		m.logged >= p.caughtUp && p.holds(p.owed)
 }

@@ -10,9 +10,16 @@ import (
 )
 
 // A pass finds the variables that differ between this node and one neighbour. pump calls pumpPass, which asks one question
-// at a time. The first finds the kinds that differ (kinds.go). For each of those, compare sends sums of hashes over ranges
-// of positions. The neighbour lists its keys and hashes in the ranges that differ (onSums). onPages marks the variables that
-// differ as dirty. repair.go repairs them, and then calls finishPass.
+// at a time, and repeats it until it is answered:
+//
+//  1. askTotals finds the kinds that differ (kinds.go). Its answer sets pass.told, and fills pass.todo.
+//  2. For each of those kinds, compare sends sums of hashes over the next ranges of positions, from pass.cursor on.
+//  3. The neighbour lists its keys and hashes in the ranges that differ, one segment for each (onSums). It may stop early,
+//     and says up to which position it has come.
+//  4. onPages marks the variables that differ as dirty, and moves the cursor. After the last kind it sets pass.listed.
+//  5. repair.go repairs the dirty variables, and then calls finishPass.
+//
+// Both sides count the variables that they add up. That makes the sums of a kind valid again for step 1.
 
 const (
 	// passRanges and passEntries bound one comparison, in ranges and in variables. The host holds its lock during a
@@ -53,6 +60,7 @@ func (m *Machine) pumpPass(p *peer) {
 		return
 	}
 	if ps.wanted && !ps.running && m.now >= ps.at {
+		// While complete is set, only the timer has asked for this pass, so it is slow.
 		*ps = pass{running: true, at: m.now, complete: ps.complete, slow: ps.complete, only: ps.only}
 		ps.routine = ps.slow && len(p.stuck)+len(p.bringing) == 0
 		p.passes++
@@ -65,7 +73,7 @@ func (m *Machine) pumpPass(p *peer) {
 		return
 	}
 	switch {
-	case ps.request != 0:
+	case ps.request != 0: // repeat the open question, with its id
 		if m.now-ps.sentAt < ps.wait {
 			return
 		}
@@ -83,7 +91,8 @@ func (m *Machine) pumpPass(p *peer) {
 	}
 }
 
-// compareAnew begins a pass over one kind, or over all for "", because what is shared has changed.
+// compareAnew begins a pass over one kind, or over all for "", because what is shared has changed. It replaces an unfinished
+// pass, and so also covers the kinds of that one, unless that was only the slow pass.
 func (m *Machine) compareAnew(p *peer, kind string) {
 	ps := &p.pass
 	if kind == "" || !ps.complete && len(ps.only) == 0 {
@@ -110,6 +119,7 @@ func (m *Machine) compare(p *peer) {
 		return len(s.sums) < passRanges && compared < passEntries
 	})
 	if ps.slow {
+		// Pause in proportion, so that all variables together take Config.AntiEntropy.
 		part := float64(compared) / float64(max(1, m.Len()))
 		ps.at = m.now + time.Duration(part*float64(m.cfg.AntiEntropy))
 	}
@@ -145,7 +155,7 @@ func (m *Machine) serving(p *peer) {
 // id then begins its first pass, or puts off its slow one.
 func (m *Machine) onMark(p *peer) {
 	switch ps := &p.pass; {
-	case !ps.wanted || ps.running || m.cfg.Self < p.id:
+	case !ps.wanted || ps.running || m.cfg.Self < p.id: // no pass waits here for the neighbour's
 	case ps.complete:
 		ps.at = m.now + 2*m.cfg.AntiEntropy
 	default:
@@ -244,7 +254,8 @@ func (m *Machine) onPages(p *peer, pg *pages) {
 	}
 }
 
-// differing marks as dirty the variables of a segment whose hashes differ between the two sides.
+// differing marks as dirty the variables of a segment whose hashes differ between the two sides. A key that the segment
+// lacks has the hash 0 at the neighbour. stalled says that one of the two streams has timed out.
 func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 	theirs := make(map[wire.ID]uint64, len(s.entries))
 	for _, kh := range s.entries {
@@ -267,6 +278,7 @@ func (m *Machine) differing(p *peer, x *index, s segment, stalled bool) {
 		}
 		return true
 	})
+	// Opening a resting variable changes its bucket, so this comes after the walk.
 	for _, id := range others {
 		if e := m.entry(id, p.id); e != nil {
 			m.markDirty(p, e)
@@ -291,6 +303,7 @@ func (m *Machine) retryPeriod() uint32 { return uint32(m.now / m.cfg.Retry) }
 // a difference too, and if neither stream is stalled. And neighbours take turns, so that a node repairs it with about two of
 // them in each Config.AntiEntropy.
 func (m *Machine) postponed(p *peer, e *entry, stalled bool) bool {
+	// A variable is busy for one to two periods after spread has passed news of it on.
 	if !p.pass.routine || m.retryPeriod() >= e.busy {
 		return false
 	}
@@ -313,6 +326,7 @@ func (m *Machine) finishPass(p *peer) {
 			ps.at = m.now + 2*m.cfg.AntiEntropy
 		}
 	}
+	// Synced waits until this ticket is logged. The empty frame is the mark.
 	p.caughtUp = m.ticket
 	m.append(p, frame{})
 }

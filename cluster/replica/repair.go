@@ -9,9 +9,15 @@ import (
 )
 
 // This file repairs single variables that may differ from a neighbour's. A pass or an overflowing window marks them as
-// dirty. pump calls pumpRepair, which sends their digests in a question. The neighbour answers each with the delta that this
-// node lacks, and with its own digest (onDigests). This node joins that delta, and puts what the neighbour lacks into its
-// stream (onAnswer). A delta that is too large for a message is left to the host: see Large.
+// dirty.
+//
+//  1. pump calls pumpRepair, which sends their digests in a question.
+//  2. The neighbour answers each with the delta that this node lacks, and with its own digest (onDigests).
+//  3. This node joins that delta, and puts what the neighbour lacks into its stream (onAnswer).
+//
+// Both sides leave out the deltas that the streams carry anyway (underWay, lacking). So questions and answers have their
+// sender's standing, and announceAll first moves waiting announcements into the stream. An answer that has left something
+// out says so by owes. A delta that is too large for a message is left to the host: see Large.
 
 const (
 	// maxDirty bounds the dirty variables of a neighbour. Beyond it the set is dropped, and a pass over everything begins.
@@ -103,6 +109,7 @@ func (m *Machine) pumpRepair(p *peer) {
 	if p.dirty.len() > 0 || len(p.asked) > 0 {
 		return
 	}
+	// The variables of a dropped window are repaired. A mark tells the neighbour so.
 	if p.collapsed {
 		p.collapsed = false
 		m.append(p, frame{})
@@ -208,6 +215,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	}
 	m.announceAll(p)
 	before, u := len(open), m.underWay(p, a.at)
+	// The neighbour has left out what its stream brings. Synced must wait for that stream up to this point.
 	if a.owes && !p.pass.complete && (a.at.gives.stream != p.owed.stream || a.at.gives.number > p.owed.number) {
 		p.owed = a.at.gives
 	}
@@ -219,6 +227,7 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 			}
 		}
 	}
+	// open now has the variables without an answer. If some had one, the others did not fit, and become dirty again.
 	if len(open) == before {
 		return // asked again when the wait is over
 	}
@@ -230,6 +239,9 @@ func (m *Machine) onAnswers(p *peer, a *answers) {
 	}
 }
 
+// onAnswer takes the answer about one variable. item.coming says that the neighbour's host sends the delta in pieces: the
+// variable is stuck until a later question finds it equal. item.tooLarge comes from builds that send no pieces. item.refused
+// says that the neighbour cannot compare the variable, so its digest means nothing.
 func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 	delete(p.stuck, e.key)
 	if item.tooLarge > 0 {
@@ -255,6 +267,7 @@ func (m *Machine) onAnswer(p *peer, e *entry, item answer, u underWay) {
 	if len(lacking) == 0 {
 		return
 	}
+	// If the delta is too large, fits asks the host to send it.
 	if !m.fits(p, e.key, len(lacking)) {
 		return
 	}

@@ -8,9 +8,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A variable that nobody uses need not take much memory. The host puts its object away (Machine.Rest), and the machine
-// keeps the variable's name and the hash of its state. So comparisons count it as before, and neighbours cannot tell. When
-// its object is needed the machine asks Open for it.
+// A variable that nobody uses need not take much memory. The host puts its object away and calls Machine.Rest. The machine
+// drops the entry, and keeps a small record in the variable's bucket: its key and the hash of its state. So comparisons
+// count it as before, and neighbours cannot tell. When the object is needed, the machine gets it from Config.Open.
+// Machine.add then makes an entry, and calls dropResting.
+//
+// Each function here must keep three things true for a kind k:
+//
+//  - k.index.len counts its entries and its resting variables.
+//  - The resting variables of a bucket b are counted all together or not at all. They are in k.sums exactly if
+//    b.counted is k.generation. So a new generation uncounts all buckets at once, without visiting them.
+//  - k.uncounted includes each resting variable of the other buckets. A pass lowers it by countResting.
+//
+// A record keeps no list of sharers, so addResting asks Config.Shares again. Within one generation that gives the neighbours
+// which sharersOf gave to Rest.
 
 // resting is a variable that rests.
 type resting struct {
@@ -73,9 +84,9 @@ func (s restingList) find(key string) (resting, bool) {
 	return resting{}, false
 }
 
-// Rest forgets the object of a variable that the host has put away, or will before the next Step. Open gives it back when a
-// neighbour has another state of it, and Add says that the host has changed it. Rest returns false, and forgets nothing,
-// while the variable is being logged, announced, compared or repaired.
+// Rest forgets the object of a variable that the host has put away, or will before the next Step. The machine calls
+// Config.Open for it when a neighbour has another state. A host that loads and changes it calls Add. Rest returns false, and
+// forgets nothing, while the variable is being logged, announced, compared or repaired.
 func (m *Machine) Rest(key wire.ID) bool {
 	e := m.byKey.Get(key)
 	if e == nil {
@@ -90,6 +101,8 @@ func (m *Machine) Rest(key wire.ID) bool {
 	}
 	r := resting{e.position, e.hash, []byte(key.Key())}
 	k, sharers := e.of, m.sharersOf(e)
+	// evict takes the entry out of k.sums, k.uncounted and k.index.len. The record then goes in as counted, so the rest of its
+	// bucket must be counted first.
 	m.evict(e)
 	b := k.index.bucket(r.position)
 	m.countResting(k, b)
@@ -101,7 +114,8 @@ func (m *Machine) Rest(key wire.ID) bool {
 	return true
 }
 
-// quiet says whether nothing of a variable is under way.
+// quiet says whether nothing of a variable is under way: no novelty waits for the log or for its announcement, and no
+// neighbour has a repair or a transfer of it open.
 func (m *Machine) quiet(e *entry) bool {
 	if e.logging > 0 || e.held > 0 {
 		return false
@@ -122,7 +136,8 @@ func (m *Machine) rests(key wire.ID) (found bool) {
 	return found
 }
 
-// known returns a variable that this node has, nil if there is none. One that rests is opened.
+// known returns a variable that this node has, nil if there is none. One that rests is opened. If that fails, the Failed
+// effect names the node onBehalfOf.
 func (m *Machine) known(key wire.ID, onBehalfOf machine.NodeID) *entry {
 	if e := m.byKey.Get(key); e != nil || !m.rests(key) {
 		return e

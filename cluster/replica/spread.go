@@ -77,7 +77,9 @@ type announcementQueue struct {
 	bytes int
 }
 
-// spread passes a durable novelty on to all that share the variable, except those that it came from.
+// spread passes a durable novelty on to all that share the variable, except those that have it: l.from, l.also and the root.
+// If it came as news (l.news), the whole delta travels on in the root's tree. Otherwise this node becomes its root, unless
+// it has so few sharers that plain frames do.
 func (m *Machine) spread(l logging, spare bool) {
 	e, sharers := l.entry, m.sharersOf(l.entry)
 	f := frame{key: e.key, delta: l.novelty}
@@ -90,6 +92,7 @@ func (m *Machine) spread(l logging, spare bool) {
 		f.news = m.originate(e, f.delta, spare)
 	}
 	if f.news != nil {
+		// For up to two periods of Config.Retry, slow passes expect this variable to differ: see postponed.
 		e.busy = m.retryPeriod() + 2
 	}
 	h := pendingAnnouncement{frame: f, since: m.now, covered: t != nil && (f.news.circle == m.circle(sharers) || m.hooks.trustCircles.On())}
@@ -99,6 +102,7 @@ func (m *Machine) spread(l logging, spare bool) {
 		case h.lazy(t, p):
 			h.to = append(h.to, p)
 		default:
+			// This node is the root, and counts the acknowledgements that it needs to settle the news.
 			if f.news != nil && t == nil && !spare {
 				f.news.owed++ // also if it does not get into the stream: then it is never settled
 			}
@@ -111,7 +115,8 @@ func (m *Machine) spread(l logging, spare bool) {
 }
 
 // lazy says whether a neighbour gets an announcement in place of the payload. t is nil at the root, which sends the payload
-// to all.
+// to all. A spare novelty is only announced. If the root reaches all sharers itself (covered), a link is lazy until it is
+// grafted. Otherwise it is eager until it is pruned.
 func (h *pendingAnnouncement) lazy(t *tree.Tree[machine.NodeID], p *peer) bool {
 	switch {
 	case h.news == nil:
@@ -151,6 +156,7 @@ func (m *Machine) acknowledged(n *news) {
 	}
 }
 
+// hold makes an announcement wait. If those that wait exceed Config.Window, the oldest are announced at once.
 func (m *Machine) hold(h pendingAnnouncement) {
 	h.news.entry.held++
 	m.held.push(h)
@@ -179,6 +185,7 @@ func (m *Machine) release() {
 	m.held.bytes -= h.size()
 	if !h.needless() {
 		for _, p := range h.to {
+			// Otherwise announceAll has put it into p's stream already.
 			if p.announced <= m.held.first {
 				m.announce(p, h.frame)
 			}

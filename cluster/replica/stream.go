@@ -136,6 +136,7 @@ func (m *Machine) push(p *peer, e *entry, f frame, spare bool) {
 		}
 		return
 	}
+	// append makes all frames urgent. A spare frame may wait for others, so that is undone.
 	urgent := p.urgent
 	m.append(p, f)
 	if spare {
@@ -190,6 +191,7 @@ func (m *Machine) pump(p *peer) {
 	}
 	p.given.expire(m.now - m.cfg.Retry)
 	p.taken.expire(m.now - m.cfg.Retry)
+	// Frames count as lost once later ones have waited for them a while. The acknowledgement then names them.
 	lost := len(p.gaps) > 0 && m.now-p.gapSince >= m.cfg.Retry/reorderPart
 	if p.ackDue || lost && !p.gapTold {
 		a := &ack{stream: p.inStream, next: p.durable}
@@ -205,6 +207,7 @@ func (m *Machine) pump(p *peer) {
 		m.send(p, message{ack: a})
 		p.ackDue = false
 	}
+	// No acknowledgement has come in time. The first timeouts only probe. Later ones send the whole window again.
 	if p.flight.len() > 0 && m.now-p.waitingSince >= p.wait {
 		if p.lastResent, p.waitingSince = 0, m.now; p.wait <= 4*m.cfg.Retry {
 			// Perhaps only the acknowledgement was lost. A message without frames has the neighbour say what it lacks.
@@ -251,6 +254,7 @@ func (m *Machine) sendFrames(p *peer, first, end uint64) uint64 {
 }
 
 func (m *Machine) onAck(p *peer, a *ack) {
+	// Acknowledgements may be reordered, and have a reach only when that has changed.
 	if a.pos > p.reach.pos {
 		p.reach = a.reach
 	}
@@ -279,6 +283,7 @@ func (m *Machine) onAck(p *peer, a *ack) {
 		}
 		p.waitingSince, p.wait, p.lagSince = m.now, m.cfg.Retry, m.now
 	}
+	// Send the frames that the neighbour misses, but not again for each acknowledgement that names the same gap.
 	if n := a.missing; n >= p.base && n < min(a.until, p.sent) && n != p.lastResent {
 		p.lastResent = n
 		m.emptyCrossed(p, n, min(a.until, p.sent))
@@ -291,6 +296,7 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	if b.stream < p.inStream {
 		return
 	}
+	// The neighbour has begun a new stream. Nothing below its base will come.
 	if b.stream > p.inStream {
 		p.inStream, p.expected, p.durable = b.stream, b.base, b.base
 		p.gaps, p.gapBytes = nil, 0
@@ -318,6 +324,7 @@ func (m *Machine) onBatch(p *peer, b *batch, size int) {
 	if m.take(p, b) {
 		p.gapSince, p.gapTold = m.now, false
 	}
+	// Take the early batches that now follow without a gap. They are in no order, so repeat until none fits.
 	for progress := true; progress; {
 		progress = false
 		rest := p.gaps[:0]

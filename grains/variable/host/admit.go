@@ -16,11 +16,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A replica admits a write by comparing it with its state (crdt.Admission). That happens before it makes the write
-// (writer.go), when it prepares the write for an atomic block (write.go), and when a gateway calls AdmitChanges before a
-// device's changes go to the ledger. The variable's type does the comparing. This file supplies the facts, and turns the
-// verdict into an error. If a replica lacks what the write has observed, or has no room for it, the error lets the caller
-// try the next replica. So the write reaches the store whose dots it names, which knows for sure whether they exist.
+// A replica admits a write by comparing it with its state (crdt.Admission). It refuses a write that would not count, or
+// would keep later ones from counting. That happens before it makes the write (writer.go), when it prepares the write for an
+// atomic block (write.go), and when a gateway calls AdmitChanges before a device's changes go to the ledger.
+//
+// The variable's type does the comparing. This file supplies the facts: Maker, in whose name the write takes effect;
+// Stranger; Handed, for a change that a device has prepared; and Member, which says who may still write. The type answers in
+// the same struct: Refused; Changed, if it has corrected the write; Depends, if another state may give another result;
+// Amount, a stranger's large amount for a counter; Made, the insertions into texts and lists; and Work, the cost of the
+// check.
+//
+// prepare turns a refusal into an error. If a replica lacks what the write has observed, or has no room for it, the error
+// lets the caller try the next replica. So the write reaches the store whose dots it names, which knows for sure whether
+// they exist.
 
 // ledger is the actor in whose name atomic blocks and the changes of devices take effect.
 const ledger = commit.Actor
@@ -106,8 +114,10 @@ func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, err
 			ad.promises.add(a.id, a.Amount, len(a.replicas()))
 		}
 		return prepared, nil
+	// The write names dots of r.Actor that the state lacks. Another replica may have them, unless they are this store's.
 	case r.Fault == crdt.Unseen && r.Actor != ad.cfg.Actor:
 		return nil, fmt.Errorf("%w: %w", r, wire.ErrNotExecuted)
+	// This store has no room for the write. Another replica writes in its own name, and may have room.
 	case r.Fault == crdt.Full && a.Maker == ad.cfg.Actor:
 		return nil, fmt.Errorf("%w: %w: %w", r, wire.ErrTooLarge, wire.ErrNotExecuted)
 	case r.Fault == crdt.Full, r.Fault == crdt.TooMuch:
@@ -233,12 +243,14 @@ func (h *Host) AdmitAfter(ctx context.Context, id wire.ID, now int64, inserted *
 		return 0, nil
 	}
 	at := h.placement.Load()
+	// A silo that does not serve the variable checks what it can without the state, and asks only about the rest.
 	if replica := at.view != nil && h.placer.serves(target{at, k, id}) == nil; !replica {
 		changes = h.admitter.dependent(k, now, changes)
 	}
 	if len(changes) == 0 {
 		return 0, nil
 	}
+	// amount carries the time. The request changes nothing, so atReplica may repeat it at another replica.
 	r := request{op: opAdmit, kind: id.Kind(), key: id.Key(), amount: uint64(now), applied: h.remote.recent.of(id), body: *inserted}
 	here := func(at *placement) error {
 		answer, err := h.admitHere(ctx, target{at, k, id}, r.with(changes))
@@ -313,6 +325,8 @@ func (h *Host) admitHere(ctx context.Context, t target, r request) (reply, error
 	if lags && notExecuted(err) && h.position.await(ctx, r.applied) { // the device may name what its last hand-in has made
 		answer, err = h.admitEach(t, r, minted, false)
 	}
+	// Orphan says that the state lacks a character or a list element that a change is attached to. Its id does not tell
+	// which replica has it, so this replica fetches from the others before it refuses for good.
 	if why, ok := errors.AsType[*crdt.Inadmissible](err); ok && why.Orphan && r.resumed && h.catchUpFully(ctx, t) {
 		return h.admitEach(t, r, minted, true)
 	}
@@ -360,6 +374,8 @@ func (h *Host) admitEach(t target, r request, minted uint64, sure bool) (answer 
 		} else if sure && a.Refused != nil && a.Refused.Orphan {
 			refusal = errors.New(crdt.Orphaned)
 		}
+		// The change is not refused for good. Another replica may admit it. An Early change counts once the clock has moved
+		// on.
 		if notExecuted(refusal) || a.Refused != nil && a.Refused.Fault == crdt.Early {
 			if answer.version < MaxWork/64 { // else the next replica would repeat much work, and nobody would count it
 				return reply{}, refusal

@@ -61,6 +61,7 @@ func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, er
 	err = x.atLivingReplicas(t, func(silo view.SiloID) error {
 		ctx, cancel := context.WithTimeout(ctx, spreadTime)
 		defer cancel()
+		// At the level One a replica answers even if it has not caught up.
 		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(id))
 		return err
 	})
@@ -77,6 +78,7 @@ func (x *exchange) alignReplicas(ctx context.Context, t target) (hash uint64, er
 		if err := x.equalise(ctx, silo, id.Kind(), []string{id.Key()}); err != nil {
 			return err
 		}
+		// This asks only for the number of the replica's view, which may be newer than the one here.
 		answer, err := x.remote.ask(ctx, silo, request{op: opConsult, kind: id.Kind(), key: id.Key()}.append(nil))
 		if answer.view > t.at.view.Number {
 			return errNewerView

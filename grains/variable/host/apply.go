@@ -6,8 +6,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// The ledger's goroutine hands the host what atomic blocks and devices did to variables, as deltas. They are durable in the ledger
-// already, so nobody waits for the store here.
+// The ledger's goroutine hands the host what atomic blocks and devices did to variables, as deltas. They are durable in the
+// ledger already, so nobody waits for the store here. The position 0 stands for deltas that are not from the ledger.
+//
+// ApplyAt first lets unlogged.keep take as many deltas as may stay unjoined, and queues the others. It leaves out the deltas
+// of variables that this silo does not hold, and notes that for the machine (omit), so that other replicas do not take them
+// for applied here. Two cases keep such a delta all the same, and hand it over later: see isReplaying and
+// placement.heldLately.
 
 // Apply takes deltas that were made elsewhere, and are durable there. Those of variables that this silo holds are joined in
 // order, and then sent to other replicas as if they were written here. Apply returns when they are queued; Durable waits for
@@ -49,6 +54,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 			continue
 		}
 		if changes {
+			// If all silos keep the variable, the delta needs no fsync of its own: the ledger gives it again after a crash.
 			entries = append(entries, &entry{variable: h.table.make(d.Variable, k.Lattice), delta: d.Bytes, at: at, handoverDue: !holds,
 				fromLedger: pos > 0, noSync: pos > 0 && at.keptEverywhere(k)})
 		}
@@ -57,6 +63,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 		return nil
 	}
 	if pos > 0 {
+		// The variables show this position once the committer has joined the last entry.
 		entries[len(entries)-1].pos = pos
 		h.position.noteQueued(pos)
 	}

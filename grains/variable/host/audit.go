@@ -73,12 +73,14 @@ func (a *auditor) run(ctx context.Context) {
 
 // auditAll audits the given kinds with one silo. It returns false if that has to be tried again later.
 func (a *auditor) auditAll(ctx context.Context, silo view.SiloID, kinds []string) bool {
+	// An opAudit without variables only tests whether the silo answers.
 	if _, err := a.bulk.ask(ctx, silo, request{op: opAudit}.append(nil)); err != nil { // it is not up yet
 		return false
 	}
 	for _, kind := range kinds {
 		if err := a.audit(ctx, silo, kind); err != nil && !errors.Is(err, wire.ErrNoSuchKind) {
 			a.cfg.Logger.Debug("variable: comparing checksums", "with", string(silo), "kind", kind, "error", err)
+			// Try again later, unless the silo has refused for good. Then the audit goes on with the next kind.
 			if !answered(err) || notExecuted(err) {
 				backoff.Sleep(ctx, 10*auditEvery)
 				return false
@@ -90,6 +92,7 @@ func (a *auditor) auditAll(ctx context.Context, silo view.SiloID, kinds []string
 
 // audit compares the variables of a kind with another silo's.
 func (a *auditor) audit(ctx context.Context, silo view.SiloID, kind string) error {
+	// l lists the written variables that both silos hold, page by page. r.key is the last key of the page before.
 	k, l := a.cfg.Kinds[kind].Variable(), hashesOf
 	l.keeps = func(id wire.ID) bool {
 		at := a.placement.Load()
@@ -178,6 +181,7 @@ func (a *auditor) sendState(ctx context.Context, id wire.ID) (err error) {
 		if m.ID == a.cfg.Self || !m.Alive() || !at.sharing(m.ID, k, id) {
 			continue
 		}
+		// With a nil digest, giveSince sends the whole state. errPermanent marks failures that another try would repeat.
 		if failed := a.exchange.giveSince(ctx, m.ID, v, nil); !errors.Is(failed, errPermanent) {
 			err = firstOf(err, failed)
 		}

@@ -86,5 +86,6 @@ func (h *Host) Load(id wire.ID, state []byte) error {
 	if !changes {
 		return nil
 	}
+	// With noRelay the state is not sent to other replicas. Comparisons find those that lack it.
 	return h.queue.put(&entry{variable: h.table.make(id, k.Lattice), delta: state, noRelay: true}, true)
 }

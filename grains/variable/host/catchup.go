@@ -15,9 +15,21 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A new replica catches up with the silos that kept variables before it (newcomer.go says why). It asks each for the hashes of
-// all that it has. Then it fetches the variables that differ, many with one request. A state that several silos have comes
-// from one of them: each is asked in another order, and not for variables that have become equal meanwhile.
+// A new replica catches up with the silos that kept variables before it, and refuses each variable until then (newcomer.go).
+// A keeperChange has the view before the change (from), the view after it (to), and a fetchState for each earlier keeper.
+// With each of those that is up (keeperChange.missing), a goroutine does this:
+//
+//  1. compare lists the hashes of all that the silo has (opAll). The variables that are new here and differ go into
+//     fetchState.behind, and listed is set.
+//  2. fetchAll sends their digests, many in one request (opSinceMany), and queues the deltas that come back.
+//  3. Once those are durable, noteFetched takes the variables out of behind. Only then do they count as fetched.
+//
+// A variable that a caller waits for is fetched at once (fetchOne). Before step 1 has ended, fetchState.early notes that. A
+// state that several silos have comes from one of them: each is asked in another order, and not for variables that have
+// become equal meanwhile.
+//
+// The first request names the two views (before, after) and the asker's position in the ledger (applied). The other silo
+// answers only when it has come that far (reached). So its answer has every write that it has taken under the old view.
 
 const (
 	// catchUpPause is the time between two rounds of asking those that have not answered.
@@ -293,6 +305,7 @@ type fetchBatch struct {
 // fetch asks a silo for what it has more of a batch's variables, and queues it. What one answer has no room for stays in
 // the batch.
 func (cu *catchUp) fetch(ctx context.Context, silo view.SiloID, b *fetchBatch) error {
+	// resumed spares the silo the checks of reached, which it has passed for opAll.
 	return cu.ask(ctx, silo, b, request{resumed: true})
 }
 
@@ -324,6 +337,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 	b.fetched = slices.Grow(b.fetched, len(items))
 	for n, i := range items {
 		id := b.ids[n]
+		// The delta is too large, and the silo sends it in pieces. The variable stays behind, and is asked for again.
 		if i.coming {
 			b.pause = max(b.pause, comingPause)
 			continue
@@ -428,6 +442,7 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 	for _, asked := range r.items {
 		one, err := cu.replicator.since(from, wire.NewID(r.kind, asked.key), asked.digest)
 		i := item{key: asked.key, delta: one.body}
+		// since returns a wire.ErrNotExecuted while it sends the variable in pieces.
 		if i.coming = err != nil && notExecuted(err); err != nil && !i.coming {
 			return reply{}, err
 		}

@@ -101,7 +101,9 @@ func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.Si
 	if err != nil {
 		return err
 	}
+	// false: a write must not go to a second replica if the first may have made it.
 	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.recent.of(id), demands: d}, self, false)
+	// served notes the stamps in the session. answer.at is set for a global variable, which the ledger has written.
 	if d.served(id, answer.stamps); answer.at > 0 {
 		c.recent.note(id, answer.at)
 	}
@@ -152,6 +154,8 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 		errors.As(err, &notCounted)
 		behind = behind || errors.Is(err, wire.ErrBehind)
 		switch {
+		// The three empty cases go on to the next replica. So does a harmless request without an answer, which matches no
+		// case. reached pins later tries to this silo, if the request has a pin.
 		case err == nil:
 			r.reached(s.ID)
 			return answer, nil
@@ -159,7 +163,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 			return reply{}, err
 		case notExecuted(err), answered(err) && errors.Is(err, wire.ErrNoSuchKind):
 		case answered(err) && r.pages && errors.Is(err, wire.ErrTooLarge): // an older build sends no pages, others do
-		case answered(err) && (r.demands.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // likewise
+		case answered(err) && (r.demands.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // an older build
 		case answered(err), errors.Is(err, wire.ErrTooLarge):
 			r.reached(s.ID)
 			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)

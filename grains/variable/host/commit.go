@@ -64,6 +64,7 @@ func (c *committer) run() {
 			c.cfg.Views.Lull.Wrote()
 		}
 		began := time.Now()
+		// A batch needs an fsync unless all its entries say otherwise. Unlogged deltas go to the disk with every fsync.
 		sync := len(batch) == 0 || slices.ContainsFunc(batch, func(e *entry) bool { return !e.noSync })
 		batch = c.unlogged.prependTo(batch, sync)
 		c.skipDeleted(batch)
@@ -75,7 +76,7 @@ func (c *committer) run() {
 			err = fmt.Errorf("%w: %w", wire.ErrUnknown, err)
 		} else {
 			for _, e := range batch {
-				if e.ticket != 0 {
+				if e.ticket != 0 { // a novelty that the machine has received
 					c.progress.noteLogged()
 				}
 			}
@@ -93,6 +94,7 @@ func (c *committer) run() {
 			}
 		}
 		for _, e := range batch {
+			// This is a function of queue.betweenBatches.
 			if e.then != nil && err == nil {
 				if e.err = e.then(); e.err != nil {
 					c.fail(e.err)
@@ -149,6 +151,7 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 			v = c.table.make(v.id, v.lattice)
 			e.variable = v
 		}
+		// prependTo has left the delta for a later batch. publish joins it, and puts it into the variable's list.
 		if e.staysUnlogged {
 			continue
 		}
@@ -179,6 +182,8 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		return firstOf(storeOf(c.store).err(), b.Close())
 	}
 	c.unsynced.Store(false)
+	// If this store has made a write of the batch (original), the Seen names that write. Other silos learn of it only after
+	// the fsync, by durable.
 	durable := writeSeen(b, c.dependencies, slices.ContainsFunc(batch, func(e *entry) bool { return e.original }))
 	err := storeOf(c.store).sync(c.progress, b)
 	if err == nil {
@@ -190,6 +195,7 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.
 func (c *committer) publish(batch []*entry) {
 	for _, e := range batch {
+		// Markers have no delta. The machine's novelties and deltas that were unlogged are joined already.
 		if e.variable == nil || e.ticket != 0 || e.wasUnlogged {
 			continue
 		}
@@ -222,6 +228,7 @@ func (c *committer) compact(batch []*entry) error {
 	b, o := storeOf(c.store).db.NewBatch(), pebble.NoSync
 	for _, e := range batch {
 		v := e.variable
+		// The delta did not join, so its record must go, and durably: see publish.
 		if e.err != nil && !e.staysUnlogged {
 			_ = b.Delete(logKey(v.id, e.seq), nil)
 			o = pebble.Sync
@@ -229,11 +236,13 @@ func (c *committer) compact(batch []*entry) error {
 		if v == nil || !v.touched {
 			continue
 		}
+		// An empty variable waits to be unloaded. A small one waits to be packed, unless it has arrived packed.
 		if v.touched = false; v.empty() {
 			c.table.emptied.add(v)
 		} else if e.packed.hash == 0 && v.base <= packedBytes && !v.large.Load() {
 			c.table.written.add(v)
 		}
+		// closeGaps may queue a delta that makes the state smaller. The rewrite then waits for that one.
 		if v.log <= v.base+logMin || v.closeGaps(c.cfg, c.queue) {
 			continue
 		}

@@ -99,6 +99,7 @@ func (h *Host) DropTagged(tags []commit.Tag) error {
 		for _, tag := range tags {
 			h.table.deleted.add(tag)
 		}
+		// A tag does not give the name back, so all names are tested: of declared variables and of undeclared ones.
 		var ids []wire.ID
 		note := func(id wire.ID) bool {
 			if h.IsDeleted(id) {
@@ -127,7 +128,7 @@ func (c *committer) remove(tags []commit.Tag, ids []wire.ID) error {
 		_ = b.DeleteRange(span.Start, span.End, nil)
 		c.table.remove(id)
 		c.trails.end(id)
-		changed = append(changed, change{id: id})
+		changed = append(changed, change{id: id}) // a nil novelty tells watchers of the deletion
 	}
 	c.unsynced.Store(true)
 	if err := storeOf(c.store).commit(b, pebble.NoSync); err != nil {
@@ -151,6 +152,7 @@ func (t *table) remove(id wire.ID) {
 		if f.stubs.drop(id.Key()); v != nil {
 			v.unloaded.Store(true)
 			f.byKey.Delete(id.Key())
+			// The sorted lists still have the variable. These counters make the table drop it from them.
 			f.moves++
 			f.stale++
 		}
@@ -205,7 +207,8 @@ func (h *Host) Purge(ctx context.Context, ids []wire.ID, kind string, families .
 	if err := h.rebaseAll(ctx, kind); err != nil {
 		return err
 	}
-	for _, k := range append([]string{kind}, families...) { // not Mixed: a family in use always has new tombstones
+	// Gone spans must have no records left. The tables of Replaced spans are all written anew, which drops old values.
+	for _, k := range append([]string{kind}, families...) { // not Purge.Mixed: a family in use always has new tombstones
 		p.Replaced = append(p.Replaced, pebble.KeyRange{Start: kindPrefix(k), End: kindEnd(k)})
 	}
 	return s.reading(func() error { return p.Run(ctx) })

@@ -44,7 +44,8 @@ func (d demands) reached(silo view.SiloID) {
 	}
 }
 
-// served notes the stamps of a reply in the session.
+// served notes the stamps of a reply in the session. They replace the stamps that the request had, whose states they
+// include.
 func (d demands) served(id wire.ID, stamps []wire.Stamp) {
 	if d.of == nil {
 		return
@@ -98,6 +99,7 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 	if t.kind.Global {
 		err = h.writeGlobal(ctx, t, d, op)
 	} else {
+		// This borrows rights if need be, and then has the writer make the write. delta is nil for a repetition.
 		delta, err = h.lender.mutateOnce(ctx, t, op, d)
 	}
 	if err != nil || !d.any() {
@@ -143,7 +145,8 @@ func (h *Host) stamp(ctx context.Context, t target, d demands) ([]wire.Stamp, er
 // whole timeout, and leave the outcome of a write unknown.
 var errSilent = errors.New("other replicas do not answer")
 
-// satisfy brings the state here up to a session and a level. It returns the replicas whose states were equal to this one.
+// satisfy brings the state here up to a session and a level. It returns the replicas whose states were equal to this one:
+// after a write, they need only its delta.
 func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.SiloID, err error) {
 	if !d.any() && len(d.stamps) == 0 || h.cfg.hooks.ignoreDemands.On() {
 		return nil, nil
@@ -159,7 +162,7 @@ func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.S
 		}
 	}()
 	for _, s := range d.stamps {
-		if s.OfRegion() {
+		if s.OfRegion() { // a stamp of global writes, for which awaitRegion has waited
 			continue
 		}
 		if err := h.sessions.cover(ctx, t, s); err != nil {

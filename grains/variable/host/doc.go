@@ -19,6 +19,13 @@
 //   - The machine is the replica.Machine: the protocol, without I/O, that keeps replicas equal.
 //   - A stamp names a state that a replica has shown. Session tokens consist of stamps.
 //   - A stranger is a user who is not trusted, and whose writes are checked more strictly.
+//   - A dot names one change: an actor, and a number from that actor's counter. A state's context is the dots that it has seen.
+//   - The ledger is the Raft log that commits atomic blocks (transactions). It mints their dots as an actor of its own.
+//   - A device keeps copies of variables, and changes them offline. It hands its changes in at a silo's gateway, which has
+//     the ledger commit them. A device's group is changes that take effect together.
+//   - A level says how many replicas a read or a write must reach: wire.One, wire.Majority or wire.All.
+//   - An incarnation is one start of a silo. In a view it is Joining, Active, Leaving or Dead. Up means not Dead.
+//   - A region is one of several linked clusters. They share the variables that are declared global.
 //   - A position is an index in the ledger's log; in a [Progress], it is a count of fsyncs. Fields named Run hold an
 //     incarnation of a silo.
 //   - A kind is one declaration: a single variable, or a family. An object (wire.Object) is a decoded state.
@@ -86,6 +93,42 @@
 //
 // Two types use a host from outside. [Client] is for nodes that keep no variables. [Interests] gets the novelties of single
 // variables for a silo's devices.
+//
+// # What the files share
+//
+// Errors say what became of a request. After a wire.ErrNotExecuted nothing was done, so the caller may try the next replica.
+// After a wire.ErrUnknown a write may have been made. notExecuted tests for the first without the second. answered says that
+// an error is the other silo's reply, and not a failure to reach it. firstOf returns the first error that is not nil.
+//
+// A placement is an immutable snapshot of who keeps what, and is usually named at. Its view is nil before the first one. This
+// silo holds a variable if it is a replica or a follower. It serves the variable if it is a replica that has caught up.
+// placement.keeperChanges are the changes of the keepers with which it has yet to catch up. A target is one variable with its
+// kind and a placement. placer.nearest calls its first function if this silo serves the variable. It calls the second, which
+// asks other silos, if not, or if the first has executed nothing.
+//
+// The table has a variable for each one in memory:
+//
+//   - get loads an unloaded variable, and counts as a use. make also creates a missing one. peek does neither: for an
+//     unloaded variable it returns a copy. hash and has read nothing from the store.
+//   - A variable that nobody has written has the hash 0. An empty one shows nothing to readers, but its state may record removals.
+//   - A variable whose flag unloaded is set has left the table. Whoever wants to change it must ask the table again.
+//   - A variable that cannot be read from the store looks absent. So callers check table.err before they trust an absence.
+//   - variable.lock takes variable.mu, and then joins the unlogged deltas that the state lacks.
+//   - variable.own is the own record as of the last queued write, and variable.joined as of the last joined one.
+//
+// The queue takes entries, usually one delta each. The second argument of put says whether to wait while the queue is full.
+// Bulk entries come from other replicas, and have a list of their own so that they do not hold writers up. An entry without a
+// variable is a marker: whoever waits for it knows that the earlier entries of its list are done. queue.durable waits for both lists.
+//
+// position.await waits until the variables show the ledger up to a position. It gives up after half a second, and says whether
+// the position was reached. Client.recent has the positions of this node's latest blocks, so that callers read what those did.
+//
+// Parts ask other silos through two Clients: remote, and bulk for large transfers that are not urgent. All operations share
+// the types request and reply (message.go), so a field's meaning depends on the operation. For example, request.applied is a
+// position of the ledger to wait for, and request.resumed usually marks any request but the first of a series. A message has at
+// most Config.Limit bytes, of which overhead is reserved for names and framing.
+//
+// Config.hooks switch single safety measures off in tests. Otherwise every On() is false.
 //
 // # Goroutines
 //

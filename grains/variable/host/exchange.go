@@ -34,6 +34,7 @@ type exchange struct {
 func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
 	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, demands: demands{level: level, stamps: stamps}}
 	answer, err := x.remote.ask(ctx, silo, r.append(nil))
+	// more says that the silo has another hash. Only then is the digest made.
 	if err != nil || !answer.more {
 		return err == nil, err
 	}
@@ -62,6 +63,7 @@ func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableK
 	}
 	at := x.placement.Load()
 	sender, _ := memberOf(at.view, from)
+	// handoverDue wakes the handover, if the variable belongs elsewhere. noRelay keeps the delta from being sent on.
 	e := &entry{variable: x.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), handoverDue: !at.holds(k, id),
 		noRelay: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
 	if err := x.queue.put(e, false); err != nil {
@@ -70,7 +72,9 @@ func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableK
 	return x.queue.wait(ctx, e)
 }
 
-// equalise returns when a silo has logged all that some variables hold here.
+// equalise returns when a silo has logged all that some variables hold here. It sends their hashes (opDiffer), and gives the
+// silo those that differ. The silo answers an opDiffer only when all in its queue is durable, so an empty one waits for its
+// disk.
 func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, keys []string) error {
 	r := request{op: opDiffer, kind: kind}
 	for _, key := range keys {

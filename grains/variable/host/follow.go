@@ -45,7 +45,8 @@ func (p *placement) isFollowing(s view.SiloID, id wire.ID) bool {
 	return f.kinds[id.Kind()]
 }
 
-// request announces what is followed. Older builds know no shares, and send their kinds whole. They ignore an
+// request encodes what is followed. kinds lists each kind that is followed whole, or has ever had a share. shares narrows
+// the latter to their present shares. Older builds know no shares, and so send all variables of these kinds. They ignore an
 // announcement that has no more kinds than the last, so a kind stays in it with an empty share.
 func (f following) request(incarnation uint64) request {
 	r := request{op: opFollowing, incarnation: incarnation, version: f.version, kinds: slices.Collect(maps.Keys(f.kinds))}
@@ -124,7 +125,8 @@ func (h *Host) Follow(kind string) error {
 	return nil
 }
 
-// FollowShare is Follow for a part of a family. It replaces the share that had this name.
+// FollowShare is Follow for a part of a family: the keys that hash to s.Slots. It replaces the share that had this name. A
+// share without slots only removes that one.
 func (h *Host) FollowShare(name string, s view.Share) error {
 	old, empty := h.placement.Load().follows.shares[name], s.Slots == view.SlotSet{}
 	if _, err := kindOf(h.cfg.Kinds, s.Kind); err != nil || old == nil && empty || old != nil && *old == s {
@@ -164,7 +166,7 @@ func (h *Host) Gather(ctx context.Context, kind string, match func(wire.ID) bool
 
 func (x *exchange) gatherFrom(ctx context.Context, silo view.SiloID, k *wire.VariableKind, kind string, match func(wire.ID) bool) error {
 	differing := map[wire.ID]uint64{}
-	withFormer := demands{level: wire.All} // what the silo is handing over, too; earlier releases ignore it
+	withFormer := demands{level: wire.All} // for opHashes this means: also what the silo is handing over; earlier releases ignore it
 	err := x.remote.pages(ctx, silo, request{op: opHashes, kind: kind, demands: withFormer}, func(i item) {
 		if id := wire.NewID(kind, i.key); match(id) && !x.table.has(id, i.hash) {
 			differing[id] = i.hash
@@ -211,8 +213,9 @@ func (pl *placer) onFollowing(from view.SiloID, f following) {
 	pl.compareFollowed(from, nodeOf(from), known, f)
 }
 
-// compareFollowed has the machine compare the kinds of which a silo now follows other variables. It compares with the peer
-// with, or with all peers if that is 0. The caller holds replicator.mu.
+// compareFollowed has the machine compare the kinds of which a silo now follows other variables. with is the peer to compare
+// with, or 0 for all. A kind of which the silo is a replica throughout (keepsAll) needs no comparison. The caller holds
+// replicator.mu.
 func (pl *placer) compareFollowed(silo view.SiloID, with machine.NodeID, old, now following) {
 	kinds := map[string]bool{}
 	old.beyond(now, kinds)

@@ -53,6 +53,7 @@ func (h *Host) awaitRegion(ctx context.Context, k *wire.VariableKind, id wire.ID
 		return nil
 	}
 	pos, err := h.region.Await(ctx, id.Kind(), d.stamps)
+	// A level above One must see all that the region has committed by now.
 	if err == nil && d.level != wire.One {
 		pos, err = h.region.CatchUp(ctx)
 	}
@@ -92,6 +93,7 @@ func (h *Host) AwaitSilos(ctx context.Context, v *view.Table, pos uint64) error 
 // writeGlobal makes a write through the ledger. Callers on this silo read it afterwards.
 func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) error {
 	pos, err := h.region.Write(ctx, d.once, func() (commit.Operation, error) {
+		// 0: awaitRegion has waited for the ledger already. false: the write is in no atomic block.
 		prepared, at, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
 		if limit := h.cfg.Limit - overhead; len(prepared) > limit {
 			err = fmt.Errorf("%w: one change has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(prepared), limit)

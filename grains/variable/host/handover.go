@@ -34,7 +34,7 @@ type handover struct {
 	exchange  *exchange
 
 	handoverDue signal                     // there may be something to hand over
-	handedOver  atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first
+	handedOver  atomic.Pointer[view.Table] // as of this view all was handed over; nil before the first. Listings use it.
 	failing     wire.Failing               // see Host.Examine
 }
 
@@ -59,6 +59,7 @@ func (ho *handover) run(ctx context.Context) {
 			continue // it is about to be a replica again, or is no silo of the cluster
 		}
 		var left error
+		// Choice 0 is the replica that has been up for longest.
 		handed, left = ho.round(ctx, at, 0, handed, func(k *wire.VariableKind, id wire.ID) bool { return !at.holds(k, id) })
 		ho.failing.Note(left)
 		if again = left != nil; !again {
@@ -129,8 +130,10 @@ type destination struct {
 	kind string
 }
 
-// round hands over the variables that which selects. It skips those whose hash is still the one in before, the result of the
-// last round. It returns the hashes of all that are handed over by now, and why some are left, if any are.
+// round hands over the variables that which selects. It skips those that nobody has written, and those whose hash is still
+// the one in before, the result of the last round. It chooses a receiver for each of the others, lists that silo's hashes,
+// and gives it the variables that differ. It returns the hashes of all that are handed over by now, and why some are left,
+// if any are.
 func (ho *handover) round(ctx context.Context, at *placement, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
 	handed = map[wire.ID]uint64{}
 	byDestination := map[destination][]wire.ID{}
@@ -171,6 +174,7 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 					err = ho.exchange.give(ctx, dest.to, v)
 				}
 			}
+			// Another try would fail in the same way, so the variable counts as done.
 			if errors.Is(err, errPermanent) {
 				ho.cfg.Logger.Error("variable: what a former replica holds was not handed over", "variable", id.String(), "to", string(dest.to), "error", err)
 				err = nil

@@ -126,6 +126,7 @@ func (h *Host) Halt(why error) {
 // Close writes what is queued, and stops. Writes that come later are refused with wire.ErrNotExecuted.
 func (h *Host) Close() error {
 	h.closing.Do(func() {
+		// flush has the committer write the unlogged deltas.
 		_ = h.queue.put(&entry{flush: true, noSync: true}, false) // it fails if nothing can be written
 		h.queue.close(errClosed)
 		<-h.committer.done

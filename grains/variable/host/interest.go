@@ -18,10 +18,17 @@ import (
 )
 
 // A silo's gateway tells its devices of the changes of variables that they hold. The silo is seldom a replica of those, and
-// keeps no copy. Instead it has an interest in each variable at one replica, its source. Lacks begins the interest, and
-// returns what the device's state lacks. From then on the source sends every novelty: one goroutine for each other silo
-// (listen) asks for them in a loop. If that fails, or the source ceases to be a replica, the interest is lost, and the
-// gateway has to call Lacks again. The other end is in subscriber.go, and interests in prefixes of keys are in prefix.go.
+// keeps no copy. Instead it has an interest in each variable at one replica, its source.
+//
+//  1. The first interest at another silo starts a goroutine (listen). It opens a subscription with an opNews, and then polls
+//     with more of them. Each request names the subscription in version. A source on this silo needs only a watcher.
+//  2. Lacks begins the interest, and returns what the device's state lacks (opLacks, with the interest's serial in from). The
+//     source registers the interest before it reads its state, so no novelty falls between the two.
+//  3. From then on the polls bring every novelty. They also tell the source which interests have ended. The serial keeps
+//     such a notice from ending a later interest in the same variable.
+//
+// If a poll fails, or the source ceases to be a replica, the interest is lost, and the gateway has to call Lacks again. The
+// other end is in subscriber.go, and interests in prefixes of keys are in prefix.go.
 
 // Interests are the variables whose novelties a silo passes on. Its methods may be called from any goroutine.
 type Interests struct {
@@ -125,6 +132,7 @@ func (in *Interests) Lacks(ctx context.Context, c Comparison) (pieces [][]byte, 
 			case err == nil || errors.Is(err, ErrLarge):
 				i.served.Store(true)
 				return err
+			// These errors leave the interest as it is. Any other ends it, and the next replica is tried.
 			case errors.Is(err, errLags) && i.served.Load(), errors.Is(err, wire.ErrDecode), errors.Is(err, wire.ErrDeleted), ctx.Err() != nil:
 				return err
 			}
@@ -213,6 +221,7 @@ func (in *Interests) ask(ctx context.Context, k *wire.VariableKind, i *interest,
 	if err != nil {
 		return nil, err
 	}
+	// more says that the source has not compared: it lags if at is set, and otherwise the variable is large.
 	if answer.more && answer.at != 0 {
 		return nil, errLags
 	}
@@ -286,13 +295,14 @@ func (in *Interests) listen(s *source) {
 			in.noteProgress(answer)
 			err = eachNews(answer.body, func(n news) {
 				switch {
-				case n.ofPrefix && n.id.IsZero():
+				case n.ofPrefix && n.id.IsZero(): // the source has ended the interests in all prefixes
 					in.miss()
-				case n.ofPrefix:
+				case n.ofPrefix: // a variable under a prefix has changed
 					in.named(n.id)
 				case n.novelty != nil:
 					in.changed(n.id, n.novelty)
 				default:
+					// Without a novelty, the source has ended the interest in that variable.
 					in.lose(func(i *interest) bool { return i.source == s }, n.id)
 				}
 			})
@@ -301,6 +311,7 @@ func (in *Interests) listen(s *source) {
 	in.mu.Lock()
 	delete(in.sources, s.silo)
 	in.mu.Unlock()
+	// A subscription that was open may have had interests in prefixes too. miss tells the gateway to renew those.
 	if in.lose(func(i *interest) bool { return i.source == s }); s.err == nil {
 		in.miss()
 	}
@@ -318,6 +329,7 @@ func (in *Interests) watchReplicas() {
 		case <-t.C:
 			backoff.Align(t, time.Second)
 		}
+		// since changes with the keepers. A new keeper knows none of the prefixes.
 		if at := in.host.placement.Load(); at.since != since {
 			since = at.since
 			in.miss()

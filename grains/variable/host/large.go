@@ -11,9 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// What another silo lacks of a variable travels in one message while it is small. More than that is sent in pieces. Each piece
-// is a delta, which the receiver logs before the next is sent. So neither side holds much more than the state itself. An
-// interrupted transfer resumes, because the receiver's digest says what it has. A silo gets one variable at a time.
+// What another silo lacks of a variable travels in one message while it is small. More than that is sent in pieces
+// (exchange.give). Each piece is a delta, which the receiver logs before the next is sent. So neither side holds much more
+// than the state itself. An interrupted transfer resumes, because the receiver's digest says what it has.
+//
+// A transfer begins when the machine says replica.Large, or when a silo asks for too much (since). A silo gets one variable
+// at a time. peer.lacks lists those that wait, under replicator.mu, and the first is being sent. A goroutine runs for the
+// peer while that list is not empty.
 
 // wholeState is the size up to which a delta travels in one message.
 const wholeState = 8 << 20
@@ -41,6 +45,7 @@ func (p *peer) awaits(v *variable) bool {
 
 // sendAllInPieces sends a silo one variable after another, as long as it is up.
 func (rep *replicator) sendAllInPieces(p *peer) {
+	// next drops the variable done from the list, unless it is nil, and returns the one to send now.
 	next := func(done *variable, err error) *variable {
 		rep.mu.Lock()
 		defer rep.mu.Unlock()
@@ -70,6 +75,7 @@ func (rep *replicator) sendAllInPieces(p *peer) {
 			if !backoff.Sleep(rep.lifetime.ctx, handOverPause) {
 				return
 			}
+			// The failure may be temporary, so the same variable is tried again.
 			v = next(nil, nil)
 			continue
 		}

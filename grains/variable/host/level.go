@@ -14,7 +14,9 @@ import (
 
 // The nearest replica coordinates a read or a write whose level is above One. Before either, fetchForLevel fetches what
 // enough other replicas have and this one lacks. After a write, spread waits until enough of them have logged this replica's
-// state. demands.go calls both on the request's goroutine, and exchange.go does the transfers.
+// state. Two majorities share a replica, so a read at Majority sees each write that has succeeded at Majority. demands.go
+// calls both on the request's goroutine. exchange.go does the transfers: consult fetches from one silo, and equalise gives
+// to one.
 
 const (
 	// consultTime bounds the wait for other replicas before a read or a write.
@@ -92,7 +94,9 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 	return slices.Clone(equal), nil
 }
 
-// serveConsult answers opConsult.
+// serveConsult answers opConsult. The reply's more says that the state here has another hash than the asker's. Above the
+// level One only a replica that has caught up answers, because the asker counts it towards a quorum. It refuses a stamp
+// whose state this store has lost.
 func (h *Host) serveConsult(t target, r request) (reply, error) {
 	if r.level != wire.One {
 		if err := h.placer.serves(t); err != nil {

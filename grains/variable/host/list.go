@@ -61,6 +61,7 @@ func (ls *lister) own(l list, k *wire.VariableKind, kind string, moving bool) li
 // listHere calls each with what a list shows of the variables of a kind that this silo keeps, in the order of their keys.
 func (ls *lister) listHere(kind string, l list, each func(item)) {
 	if k := ls.cfg.Kinds[kind].Variable(); k != nil {
+		// A list of keys includes the variables that are being handed over. A list of hashes does not.
 		l = ls.own(l, k, kind, !l.hashes)
 		for i := range l.items(l.find(ls.table, request{kind: kind}, math.MaxInt)) {
 			each(i)
@@ -74,8 +75,8 @@ func (ls *lister) keysHere(kind string) (keys []string) {
 	return keys
 }
 
-// find returns the variables of a kind that a page of the list may have: those in memory, and the items of the unloaded ones.
-// It returns no more of these items than a message of limit bytes takes.
+// find returns the variables of a kind that a page of the list may have: those in memory, and the items of the unloaded
+// ones. It returns no more of these items than a message of limit bytes takes. If r.resumed is set, both begin after r.key.
 func (l list) find(t *table, r request, limit int) (loaded []*variable, unloaded []item) {
 	all := func() []*variable {
 		if r.resumed {
@@ -85,6 +86,7 @@ func (l list) find(t *table, r request, limit int) (loaded []*variable, unloaded
 	}
 	size := 0
 	loaded = t.withStubs(r.kind, r.key, func(key []byte, of stub) bool {
+		// The stub's filled says that the variable is not empty.
 		if !l.hashes && !of.filled {
 			return true
 		}

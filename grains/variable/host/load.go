@@ -33,6 +33,7 @@ func (h *Host) load(ctx context.Context) (err error) {
 		if ctx.Err() != nil {
 			return fmt.Errorf("variable host: loading %s: %w", h.cfg.Dir, ctx.Err())
 		}
+		// An empty variable with a log stays in memory for now, so that the unloader replaces its log by its state.
 		shrinks := v.log > 0 && v.empty()
 		if h.replicator.addStored(v); storeOf(h.store).hasUnloaded && !shrinks && h.replicator.unload(v) {
 			return nil
@@ -110,7 +111,8 @@ func (s *store) variables(from pebble.Reader, prefix []byte, lattice func(wire.I
 	return each(v)
 }
 
-// restore gives a variable one of its records.
+// restore gives a variable one of its records. They come in the order base, log, own record. The variable notes the bytes of
+// its base and its log, and the log's sequence numbers from first to next-1, for the committer.
 func (s *store) restore(v *variable, what byte, seq uint64, value []byte) error {
 	switch what {
 	case partBase:

@@ -12,7 +12,8 @@ import (
 )
 
 // Hosts and clients talk by requests and replies, each one message. All operations share the two types, so the meaning of a
-// field depends on the operation. format_gen.go has the encoders.
+// field depends on the operation. The file that an operation's comment names says which fields it uses. The pb tags and
+// directives generate the encoders in format_gen.go.
 
 // What a request asks for. Numbers are part of the protocol.
 const (

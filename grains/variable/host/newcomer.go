@@ -16,7 +16,8 @@ import (
 // A view may make this silo a replica of variables that it did not keep before. It must not serve one of them before it has
 // caught up: it has fetched the variable from a quorum of the earlier replicas, or from all of them that are up. Until then it
 // refuses reads and writes, and other replicas serve them. It serves each variable as soon as that one is fetched, and fetches
-// first those that callers wait for. catchup.go does the fetching.
+// first those that callers wait for. catchup.go does the fetching. The quorum is a majority, so it has each write that was made
+// at the level Majority. Other writes that only a former replica has arrive later, by its handover.
 //
 // An earlier replica answers only when three things hold. It has the asker's view, so it takes no more writes that the asker
 // would miss. It has applied as much of the ledger as the asker, which has left out the deltas of variables that it did not
@@ -103,6 +104,7 @@ func (p *placement) caughtUp(k *wire.VariableKind, id wire.ID, before uint64) bo
 		if kc.from.Number >= before || isReplica(kc.from, k, id, p.self) {
 			continue
 		}
+		// there counts the earlier replicas that have been fetched from, or still can be.
 		fetched, there := 0, 0
 		replicas := kc.from.Replicas(id, k.Replicas)
 		for _, m := range replicas {

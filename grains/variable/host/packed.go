@@ -9,16 +9,20 @@ import (
 )
 
 // A packed variable keeps its state in memory as bytes, and not as an object. The object takes several times the memory, and
-// the garbage collector has to follow its pointers. Only small states are packed, at two times. A new replica fetches all
+// the garbage collector has to follow its pointers. Only small states are packed, in two cases. A new replica fetches all
 // variables, and leaves them packed, because few are used soon. And Host.ticks packs a written variable again when nobody
-// has used it for a few seconds. A read or a change unpacks it. Listings, comparisons of hashes and transfers do not.
+// has used it for a few seconds.
+//
+// An application's read or a change unpacks the variable, and it stays decoded (object). Digests and transfers decode a
+// temporary copy (peek). Listings and comparisons decode nothing: packing caches the hash, and whether the state holds
+// something (filled).
 
 const (
 	// packedBytes is the largest state that stays encoded. Its first user waits while it is decoded.
 	packedBytes = 1 << 10
 	// packAfter is how long a variable stays decoded after its last use, at least.
 	packAfter = 3 * time.Second
-	// packBatches bounds the work of one tick, in batches of an idleList.
+	// packBatches bounds the work of one tick, in calls of idleList.take. Each returns up to unloadBatch variables.
 	packBatches = 8
 )
 
@@ -41,7 +45,7 @@ func fetchedEntry(l wire.Lattice, delta []byte) (*entry, error) {
 	}
 	e := &entry{delta: delta, bulk: true}
 	if len(state) <= packedBytes && bytes.Equal(state, delta) {
-		e.delta = state // delta is part of a large message
+		e.delta = state // a copy: delta would keep its whole message in memory
 		e.packed = summary{o.Hash(), !o.Empty()}
 	}
 	return e, nil
@@ -66,7 +70,9 @@ func (v *variable) pack(state []byte, s summary) bool {
 	return true
 }
 
-// packIdle encodes the written variables that have not been used for that long.
+// packIdle encodes the written variables that have not been used for that long. The committer adds them to the list
+// table.written. That clears the list's bit in variable.used, and each use sets it. A variable that was used or is busy
+// waits again.
 func (t *table) packIdle(after time.Duration) {
 	l := &t.written
 	for range packBatches {
@@ -78,7 +84,8 @@ func (t *table) packIdle(after time.Duration) {
 	}
 }
 
-// repack replaces the object by its state, if that is small. It does not wait: it is false if the variable is in use.
+// repack replaces the object by its state, if that is small. It does not wait. It returns false if it should be tried again:
+// the variable is locked, or has unlogged deltas. True does not say that it has packed the variable.
 func (v *variable) repack() bool {
 	if !v.mu.TryLock() {
 		return false

@@ -119,7 +119,9 @@ func (s *pagedReads) tick() {
 	s.expire(time.Now().Add(-encodingTime))
 }
 
-// read answers opRead.
+// read answers opRead. r.pages says that the reader takes pages. It then has the first r.from bytes of the version
+// r.version. The reply's more says that pages follow, and answered that its body is the answer to r.question and not a
+// state.
 func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
 	v := s.table.get(id)
 	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
@@ -177,6 +179,7 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wi
 	if d.stamps = slices.Concat(d.stamps, least); how.Tail == nil {
 		return c.readState(ctx, id, after, d, use, self)
 	}
+	// A position on a trail is valid at one replica. The pin sends the read of the state to the replica that has named it.
 	d.pin = new(string)
 	return 0, advance(how.Tail, id, func(r request) (reply, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*tailTime)
@@ -197,7 +200,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 		return 0, err
 	}
 	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.recent.of(id)), pages: true, demands: d}
-	if d.now {
+	if d.now { // for Host.Export
 		r.op = opReadNow
 	}
 	question := wire.QuestionOf(ctx)

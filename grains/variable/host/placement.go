@@ -79,6 +79,7 @@ func (p *placement) keepsAll(silo view.SiloID, k *wire.VariableKind, kind string
 
 // onAll says whether every silo is a replica of the variables of a kind. Any majority of the ledger then includes one.
 func (p *placement) onAll(k *wire.VariableKind) bool {
+	// A kind's Replicas is 0 for the default, and negative for all silos.
 	replicas := cmp.Or(k.Replicas, view.DefaultReplicas)
 	own, known := memberOf(p.view, p.self)
 	return known && own.State == view.Active && (replicas < 0 || replicas >= p.silos())
@@ -94,7 +95,8 @@ func (p *placement) silos() (n int) {
 	return n
 }
 
-// keptEverywhere says whether this silo keeps all variables of a kind, as every other does.
+// keptEverywhere says whether this silo keeps all variables of a kind, as every other does. After onAll any variable gives
+// the same answer, so it asks about the zero id.
 func (p *placement) keptEverywhere(k *wire.VariableKind) bool {
 	return k != nil && k.Lattice != nil && p.onAll(k) && isReplica(p.view, k, wire.ID{}, p.self)
 }

@@ -67,7 +67,9 @@ func (pl *placer) onView(v *view.Table) {
 		pl.replicator.step(replica.Replaced{})
 		pl.handoverDue.raise()
 	}
-	if was, _ := memberOf(old.view, pl.cfg.Self); was.State != view.Active { // those that vote are replicas already
+	// The handover skips its rounds until this silo is Active. A silo that votes is a keeper before that, so the view that
+	// makes it Active may not have moved anything.
+	if was, _ := memberOf(old.view, pl.cfg.Self); was.State != view.Active {
 		pl.handoverDue.raise()
 	}
 	for _, s := range v.Members {
@@ -81,6 +83,8 @@ func (pl *placer) onView(v *view.Table) {
 // keeperChangesAt returns the changes with which this silo has yet to catch up, as of a newer view.
 func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange {
 	before := old.view
+	// After a start, the views may be older than the stored keepers, because the membership log is replayed. Only changes
+	// since the stored keepers count. A change with nothing left to fetch from silos that are up is dropped.
 	if before == nil || before.Number < pl.settled.Number {
 		before = pl.settled
 	}
@@ -94,6 +98,7 @@ func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange
 // install makes next the present placement. If nothing is left to fetch, it stores the keepers. The caller holds replicator.mu.
 func (pl *placer) install(next *placement) {
 	before := pl.placement.Load()
+	// Spreads says that the replicas are elsewhere than a build without zones computes. See Config.Zoned.
 	if zoned := next.view.Spreads(); pl.cfg.Zoned != nil && next.view.Number >= pl.settled.Number && (zoned || len(next.keeperChanges) == 0) {
 		pl.cfg.Zoned(zoned) // from the first view with zones, until this silo has caught up after the last
 	}
@@ -102,6 +107,7 @@ func (pl *placer) install(next *placement) {
 		pl.keepersChanged.raise()
 		return
 	}
+	// Store the keepers if a catch-up has just ended or if they have changed, but never those of an older view.
 	same := len(before.keeperChanges) == 0 && next.view.SameKeepers(pl.settled)
 	if same || next.view.Number <= pl.settled.Number {
 		return
@@ -150,6 +156,7 @@ func (pl *placer) refusal(at *placement, k *wire.VariableKind, id wire.ID) error
 	if pl.queue.handingOver.Load() { // a reader here would miss its own writes, which go elsewhere
 		return errHandingOver
 	}
+	// math.MaxUint64 asks about all changes of the keepers.
 	if pl.cfg.hooks.countAtOnce.On() || at.caughtUp(k, id, math.MaxUint64) {
 		return nil
 	}
@@ -168,6 +175,8 @@ func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID,
 		var refused error
 		if isReplica(at.view, k, id, pl.cfg.Self) {
 			if refused = pl.refusal(at, k, id); refused == nil {
+				// Two refusals are not passed on. After errSilent the other replicas do not answer, and a lost session is
+				// lost there too.
 				if refused = here(at); !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) {
 					return refused
 				}

@@ -18,6 +18,10 @@ import (
 // as its key. Such keys are spread over all silos, so the gateway's KeysUnder subscribes at every keeper (opPrefix). Each
 // keeper lists its keys, and from then on names each variable under the prefix that changes. It sends no novelties for that:
 // those need an interest in the single variable (interest.go). This file has both ends, and Written, which only lists keys.
+//
+// An opPrefix has the prefix in key, the most keys to list in amount, and the lowest key of the page in body. version names the
+// asker's subscription at that silo. from is the serial of the interest, or 0 for none. Serials grow, so that the notice which
+// ends an interest cannot end a later one in the same prefix.
 
 // Prefixes has a value for each of some prefixes. Finding those of a variable takes one lookup for each length that a prefix of
 // its kind has. The zero value is empty.
@@ -124,6 +128,7 @@ func (in *Interests) KeysUnder(ctx context.Context, prefix wire.ID, most int, af
 	}
 	in.mu.Lock()
 	in.serial++
+	// One key more than most shows that there are too many.
 	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), from: in.serial, amount: uint64(most) + 1, applied: after, emptied: emptied}
 	in.prefixes.Put(prefix, in.serial)
 	in.mu.Unlock()
@@ -206,6 +211,7 @@ func (ls *lister) keysAt(ctx context.Context, m view.Member, k *wire.VariableKin
 	case !m.Alive():
 		return nil, fmt.Errorf("silo %s is down", m.Addr)
 	}
+	// The last key with a zero byte appended is the lowest key after it.
 	for ; ; r.body = append([]byte(keys[len(keys)-1]), 0) {
 		page, err := ls.remote.ask(ctx, m.ID, r.append(nil))
 		if errors.Is(err, wire.ErrUnsupported) {
@@ -262,6 +268,7 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 	if r.emptied {
 		l = hashesOf
 	}
+	// true includes the variables that this silo is still handing over.
 	l = ls.own(l, k, r.kind, true)
 	for i := range l.items(l.under(ls.table, r)) {
 		if keys = append(keys, i.key); uint64(len(keys)) >= r.amount {
@@ -275,7 +282,9 @@ func (ls *lister) keysUnder(k *wire.VariableKind, r request) (keys []string) {
 // of all.
 const maxUnsorted = 4096
 
-// under is find for an opPrefix. Its cost grows with the keys that have the prefix, and not with the family.
+// under returns the variables that an opPrefix may list: those in memory, and the items of the unloaded ones. A family has
+// the first in a sorted list and an unsorted one, and the others as sorted stubs. The cost grows with the keys that have the
+// prefix, and not with the family.
 func (l list) under(t *table, r request) (found []*variable, unloaded []item) {
 	t.mu.RLock()
 	f := t.kinds[r.kind]

@@ -102,6 +102,7 @@ func (pr *progress) noteLogged() { pr.received.Add(-1) }
 // of other replicas are shown before they are durable, so it waits for those.
 func (pr *progress) shown(ctx context.Context) (_ Progress, err error) {
 	if pr.received.Load() > 0 {
+		// Those novelties are in the bulk list, and their batches are synced. So the marker needs no fsync of its own.
 		e := &entry{done: make(chan error, 1), bulk: true, noSync: true}
 		if err = pr.queue.put(e, false); err == nil {
 			err = pr.queue.wait(ctx, e)
@@ -129,6 +130,7 @@ func progressOf(s wire.Stamp) Progress { return Progress{s.Silo, s.Run, s.Number
 func (pr *progress) lost(s wire.Stamp) bool {
 	p, now, earlier := progressOf(s), pr.now(), pr.earlier
 	switch at := slices.IndexFunc(earlier, func(old Progress) bool { return old.Run == p.Run }); {
+	// The stamp is of another store, of an earlier release, or of this incarnation, which cannot have gone back.
 	case p.Store != now.Store || p.Position < firstPosition || p.Run == now.Run:
 		return false
 	case at >= 0:

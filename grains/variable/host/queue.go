@@ -120,6 +120,7 @@ func (q *queue) take(bulkLimit int) (all []*entry, unload bool) {
 	}
 	unload, q.unloadDue = q.unloadDue, false
 	batch, size := takeFirst(&q.entries, batchBytes)
+	// Bulk entries may take as many bytes as the others have, and at least bulkLimit.
 	bulk, more := takeFirst(&q.bulk, max(size, bulkLimit))
 	q.bytes -= size + more
 	q.busy = len(batch)+len(bulk) > 0

@@ -36,12 +36,15 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 			d.served(id, stamps)
 			return err
 		}
+		// A Tail turns the read into a wait for the next novelties. advance calls read only if the trail lacks the Tail's
+		// position.
 		if how.Tail == nil {
 			return read()
 		}
 		return advance(how.Tail, id, func(r request) (reply, error) { return h.trails.tail(ctx, id, r, tailTime) }, read)
 	}, func() (err error) {
 		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+		// No replica has served the read. A follower's copy will do for a plain read, which demands no level and no session.
 		if err != nil && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
 			return h.readHere(k, id, use)
 		}
@@ -72,8 +75,9 @@ func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object))
 	return nil
 }
 
-// followedStamp returns the stamp of the copy here, if a read must not be behind it. The replica that answers may not be the
-// one that brought the last change.
+// followedStamp returns the stamp of the copy here, if a read must show all that watchers here were told (how.Followed). The
+// replica that answers may not be the one that brought the last change. If it has another hash, the stamp makes it fetch
+// from this silo first.
 func (h *Host) followedStamp(how wire.Consistency, id wire.ID) []wire.Stamp {
 	if !how.Followed || h.table.has(id, 0) {
 		return nil

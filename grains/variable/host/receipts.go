@@ -17,11 +17,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A caller that repeats a write (variable.Once) gives it an id, and sends every try to the same replica. That replica logs a
-// receipt of the id in the same batch as the write, and makes no write whose receipt it has. Receipts are stored by
-// generation, and the last two are kept. A generation ends after the silo has run for receiptTime, so neither a restart nor
-// a wrong clock shortens it; each receipt has that running time as its value. If a repetition lacks rights to a bounded
-// counter, its refusal gets a receipt too, so that an earlier try which is still on its way takes nothing.
+// A caller that repeats a write (variable.Once) gives it an id, and sends every try to the same replica. demands.once is
+// that id, and demands.again marks each try but the first. The replica serves one try of an id at a time (serve). It logs a
+// receipt of the id in the same batch as the write, so a crash keeps both or neither. It makes no write whose receipt is
+// queued or stored.
+//
+// Receipts are stored by generation, and the last two are kept. A generation ends after the silo has run for receiptTime, so
+// neither a restart nor a wrong clock shortens it. Each receipt has that running time as its value.
+//
+// If a repetition lacks rights to a bounded counter, its refusal gets a receipt too. Otherwise an earlier try that is still
+// on its way could take from the counter, after the caller was told that nothing was taken.
 
 const (
 	// receiptTime is longer than a write may be repeated, by more than a request takes.
@@ -111,6 +116,8 @@ func (s *store) loadReceipts(r *receipts) error {
 	if err == nil {
 		r.generation = 1
 		for ok := it.First(); ok && len(it.Key()) > 8; ok = it.Next() {
+			// A key is one byte of receiptsFrom, eight of the generation, and the id. Both generations go into the one
+			// filter.
 			r.last.add(string(it.Key()[9:]))
 			r.generation = binary.BigEndian.Uint64(it.Key()[1:])
 			seconds, _ := binary.Uvarint(it.Value())
@@ -134,6 +141,7 @@ func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands
 	if len(d.once) > maxReceipt {
 		return nil, fmt.Errorf("variable %v: %w: the id of a write has more than %d bytes", t.id, wire.ErrTooLarge, maxReceipt)
 	}
+	// Only bounded counters get receipts of refusals, and only for callers that can take a new id afterwards.
 	if _, lends := t.kind.Lattice.(wire.LendingLattice); !lends || !strings.HasPrefix(d.once, renewable) || ln.cfg.hooks.ignoreDemands.On() {
 		return ln.mutate(ctx, t, op, d.once)
 	}
@@ -142,6 +150,7 @@ func (ln *lender) mutateOnce(ctx context.Context, t target, op []byte, d demands
 	case err != nil:
 		return nil, err
 	case refused:
+		// Make the error again by a trial, whose delta is dropped.
 		_, _, err = t.kind.Lattice.Effect(trialActor, nil, op) // that actor has no rights
 		err = fmt.Errorf("variable %v: an earlier try was refused: %w", t.id, firstOf(err, &crdt.NoRights{}))
 	default:

@@ -35,6 +35,7 @@ func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
 	}
 	stores := ln.cfg.Stores() // before Heir is asked: else a store that is removed in between is neither asked nor held back
 	successors := map[crdt.Actor]crdt.Actor{}
+	// For each actor that has rights, follow its successors up to one that is not gone.
 	for holder, rights := range c.All() {
 		for rights > 0 && successors[holder] == 0 { // a successor may be gone, too
 			successor, err := ln.cfg.Heir(ctx, holder)
@@ -64,6 +65,7 @@ func (ln *lender) reclaim(ctx context.Context, t target) (bool, error) {
 		}
 	}
 	if !gifts.IsEmpty() { // or another replica has written them
+		// take logs the gifts, and has them sent to the other replicas. No silo has sent them, so the sender is "".
 		if err := ln.exchange.take(ctx, "", t.kind, t.id, gifts.Append(nil)); err != nil {
 			return false, err
 		}

@@ -206,11 +206,14 @@ func (rep *replicator) deliver(p *peer) {
 		case m := <-p.out:
 			// The machine repeats what does not arrive.
 			switch message := m.Message; {
-			case !rep.dependencies.isTrusted():
+			case !rep.dependencies.isTrusted(): // a host on trial sends nothing
 			case m.Repair || len(message) > rep.cfg.Limit:
+				// Version 0 adds the whole Seen. told counts only for the other transport.
 				message, _ = rep.dependencies.withSeen(message, 0)
 				_ = rep.cfg.Repairs.Notify(p.silo, message)
 			default:
+				// A message has only what the Seen has gained since the last one. Messages may be lost, so all is told again
+				// at intervals, and after a failure.
 				if time.Since(began) > retellTime {
 					told, began = 0, time.Now()
 				}
@@ -248,19 +251,22 @@ func (rep *replicator) share(batch []*entry) []change {
 			rep.handoverDue.raise() // the variable belongs elsewhere, perhaps by a view that came after the entry was queued
 		}
 		switch {
-		case e.ticket != 0:
+		case e.ticket != 0: // the machine has received it; one Logged answers all tickets up to its own
 			if i+1 == len(batch) || batch[i+1].ticket == 0 {
 				rep.step(replica.Logged{Ticket: e.ticket})
 			}
-		case e.variable == nil:
-		case e.wasUnlogged:
+		case e.variable == nil: // a marker, or a deleted variable
+		case e.wasUnlogged: // watchers were told, and tick reports it as Applied; Add says only that the hash has changed
 			rep.machine.Add(e.variable.id, e.variable)
 		case len(e.novelty) > 0:
 			rep.machine.Add(e.variable.id, e.variable)
+			// Hash a small fetched variable now, so that the next pass need not.
 			if e.bulk && e.variable.base+e.variable.log <= logMin {
 				rep.machine.Count(e.variable.id)
 			}
-			// A larger novelty came from Apply, which the other replicas call too. For noSync, see unlogged.noteApplied.
+			// Local sends the novelty to the other replicas. One that is too large came from Apply, which those call too.
+			// With noRelay they have it. With noSync it is a delta of the ledger that all silos apply, which tick reports as
+			// Applied.
 			if len(e.novelty) <= rep.cfg.Limit-overhead && !e.noRelay && !e.noSync {
 				rep.step(replica.Local{Key: e.variable.id, Novelty: e.novelty, Spare: e.fromLedger})
 			}
@@ -299,6 +305,7 @@ func (rep *replicator) unload(v *variable) bool {
 	rep.mu.Lock() // nobody else joins anything meanwhile
 	defer rep.mu.Unlock()
 	s := summary{v.Hash(), !v.empty()}
+	// Rest makes the machine keep only the key and the hash. If the table then refuses, Add undoes that.
 	if !rep.machine.Rest(v.id) {
 		return false
 	}

@@ -54,17 +54,20 @@ func (ln *lender) mutate(ctx context.Context, t target, op []byte, once string) 
 	var reclaimErr error // why rights of stores that are gone have not returned
 	for began, pause := time.Now(), time.Duration(0); ; pause = max(backoff.Next(pause, borrowPause), time.Millisecond) {
 		delta, err := ln.writer.mutate(ctx, t, op, once)
+		// lack.Want is what the write needs. lack.Have is this store's rights after all queued writes.
 		lack, lacks := errors.AsType[*crdt.NoRights](err)
 		if !lacks || !l.Spends(op) {
 			return delta, err
 		}
 		own, all := ln.rights(l, t.id) // own differs while writes wait for the disk
+		// The whole counter seems to hold too little. On the first try, see whether other replicas know of more.
 		if all < lack.Want && pause == 0 {
 			ln.refresh(ctx, t)
 			own, all = ln.rights(l, t.id)
 		}
 		// Borrowing is stuck if the last round has changed nothing and no write waits for the disk, or if the time is up.
 		stuck := own == lack.Have && ln.table.has(t.id, asked) || time.Since(began) > maxBorrowTime
+		// The counter holds enough, but nobody lends. Stores that are gone may have the rights.
 		if stuck && all >= lack.Want && !reclaimed {
 			if reclaimed, reclaimErr = ln.reclaim(ctx, t); reclaimed {
 				began, asked = time.Now(), 0

@@ -18,8 +18,17 @@ import (
 // This file notices a data directory that is an old copy. The ledger and each store name their changes by counters. A store
 // that goes back in time uses those names again, and a replica that has the first change drops the second. So each batch
 // also stores a Seen: how far the ledger and every store had come whose changes are here. Hosts add their Seen to their
-// messages, because changes also arrive by way of other replicas. takeSeen compares it, and stops the host if they
-// contradict each other. A Seen names only durable states, so a power cut causes no false alarm.
+// messages, because changes also arrive by way of other replicas. A Seen names only durable states, so a power cut causes no
+// false alarm.
+//
+// takeSeen compares a message's Seen with this host's, and stops the host in three cases:
+//
+//  - Lacks: the other knows a later write of this store than this store does.
+//  - Repeats: the other knows a write of this store that a later incarnation of this store began without.
+//  - Outdated: this host has a write of some store that a later incarnation of that store began without.
+//
+// The ledger's part is only carried along here. Its era is a period in which the ledger has not gone back in time, so an era
+// and a position name one state for good.
 
 // Seen says on which states of the ledger and of the stores the variables of one store depend.
 //
@@ -205,6 +214,8 @@ func (d *dependencies) record(writes bool) (record []byte, durable func()) {
 		return record, func() {}
 	}
 	at := d.progress.now()
+	// The record names the position that the batch's fsync will get. d.now, which other silos are told, gets it only
+	// afterwards. The first write of an incarnation also notes the last write that it has found.
 	own := d.now.of(at.Store)
 	if own.Run != at.Run {
 		own.RunBefore, own.PositionBefore = own.Run, own.Position
@@ -262,6 +273,7 @@ func (d *dependencies) takeSeen(from view.SiloID, message []byte) (told bool, _ 
 	if !misfits {
 		d.takeEntry(theirs.Era, theirs.Position)
 		for _, w := range theirs.Writes {
+			// Do not take a store back that trust has dropped because the membership has forgotten it.
 			if d.versions[w.Store] != 0 || d.remembers(w.Store) {
 				d.take(w)
 			}

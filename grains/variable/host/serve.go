@@ -15,6 +15,7 @@ import (
 // ServeRequest is the handler of the transport Requests. It answers a request of another silo's host, or of a Client; for a
 // Client, from is "". A failure is encoded in the answer, so that it keeps its type. The error is always nil.
 func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byte) ([]byte, error) {
+	// told says that the request has a Seen (seen.go). Then the reply gets one too.
 	told, err := h.dependencies.takeSeen(from, payload)
 	if err != nil && (err != errOnTrial || firstOp(payload) != opLost) { // opLost is answered on trial too: it shows no variable, and devices depend on it
 		return Refused(err), nil
@@ -124,6 +125,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		if r.op == opHashes {
 			l = hashesOf
 		}
+		// Keys include the variables that are being handed over. Hashes do only if the request says so by the level All.
 		l = h.lister.own(l, k, r.kind, r.op == opKeys || r.level == wire.All)
 		return l.page(h.table, r, h.cfg.Limit), nil
 	}
@@ -141,6 +143,8 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.replicator.since(from, id, r.body)
 	}
 	at := h.placer.replicaBy(k, id)
+	// A silo gives this one a variable. That is taken if this silo holds it or is catching up with it, or if the giver is a
+	// replica that leaves and may have nobody else to give it to.
 	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.isLeavingReplica(from, k, id)) {
 		if r.op == opTake {
 			return reply{}, h.exchange.take(ctx, from, k, id, r.body)
@@ -159,6 +163,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:
+		// An older client knows no zones, and may ask a silo that is no replica: see standin.go.
 		if from == "" && h.standsIn(t) {
 			return h.standIn(ctx, t, r)
 		}
@@ -169,6 +174,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 
 // serveUser answers a read or a write of an application, if this silo serves the variable.
 func (h *Host) serveUser(ctx context.Context, t target, r request) (reply, error) {
+	// The repetition of a write is served even by a silo that has ceased to be a replica.
 	repeated := r.op == opMutate && r.again && r.once != "" && t.at.view != nil // no other silo has its receipt
 	if err := h.placer.serves(t); err != nil && !repeated {
 		return reply{}, err
@@ -190,6 +196,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 		return h.admitHere(ctx, t, r)
 	case opMutate:
 		h.position.await(ctx, r.applied)
+		// A writer that may not read must neither learn a hash nor test a guessed one: see Config.BlindWriters.
 		h.hideHashes(r.stamps)
 		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
 		if h.hideHashes(stamps); t.kind.Global {

@@ -16,10 +16,16 @@ import (
 )
 
 // A session token makes sure that a caller never sees less than before, at whichever replica. After a read or a write in a
-// session, the replica returns a stamp, which names its state of the variable. The next replica calls cover, and serves the
-// session only once it holds that state: it has the same hash, or the first replica has vouched for it, or it fetches from
-// the first. To vouch, a goroutine for each peer (vouchTo) brings the peer up to the stamped states, and then tells it up to
-// which stamp number it has done so. That lets a session go on after the stamping replica has failed.
+// session, the replica returns a stamp, which names its state of the variable. A wire.Stamp has that silo, its incarnation
+// (Run), a Number that grows with each stamp, its View, and the state's Hash unless the state is large.
+//
+// The next replica calls cover, and serves the session only once it holds that state: it has the same hash, or the first
+// replica has vouched for it, or it fetches from the first. To vouch, a goroutine for each peer (vouchTo) brings the peer up
+// to the stamped states. It then sends an opVouch, which covers the numbers above request.before and up to request.after.
+// That lets a session go on after the stamping replica has failed.
+//
+// A Number begins with the store's count of fsyncs. So a store that has started from an old copy of its directory can tell
+// that it has lost a stamped state (progress.lost).
 
 const (
 	// vouchPause is the shortest time between two rounds of vouching. After a long round it is four times that round.
@@ -220,16 +226,20 @@ func (ss *sessions) cover(ctx context.Context, t target, s wire.Stamp) error {
 	if ss.table.deleted.has(t.id) { // a deletion is later than every state
 		return nil
 	}
+	// The stamp is from before the cluster was restored from a backup.
 	if ss.cfg.FirstView != nil && s.View < ss.cfg.FirstView() {
 		return fmt.Errorf("variable %v: %w", t.id, wire.ErrSessionLost)
 	}
 	if s.Silo == uint64(nodeOf(ss.cfg.Self)) {
 		return ss.progress.checkOwn(t, s)
 	}
+	// A silo vouches only for the variables of which the peer was a replica when it made the stamp.
 	if t.wasReplica(s.View) && ss.covers(s) {
 		return nil
 	}
-	// A store that went back in time gives lost dots to other elements, and then equal hashes prove nothing.
+	// A store that went back in time gives lost dots to other elements, and then equal hashes prove nothing. They suffice
+	// for a stamp without a count of fsyncs, and if the stamp's incarnation has vouched to this one. Otherwise the stamp's
+	// silo is asked whether it has lost the state. If it does not answer soon, the equal hash counts.
 	equal := s.Hash != 0 && ss.table.has(t.id, s.Hash)
 	if equal && (progressOf(s).Position < firstPosition || ss.hasMet(s)) {
 		return nil

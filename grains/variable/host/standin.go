@@ -52,6 +52,7 @@ func (h *Host) fetchFor(ctx context.Context, t target, r request) error {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, consultTime)
+		// With a level above One, only a replica that has caught up answers. No quorum is asked.
 		_, err := h.exchange.consult(ctx, t, m.ID, wire.Majority, h.table.hash(t.id))
 		if cancel(); err == nil {
 			return nil

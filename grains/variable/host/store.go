@@ -247,6 +247,7 @@ func (s *store) each(from pebble.Reader, f func(id wire.ID, what byte, seq uint6
 
 // under is each for the records whose keys have a prefix.
 func (s *store) under(from pebble.Reader, prefix []byte, f func(id wire.ID, what byte, seq uint64, value []byte) error) error {
+	// end is the lowest key above all that have the prefix: add one to its last byte, and drop the bytes that overflow.
 	end := slices.Clone(prefix)
 	for end[len(end)-1]++; end[len(end)-1] == 0; end[len(end)-1]++ {
 		end = end[:len(end)-1]

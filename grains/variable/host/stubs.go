@@ -11,8 +11,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// stub is what the table keeps of an unloaded variable: enough to list it and to compare it. unload.go says when a variable is
-// unloaded. This file has the methods of the table that have to look at stubs too.
+// stub is what the table keeps of an unloaded variable: its hash, and whether it holds something. That is enough to list it
+// and to compare it. A stub's hash is never 0. unload.go says when a variable is unloaded. This file has the methods of the
+// table that have to look at stubs too.
+//
+// A family, the table's part for one kind, has each variable either in byKey or in stubs. Its lists sorted and unsorted
+// serve listings, and may still have variables that were unloaded: stale counts those. moves counts each loading and
+// unloading, so a reader that has released table.mu can tell that one has happened.
 type stub struct {
 	summary
 	serial int // differs each time that the variable is unloaded
@@ -40,6 +45,7 @@ func (f *family) stubOf(key string) stub {
 func (t *table) unload(v *variable, s summary) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	// The store lacks a queued write, or a delta of the ledger.
 	if !bytes.Equal(v.own, v.joined) || v.unlogged != nil {
 		return false
 	}
@@ -197,7 +203,7 @@ func (f *family) sweep(mu *sync.RWMutex) {
 	mu.RLock()
 	sorted, unsorted, stale := f.sorted, f.unsorted, f.stale
 	mu.RUnlock()
-	n := len(unsorted)
+	n := len(unsorted) // variables that are appended from now on are kept at the end
 	sorted, unsorted = stillLoaded(sorted), stillLoaded(unsorted)
 	mu.Lock()
 	defer mu.Unlock()

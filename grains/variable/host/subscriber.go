@@ -15,6 +15,10 @@ import (
 // opNews, adds a variable with opLacks or a prefix with opPrefix, and then polls with opNews. The committer calls
 // subscriber.tell with each novelty, which queues it. If a novelty is too large, or the queue is full, the interest in that
 // variable ends and the silo is told so. A subscriber that stops polling expires.
+//
+// In these requests, version is the subscriber's id, and from the serial of an interest. A later interest has a higher serial.
+// The body of a poll lists the interests that the silo has ended. Such a notice may arrive after a new interest in the same
+// variable, so it ends only an interest whose serial is not higher.
 
 const (
 	// subscriberTime is how long a subscriber is kept that does not ask.
@@ -111,8 +115,8 @@ func (subs *subscribers) get(id uint64) (*subscriber, error) {
 }
 
 // mayInform returns an error unless the silo is a living member, and so may get changes for its devices. Only living silos
-// learn in time which families a device's group changes. A silo that was removed, and has not noticed yet, would pass on a
-// part of a group.
+// learn in time which families a device's group changes. A silo that was removed, and has not noticed yet, would pass on
+// only a part of the group's changes.
 func (h *Host) mayInform(silo view.SiloID) error {
 	if v := h.cfg.Views.Current(); v != nil {
 		if m, known := v.Member(silo); known && m.Alive() {
@@ -128,6 +132,7 @@ func (s *subscriber) tell(n news, limit int) {
 	defer s.mu.Unlock()
 	if n.novelty != nil && s.prefixes.covers(n.id) {
 		named := news{id: n.id, ofPrefix: true}
+		// The queue is full. End the interests in all prefixes, and say so by news without an id.
 		if s.bytes > newsBytes {
 			named.id, s.prefixes = wire.ID{}, Prefixes[uint64]{}
 		}
@@ -136,6 +141,7 @@ func (s *subscriber) tell(n news, limit int) {
 	if s.of[n.id] == 0 {
 		return
 	}
+	// The variable is deleted, or its novelty does not fit. End the interest, and say so by news without a novelty.
 	if n.novelty == nil || len(n.novelty) > limit || s.bytes+n.size() > newsBytes {
 		n.novelty = nil
 		delete(s.of, n.id)
@@ -183,6 +189,8 @@ func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error
 	})
 	for late := time.After(tailTime); err == nil; {
 		if b := s.take(subs.cfg.Limit - overhead); b != nil {
+			// withShown adds this store's Progress, by which a device can later find out whether the store has lost the
+			// news.
 			return subs.progress.withShown(ctx, reply{body: b})
 		}
 		select {
@@ -247,6 +255,7 @@ func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comp
 	if err := subs.table.checkLives(id); err != nil {
 		return nil, err
 	}
+	// A Summary is made only for types whose equal hashes may hide different bytes: see audit.go.
 	if !wire.NeedsChecksum(k.Lattice) {
 		c.Summary = nil
 	}
@@ -260,7 +269,7 @@ func (subs *subscribers) lacks(ctx context.Context, k *wire.VariableKind, c Comp
 	if v.large.Load() && !c.Large {
 		return nil, ErrLarge
 	}
-	all := slices.Values(pieces)
+	all := slices.Values(pieces) // empty so far
 	v.lock()
 	o := v.peek()
 	if c.Summary != nil {

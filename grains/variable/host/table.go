@@ -52,6 +52,7 @@ type family struct {
 // get returns a variable for use, nil if there is none here. It loads one that is unloaded.
 func (t *table) get(id wire.ID) *variable {
 	v := t.lookUp(id, true)
+	// Mark the variable as used, for all idle lists at once. Those lists choose what is packed or unloaded: see unload.go.
 	if v != nil && v.used.Load() != math.MaxUint32 {
 		v.used.Store(math.MaxUint32)
 	}
@@ -117,6 +118,7 @@ func (t *table) of(kind string) []*variable {
 	defer f.sorting.Unlock()
 	t.mu.RLock()
 	sorted, unsorted, moves, stale := f.sorted, f.unsorted, f.moves, f.stale
+	// Variables that are added during the sort come after the first n, and stay unsorted.
 	moved, n := f.moved != moves, len(unsorted)
 	t.mu.RUnlock()
 	if n == 0 && !moved {

@@ -136,6 +136,7 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (a
 			return reply{version: t.id, at: number, answered: true}, nil, nil
 		}
 	}
+	// The position is not on the trail, or its novelty is too large. The watcher reads the state, and goes on at the end.
 	if answer.at == number {
 		answer.at, answer.more = end, true
 		return answer, nil, nil
@@ -143,7 +144,8 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (a
 	return answer, slices.Clone(t.novelties[number-t.first : answer.at-t.first]), nil
 }
 
-// serveTail answers opTail.
+// serveTail answers opTail. The request has the trail's id in version, and the number of the next novelty in from. pages
+// marks the second request after smallTail, which gets the whole answer and does not wait.
 func (ts *trails) serveTail(ctx context.Context, id wire.ID, r request) (reply, error) {
 	defer ts.waiting.Add(-1)
 	if ts.waiting.Add(1) > maxWaiting || r.pages {

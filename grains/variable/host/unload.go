@@ -124,7 +124,8 @@ func (u *unloader) unloadIdle() error {
 	for _, l := range []*idleList{&t.emptied, &t.active} {
 		for _, v := range l.take(u.idleTime(l)) {
 			switch {
-			case v.unloaded.Load() || l == &t.emptied && !v.empty():
+			case v.unloaded.Load() || l == &t.emptied && !v.empty(): // it does not belong in this list any more
+			// It waits again if it was used, if closeGaps has queued a last delta, or if it cannot be unloaded now.
 			case v.used.Load()&l.bit != 0 || v.empty() && v.closeGaps(u.cfg, u.queue) || !u.replicator.unload(v):
 				l.add(v)
 			default:
@@ -136,6 +137,7 @@ func (u *unloader) unloadIdle() error {
 	t.emptied.noteUnloaded(unloaded)
 	t.active.noteUnloaded(unloaded)
 	t.written.noteUnloaded(unloaded)
+	// From now on, Open leaves the variables unloaded: they may not fit into memory.
 	if unloaded > 0 && !storeOf(u.store).hasUnloaded {
 		storeOf(u.store).hasUnloaded = true
 		_ = b.Set(unloadedKey, nil, nil)

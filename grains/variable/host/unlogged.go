@@ -14,7 +14,11 @@ import (
 // deltas may stay unlogged for a while: in a list at the variable, and not in the store. Later the committer merges each
 // list into one record (prependTo). That happens before every fsync, so the disk never has a write without the deltas that
 // its writer may have seen. If nobody watches, ApplyAt does not even join the deltas (keep). They are joined when somebody
-// calls variable.lock, or when they are written.
+// calls variable.lock, or when they are written. variable.unlogged is the list, and variable.unjoined says how many of its
+// newest deltas the state lacks.
+//
+// The thresholds in package tuning only choose when to write: at UnloggedBytes, after UnloggedTime, or, for WritersTime after a
+// write outside of blocks, at BesideWriters variables.
 
 // unloggedCost is how many bytes an unlogged delta counts more than its length.
 const unloggedCost = 64
@@ -123,6 +127,7 @@ func (u *unlogged) commonKind(at *placement, id wire.ID) *wire.VariableKind {
 // taken. It stops at a delta whose variable is watched, locked or not on all silos, or when too much is unlogged. The caller
 // queues the rest, so their order is kept. It runs on the ledger's goroutine.
 func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
+	// While earlier deltas of the ledger are queued (joined is below queued), these must not overtake them.
 	if !tuning.Get().JoinLate || u.position.joined.Load() < u.position.queued.Load() || u.watchers.any() || !u.queue.open() {
 		return 0
 	}
@@ -240,12 +245,13 @@ func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 func (v *variable) lock() {
 	v.mu.Lock()
 	if v.unjoined > 0 {
-		_, _ = v.joinAll(v.newest(int(v.unjoined)), false) // what does not join is reported when it is to be written
+		_, _ = v.joinAll(v.newest(int(v.unjoined)), false) // false: no merging. Errors are reported when the deltas are written.
 		v.unjoined = 0
 	}
 }
 
-// isPlain says that an operation of a block needs no preparing, not even the unjoined deltas.
+// isPlain says that an operation of a block needs no preparing, not even the unjoined deltas. An addition to a set may
+// overlook up to MostOverlooked of those: each can only leave a spare dot.
 func (v *variable) isPlain(op []byte) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -59,6 +59,8 @@ func (v *variable) use(f func(wire.Object)) {
 	f(v.object())
 }
 
+// Join, Hash, Digest, Since, Pieces and State are those of wire.Object. Of these, only a Join that brings something new
+// unpacks a packed variable. peek decodes a temporary copy, and object keeps the variable decoded (packed.go).
 func (v *variable) Join(delta []byte) ([]byte, error) {
 	v.lock()
 	defer v.mu.Unlock()

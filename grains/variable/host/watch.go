@@ -79,6 +79,8 @@ func (w *watchers) add(match func(wire.ID) bool, f func(id wire.ID, novelty []by
 // Snapshot calls each with the state of every variable of the kind that is here. A watcher that was registered before the
 // call gets every change that the snapshot lacks, and perhaps some that it has. each must not call the host.
 func (h *Host) Snapshot(kind string, each func(id wire.ID, state []byte)) error {
+	// This only looks for a first stub. If there is one, reading the whole kind from the store replaces reading each
+	// variable.
 	unloaded := false
 	all := h.table.withStubs(kind, "", func([]byte, stub) bool { unloaded = true; return false }, func() []*variable { return h.table.of(kind) })
 	if unloaded {

@@ -39,6 +39,8 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		return err
 	}
 	elsewhere := func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self) }
+	// The repetition of a write with an id must go to the silo that may have made it, because only that silo has its
+	// receipt. d.reached has pinned the write to that silo.
 	switch at := h.placement.Load(); {
 	case !d.again:
 		return h.placer.nearest(ctx, k, id, here, elsewhere)
@@ -93,9 +95,11 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 	if v == nil && h.IsDeleted(id) {
 		return nil, 0, h.table.checkLives(id)
 	}
+	// Some additions need no preparing. Skipping it leaves the variable's unlogged deltas unjoined.
 	if v != nil && v.isPlain(op) && h.table.err() == nil {
 		return bytes.Clone(op), at, nil
 	}
+	// The write will take effect in the name of the ledger's actor, or of the region's for a global variable.
 	a := h.admitter.admission(ctx, target{h.placement.Load(), k, id}, ledger)
 	if k.Global { // any region may still write, so a stranger must not name dots that have not arrived
 		a.Maker, a.InBlock, a.Member = h.region.Actor(), inBlock, func(crdt.Actor) bool { return true }

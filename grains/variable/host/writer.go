@@ -66,6 +66,8 @@ func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, 
 	}
 	own := v.own
 	prepared, err := w.admitter.prepare(v.object(), op, a)
+	// a.Last is this store's last dot that the state has seen. A removal may have named dots before they were minted, and an
+	// addition with such a dot would count as removed. So Skip moves the counter past it.
 	if l, ok := v.lattice.(admittingLattice); ok && err == nil && !w.cfg.hooks.skipOwn.On() {
 		own, err = l.Skip(w.cfg.Actor, own, a.Last)
 	}
@@ -94,8 +96,9 @@ func (w *writer) enqueue(v *variable, op []byte, at *placement, receipt string, 
 	return e, nil
 }
 
-// effect makes the delta of an admitted write. The state that has admitted it lacks the writes that wait for the disk, and those
-// may have filled this replica's row.
+// effect makes the delta of an admitted write. The state that has admitted it lacks the writes that wait for the disk, and
+// those may have filled this store's row of a counter. Effect would then cut the amount short, so EffectExactly is used,
+// which refuses.
 func (w *writer) effect(l wire.Lattice, own, op []byte) (delta, newOwn []byte, err error) {
 	exact, ok := l.(wire.ExactLattice)
 	if !ok {
