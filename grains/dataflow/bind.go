@@ -51,7 +51,7 @@ type difference[E comparable] struct {
 }
 
 // add takes a change of the view (side 0) or of the set (side 1). The surplus of the elements in plus rises by one, and that
-// of those in minus falls.
+// of those in minus falls. So plus is what the view has gained, or what the set has lost.
 func (d *difference[E]) add(side int, plus, minus []E) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -128,6 +128,8 @@ func bind[E comparable](ctx context.Context, view *View[E], set *variable.SetHan
 		if err := writeAll(ctx, set, add, remove); err != nil {
 			return err
 		}
+		// A difference ends only when the watch of the set shows the write. The timer is set anew after a repetition or a
+		// large write, and is otherwise left running.
 		if !d.remains() {
 			again = nil
 		} else if all || again == nil || len(add)+len(remove) > bindAtOnce {

@@ -96,3 +96,17 @@ package dataflow
 //   - A record is what a process stores for one key, so that another silo can go on from there.
 //   - A view is whole if no variable of its sources is out of reach.
 //   - A novelty is the part of a delta that was new to a replica.
+//
+// What the files share:
+//
+//   - A wire.Engine is what lies behind a Place: a silo, a client, a device, or the run of a process. Its Follow returns
+//     this node's copy of a view, and waits for the first snapshot. Values in the context can narrow that to one group, or
+//     turn it into a query. Hosted returns the kind of a name, which has its codec.
+//   - A group is the entries of a view that have one key.
+//   - Rule.kind tells the host how to run a process. With Stays, one run lasts until the silo loses the process. With Acts,
+//     a run has effects outside of variables: its reads without a level show the silo's own copy, and no change shortens
+//     the pause after a failure.
+//   - On a silo, the engine of a Turn is a wire.Fenced. Load and Save read and replace the key's record. Finish is a Save
+//     that the next Load on this silo repeats if it has failed. Caller returns an engine that can also call grains and
+//     begin blocks, and whose reads do not make the process run again. Saves, calls and writes fail once the silo has lost
+//     the key.

@@ -41,7 +41,8 @@ func (g *Group[K, E]) ID() wire.ID {
 // Local is [View.Local] for the group.
 func (g *Group[K, E]) Local() bool { return isLocal(g.engine) }
 
-// view returns a view that has the group, and perhaps others, and the context to read it in.
+// view returns a view that has the group, and the context to read it in. Under that context a node with a session follows
+// only the group. Other nodes return the whole view, so callers must filter by the key.
 func (g *Group[K, E]) view(ctx context.Context) (context.Context, *View[flow.Entry[K, E]]) {
 	_, whole := g.engine.(wholeReader)
 	return wire.WithGroup(ctx, g.ID().Kind()), &View[flow.Entry[K, E]]{g.engine, g.spec.Name, whole}
@@ -61,7 +62,8 @@ func (g *Group[K, E]) own(entries []flow.Entry[K, E]) (values []E) {
 func (g *Group[K, E]) All(ctx context.Context) (iter.Seq[E], error) {
 	var all []E
 	_, key := wire.SplitGroup(g.ID().Kind())
-	prefix := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), key) // of each entry with that key
+	// An encoded entry begins with its key, as field 1. Narrowed may skip entries without that prefix, but need not.
+	prefix := protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), key)
 	ctx, view := g.view(ctx)
 	err := view.use(ctx, func(m viewCopy) {
 		for boxed := range m.Narrowed(string(prefix)) {
@@ -100,7 +102,8 @@ func GroupOf[K comparable, E any](ctx context.Context, n flow.Node[flow.Entry[K,
 	if !hosted {
 		return key, false
 	}
-	// The codec is that of entries, so the key gets the zero value beside it.
+	// a.Group is an encoded key, and the codec decodes only whole entries. An entry is a tag of one byte, the key with its
+	// length, and the value. So take the zero entry, and replace its key.
 	zero := codec.Append(nil, flow.Entry[K, E]{})
 	value := zero[1+protowire.SizeBytes(len(wire.KeyOfEntry(zero))):]
 	e, err := codec.Decode(append(protowire.AppendBytes(zero[:1:1], a.Group), value...))

@@ -121,7 +121,7 @@ func enforce(ctx context.Context, f wire.Fenced, amount uint64, read func(contex
 		if l.deleted || r.after(amount, l) == r {
 			return nil
 		}
-		// The copy on this silo may be old.
+		// The record is to change. This silo's copy of the threshold may be old, so ask a majority first.
 		var confirmed limit
 		if confirmed, err = read(variable.WithLevel(ctx, variable.Majority)); err != nil {
 			break
@@ -154,6 +154,9 @@ type crossings struct {
 }
 
 // after returns the record after an amount and a threshold were read. Either may be older than what another silo recorded.
+// The amount only grows, so the larger one counts. The three cases are a threshold that is older than the recorded one,
+// which is ignored; a new crossing, which is the first, follows a time below the threshold, or reaches a higher one; and a
+// threshold that has risen above the amount, after which the variable may cross again.
 func (r crossings) after(amount uint64, l limit) crossings {
 	switch amount = max(amount, r.amount); {
 	case l.written != 0 && l.written < r.written:

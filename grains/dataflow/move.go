@@ -21,6 +21,10 @@ import (
 // variable as far as that is carried over. Each run reads what the copy lacks, and carries it over in steps. Move has one
 // long run that waits for changes (follow), and MoveEach a run for each change of a key (once). move_progress.go has the
 // steps and their stored record, and variable.Carrier converts a delta into writes.
+//
+// progress (move_progress.go) is the state of one key. load reads it from the record, and resume finishes a step that was
+// cut off. Its Copy is what has been carried over. lacks reads the old variable, and returns the rest in pieces. carry
+// makes one step of each piece. Each step is recorded with its writes, so any silo can go on from the record.
 
 // Move declares a process that carries a variable over to one of another type: what it holds, and all that is written there
 // later, removals too. convert is given each element, as graphs see it: that of a set, a flow.Entry of a map, the value of a
@@ -100,6 +104,9 @@ func (m *move) once(ctx context.Context, t *Turn) error {
 // error.
 func (m *move) follow(ctx context.Context, t *Turn) error {
 	return m.run(ctx, t, func(p *progress) error {
+		// With a Tail, the read waits some seconds for changes after the tail's position, and puts them into tail.Novelties.
+		// If the replica does not know the position, as at first, the read shows the state instead. lacking is nil if the
+		// read has brought neither.
 		for tail := (wire.Tail{}); ; tail.Novelties = nil {
 			asked := time.Now()
 			lacking, err := p.lacks(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail }), p.engine)

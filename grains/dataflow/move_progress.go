@@ -23,6 +23,10 @@ import (
 // A step adds one delta, in an atomic block that also makes its writes to the new variable. Writes with fixed times follow
 // the block instead, and are repeated until a second block has noted them. Each block replaces the head, and fails if the
 // head is not the one that this silo knows. So two silos that both run the move cannot make one step twice.
+//
+// The embedded variable.Carrier has the join of the deltas (Copy). Its Load joins a delta whose writes were made before.
+// Its Take joins a new one, and returns the function that writes to the new variable. Timed says that those writes have
+// fixed times: repeating them changes nothing, but a block would give them new times.
 
 // An entry of the record is a mark, the number of its step in 16 hex digits, and for a delta its bytes. These are stored.
 const (
@@ -44,7 +48,7 @@ type progress struct {
 	record *variable.SetHandle[string]
 	piece  int // the most bytes of one step's delta
 
-	head    string // "" before the first step // the entry of the head; "" before the first step
+	head    string // the entry of the head; "" before the first step
 	step    int64
 	pending []byte   // the delta of the head's step, if its writes are not noted yet; the copy lacks it
 	deltas  []string // the record's entries that are deltas
@@ -188,6 +192,7 @@ func (p *progress) commit(ctx context.Context, mark string, add, remove []string
 		remove = append(slices.Clip(remove), p.head)
 	}
 	err := txn.Atomic(ctx, wire.NewCaller(p.engine), func(ctx context.Context) error {
+		// Under Validate the ledger checks this read at the commit, so the head cannot change in between.
 		if err := p.checkHead(txn.Validate(ctx)); err != nil {
 			return err
 		}

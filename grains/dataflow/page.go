@@ -47,6 +47,7 @@ func (g *Group[K, E]) Page(ctx context.Context, after string, size int) (page Pa
 			return page, fmt.Errorf("view %s: %.40q is not the Next of a page of this group: start again with the first page", name, after)
 		}
 	}
+	// With a query in its context, Follow makes no copy, and fills in the answer of q.
 	q := &wire.Query{From: codec.Append(nil, from), After: after != "", Size: size}
 	if _, err := g.engine.Follow(wire.WithQuery(ctx, q), name); err != nil {
 		return page, err

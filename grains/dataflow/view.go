@@ -197,6 +197,8 @@ func useCopy(ctx context.Context, engine wire.Engine, name string, whole bool, u
 	checked, isChecked := f.(wholeCopy)
 	switch s := wire.ConsistencyOf(ctx).Session; {
 	case isStamped && s != nil:
+		// A read in a session must not show an older state than the session has seen. UseIn checks that. If the view must be
+		// whole too, that is checked afterwards.
 		if err = stamped.UseIn(ctx, s, typed); err == nil && isChecked && whole {
 			err = checked.UseWhole(func(any) {})
 		}

@@ -131,6 +131,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if r.indirect {
 		t.traits |= indirect
 	}
+	// The turn keeps r.answered as a distance from the root, which fits into 32 bits. turn.Root converts it back.
 	if n := r.root.Seq - r.answered; r.answered > 0 && n <= math.MaxUint32 {
 		t.unanswered = uint32(n)
 	}
@@ -144,6 +145,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if err != nil {
 		return notRun, err
 	}
+	// After errSlowTurn, Host.try takes the call to the secondary activation (secondary.go).
 	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn() || a.hasUsedSecondary(r)) {
 		return notRun, errSlowTurn
 	}
@@ -152,6 +154,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	}
 	defer a.host.limits.release(s, r)
 	inside := false
+	// A pull of an iterator may need no turn: see streams.go.
 	if a.joinsStream(t, r) {
 		defer t.finish()
 	} else {
@@ -189,6 +192,7 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 		}
 	}
 	if r.in != nil {
+		// The reply carries what the attempt has read and written here, also if the method has failed.
 		a.report(r.in)
 	}
 	if lost := a.mayReply(t, standing); lost != nil {
@@ -206,6 +210,7 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 	if r.in != nil && err == nil && r.in.Err() == nil {
 		t.marks.set(succeeded)
 	}
+	// Remember a durable call that has succeeded, so that a repeated try does not run it again.
 	if b := r.background; b != nil && err == nil && r.traits.Durable && !b.Keeper.IsZero() {
 		a.host.background.succeed(durableCall{b.Keeper, b.ID})
 	}

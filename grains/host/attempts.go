@@ -182,6 +182,7 @@ func (p *attemptTable) change(a commit.Attempt, at *activation, do func(*commit.
 		return errOver
 	}
 	v := p.visit(t, at)
+	// Records may reach the coordinator twice, or out of order. It keeps the highest revision.
 	v.record.Revision++
 	return do(&v.record)
 }
@@ -280,6 +281,8 @@ func (p *attemptTable) tell(n link.Notice) {
 		p.mu.Unlock()
 		return
 	}
+	// applies says that the visited activations must hear of the notice: it ends the attempt, or is the first to say that
+	// the attempt is submitted. Any other notice is a sign of life.
 	applies, over := true, false
 	switch n.Kind {
 	case link.NoticeCommitted, link.NoticeAborted, link.NoticeLost:
@@ -291,12 +294,15 @@ func (p *attemptTable) tell(n link.Notice) {
 		applies = n.Kind == link.NoticeSubmitted && !t.submitted
 		t.submitted = t.submitted || applies
 	}
+	// A planned attempt leaves its lines when it is submitted or over, or goes on without its plan.
 	leaves := t.planned && (applies || n.Kind == link.NoticeUnplanned)
 	t.planned = t.planned && !leaves
 	visited := make([]*activation, 0, 8)
 	var reads []commit.Read
 	for _, v := range t.visits {
 		visited = append(visited, v.at)
+		// n.Stale has the reads that the ledger has found out of date. applyNotice compares them with those that were made
+		// here.
 		if len(n.Stale) > 0 {
 			reads = append(reads, v.record.Reads...)
 		}
@@ -313,6 +319,8 @@ func (p *attemptTable) tell(n link.Notice) {
 	if leaves {
 		p.lines.leave(n.Attempt)
 	}
+	// The attempt has failed after an early lock release. The leader may be holding back its successors, which it can refuse
+	// now.
 	if forgo {
 		p.config.Blocks.Forgo(n.Attempt)
 	}

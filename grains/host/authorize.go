@@ -18,7 +18,10 @@ import (
 // Client is the sender of a call from outside the silos, as its connection identifies it.
 type Client struct{ Addr, Principal string }
 
-// setOrigin notes who has made a call. It overwrites what a client claims about that, and about grains that call or wait.
+// setOrigin notes who has made a call. Client is nil if a silo has sent it. Only silos are believed, so for a client it
+// clears the calling grain, the chain, the root of an outer call and the background work. It also makes the client the
+// coordinator of its block, and bounds the block's timestamp, which decides who wounds whom. A call that a silo has
+// forwarded keeps the origin that this silo gave it.
 func setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
@@ -37,8 +40,10 @@ func setOrigin(req *link.CallRequest, client *Client) {
 	req.Values = req.Values.WithClaims(req.Claims)
 }
 
-// authorize asks Config.Authorize whether a client's call may run. Only the silo that has the grain asks, because
-// another may be of a build that does not know the method. Reply and refused are nil if the call may run here.
+// authorize asks Config.Authorize whether a client's call may run. Only the silo that has the grain asks, because another
+// may be of a build that does not know the method. Reply and refused are nil if the call may run here. Refused says that
+// this silo does not serve the grain. Calls that silos have made are not checked. OriginUnsaid marks a call that a silo of
+// the first release has forwarded, without saying whose it is.
 func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.Kind, called wire.Handler, method string) (reply *link.CallReply, refused error) {
 	if h.Authorize == nil || req.Origin == link.OriginSilo || h.faults.trustForwarded.On() && req.Forwarded {
 		return nil, nil
@@ -62,7 +67,7 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 	switch err := h.Authorize(wire.Asking(ctx, asked), wire.Access{Principal: req.Principal, Grain: req.To, Method: method}); {
 	case err == nil:
 		return nil, nil
-	case asked.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // the hook could not read
+	case asked.Doubt.Load() && errors.Is(err, wire.ErrNotExecuted): // a read of the hook has failed, so the call may be tried again
 		return &link.CallReply{Status: link.StatusRefused, Detail: err.Error()}, nil
 	default:
 		return &link.CallReply{Status: link.StatusDenied, Detail: err.Error()}, nil
@@ -70,7 +75,8 @@ func (h *Host) authorize(ctx context.Context, req *link.CallRequest, kind wire.K
 }
 
 // refuseForeignID refuses a client's call if its id, or that of its block, belongs to another principal. Otherwise it
-// returns nil. Only the silo that the client has sent the call to asks.
+// returns nil. An id is a client number and a sequence number, and a retry with an id is answered with the reply that is
+// stored under it. Only the silo that the client has sent the call to asks.
 func (h *Host) refuseForeignID(ctx context.Context, req *link.CallRequest, client *Client) *link.CallReply {
 	if client == nil || h.MayUse == nil {
 		return nil

@@ -62,8 +62,9 @@ type durableCall struct {
 	id uint64
 }
 
-// enter takes room for a try of another silo. One method gets at most as much as is still free, so that it leaves room
-// for others.
+// enter takes room for a try of another silo. Size is that of its request, and room is how many tries may run in all. A
+// method is refused once it has as much as is still free. So one method takes about half at most, and leaves room for
+// others.
 func (b *backgroundTries) enter(req *link.CallRequest, size, room int) (leave func(), ok bool) {
 	try, m := req.Try, methodOf{req.To.Kind(), req.Method}
 	b.mu.Lock()
@@ -125,6 +126,8 @@ func (h *Host) ServeTry(_ context.Context, payload []byte) ([]byte, error) {
 // the try waited for its turn.
 func (a *activation) runBackground(t *turn, impl any, r *request) error {
 	b := r.background
+	// Keeper is the grain that stores the reminder or durable call, under the number ID. It is zero if there is nothing to
+	// check.
 	if !b.Keeper.IsZero() {
 		if a.host.background.hasSucceeded(durableCall{b.Keeper, b.ID}) {
 			return nil
@@ -139,6 +142,7 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 	timed := &link.TimeLimit{Parent: t, At: time.Now().Add(b.Limit()), Cause: errTimeout}
 	defer timed.Cancel()
 	var ctx context.Context = timed
+	// A method without a timeout of its own sees no deadline, although it is cancelled after b.Limit.
 	if b.Timeout <= 0 {
 		ctx = wire.WithoutDeadline(ctx)
 	}
@@ -148,6 +152,7 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 		} else {
 			err = a.intercepted(ctx, t, impl, *r)
 		}
+		// Explain the error only if this timeout has caused it, and it does not say so yet.
 		if err == nil || context.Cause(timed) != errTimeout || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errTimeout) {
 			return err
 		}
@@ -169,6 +174,7 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 	a.gate.lock()
 	if c := a.states.find(wire.ReminderState); c != nil && b.Keeper == a.id() && a.gate.secondary == nil {
 		_, loaded := c.versions.Current()
+		// known says that the activation has a copy of the reminders, or is about to have one.
 		known = loaded || c.versions.Tentative()
 		has = loaded && wire.Reminds(c.Cell, b.ID)
 	}

@@ -14,11 +14,17 @@ import (
 // This file takes a call to an activation. Host.Call is for calls that are made in this process: they run here if this
 // silo holds the grain, and else go through the router. Host.try is the step that they share with calls from other
 // nodes.
+//
+// A call whose verdict is notRun has had no effect, so it may be made again. After a view.Refusal the router looks for the
+// grain's silo. After errEnded the call waits for the next activation here. A view.StaleToken says that the calling grain
+// has been replaced, and fences the caller's turn. The verdict ranEarlier says that a retried call was answered from the
+// outcome of its block.
 
 // errEnded says that a call was not executed, because the activation ends.
 var errEnded = errors.New("the activation ended before the call's turn")
 
-// Call runs a call that is made in this process: here if this silo holds the grain, else through the router.
+// Call runs a call that is made in this process: here if this silo holds the grain, else through the router. Root is the id
+// of a call from outside, or zero. Retry says that a call with this id was made before.
 func (h *Host) Call(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
 	if from := turnOf(ctx); from != nil { // a grain uses the silo's Caller in its turn
 		return from.activation.call(ctx, to, inv, root, retry)
@@ -40,6 +46,7 @@ func (h *Host) call(ctx context.Context, by *activation, to wire.ID, inv wire.In
 	case !done:
 		err = h.callElsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry})
 	case err != nil && link.Unproven(err, to) && link.Repeats(ctx, inv):
+		// The call may have run here, and its method says that a repetition does no harm. The router makes it again.
 		err = h.callElsewhere(ctx, by, to, inv, link.Calling{Root: root, Retry: retry, Unsure: true})
 	}
 	if stale, ok := err.(*link.Stale); ok && by != nil {
@@ -61,6 +68,7 @@ func (a *activation) callerGrant() view.Grant {
 // callElsewhere gives the router a call that could not be made here, or not yet.
 func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, c link.Calling) error {
 	c.In, c.By = link.BranchOf(wire.BlockOf(ctx)), by.callerGrant()
+	// An attempt that waits for another node lets the next block in its serial execution begin. c.In may be nil.
 	c.In.Waits()
 	c.Chain = turnOf(ctx).links(c.In)
 	if c.Root.IsZero() {
@@ -120,6 +128,8 @@ func (h *Host) callHere(ctx context.Context, by view.Grant, to wire.ID, inv wire
 		if err != errEnded {
 			return true, nil, err
 		}
+		// The activation ends, and the call waits for the next. If an OnDeactivate has led to the call, that wait may be a
+		// cycle.
 		by, ok := h.endWaits.wait(r.from, a)
 		if !ok {
 			return true, nil, &wire.CallError{To: to, Method: name, Cause: wire.ErrCycle, Detail: "each grain's OnDeactivate waits for the other to end"}
@@ -186,15 +196,18 @@ func (h *Host) prepareCall(ctx context.Context, to wire.ID, r *request) (over bo
 			r.reply = reply
 			return true, ranEarlier, err
 		}
+		// The earlier call has not committed. This one runs, and numbers its attempts after those that were tried.
 		r.after, r.retry = tried, false
 	}
 	if r.local && r.in != nil {
+		// So the grain hears how the attempt ends. For a call to another node, the router does this.
 		r.in.Join(commit.Participant{Node: h.Addr, Grain: to})
 	}
 	return false, notRun, nil
 }
 
-// refuseIfStopping refuses calls from outside and from OnDeactivate while the host stops.
+// refuseIfStopping refuses calls from outside and from OnDeactivate while the host stops. Other turns may still call, so
+// that they can end. One-way calls are let in until Stop has finished waiting for them (Host.flushed).
 func (h *Host) refuseIfStopping(to wire.ID, r *request) error {
 	if (r.from == nil || r.from.traits&inOnDeactivate != 0) && h.draining.Load() && (!r.traits.OneWay || h.flushed.Load()) {
 		return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}

@@ -72,6 +72,7 @@ func (h *Host) collect(every time.Duration) {
 func (h *Host) collectIdle() {
 	now := h.now()
 	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // long pauses: nobody waits for this walk
+		// unusedFor is negative for a busy grain. It is only a first test: retire checks again under the gate's lock.
 		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since && h.retire(a, since, "idle") {
 			h.counts.idle.Add(1)
 		}
@@ -84,9 +85,9 @@ func (h *Host) collectIdle() {
 	}
 }
 
-// retire deactivates an activation if it has been idle from that time on: see gate.endIfIdle. It waits while too many
-// other grains run OnDeactivate. If only ticks of timers are in the way, no more ticks begin, and a later round
-// deactivates the grain.
+// retire deactivates an activation if no call has used it after since, nothing runs, waits or is locked there, and the grain
+// has not asked to stay (gate.endIfIdle). It waits while too many other grains run OnDeactivate. If only ticks of timers are
+// in the way, no more ticks begin, and a later round deactivates the grain.
 func (h *Host) retire(a *activation, since time.Duration, why string) (retired bool) {
 	defer func() {
 		if !retired {
@@ -121,6 +122,7 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 // discard removes an activation that refuses calls, has no turn left, and needs no OnDeactivate.
 func (h *Host) discard(a *activation, why string) {
 	a.gate.mu.Lock()
+	// Only one goroutine completes the end. Host.Stop or a seal may have claimed it already.
 	first := a.gate.claim()
 	a.gate.mu.Unlock()
 	if first {

@@ -56,6 +56,58 @@
 // A silo may hold a million idle activations, and every call passes here. So the parts of an activation are plain
 // fields, and a gate borrows what it needs for turns from a pool.
 //
+// # State that several files use
+//
+// A request (activation.go) is a call that asks for a turn, and a turn (turn.go) is the call while it waits and runs. A
+// turn is also the method's context. Their main fields are:
+//
+//	call          a number that names the turn to the turnstile
+//	from, chain   the turns that wait for the call, in this process and in others
+//	in            the attempt that the call is made in; nil for a plain call
+//	opened        the attempt of the block that has begun in this turn, while it is open
+//	by            the grant of the calling grain; its Kind is "" if no grain calls, or a stateless worker
+//	root, retry   the id of the root, and whether the caller has sent that id before
+//	internal      the host makes the call for itself
+//	admitted      set for a one-way call from another node; calling it lets the reply leave
+//	state         sharing (with other readers), nested (in a turn that waits for it), pinned (for a block, so not to be
+//	              given up), givenUp, returning (it waits to come back), exited
+//
+// The lock of a gate guards these fields of the gate, the state of its turns, and the activation's cells:
+//
+//	impl       the grain's instance; nil until it is activated
+//	turns      all turns that have begun and are not over, also those that are given up
+//	inside     the calls that have the turn now; a nested call comes after its caller
+//	waiting    a waiter for each call that waits; the activation's end refuses it unless waiter.returns is set
+//	yielded    how many calls keep the activation from ending although they do not have the turn
+//	phase      serving, or how far the end has come (phase.go)
+//	moving     the activation ends only because the grain leaves this silo
+//	dropped    the activation ends without OnDeactivate
+//
+// The turnstile never blocks. Its methods return signals: grant a call, refuse a call, or wound an attempt. gate.signal
+// wakes the waiters, and returns the attempts to wound. The turnstile knows a call by its commit.Holder: the attempt, and
+// the timestamp that gives its block an age. The zero Holder is a plain call. Held returns the attempt that has the lock of
+// the state. Passed says that an attempt has released that lock early, and is not yet known to be submitted or over.
+//
+// A cell has an owner, the last attempt that has used it. It is dirty while it has a draft of that attempt. Its versions
+// (commit.Versions) name the current version and the tentative ones. After Unknown, the next block loads the state from the
+// ledger.
+//
+// The Mode of a branch has these bits, among others:
+//
+//	ModeReadOnly   the attempt may change nothing
+//	ModeLight      a grain that the attempt has only read is unlocked when the call returns
+//	ModePass       the attempt may release locks early
+//	ModePlanned    the attempt stands in the lines of its grains
+//	ModeCut        the attempt is a snapshot read
+//
+// Besides submitted, committed and aborted, a notice may say running (the answer to a question), unplanned (the attempt has
+// left its lines), or lost. Lost ends an attempt here with an unknown outcome, so the states that it may have changed are
+// loaded again.
+//
+// The membership (view.Table) has a Number that grows, and a row for each slot of each pool. A pool is the kinds that the
+// same silos host. A row names the slot's Holder, the Target that is to hold it next, and the fencing Token. The token is
+// the number of the membership in which the holder acquired the slot.
+//
 // # A call
 //
 // A call from this process comes to [Host.Call], and one from another node to [Host.Serve]. A silo that does not hold

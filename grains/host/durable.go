@@ -15,6 +15,10 @@ import (
 // Clear, after the checks in saves.go. A save is a compare-and-swap on the stored version. If a save fails with an unknown
 // outcome, the field's version is in doubt, and the next save loads the version first. If the provider reports a newer
 // fencing token or another version, the activation ends.
+//
+// A wire.Saved is one field. Version returns the stored version that it knows, and Is sets that after a save. Lost puts the
+// version in doubt, and Doubt says so until the next Load or Is. A journal has several records: Continued.Next names the
+// next one to load, and a Rebuilt field computes its first record, the snapshot, anew from the others.
 
 // durableStates loads and saves the durable state of grains (grains.State and journals) through Config.States. Each
 // save names the version that it replaces, and the fencing token of the activation. So the provider refuses an
@@ -127,6 +131,8 @@ const saveTries = 3
 
 // save writes a value. If the field's version is in doubt, it loads that first.
 func (d *durableStates) save(ctx context.Context, a stateOwner, s wire.Saved, value []byte) (version string, err error) {
+	// The record may have been written past this activation (rewrite.go). If it was replaced, the value in memory must not
+	// be saved. If it was only rewritten, the value in memory is still right, but its version is old.
 	if was, replaced := d.rewritten.take(a, s.Number()); replaced {
 		return "", states.ErrChanged
 	} else if was {

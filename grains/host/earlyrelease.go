@@ -20,6 +20,10 @@ import (
 //
 // The leader holds the commit records of successors only for the tuning value OrderTime, 200 ms. So if a block goes on
 // for longer than that after such a call, it or its successors may have to run again.
+//
+// There are two ways in. activation.exit calls callReturned for a grain that the block has called. planner.PassOwn calls
+// releaseOwnEarly for the grain in whose turn a planned block began. Both end in releaseEarly. The turnstile's Pass frees
+// the lock, and the branch's Passed notes that in the grain's record.
 
 var errReleased = fmt.Errorf("the atomic block has come back to a grain whose lock it had released early: %w", wire.ErrAborted)
 
@@ -28,6 +32,8 @@ var errReleased = fmt.Errorf("the atomic block has come back to a grain whose lo
 // it, and the turnstile or the plan agrees. The gate is locked.
 func (s *txnStates) callReturned(g *gate, lines *lines, grain wire.ID, t *turn) (wounds []commit.Attempt) {
 	attempt, mode := t.in.Holder.Attempt, t.in.Mode
+	// The turnstile advises early release after a streak of attempts for which it would have worked. A planned attempt needs
+	// no streak: it may release after the last call that it has planned here.
 	mayRelease := g.turnstile.Returned(attempt)
 	if mode&link.ModePlanned != 0 {
 		mayRelease = t.state&nested == 0 && lines.returned(commit.Place{Attempt: attempt, Grain: grain})
@@ -60,6 +66,7 @@ func (s *txnStates) releaseEarly(g *gate, grain wire.ID, in *link.Branch) (relea
 		case c.dirty:
 			c.install()
 		default:
+			// A later writer of this cell first waits for the reader: see awaitReadable.
 			c.reader = c.owner
 		}
 	}
@@ -74,8 +81,11 @@ func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (released bool) {
 	g.lock()
 	var wounds []commit.Attempt
 	by, _ := g.turnstile.Held()
+	// alone says that no other turn is nested in t or waits for it here, and that the attempt is the one that is open in t.
 	alone := len(g.inside) == 1 && t.state&nested == 0 && t.opened.Load() == in
 	if by == in.Holder && alone && a.states.drafted(g) && in.Err() == nil && (onlyStates(g.impl) || a.host.faults.passFields.On()) {
+		// The turnstile lets no attempt release the lock while it has the turn. So the block lets go of the turn first, and
+		// takes it again if the release fails.
 		g.turnstile.CloseBlock(t.call)
 		if released, wounds = a.states.releaseEarly(g, a.id(), in); released {
 			a.host.lines.returned(commit.Place{Attempt: in.Holder.Attempt, Grain: a.id()})

@@ -31,6 +31,7 @@ func (a *activation) call(ctx context.Context, to wire.ID, c wire.Invocation, ro
 	t := turnOf(ctx)
 	own := t != nil && t.activation == a
 	if own {
+		// The call is made by a planned block that began in this turn. It may first release its own grain early (plan.go).
 		if in := t.opened.Load(); in != nil && in.PassOwn != nil && in == link.BranchOf(wire.BlockOf(ctx)) {
 			in.PassOwn(in, to)
 		}
@@ -48,6 +49,7 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		return c.Run(ctx)
 	}
 	if t != nil && t.isOneBlock() {
+		// Between these two marks, a use of the turn's context belongs to the block: see checkOneBlock.
 		t.marks.set(blockBegan)
 		defer t.marks.set(blockEnded)
 	}
@@ -72,6 +74,7 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 		return err
 	}
 	defer a.gate.unpin(t)
+	// The turn is the block's Opener, through which the coordinator holds it and gives it up.
 	return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, t))
 }
 
@@ -90,6 +93,7 @@ func (a *activation) pin(ctx context.Context, t *turn) error {
 // Mutate implements wire.Engine. It records the operation in ctx's block, if there is one. It fails if a block is open
 // in the turn and ctx is not that block's.
 func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+	// With nil, it is no error that ctx is in no block: in is nil then.
 	t, in, err := a.branchIn(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("variable %s: %w", variable, err)
@@ -105,6 +109,7 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) er
 	if err := a.afterWait(ctx, err); err != nil {
 		return err
 	}
+	// In a block the operation is only recorded. It takes effect with the commit.
 	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
 	if err == nil {
 		err = a.host.attempts.operated(in.Holder.Attempt, a, o)

@@ -10,6 +10,11 @@ import (
 
 // This file takes a call into its turn, and out of it again. The activation's gate decides. These steps add what the host
 // knows: the call's block, the limits, and whether the silo still serves the grain.
+//
+// Three kinds of call come here. An ordinary call is refused once the activation ends. A call that comes back to a turn
+// which waits for it (reentered, see reenter.go) is a part of that turn. A call that goes ahead belongs to a block which is
+// older than one that was opened here, while the grain moves. The last two are let in although the activation ends, because
+// a turn here may wait for them.
 
 // enter waits until the call has the turn. It adds a block's call to the attemptTable, and lets a planned one wait until it
 // is the first in the grain's line. It refuses a call that would have to wait, if the silo may not begin turns here or the
@@ -33,6 +38,8 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	}
 	share := r.shares()
 	g.lock()
+	// An attempt cannot use both activations (secondary.go). One that has used the secondary is aborted, and its block's
+	// next attempts wait for this one.
 	if g.secondary != nil {
 		if g.unlock(); a.hasUsedSecondary(r) {
 			g.barFromSecondary(t.in.Holder.Attempt.ID)
@@ -41,10 +48,13 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 		g.lock()
 	}
 	inside = g.isPart(reentered)
+	// Calls that have given their turn up early (oneblock.go) count against the grain's queue, although the turn is free.
 	if !inside && g.phase == serving && t.in == nil && !r.internal && g.fullOfEarlyTurns(h.Queue) {
 		g.unlock()
 		return false, h.limits.refuseAtGrain(a.id(), r)
 	}
+	// Passes is false if the call would have to wait. Refuse it now if it could not run afterwards, or if the queue is full.
+	// The gate is unlocked in between, so its conditions are tested again.
 	if !inside && g.phase == serving && !g.turnstile.Passes(by, reentered.within, share) {
 		g.unlock()
 		if _, err := a.mayBegin(h.Standing(), r.by, false); err != nil {
@@ -76,7 +86,8 @@ func (a *activation) enter(ctx context.Context, t *turn, reentered reentry, r *r
 	return inside || ahead, nil
 }
 
-// awaitTurn is the part of enter for a call that has to wait.
+// awaitTurn is the part of enter for a call that has to wait. Within says that the call will be nested in another turn. The
+// wait ends early with errSlowTurn if the secondary activation can serve the call.
 func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *waiter, ahead, within bool) error {
 	if ahead {
 		defer a.gate.endWaitAhead()
@@ -104,6 +115,7 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 	}
 	a.gate.lock()
 	defer a.gate.unlock()
+	// The call was refused: by the gate, because the activation ends, or by the turnstile, because its attempt is over.
 	if a.gate.phase != serving || t.in == nil {
 		return errEnded
 	}
@@ -117,7 +129,8 @@ func (r *request) tooLate(to wire.ID) error {
 	return err
 }
 
-// leave ends a turn, unless the method of an iterator keeps it: see Keep.
+// leave ends a turn, unless the method of an iterator keeps it. The call and each Keep call leave once, and only the last of
+// them takes t.kept below zero.
 func (a *activation) leave(t *turn) {
 	if t.kept.Add(-1) < 0 {
 		a.exit(t)

@@ -12,7 +12,13 @@ import (
 )
 
 // The silo calls Erase when an administrator erases a grain. The erasure runs in a turn that does not activate the grain
-// (runWithoutGrain, in rewrite.go). It fences the activation first, so that no turn can save the erased state again.
+// (runWithoutGrain, in rewrite.go). In that turn it:
+//
+//  1. gives up for now if calls are under way that have given their turn up early (oneblock.go);
+//  2. refuses all other calls, and fences all turns, so that none can save the erased state again;
+//  3. discards memory that the grain's former silo has handed over;
+//  4. erases the stored state, and checks that this silo still holds the slot;
+//  5. ends the activation.
 
 var errErased = errors.New("an administrator erases it")
 

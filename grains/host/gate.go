@@ -72,7 +72,8 @@ func (g *gate) lock() {
 	}
 }
 
-// unlock unlocks mu. It first returns the busyState to the pool, if nothing runs, waits or is locked.
+// unlock unlocks mu. It first returns the busyState to the pool, if nothing runs, waits or is locked, and the turnstile
+// remembers no attempt (Blank). So the caller must not use the fields of busyState afterwards.
 func (g *gate) unlock() {
 	if w := g.busyState; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
 		g.busyState, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
@@ -192,6 +193,7 @@ func (g *gate) waitWhile(ctx context.Context, limit time.Duration, holds func() 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for holds() {
+		// An attempt that waits lets the next block in its serial execution begin.
 		link.BranchOf(wire.BlockOf(ctx)).Waits()
 		if ctx.Err() != nil {
 			return false

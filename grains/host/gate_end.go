@@ -8,8 +8,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has how a [gate] ends: it refuses new and waiting calls, lets the turns that run finish, and wakes the goroutines
-// that wait for each step. phase.go draws the steps. activation.stop calls the grain's hooks between them.
+// This file has how a [gate] ends. activation.stop calls the grain's hooks between the steps. Two things must happen, in
+// either order: the last turn leaves (checkDrained), and one goroutine claims the end (claim). Only that goroutine
+// deactivates the grain. The phases (phase.go) are:
+//
+//	serving        calls are let in
+//	refusing       new and waiting calls are refused; turns go on
+//	empty          no turn is left, and nobody has claimed the end
+//	stopping       the end is claimed, and turns are left
+//	deactivating   the end is claimed, and no turn is left
+//	gone           another activation may take the place of this one
+//
+// To fence is independent of these phases: it takes the effects from the turns, but does not wait for them to leave.
 
 // endSignals lets goroutines wait for the steps of an activation's end.
 type endSignals struct {
@@ -99,6 +109,7 @@ func (g *gate) drop() (wounds []commit.Attempt) {
 // nothing to wait for. Moves says that the grain leaves this silo.
 func (g *gate) beginStop(moves bool) (first bool, over <-chan struct{}) {
 	g.lock()
+	// The gate counts as moving only if nothing else has begun to end it. refuseCalls clears the flag.
 	moving := moves && (g.phase == serving || g.moving)
 	wounds := g.refuseCalls()
 	g.moving = moving

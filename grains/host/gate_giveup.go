@@ -12,6 +12,15 @@ import (
 // A method that has begun can give up the turn of its [gate] for a while, so that other calls run meanwhile. A reentrant
 // method does so during its calls, any method while it waits in grains.Receive, and a block between two attempts. The
 // turn always comes back before the method's code goes on, and the activation does not end without it.
+//
+// There are three mechanisms. Each raises gate.yielded while the turn is away, which keeps the activation from ending.
+//
+//   - giveUp and comeBack. The method's goroutines may make several calls at once, which turn.callsOut counts. The turn is
+//     given up for the first, and comes back after the last. Only one goroutine queues for it, and sets the state
+//     returning.
+//   - pin, before a block opens. For a block the turn is a lock, so a reader exchanges its share for the whole turn.
+//   - yield, between two attempts. The turn queues behind plain calls and older blocks, together with the turns that it is
+//     nested in.
 
 // withoutTurn gives the turn up while call runs, unless a block is open. The turn is back before it returns.
 func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) error {
@@ -99,6 +108,7 @@ func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
 		<-w.done
 	}
 	g.lock()
+	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a plain call.
 	if t.state&exited == 0 && !granted && !w.granted && !by.IsPlain() { // the attempt has ended meanwhile
 		return g.awaitReturn(t, commit.Holder{})
 	}
@@ -132,6 +142,7 @@ func (g *gate) abandon(t *turn) {
 // for the calls of t that are under way. Waited says that t had shared the turn, and has waited for it. Ok is false if
 // t shares the turn with turns that wait for t.
 func (g *gate) pin(t *turn) (waited, ok bool) {
+	// The turn may have been given up early (oneblock.go).
 	g.takeBack(t)
 	g.lock()
 	for t.state&givenUp != 0 {
@@ -149,6 +160,7 @@ func (g *gate) pin(t *turn) (waited, ok bool) {
 	t.state &^= sharing
 	g.yielded++
 	g.inside = slices.DeleteFunc(g.inside, func(c commit.CallID) bool { return c == t.call })
+	// The reader drops its share while it waits: two that kept theirs would wait for each other.
 	granted, out := g.turnstile.Alone(t.call)
 	var w *waiter
 	if !granted {
@@ -220,7 +232,9 @@ func (g *gate) yield(call commit.CallID, next commit.Holder) (retry bool) {
 // activation's end, because that block would have to wait again. The gate is locked.
 func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
 
-// regain gets a yielded turn back as a call outside of blocks, after another coordinator has taken its block over.
+// regain gets a yielded turn back as a call outside of blocks. The turnstile has refused it, because another coordinator has
+// taken its block over. Inside has the calls that had the turn, the outermost first. The others are nested in that one
+// again.
 func (g *gate) regain(inside []commit.CallID) {
 	g.lock()
 	granted, out := g.turnstile.Arrive(inside[0], commit.Holder{}, 0)

@@ -14,8 +14,9 @@ import (
 // This file has how a call gets the turn of a [gate] and leaves it, and how an atomic block gets the lock of the grain's
 // transactional state. activation.enter and activation.exit put these steps in order.
 
-// ask asks for the turn for a new call. If the call has to wait, it returns the waiter. Inside says that the call is a part
-// of a turn that is under way, and ahead that it [gate.goesAhead]. The gate is locked.
+// ask asks for the turn for a new call. If the call has to wait, it returns the waiter. By is its attempt, within the turn
+// that it is nested in or 0, and share says that it only reads. Inside says that the call is a part of a turn that is under
+// way, and ahead that it [gate.goesAhead]. The gate is locked.
 func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, inside, ahead bool) (w *waiter, wounds []commit.Attempt) {
 	granted, w, wounds := g.arrive(t, by, within, share)
 	if granted {
@@ -23,6 +24,8 @@ func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, insid
 		return nil, wounds
 	}
 	w.returns = inside
+	// The turn that this attempt waits for may itself wait for serial execution. So the attempt lets the next block there
+	// begin.
 	if t.in != nil && g.hasWaitingTurn() {
 		t.in.Waits()
 	}
@@ -35,6 +38,7 @@ func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, insid
 // arrive asks the turnstile for the turn. If that is not granted, w is what to wait for. The gate is locked.
 func (g *gate) arrive(t *turn, by commit.Holder, within commit.CallID, share bool) (granted bool, w *waiter, wounds []commit.Attempt) {
 	if g.impl == nil {
+		// Readers get the turn alone until one has activated the grain: see setInstance.
 		g.turnstile.Cold()
 	}
 	var out []commit.Signal
@@ -91,6 +95,8 @@ func (g *gate) turnAway(by commit.Holder) (wounds []commit.Attempt) {
 	if g.shared.faults.noWoundAtEnd.On() {
 		return nil
 	}
+	// younger says that such a block is here. Unless the grain only moves, blocks here then get no lock and no retry any
+	// more.
 	younger, out := g.turnstile.Outwait(by)
 	g.woundedAtEnd = g.woundedAtEnd || younger && !g.moving
 	return g.signal(out)
@@ -180,6 +186,7 @@ func (g *gate) openBlock(call commit.CallID, b *link.Branch) (wounds []commit.At
 	g.lock()
 	defer g.unlock()
 	g.noteBlock(b.Holder)
+	// true: the attempt keeps this turn while it waits for other grains.
 	return g.signal(g.turnstile.OpenBlock(call, holderOf(b, true)))
 }
 

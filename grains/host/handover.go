@@ -40,7 +40,7 @@ func (a *activation) handOver(e ending) {
 		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
 	}
 	m := handover{a.id(), a.grant(), memory}
-	m.grant.Token = e.token // a merge of pools may have raised it
+	m.grant.Token = e.token // the slot's present token, which a merge of pools raises without a new holder
 	if err == nil && e.to == h.Self {
 		err = h.handovers.put(m)
 	} else if err == nil {
@@ -167,6 +167,9 @@ func (s *handovers) observe(t *view.Table) {
 		row, ok := t.OfSlot(id.Kind(), m.slot)
 		switch {
 		case ok && row.Token <= m.from: // it has not moved yet
+		// A token is the number of the membership in which the slot was acquired. The next case keeps the memory under the
+		// token that is known to follow m.from. The one after it learns that token: either this silo has missed no
+		// membership, or the slot was acquired in the first one that it has missed.
 		case ok && row.Holder.ID == s.config.Self && row.Token == m.under:
 		case ok && row.Holder.ID == s.config.Self && m.under == 0 && (t.Number == next || row.Token == next):
 			m.under = row.Token

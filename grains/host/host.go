@@ -322,6 +322,8 @@ func (h *Host) Stop(ctx context.Context) error {
 		return nil
 	}
 	h.flushOneWay(ctx)
+	// The deferred steps run in reverse, once no activation is left or ctx has ended. First h.end ends h.life, which bounds
+	// the goroutines that the later steps wait for.
 	defer h.outbox.Close(ctx)
 	h.unwatch()
 	h.sealing.stop()
@@ -336,6 +338,7 @@ func (h *Host) Stop(ctx context.Context) error {
 	defer h.timers.endAll() // those of activations that have not ended in time
 	defer h.end()
 	for {
+		// Turns that still run may activate other grains, so the walk is repeated until the table is empty.
 		all := h.table.all()
 		if len(all) == 0 {
 			return nil

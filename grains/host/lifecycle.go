@@ -28,6 +28,8 @@ func (a *activation) instance(t *turn, method string, began time.Duration) (any,
 		if impl, err = a.newInstance(t); err != nil {
 			return err
 		}
+		// The grain's former silo may have sent its memory (handover.go). If TakeOver fails, the instance may be half
+		// changed, so a new one is made.
 		memory, ok := a.host.handovers.take(a.id(), a.token)
 		to, takes := impl.(grains.HandsOver)
 		if !ok || !takes {
@@ -211,12 +213,14 @@ func (a *activation) runLast(ctx context.Context, f func(context.Context) error)
 func (a *activation) endLost(in *view.Table) {
 	why := fmt.Errorf("in version %d of the membership its slot has another holder, or was acquired anew", in.Number)
 	a.gate.fence(why)
+	// With that time, retire ends any activation at which nothing runs, waits or is locked, however lately it was used.
 	if !a.host.retire(a, math.MaxInt64, why.Error()) { // it is not idle
 		a.host.stopInBackground(a, why.Error())
 	}
 }
 
-// drop ends the activation at once and without OnDeactivate, because the silo has lost the grain.
+// drop ends the activation at once and without OnDeactivate, because the silo has lost the grain. Its turns are fenced, so
+// it leaves the table without waiting for them.
 func (a *activation) drop(why error) {
 	a.gate.lock()
 	a.gate.unlockAndWound(a.gate.drop())

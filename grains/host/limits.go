@@ -37,6 +37,7 @@ func (r *request) limitFactor() int64 {
 
 // checkRoom refuses a call that admit would refuse, before an activation is made for it.
 func (l *limits) checkRoom(t *table, to wire.ID, r *request) error {
+	// The host's own calls are never refused for Config.Calls, and background work has limits of its own (background.go).
 	if calls := l.calls.Load(); calls < int64(l.config.Calls) || calls < r.limitFactor()*int64(l.config.Calls) || r.internal || r.background != nil || l.faults.unbounded.On() {
 		return nil
 	}

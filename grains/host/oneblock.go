@@ -13,6 +13,12 @@ import (
 // Some methods are one atomic block and nothing else, in a grain that has only transactional state. No program can notice
 // if other calls run while such a block waits for serial execution, or for its commit. So its turn is given up early,
 // and comes back only if the method needs it again. That changes nothing about what is locked or validated.
+//
+// grainc finds these methods (GrainKind.IsBlockMethod), and activation.perform marks their turns as isOneBlock. The
+// coordinator calls Queue before an attempt that has to wait for serial execution, which means for the blocks that it would
+// collide with. It calls Submitted before it waits for the commit. Queue takes the turn back, because the attempt needs it.
+// After Submitted the method usually returns without the turn. Any other turn is kept during both waits, and is marked as
+// isWaiting.
 
 // runsOneBlock says whether nothing but one block runs in the turn of a call, and locks guard all that the grain has.
 // Interceptors and background work rule that out, because they go on when the method has returned. So does a one-way call:
@@ -49,7 +55,8 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	a.gate.takeBack(t)
 }
 
-// Queue implements Opener.
+// Queue implements Opener. It calls wait, and returns with the turn. Next is zero before the block's first attempt.
+// Otherwise Queue also does the work of Yield, which lets other calls run between two attempts.
 func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error {
 	a, retry := t.activation, !next.IsPlain()
 	if !t.isOneBlock() {
@@ -81,7 +88,8 @@ func (t *turn) Queue(ctx context.Context, next commit.Holder, wait func()) error
 	return a.mayContinue(ctx)
 }
 
-// Submitted implements Opener.
+// Submitted implements Opener. MayEnd says that no later turn can tell the attempt from a committed one. mutations.Turn is a
+// fault for tests.
 func (t *turn) Submitted(mayEnd bool) {
 	if mayEnd && t.isOneBlock() && tuning.Get().EarlyTurn || mutations.Is(mutations.Turn) && t.method != nil {
 		t.activation.gate.giveUpEarly(t)
@@ -127,6 +135,7 @@ func (g *gate) takeBackWithin(ctx context.Context, t *turn) error {
 	g.lock()
 	defer g.unlock()
 	t.marks.clear(givenUpEarly)
+	// This undoes giveUp, as comeBack does.
 	t.callsOut--
 	g.noteBack(t)
 	return nil

@@ -61,6 +61,8 @@ func (h *Host) acceptOneWay(ctx context.Context, s *callBuffers) (*link.CallRepl
 		name = k.Method(req.Method).Info().Name
 	}
 	err := h.outbox.Go(ctx, req.To, name, len(req.Args), func(ctx context.Context) (err error) {
+		// in says that the call was admitted. Before that, the sender gets the result through first, and link.ErrTold keeps
+		// the outbox from counting it. After that, the sender has been told StatusOK.
 		in := false
 		defer func() {
 			if in {
@@ -111,6 +113,7 @@ func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *l
 			return &wire.CallError{To: req.To, Method: method.Info().Name, Cause: wire.ErrNotExecuted, Detail: reply.Detail}
 		}
 	}
+	// The call has not run, and its sender will not repeat it. So this silo makes it again, wherever the grain is now.
 	return h.deliver(ctx, req.By, req.To, &relayedCall{encodedCall{method: method, args: req.Args}})
 }
 

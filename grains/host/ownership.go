@@ -15,6 +15,10 @@ import (
 // This file keeps an activation from having effects after its silo has lost the grain. A turn is checked at three points:
 // mayBegin when it gets the turn, mayContinue before each effect and after each wait, and mayReply before its reply leaves.
 // A turn that fails one of the last two is lost for good (turn.lose). The checks run on the turn's own goroutine.
+//
+// Each check asks the standing whether the silo has a lease, and holds the slot under the activation's token.
+// Standing.Begin also refuses a sealed slot. Resume and Reply do not, so that the turns there can finish. One check at the
+// beginning would not do: the lease may run out during any wait, and another silo may then activate the grain.
 
 // ownership says which grains this silo may serve now. An activation begins under a view.Grant: a slot with a fencing
 // token. Each question goes to the newest view.Standing, with the newest reading of the lease's clock. Ownership also
@@ -71,7 +75,8 @@ func (o *ownership) holds(id wire.ID) bool {
 	return ok && owner.ID == o.config.Self
 }
 
-// held says whether a membership gives this silo the slot of an activation under its token, sealed or not.
+// held says whether a membership gives this silo the slot of an activation under its token, sealed or not. A merge of pools
+// raises tokens without moving slots. Finishes says that this has happened, and that the activation's turns may finish.
 func (o *ownership) held(t *view.Table, a *activation) bool {
 	if a.isWorker() {
 		return true
@@ -88,7 +93,9 @@ func (o *ownership) admits(by view.Grant) error {
 	return nil
 }
 
-// isGrantLost says whether an error refuses a grant that the silo does not hold any more, or is giving away.
+// isGrantLost says whether an error refuses a grant that the silo does not hold any more, or is giving away. The other
+// refusals may pass while the grant stays: the silo has no lease, has none yet (Starting), or has heard of a membership that
+// it has not applied (Behind).
 func isGrantLost(err error) bool {
 	r, ok := err.(*view.Refusal)
 	return ok && r.Reason != view.NoLease && r.Reason != view.Behind && r.Reason != view.Starting
@@ -137,6 +144,7 @@ func (a *activation) mayContinue(ctx context.Context) error {
 			return err
 		}
 	}
+	// own says that ctx is that of a turn of this activation. Only such a turn is marked as lost here.
 	own := t != nil && t.activation == a
 	if own {
 		a.checkOneBlock(ctx, t)
@@ -208,6 +216,7 @@ func (t *turn) lose(why error) error {
 	}
 	own.cancel(err)
 	t.stopAttempt(err)
+	// The method of an iterator has kept the turn: see Keep.
 	if tell := own.lost.Load(); tell != nil {
 		(*tell)(err)
 	}
@@ -223,8 +232,9 @@ func (t *turn) lose(why error) error {
 	return err
 }
 
-// fence is a view.Fence for many goroutines. Every call by a grain reads it, and processors would wait for each other at
-// one lock. So a reader takes one of many locks, and a writer takes all.
+// fence has the newest fencing token that was seen for each slot, in memberships or in calls. It is a view.Fence for many
+// goroutines. Every call by a grain reads it, and processors would wait for each other at one lock. So a reader takes one of
+// many locks, and a writer takes all.
 type fence struct {
 	locks [16]struct {
 		sync.RWMutex
@@ -243,7 +253,7 @@ func (f *fence) change(do func()) {
 
 func (f *fence) apply(t *view.Table) { f.change(func() { f.seen.Apply(t) }) }
 
-// admit lets a grant pass or returns a *view.StaleToken.
+// admit returns a *view.StaleToken if g has an older token than the newest. It remembers a newer one.
 func (f *fence) admit(g view.Grant) (err error) {
 	lock := &f.locks[g.Slot%len(f.locks)]
 	lock.RLock()

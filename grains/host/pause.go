@@ -48,8 +48,10 @@ func (p *pause) holdBack(ctx context.Context, a *activation, r *request) {
 	}
 }
 
-// Rest pauses some slots until end is called. It returns those in which a turn has not ended within pauseTime, or
-// somebody reads an iterator. It replaces an earlier pause.
+// Rest pauses some slots until end is called. It returns those in which a turn has not ended within pauseTime, or somebody
+// reads an iterator. It replaces an earlier pause.
+// At first only calls from outside wait, so that the turns and blocks under way can end. Once each activation has been
+// quiet, all calls wait (pause.whole), and Rest looks again.
 func (h *Host) Rest(ctx context.Context, places []view.Place) (busy []view.Place, end func()) {
 	p, table := &pause{places: map[kindSlot]view.Place{}, over: make(chan struct{})}, h.Standing().Table()
 	for _, at := range places {

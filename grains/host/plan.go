@@ -18,6 +18,11 @@ import (
 // line of each, by its timestamp. Its calls wait until they are the first in their lines. So planned blocks reach all
 // grains in one order, and do not wound each other. [commit.Lines] has the rules. Plans only save aborts: the ledger
 // validates a planned block like any other.
+//
+// A commit.Place is the position of one attempt in one line. A step is a grain of the plan, with the number of calls that
+// it will get. An attempt is late if a younger one has already gone ahead at one of its grains. It then gets no position on
+// that silo, and must enter again with a time later than PlanReply.After. An attempt leaves a line when its last planned
+// call there returns. It leaves all lines with its coordinator's notice, or when it holds others up for too long (tick).
 
 // Planner is a turn in which a block with a plan is begun.
 type Planner interface {
@@ -118,6 +123,7 @@ func (h *Host) ServePlan(coordinator string, payload []byte) ([]byte, error) {
 // enterLines puts an attempt into the lines of its grains on this silo, unless it is over.
 func (h *Host) enterLines(coordinator string, r link.PlanRequest) link.PlanReply {
 	reply := h.lines.enter(r)
+	// From now on the attempt's notice takes it out of the lines. If it is over already, none will come.
 	if !h.attempts.addPlanned(r.By.Attempt, coordinator) {
 		h.lines.leave(r.By.Attempt)
 	}
@@ -192,6 +198,8 @@ type planPart struct {
 	err   error
 }
 
+// Enter implements Planner. It enters the lines on this silo first, and then those of the other silos in parallel. Told
+// names one grain of each other silo, through which that silo hears how the attempt ends. The reply is late if any part is.
 func (p *planner) Enter(ctx context.Context, by commit.Holder) (told []commit.Participant, reply link.PlanReply, err error) {
 	p.activation.gate.lock()
 	p.activation.gate.noteBlock(by) // it will wait for the older blocks in the line, so a move must let them in

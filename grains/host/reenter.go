@@ -43,6 +43,8 @@ func (a *activation) findReentry(t *turn, r *request) (b reentry, err error) {
 		if l.Grain != a.id() {
 			continue
 		}
+		// InBlock says that the waiting turn belongs to the call's block, or that the block began in it. That decides,
+		// unless a nearer turn of this grain already has.
 		if l.InBlock && b == (reentry{}) && !blocked {
 			return reentry{within: l.Call}, nil
 		}
@@ -96,6 +98,8 @@ func (g *gate) howWaits(call commit.CallID, r *request) waitKind {
 // waiters yields the turns that wait for the call of t, the innermost first. That call is made in the block in.
 func (t *turn) waiters(in *link.Branch) func(yield func(link.Link) bool) {
 	return func(yield func(link.Link) bool) {
+		// The outermost turn in this process has the chain from other processes. The InBlock of those links refers to the
+		// block of that turn. foreign says that the call is not in that block.
 		chain, foreign := t.chain, false
 		for f := t.from; f != nil; f = f.from {
 			if !yield(f.link(in)) {

@@ -13,6 +13,10 @@ import (
 // A grain's reminders and durable calls are one transactional state, wire.ReminderState. This file has what package
 // wire asks about them, and the writes that replace that state by compare-and-swap, outside of blocks. Those set the
 // reminders by which saved values expire.
+//
+// Coordinator.Swap changes the record in the ledger directly, past the activation's cell. So each such write is followed by
+// unloadReminders, which makes the next block load the record again. If the cell stays old because a block uses it, the
+// ledger refuses the blocks that have read it.
 
 var _ wire.ReminderWriter = (*activation)(nil)
 
@@ -27,7 +31,7 @@ func (a *activation) WriteReminders(ctx context.Context, s wire.Saved, change fu
 		if err == nil {
 			all, err = change(all)
 		}
-		// If the grain is still here, the next activation has not written what was read.
+		// The grant is checked after the read. If this silo still has the grain, no later activation has written the record.
 		return wire.ReminderCodec.Append(nil, all), a.afterWait(ctx, err)
 	})
 	if err != nil {

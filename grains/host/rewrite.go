@@ -39,7 +39,8 @@ func (h *Host) rewrite(ctx context.Context, id wire.ID, by string, r rewrite) er
 // runWithoutGrain takes a turn of a grain without activating it. By names who asks, for errors and the log.
 func (h *Host) runWithoutGrain(ctx context.Context, id wire.ID, by string, at func(*activation) runner) error {
 	kind := h.Kinds[id.Kind()].Grain()
-	if kind.ChoosesSlot() { // its state may be older than its directive
+	if kind.ChoosesSlot() {
+		// State from before //grain:place is in the slot of the grain's hash. Record that slot, unless one is recorded.
 		if err := h.Directory.Record(ctx, id, view.Slot(id)); err != nil {
 			return err
 		}
@@ -80,6 +81,7 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 	active := a.gate.impl != nil || len(a.gate.turns) > 1 // OnActivate may have given its turn up
 	a.gate.unlock()
 	if active { // even a load may change the version
+		// false: the value keeps its meaning, so the grain's next save only has to load the version.
 		a.host.durable.rewritten.add(a, r.field.Number, false)
 	}
 	records, err := a.host.States.Load(ctx, owner, []states.Field{r.field})

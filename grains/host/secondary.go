@@ -34,8 +34,10 @@ type secondary struct {
 	calls int // under way
 }
 
-// mayUseSecondary says whether a secondary activation may serve a call. A block cannot use both activations, and a plan
-// knows only one.
+// mayUseSecondary says whether a secondary activation may serve a call. The call must only list or change reminders and
+// durable calls. It must not be diverted already, be a one-way call from another node, or come back to a turn of this grain
+// (b). A block cannot use both activations, and a plan knows only one. So the call's attempt must not have used this
+// activation or have a plan, and its block must not be barred.
 func (a *activation) mayUseSecondary(r *request, b reentry) bool {
 	if !wire.IsAboutReminders(r.method) || r.diverted || r.admitted != nil || a.isWorker() || b != (reentry{}) {
 		return false
@@ -105,6 +107,8 @@ func (a *activation) untilSlowTurn(ctx context.Context) (context.Context, contex
 
 // runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run.
 func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, error) {
+	// An attempt that has used the secondary stays there. Any other call goes back to the primary if the slow turn has
+	// ended.
 	again := a.hasUsedSecondary(&r)
 	a.gate.lock()
 	switch {
@@ -124,6 +128,7 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 
 func (a *activation) newSecondary() *secondary {
 	s := &secondary{activation: newActivation(a.host, a.shard, a.id(), a.kind, a.grant())}
+	// With an instance in place, the first turn loads no durable state and calls no OnActivate.
 	s.gate.impl = s.core.NewGrain()
 	return s
 }

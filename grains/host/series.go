@@ -24,6 +24,8 @@ func (a *activation) runSeries(ctx context.Context, r request) (verdict, error) 
 		if v != ran || err != nil {
 			break
 		}
+		// The method of a series returns a bool, and the next event runs only after true. first has the result of the last
+		// event that has run, and series.Passed counts the events before that one.
 		if taken, _ := wire.TakeBool[bool](first.result); !taken || !a.continuesSeries(ctx, began) {
 			break
 		}

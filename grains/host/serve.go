@@ -13,8 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves the calls that arrive encoded from other nodes: it decodes and checks a request, runs it with
-// Host.try, and encodes the reply. If another silo has the grain, it forwards the call once, or names that silo.
+// This file serves the calls that arrive encoded from other nodes. answer decodes the request, and settles who has made it
+// (authorize.go). serve checks the kind, the build (version.go) and the caller's rights, runs the call with Host.try, and
+// turns the verdict into a status. If another silo has the grain, answer forwards the call once, or names that silo.
+//
+// The status tells the caller whether the method may have run. So a refusal is only for a call that surely has not (the
+// verdict notRun), and a doubt becomes StatusUnknown. The verdict ranEarlier says that the call is a retry, and that its
+// block was looked up instead. The reply to a block's call also carries the attempt's records, and the reason why it is
+// doomed.
 
 // Serve runs a call that came from another silo, or forwards it once to the silo that has the grain. It is the handler of
 // link.ServiceCalls. What a client sends is for ServeClient.
@@ -66,6 +72,7 @@ func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]by
 	}
 	var reply *link.CallReply
 	var refused error
+	// The first branch is empty, because reply is the refusal then.
 	if reply = h.refuseForeignID(ctx, req, client); reply != nil {
 	} else if req.OneWay && req.Block.IsPlain() {
 		reply, refused = h.acceptOneWay(ctx, s)
@@ -202,6 +209,8 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		return reply, nil
 	}
 	info := method.Info()
+	// Some calls are closed to clients whatever the rules say, and a client's arguments must not take too much memory when
+	// they are decoded.
 	if req.Origin == link.OriginClient {
 		if err := kind.Grain().Closed(info.Number, req.Args); err != nil {
 			return refuse(link.StatusDenied, err.Error()), nil
@@ -210,6 +219,8 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 			return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, err, nil)}, nil
 		}
 	}
+	// Rules are asked about subject. For a call that sets a reminder or stores a durable call, that is the method which
+	// would run later.
 	subject, err := kind.Grain().Subject(method, req.Args)
 	if err != nil {
 		return refuse(link.StatusNoMethod, err.Error()), nil
@@ -224,6 +235,8 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background,
 	}
 	if !req.Block.IsPlain() {
+		// The branch collects what this call and the calls that it makes do for the attempt. Learn gives it the attempt's
+		// earlier operations on variables.
 		r.in = link.NewBranch(req.Block, req.Coordinator)
 		r.in.After, r.in.Mode = req.After, req.Mode
 		r.in.Learn(req.Changes, req.Changed)

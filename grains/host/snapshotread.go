@@ -13,6 +13,10 @@ import (
 // Snapshot reads: a block that only reads, and has failed its validation, next reads its states as of one moment
 // ([commit.Cut]). It loads them from the ledger's leader, takes no lock, and waits for none. It reports the versions
 // like any other attempt, and its coordinator checks that all are those of the snapshot.
+//
+// The leaders keep the values of a snapshot for the block. A state that is not in the snapshot comes with its current value
+// instead. Two such values of one grain may never have existed together, and the method must not see them side by side.
+// Admit refuses the second one, which dooms the attempt.
 
 var (
 	errWritesSnapshot = fmt.Errorf("the atomic block changes a state after all, and requires its lock: %w", wire.ErrAborted)
@@ -32,7 +36,9 @@ type snapshotReads struct {
 	cache  map[commit.StateKey]commit.Loaded
 }
 
-// holderOf returns an attempt as turnstiles see it. Holding says that it keeps a turn while it waits.
+// holderOf returns an attempt as turnstiles see it. Holding says that it keeps a turn while it waits. A snapshot read waits
+// only for the turn, not for the lock. If it holds another turn it could be part of a deadlock, so it wounds younger blocks
+// (NeedsTurn). Otherwise it wounds nobody (AwaitsTurn).
 func holderOf(in *link.Branch, holding bool) commit.Holder {
 	by := in.Holder
 	switch {
@@ -49,6 +55,7 @@ func holderOf(in *link.Branch, holding bool) commit.Holder {
 // that has the lock.
 func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch, field wire.Cell, update bool) error {
 	if update {
+		// The coordinator learns from this that the block changes a state, and needs locks.
 		in.Refuse()
 		return a.doom(in, field, errWritesSnapshot)
 	}
@@ -68,6 +75,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}
 		p.cache(attempt, c.key, v)
+		// The load also shows the ledger's current version, and so whether the cell's copy is out of date.
 		if idle && len(newest) > 0 && newest[0].Version != before {
 			c.forgetOutdated(&a.gate, before)
 		}

@@ -9,12 +9,22 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has how a block reads and changes the transactional state of a grain. The block takes the lock from the
-// gate, uses the cells of txnStates, and notes each read and write in the host's attemptTable. That record goes back to
-// the block's coordinator.
+// This file has how a block reads and changes the transactional state of a grain. A txn.State calls Touch before each read
+// or update, and Change with the new value. Touch:
+//
+//  1. joins the attempt to the attemptTable, and waits for the lock of the grain's state;
+//  2. waits until the cell's version may be read (tentative.go);
+//  3. makes the attempt the cell's owner, which discards the draft of an earlier attempt;
+//  4. loads the value from the ledger, if its version is not known;
+//  5. adds that version to the attempt's record.
+//
+// Change keeps the draft in the cell, and adds its encoding to the record. The record goes back to the coordinator, and the
+// ledger validates it. So the block must not get a value whose version is missing from the record. A notice may take the
+// lock from the attempt at any time, so Change checks again that the attempt has it.
 
-// branchIn returns ctx's turn and the block that ctx is in. If there is no block, the error is missing. It is
-// wire.ErrOutsideBlock if the block and the activation's turn do not belong together.
+// branchIn returns ctx's turn and the block that ctx is in. If there is no block, it returns the parameter missing as its
+// error. The error is wire.ErrOutsideBlock if ctx is in a block but not in a turn of this activation, or in OnDeactivate. It
+// is the same if a block is open in the turn, and ctx is not in it.
 func (a *activation) branchIn(ctx context.Context, missing error) (*turn, *link.Branch, error) {
 	t := turnOf(ctx)
 	in := link.BranchOf(wire.BlockOf(ctx))
@@ -61,6 +71,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) er
 		g.unlock()
 		return a.doom(in, field, err)
 	}
+	// The secondary activation may have changed the reminders (secondary.go). End it, and load them again.
 	if c.setOwner(in) && g.secondary != nil && c.key.State == wire.ReminderState && !c.versions.Tentative() {
 		g.recallSecondary()
 		c.versions.Unknown()

@@ -11,6 +11,10 @@ import (
 // A method that returns an iterator runs on a goroutine of its own, in the turns of the calls that ask for elements.
 // wire.Streams does that. This file has what it needs of the activation. The gate keeps the open iterators, so an
 // activation with one is not idle.
+//
+// A pull is a call that asks for elements. If its reply leaves while the method is still at work, wire.Streams calls Keep.
+// The turn then outlasts the call, until the method waits in its yield (turn.kept; see activation.leave). Further pulls
+// take no turn meanwhile (joinsStream), because they would wait for the very method that they read.
 
 // Streams implements wire.StreamHost.
 func (a *activation) Streams() *wire.Streams {
@@ -113,6 +117,8 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 func (a *activation) Keep(ctx context.Context, lost func(why error)) (release func()) {
 	t := turnOf(ctx)
 	a.gate.lock()
+	// rootTaken says that a block has taken the call's id, and pinned that a block is open. Setting the mark afterwards
+	// keeps later blocks from taking the id.
 	for t.marks.has(rootTaken) && t.state&pinned != 0 {
 		a.gate.awaitChange()
 	}

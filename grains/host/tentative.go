@@ -14,6 +14,11 @@ import (
 // A version is tentative from the submission of its attempt until the outcome is known. Other attempts may read it, and
 // fail if it fails. This file has when they wait for the outcome instead. That only saves aborts: safety depends on
 // none of it.
+//
+// cell.versions keeps the chain of tentative versions, each built on the one before. Undecided(a) says that the version of
+// attempt a is in that chain. Unsettled says that the chain is not empty, and that a version has failed lately or the state
+// is being deleted. Trust ends that caution. cell.planned is the last planned attempt that has made a version. cell.reader
+// is the last attempt that has only read the cell, and has then released the lock early.
 
 var errGivesWay = fmt.Errorf("the atomic block gives way to blocks with a plan: %w", wire.ErrAborted)
 
@@ -27,6 +32,7 @@ func (c *cell) awaitReadable(ctx context.Context, g *gate, lines *lines, in *lin
 		return nil
 	}
 	if attempt.N > 1 { // the attempt before is aborted, and the notice may still be on its way
+		// The two flags are committed and stale.
 		c.versions.Finished(commit.Attempt{ID: attempt.ID, N: attempt.N - 1}, false, false)
 	}
 	waited := update && g.turnstile.Passed(c.reader)
@@ -43,15 +49,18 @@ func (c *cell) awaitReadable(ctx context.Context, g *gate, lines *lines, in *lin
 	if !g.waitWhile(ctx, tuning.Get().OutcomeTime, c.versions.Unsettled) && ctx.Err() == nil {
 		c.versions.Trust()
 	}
+	// The gate was unlocked during the waits, so the attempt may have lost the lock.
 	if by, _ := g.turnstile.Held(); by.Attempt != attempt || ctx.Err() != nil {
 		return errOver
 	}
 	return nil
 }
 
-// outwaitPlanned waits until the versions of planned attempts are decided, and says whether they are. They may depend
-// on an attempt that has yet to call its other grains. If an attempt outside their order read them and reached those
-// grains first, the two would depend on each other.
+// outwaitPlanned waits until the versions of planned attempts are decided, and says whether they are. They may depend on an
+// attempt that has yet to call its other grains. If an attempt outside their order read them and reached those grains first,
+// the two would depend on each other.
+// After a first wait it wounds the younger attempts that have released the lock early. If a second wait does not suffice,
+// the caller aborts its own attempt, because the planned ones may need the locks that it holds.
 func (c *cell) outwaitPlanned(ctx context.Context, g *gate, in *link.Branch) bool {
 	undecided := func() bool { return c.versions.Undecided(c.planned) }
 	if g.waitWhile(ctx, tuning.Get().WoundAfter, undecided) {

@@ -272,7 +272,8 @@ func (t *turn) link(in *link.Branch) link.Link {
 	return link.Link{Grain: t.activation.id(), Call: t.call, InBlock: ok && in != nil && id == in.Holder.Attempt.ID}
 }
 
-// Root implements Opener.
+// Root implements Opener. Only the first block of the turn that serves the root itself gets the root's id (Own). marks.set
+// returns false for that block alone.
 func (t *turn) Root() Root {
 	if t.root.IsZero() || t.in != nil {
 		return Root{ReadOnly: t.traits&readOnly != 0}
@@ -296,7 +297,8 @@ func (t *turn) rootAttempt(in *link.Branch) commit.Attempt {
 // Result implements Opener.
 func (t *turn) Result() any { return t.method.ResultCodec() }
 
-// Open implements Opener.
+// Open implements Opener. From now on the turn counts as held by the attempt, so an older block that waits for it wounds the
+// attempt. expect lists the attempt first, because attemptTable.wound ignores one that it does not know.
 func (t *turn) Open(b *link.Branch) {
 	t.opened.Store(b)
 	a := t.activation
@@ -331,6 +333,7 @@ func (t *turn) Close(b *link.Branch) {
 func (t *turn) Yield(next commit.Holder) error {
 	t.opened.Store(nil)
 	if t.marks.has(givenUpEarly) {
+		// The turn was given up for the commit, which has failed (oneblock.go). pin takes it back.
 		if err := t.activation.pin(t, t); err != nil {
 			return err
 		}

@@ -101,8 +101,12 @@ func (s *txnStates) applyNotice(g *gate, n link.Notice, reads []commit.Read) (fo
 			if drafted { // the notice of submission was lost
 				c.versions.Unknown()
 			}
+			// The flags of Finished are committed and stale. The cell forgets its version if that builds on an attempt that
+			// has not committed, or if it is stale.
 			c.versions.Finished(n.Attempt, true, false)
 		case link.NoticeAborted:
+			// n.Stale has the reads that the ledger has found out of date. The cell's copy is stale too if it is among them,
+			// unless the attempt has read a version on which the current one does not build.
 			stale := slices.ContainsFunc(n.Stale, func(r commit.Read) bool { return r.Key == c.key }) &&
 				!slices.ContainsFunc(reads, func(r commit.Read) bool { return r.Key == c.key && !c.versions.Has(r.Version) })
 			c.versions.Finished(n.Attempt, false, stale)
@@ -140,6 +144,7 @@ func (c *cell) setOwner(in *link.Branch) (changed bool) {
 // load reads the state from the ledger. The caller's block has the lock of the state, so nobody else loads it.
 func (c *cell) load(ctx context.Context, g *gate, blocks Coordinator) (version commit.Attempt, err error) {
 	var value []byte
+	// A block may assume that the state does not exist, to save the load. The ledger validates that like any read.
 	if !wire.ExpectsAbsent(ctx) {
 		if version, value, err = blocks.Load(ctx, c.key); err != nil {
 			return version, err
@@ -158,6 +163,7 @@ func (c *cell) load(ctx context.Context, g *gate, blocks Coordinator) (version c
 // stored returns the bytes to decode for a version. It distinguishes a stored zero value, whose encoding is empty, from a
 // value that was never stored, which is nil. A migration may treat the two differently.
 func (c *cell) stored(version commit.Attempt, value []byte) []byte {
+	// The grain's own fields have numbers below wire.ReminderState.
 	if value == nil && !version.IsZero() && c.key.State < wire.ReminderState {
 		return []byte{}
 	}
@@ -192,7 +198,8 @@ func (c *cell) write(g *gate, in *link.Branch, limit int) commit.Write {
 		c.draft = patchBase(w.Value)
 	}
 	g.unlock()
-	// A value must fit one message, or no other silo could load it.
+	// ModeChecks says that all silos know patches. A value must fit one message, or no other silo could load it. So a larger
+	// one must not get into the ledger as a patch.
 	if base != nil && in.Mode&link.ModeChecks != 0 && len(w.Value) <= limit-patchSlack {
 		if patch, ok := commit.Diff(base, w.Value); ok {
 			w.Value, w.Patch = patch, true
@@ -207,6 +214,8 @@ const patchSlack = 1 << 10
 // install makes the draft the current version, which is tentative. The gate is locked.
 func (c *cell) install() {
 	c.dirty = false
+	// Submitted is false if the attempt has read a version that has turned out to be stale. It will fail, so its value is
+	// not kept.
 	if c.versions.Submitted(c.owner) {
 		c.Install()
 		c.base, c.draft = c.draft, nil

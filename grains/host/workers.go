@@ -69,6 +69,7 @@ func (h *Host) acquireWorker(ctx context.Context, to wire.ID, kind *wire.GrainKi
 	s, _ := h.table.locate(to)
 	s.mu.Lock()
 	c := s.pool(to)
+	// isAwaitedBy locks gates, which must not happen under the shard's lock. The pool may be another one afterwards.
 	if len(c.busy) >= kind.Workers && r.comesBack(to) {
 		busy := slices.Clone(c.busy)
 		s.mu.Unlock()

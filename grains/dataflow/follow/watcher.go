@@ -11,6 +11,10 @@ import (
 // This file takes the changes of a view's copy to the readers that watch it. The copy's owner calls Watchers.Tell, which
 // only queues the change for each Watcher. Each reader takes its changes on its own goroutine, in Watcher.Run or with Take.
 // So a slow reader delays nobody.
+//
+// A view is a collection of elements, and a copy is one node's replica of it. A change has the elements that were added
+// (born) and removed (died), each as a slice of the view's element type in an any. Reset says that an operator has started
+// again, so Died may have elements that nobody has removed. A frontier says which updates of its sources a copy contains.
 
 // Tapped is a copy from which another copy can be made, with exact frontiers.
 type Tapped interface {

@@ -16,6 +16,9 @@ import (
 // records. The record of its outputs is deleted last, and that tells all silos that the process is done. After a crash, that
 // record still names the key, so the scheduler tries again (noteRecord). For a process with an action (ProcessKind.Acts), a
 // silo finds its other records and repeats the deletion.
+//
+// A variable that a process writes to may be deleted too. Then the job runs again, and drops that variable's entries from
+// its record (forgetDeleted).
 
 func (h *Host) isDeleted(id wire.ID) bool { return h.config.IsDeleted != nil && h.config.IsDeleted(id) }
 
@@ -90,7 +93,8 @@ func (s *scheduler) noteRecord(id wire.ID) {
 	}
 }
 
-// dropRetired forgets the key of a deleted variable, if all its processes have retired. The caller holds the lock.
+// dropRetired forgets the key of a deleted variable, if all its processes have retired, which means that their records are
+// deleted. The caller holds the lock.
 func (s *scheduler) dropRetired(id wire.ID) {
 	if !s.host.isDeleted(id) {
 		return
@@ -121,6 +125,7 @@ func (t *turn) retire(ctx context.Context) error {
 		err = nil // the key is too long to have a record
 	}
 	if err == nil && p.kind.Acts {
+		// Clear the durable record of the action (fenced.go), if there is one.
 		if _, err = t.Load(ctx); err == nil && t.version != "" {
 			err = t.Save(ctx, nil)
 		}
@@ -148,6 +153,7 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 			j.outputs, err = record.Read(ctx, t.engine, j.p.name, j.key)
 		}
 	} else if !t.hasRead { // a former silo may have added entries
+		// Outputs reads the whole record into j.outputs, whichever variable it is asked about.
 		_, _, err = t.Outputs(ctx, wire.ID{})
 	}
 	deleted, some := map[wire.ID]bool{}, false
@@ -155,6 +161,7 @@ func (t *turn) forgetDeleted(ctx context.Context) (err error) {
 		id, _, _ := record.Element(entry)
 		if _, seen := deleted[id]; !seen {
 			s.mu.Lock()
+			// Note the dependency before asking, so that a deletion in between is not missed.
 			note(s, j, id, struct{}{}, j.read.outputs, j.fresh.outputs, s.byOutput)
 			s.mu.Unlock()
 			deleted[id] = s.host.isDeleted(id)

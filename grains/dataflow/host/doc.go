@@ -67,6 +67,56 @@
 // what each run has read (turn.go). A change of a variable queues the jobs that depend on it at once. Changes of views are
 // collected into rounds, and a value that the runs of a round share is computed once for the round (process.go).
 //
+// A process that assigns elements to a set notes them in its record first (outputs.go). There "output" means an element
+// that the process has written, not the output of an operator.
+//
+// A wire.ProcessKind describes a process:
+//
+//	Of         the family for each of whose keys it runs; "" for a process with one job, whose key is ""
+//	Stays      a run lasts until the silo loses the key, and watches its inputs itself: Bind and Move
+//	Acts       runs have effects that are not derived values: invariants, triggers and MoveEach
+//	Progress   the name under which MoveEach keeps its records
+//
+// A job is idle, queued or running. It is gone once the silo has lost its key, though its last run may still be under way.
+// job.read is what the job depends on, and job.fresh what the present run has read. job.outputs is the entries of its
+// record, as the last run left them. turn.may fails once the silo has lost its lease or the job's grant, and comes before
+// each effect.
+//
+// # State that several files use
+//
+// An operatorInstance has a source (a flow.Feed, which turns deltas into batches) or an op with ports. Its publisher is
+// out. ready is closed at the first output, and failed when the instance ends. Host.broken has the instances that have
+// failed and have had no output since (health.go).
+//
+// An outputCopy is the copy of one node's output that the readers on a silo or client share. Its ready is closed at the
+// first snapshot. Its local says that a local instance feeds it.
+//
+// All messages are one struct (message.go). A type named ask… is a request, answer… its reply, and tell… a notification.
+// The flag that is called began or reset marks a change after which elements may be missing that nobody has removed,
+// because an instance has started again.
+//
+// A history is a sequence of outputs that never goes back, such as those of one incarnation of an ingress. A position is a
+// history (the field Ingress) with a number in it. Only positions in one history can be compared. Outputs of different
+// histories are known to be equal if their frontiers have the same hash, which is that of the sources' states.
+//
+// A build has two hashes: Fingerprint, of the source code as written, and Code, which renaming does not change. Older
+// generated code has no Code. Two builds are compared by Code if both have one, and else by Fingerprint.
+//
+// A node with pages (flow.OrderBy) sorts the rows of each key, which are a group. Readers query it page by page. It runs
+// without a subscriber, unless Config.OnDemand says otherwise.
+//
+// A wire.Failing remembers since when some work has failed at each try, for the silo's status.
+//
+// The periods in timing (peers.go) are:
+//
+//	tick      100 ms     between two passes of Host.tick
+//	beat      500 ms     between heartbeats
+//	silence   2 s        without a message, after which a link subscribes again
+//	backoff   2 s        the longest pause after failures
+//	request   10 s       bounds a request
+//	expire    10 s       after which silent subscribers are forgotten, and idle instances end
+//	run       1 minute   bounds a run of a process
+//
 // # Reasons
 //
 // Each operator has a mailbox of protoactor-go: five operators took 1.0 to 1.2 ms with mailboxes, and 1.3 ms without.

@@ -12,11 +12,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file decides when a doubtful entry may leave the record of a job (see package record). Such an entry stands for a
-// write to a set that may still arrive, and that must then be undone. A set's Assign calls TookBack, Ripe and Forget during
-// a run, and drops the entry when no replica holds the element. That alone proves nothing while the write is under way, or
-// is only on a silo that is down. So an entry is ripe, which means ready for that check, at once only if this job has seen
-// the write and removed the element. Any other entry has to wait for doubtTime or doubtTimeWithDead.
+// This file decides when a doubtful entry may leave the record of a job. An entry is doubtful while a set may or may not
+// hold its element: the addition was begun, or the process has removed the element (see outputs.go). While the entry is
+// there, each run that does not want the element removes it again if it turns up. Without the entry, a late addition would
+// stay for ever.
+//
+// A set's Assign calls these methods, on the goroutine of the run:
+//
+//  1. Ripe, for the elements of which no addition can be under way. Assign then reads the set at all replicas.
+//  2. TookBack, after it has removed elements that were on record as written, and that the set held.
+//  3. Forget, for the ripe elements that no replica holds.
+//
+// The read alone proves nothing while an addition is under way, or is only on a silo that is down. So an element is ripe at
+// once only after TookBack. Any other has to wait for doubtTime, or for doubtTimeWithDead while a silo is away. The waits
+// are kept in memory, and begin anew when the job moves.
 
 const (
 	// doubtTime is far longer than a run and its requests last.
@@ -61,7 +70,8 @@ func (d *doubts) read(left, entries map[string]struct{}) {
 	}
 }
 
-// renew notes that an element is written or removed again. If the element is waiting, its wait begins anew.
+// renew notes that an element is written or removed again. If the element is waiting, its wait begins anew. If it was ripe
+// at once, it no longer is.
 func (d *doubts) renew(output string) {
 	if d.since[output].IsZero() {
 		delete(d.since, output)
@@ -70,7 +80,8 @@ func (d *doubts) renew(output string) {
 	}
 }
 
-// TookBack says that the run has removed elements that were on record as written, and that the set held.
+// TookBack says that the run has removed elements that were on record as written, and that the set held. Their additions
+// have arrived, so they are ripe at once. An element that is waiting because of another addition goes on waiting.
 func (t *turn) TookBack(variable wire.ID, elems []string) {
 	for _, e := range elems {
 		if output := record.Output(variable, e); t.job.doubts.since[output].IsZero() {
@@ -82,6 +93,7 @@ func (t *turn) TookBack(variable wire.ID, elems []string) {
 // Ripe returns the elements that may leave the record if no replica holds them. It returns none unless they are more than least.
 func (t *turn) Ripe(variable wire.ID, least int) (elems []string) {
 	d := &t.job.doubts
+	// d.asked stays set if no Forget has followed, as when a replica did not answer.
 	if len(d.since) <= least || time.Since(d.asked) < askAgain {
 		return nil
 	}

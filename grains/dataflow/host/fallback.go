@@ -66,6 +66,8 @@ func (b *fallback) look(ctx context.Context, f *Follower) {
 // settle switches back to the placed instance and ends the local link, if the placed one can be reached and the copy equals
 // its output.
 func (b *fallback) settle() {
+	// continueAt gives the copy the frontiers of the placed instance, if their hashes are equal. If the local link has not
+	// fed the copy yet, there is nothing to compare.
 	if b.drop == nil || b.cutOff() || b.copy.local && !b.copy.continueAt(b.standby) {
 		return
 	}
@@ -90,6 +92,8 @@ func (s fallbackSink) take(at frontiers, apply func(switched bool) error) (err e
 	c := s.copy
 	c.switching.Lock()
 	defer c.switching.Unlock()
+	// Nothing is applied if the link has ended, or if it is the placed one while the local one feeds the copy. The argument
+	// of apply says that the copy changes to another instance.
 	switch s.settle(); {
 	case s.life.Err() != nil:
 		return nil
@@ -101,6 +105,7 @@ func (s fallbackSink) take(at frontiers, apply func(switched bool) error) (err e
 			s.showFailure()
 		}
 	}
+	// While the local link feeds the copy, only the frontier of the placed instance is kept.
 	if !s.local && err == nil {
 		s.standby = at
 	}

@@ -13,6 +13,11 @@ import (
 // and moves. It gives a run a durable record for its key, and an engine that can call grains and begin blocks. The record is
 // saved like the state of a grain, under the fencing token of the key's slot. The engine asks turn.may, so that a silo which
 // has lost the key has no more effects.
+//
+// A run calls Load first, because each Save is a compare-and-swap on the version that turn.version holds. An invariant uses
+// Save before its action. Finish comes after an action has succeeded. If Finish fails, the job keeps the record in
+// job.unsaved, and its next Load saves and returns that. So this silo does not repeat the action. A crossing is one
+// occasion on which the variable of an invariant reaches its threshold.
 
 // recordField is where the record of a process's key is kept, as if that were a grain.
 var recordField = state.Field{Number: 1, Name: "record"}

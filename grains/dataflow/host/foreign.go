@@ -18,6 +18,7 @@ import (
 
 // followForeign is Follow for a reader of another build. The copy is this caller's alone, and ends with ctx.
 func (f *Follower) followForeign(ctx context.Context, t target) (wire.Followed, error) {
+	// A zero byte begins the suffix of a part or a local instance (site.go).
 	if strings.Contains(t.name, "\x00") { // it would name a site of a node that nobody was asked to authorize
 		return nil, &wire.BuildError{View: t.name}
 	}
@@ -72,6 +73,7 @@ func (h *Host) answerOlder(ctx context.Context, from subscriber, t target, m *me
 	if _, err := h.peers.locate(t); err != nil {
 		return refused(forOlder(err))
 	}
+	// The relay has a key of its own, because this silo may also run its own build of the node.
 	key := fmt.Sprintf("%s\x00for %x", t.name, t.build.Fingerprint)
 	s, err := h.instanceOf(key, func() (*operatorInstance, error) {
 		if len(h.instances) >= maxInstances {

@@ -59,6 +59,7 @@ func (f frontiers) hash() (sum uint64) {
 		}
 		sum += one.Hash
 	}
+	// A known hash is never 0. Without any source it is not known.
 	return max(sum, uint64(min(len(f), 1)))
 }
 
@@ -76,6 +77,7 @@ func merge(inputs []frontiers) frontiers {
 			case !known || old == f:
 				merged[source] = f
 			case old.Ingress == f.Ingress:
+				// Two paths from one source have not come equally far. The result has no hash, and is not Exact.
 				merged[source] = frontier{Ingress: f.Ingress, Number: min(old.Number, f.Number), Partial: old.Partial || f.Partial}
 			default:
 				merged[source] = frontier{Ingress: max(old.Ingress, f.Ingress), Partial: old.Partial || f.Partial}

@@ -80,7 +80,10 @@ func (h *Host) noteBroken(name string, why error, pause time.Duration) {
 }
 
 // tendBroken forgets the failures that are over. It restarts a failed instance if no reader has done so, because otherwise
-// nobody would know whether it still fails. It returns the failures that are not over.
+// nobody would know whether it still fails. It leaves each alone for timing.expire, or for as long as it has been failing if
+// that is longer, but for timing.run at most.
+// It returns the failures of the instances that did not work when it began. Host.tick does not end those as idle, so that
+// one which is restarted here, without a subscriber, has the time to show whether it works.
 func (h *Host) tendBroken() map[string]brokenNode {
 	h.instancesMu.Lock()
 	if len(h.broken) == 0 {
@@ -98,6 +101,7 @@ func (h *Host) tendBroken() map[string]brokenNode {
 			delete(h.broken, name)
 			h.instancesMu.Unlock()
 		case rested > min(b.until.Sub(b.since), h.timing.run):
+			// as is the role in which this silo runs the instance, or 0 if that belongs elsewhere.
 			if as := h.placedHere(name); as != 0 {
 				_, _ = h.ownInstance(name, as) // it notes its error
 			}
@@ -171,6 +175,7 @@ func (s *scheduler) examine(f *wire.Findings) {
 	defer s.mu.Unlock()
 	for _, p := range s.processes {
 		t := wire.Trouble{Area: wire.AreaProcess, Name: p.name, What: "its runs fail, and are tried again", Next: "Mend its function, or what the cause names"}
+		// The one job of a process that Stays is never in p.failing: runContinuously notes its failures in the job.
 		if j := p.jobs[""]; j != nil && p.kind.Stays {
 			j.failure.Report(f, t)
 		}

@@ -235,6 +235,7 @@ func (h *Host) tick() {
 		}
 		h.instancesMu.Unlock()
 		for _, s := range all {
+			// An instance that has failed before is not ended as idle until it has shown whether it works now.
 			if _, onTrial := broken[s.key]; s.tick(h.peers.now()) && !onTrial {
 				h.endInstance(s, nil)
 			}
@@ -353,6 +354,8 @@ func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 	if h.config.Mailbox != nil {
 		s.mailbox = &mailbox{post: h.config.Mailbox(ctx)}
 	}
+	// The instance that merges the parts of a split source, and a relay, have no inputs in the graph either. They run as
+	// operators that pass their input on.
 	if len(s.node.Inputs) == 0 && !h.plan.mergesParts(at) && s.relay == nil {
 		err = s.beginIngress(ctx)
 	} else {
@@ -420,12 +423,15 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 	switch m.Type {
 	case askReach:
 		s := h.running(m)
+		// The asker is cut off if the instance does not belong here, or if one of its inputs is out of reach (reach.go).
 		return &message{Type: answerCurrent, Cut: m.Role != asStandIn && h.owns(m.Node) != nil || s != nil && s.cutOff()}
 	case askSubscribe, askQuery:
 		// Shorter than the subscriber waits, so that it is told what it waits for.
 		ctx, cancel := context.WithTimeout(ctx, h.timing.request*4/5)
 		defer cancel()
 		if t := (target{m.Node, m.Build}); !h.serves(t, h.peers.isSilo(from.addr)) {
+			// A request without a role is from an older release, which cannot look for another silo (foreign.go). Any other
+			// reader takes Lacks as the sign to ask the next one (placement.go).
 			if at := siteOf(t.name); m.Role == 0 && !at.local && at.name() == t.name {
 				return h.answerOlder(ctx, from, t, m)
 			}

@@ -155,12 +155,17 @@ func (s *operatorInstance) beginIngress(ctx context.Context) error {
 // busyBatch is the number of novelties at once from which an ingress counts as busy.
 const busyBatch = 16
 
-// ingress feeds a source until ctx ends. It subscribes to changes, lists the keys of the cluster, and joins the states that
-// are here. When each listed key has come, or none has for timing.silence, it fetches the rest from the other silos and
-// publishes its first output. From then on it publishes the queued changes.
+// ingress feeds a source until ctx ends.
 //
-// late has the listed keys that have not come yet, and whole says that nothing seems to be out of reach. learn joins items
-// and, with all, the state of every key.
+//  1. It subscribes to changes, lists the keys of the cluster, and joins the states that are here. It subscribes first, so
+//     it misses nothing. To join a change twice does no harm.
+//  2. It joins changes until each listed key has come, or none has for timing.silence. late has the keys still to come.
+//  3. It fetches the rest from the other silos (gathered), and publishes its first output (shown).
+//  4. From then on it publishes the queued changes.
+//
+// whole says that nothing seems to be out of reach. If the output began without that, completed tells when the rest is
+// here, and all states are joined again. learn joins items and, with all, the state of every key. number counts the
+// updates, for the frontier.
 func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 	q := &changeQueue{lag: s.host.config.Lag, wake: make(chan struct{}, 1)}
 	cancel, err := from.watch(q)
@@ -310,6 +315,8 @@ func (r variableOrigin) awaited(ctx context.Context) (late map[string]struct{}, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+	// Keys lists only what the silos that are up have. So the list is complete only if each variable has such a replica,
+	// before and after.
 	all = r.host.reachable(r.node.Source, 0)
 	keys, err := r.host.variables.Keys(ctx, r.node.Source)
 	if err != nil {
@@ -332,6 +339,8 @@ func (s *operatorInstance) join(key string, delta []byte) []byte {
 		// it will be for ever.
 		s.host.log.Error("a source leaves out what it cannot read", "source", s.node.Name, "key", key, "error", err)
 	}
+	// A key of an index is readable again once a later state could be read, because that replaces the earlier. A key of a
+	// variable stays listed as unreadable.
 	if _, replaces := s.source.(*indexFeed); err != nil || replaces { // a later delta does not bring what an earlier one had
 		s.unread.note(key, err)
 	}

@@ -124,6 +124,8 @@ func (s *operatorInstance) anyPending() bool {
 // changes whenever an input goes back.
 func (s *operatorInstance) frontier() frontiers {
 	all := make([]frontiers, len(s.ports))
+	// The history is named by the incarnation and the number of breaks. Within it no input goes back, so the sum of their
+	// numbers only grows.
 	position := frontier{Ingress: s.out.incarnation + 2*s.breaks, Exact: true} // odd, so never 0
 	for i, p := range s.ports {
 		all[i] = p.frontier
@@ -188,6 +190,7 @@ func (s *operatorInstance) change(n int, c *change) error {
 		return nil
 	}
 	p := &s.ports[n]
+	// This input's snapshot waits for those of the others, and the change goes on top of it.
 	if in := p.pending; in != nil {
 		if in.bytes += len(c.batch); in.bytes > maxPendingBytes {
 			p.pending = nil
@@ -292,6 +295,7 @@ func (s *operatorInstance) await(ctx context.Context) error {
 		case <-news:
 		case <-s.ready:
 		case <-s.failed:
+			// The caller finds that the instance has ended, and why.
 			return nil
 		case <-ctx.Done():
 			return errors.New("the operator has not got its inputs yet")
@@ -351,9 +355,11 @@ func (s *operatorInstance) ticked(now time.Time) (idle bool) {
 		return false
 	}
 	if cutOff := s.cutOff(); cutOff != s.out.cutOff {
+		// untold has the publisher send a heartbeat now.
 		s.out.cutOff, s.out.untold = cutOff, true
 	}
 	s.out.tick(now)
+	// A node with pages stays without subscribers, as long as it is placed here.
 	always := s.node.Op == flow.OpOrderBy && !s.site.local && !s.host.onDemand(s.node.Name)
 	if len(s.out.subscribers) > 0 || s.queries.Load() > 0 || always && s.host.placedHere(s.key) != 0 {
 		s.touched = now

@@ -17,6 +17,10 @@ import (
 // between two steps. sync finds the instance, subscribes, and applies the answer: a snapshot, or the changes that the link
 // has missed. await sends signs of life until there is a gap, a move or a long silence. Meanwhile notifications come to
 // take, on the goroutine of the mailbox or the transport. The receiver (receive.go) decides which of them are applied.
+//
+// The receiver, l.rx, has the incarnation and the sequence number that the sink is at. sync turns rx.synced off before it
+// asks, so the receiver keeps the notifications that overtake the answer. rx.forget is for a change that the sink could not
+// apply. It sets rx.spoiled, and the next sync then asks for a whole snapshot.
 
 // sink is what a link feeds: an input of an operator, or a copy for readers. The link calls replace, change and stalled
 // under its lock.
@@ -78,6 +82,7 @@ func (l *link) moved() {
 	owner, err := l.upstream()
 	l.upstreamMu.Lock()
 	defer l.upstreamMu.Unlock()
+	// Stay if there is nowhere else to go, or if the instance has not moved.
 	if errors.Is(err, errNoOwner) || err == nil && owner.same(l.at) {
 		return
 	}
@@ -150,6 +155,7 @@ func (l *link) run(ctx context.Context) {
 	failing := false
 	for ctx.Err() == nil {
 		err := l.sync(ctx)
+		// That silo's build lacks the instance, and the next try asks another (placement.go).
 		if errors.Is(err, errElsewhere) {
 			continue
 		}
@@ -158,6 +164,7 @@ func (l *link) run(ctx context.Context) {
 		}
 		l.noteSync(err)
 		if l.sink.failed(err); err != nil {
+			// A client then asks another silo for a local instance: see peers.nearby.
 			l.reach.choice.Add(1)
 			if why := (*wire.OperatorError)(nil); errors.As(err, &why) {
 				l.mu.Lock()
@@ -205,6 +212,7 @@ func (l *link) sync(ctx context.Context) error {
 	l.mu.Lock()
 	l.rx.unsync()
 	ask := message{Type: askSubscribe, Subscription: l.id, Sender: l.sender}
+	// A request without an incarnation is always answered with a snapshot.
 	if !force && !l.rx.spoiled {
 		ask.Incarnation, ask.To = l.rx.incarnation, l.rx.seq
 	}

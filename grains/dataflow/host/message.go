@@ -15,8 +15,8 @@ import (
 
 // The types of messages.
 const (
-	askSubscribe  = iota + 1 // request: a snapshot, and all changes after it
-	askPage                  // request: a further page of the snapshot at From
+	askSubscribe  = iota + 1 // request: what follows the number To of Incarnation, or else a snapshot; and all later changes
+	askPage                  // request: page Part of the snapshot at To, which From repeats
 	tellChange               // a part of a change, or a heartbeat where From is To
 	tellAlive                // the subscriber is there
 	tellGone                 // the subscriber has left

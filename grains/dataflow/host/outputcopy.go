@@ -68,6 +68,8 @@ func (f *outputCopy) replace(batches [][]byte, at frontiers, began bool) error {
 	born, died, err := f.copy.Replace(batches)
 	first := false
 	if err == nil {
+		// If an ingress has another incarnation, a source has started again, even if the instance that feeds the copy has
+		// not.
 		began = began || f.frontier.combined().Ingress != at.combined().Ingress
 		f.advance(at)
 		f.watchers.Tell(born, died, began)
@@ -113,10 +115,12 @@ func (f *outputCopy) failed(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.trouble = err
+	// A BuildError makes the copy an orphan, and only a success ends that. Other errors change nothing.
 	if gone, is := errors.AsType[*wire.BuildError](err); (is || err == nil) && is != (f.orphaned != nil) {
 		f.orphaned = gone
 		f.announce()
 	}
+	// A denial ends the wait for the first snapshot. A copy that has had one stays readable.
 	if errors.Is(err, wire.ErrDenied) {
 		select {
 		case <-f.ready:

@@ -11,6 +11,10 @@ import (
 // A process runs again when a variable changes, so its silo must get that variable's changes. The silo does not follow whole
 // families for that. It follows a share of each: the keys in the slots that it holds for the process. The scheduler updates
 // the shares at each change of the membership (refollow).
+//
+// A view.Share selects the variables of the family Kind whose keys begin with Prefix, and whose remaining key falls into
+// Slots when it is hashed with the kind By. By is the process here, so a variable is in the share exactly if the job of its
+// key is in one of these slots.
 
 // ownShares says which shares the silo follows for one process: these slots of these families. Its lock comes before those
 // of variables, and is never held with the scheduler's.

@@ -178,8 +178,9 @@ func (f *Follower) target(name string) target {
 	node := siteOf(name).node
 	b := f.builds[node]
 	if f.peers.self != "" && f.kinds[node].Variable() != nil {
-		// A source encodes the elements as its silo knows them, and its fingerprint does not cover their type. So a silo takes
-		// a source with a code only from one with that code, and a source without a code only from one without.
+		// A silo asks for a source. A source encodes the elements as its silo knows them, and its Fingerprint does not cover
+		// their type. So a silo whose build has a Code accepts only a source with that Code. One whose build has none asks
+		// for noCode, which only a source without a Code serves.
 		b = wire.Build{Fingerprint: cmp.Or(b.Code, b.Fingerprint), Code: cmp.Or(b.Code, noCode)}
 	}
 	return target{name, b}
@@ -188,8 +189,8 @@ func (f *Follower) target(name string) target {
 // noCode stands for the code of a source that older generated code has bound.
 const noCode = 1
 
-// serves says whether this silo's build has a target. Silos may ask for the parts of a family that their builds split
-// otherwise.
+// serves says whether this silo's build has a target. Silo says that a silo asks. Silos may ask for the parts of a family
+// that their builds split otherwise.
 func (h *Host) serves(t target, silo bool) bool {
 	own, ok := h.builds[siteOf(t.name).node]
 	if t.build.Code == noCode {

@@ -200,6 +200,7 @@ func (s *scheduler) startRound(p *process) {
 	}
 	s.rounds++
 	p.round, p.dirty = p.dirty, map[*job]struct{}{}
+	// A shared value whose views have changed is computed again, by the first run of the round that asks for it.
 	for name, v := range p.shared {
 		if v.changed {
 			delete(p.shared, name)

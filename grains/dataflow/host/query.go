@@ -14,6 +14,10 @@ import (
 
 // A query asks for one page of the sorted rows of a key (dataflow.Group.Page). It needs no copy and no subscription. The
 // reader's Follower sends askQuery to the silo of the operator, and the instance there answers from its output.
+//
+// The messages use their fields as follows. In askQuery, Batch is the encoded entry to begin at, which includes the key.
+// Last says to begin after that entry, and Part is the size of the page. In answerQuery, To is the number of all rows of
+// the key, and Last says that none follows.
 
 // query has the instance of a node answer q. It asks again while the instance starts or moves.
 func (f *Follower) query(ctx context.Context, t target, q *wire.Query) error {

@@ -61,17 +61,20 @@ func (r *receiver) next(c change) (apply *change, gap bool) {
 		// It is from an instance that the link has left. A restarted instance would not know this subscriber.
 		return nil, false
 	case c.from == c.to && c.to == r.seq:
+		// A heartbeat at the present number. It may move the frontier.
 		if c.frontier.behind(r.frontier) {
 			return nil, false // a newer heartbeat has come before this one
 		}
 		r.frontier = c.frontier
 		return &c, false
 	case c.to <= r.seq:
+		// The sink has it already.
 		return nil, false
 	case c.from == r.seq:
 		r.seq, r.frontier = c.to, c.frontier
 		return &c, false
 	}
+	// Something between r.seq and c.from is missing. A change is kept, because it may follow what the link will fetch.
 	r.unsync()
 	if c.from != c.to {
 		r.keep(c)

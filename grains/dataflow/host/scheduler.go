@@ -17,6 +17,10 @@ import (
 // views and the membership put jobs into one queue, and a fixed number of workers (serve) run them. A job never runs twice
 // at a time: a change during its run sets job.again. Each run notes what it reads in the indexes (turn.go), and a change
 // looks there for the jobs to queue.
+//
+// Two more things queue a job. A failed run sets the timer job.retry. A change of the job's record queues a check
+// (job.checkOnly), because a silo that had the key before may have written late. The check compares the record with
+// job.outputs, and queues a run if they differ. If the record changes while the job runs, job.suspect has the check follow.
 
 // scheduler runs the processes of a silo. A change removes the entries of the indexes that it has matched: the job will run,
 // and that run notes again what it reads.
@@ -193,7 +197,8 @@ func (s *scheduler) enqueue(j *job) {
 	switch {
 	case j.gone || s.stopped:
 		return
-	case j.retry != nil && j.p.kind.Acts: // a busy counter must not cut the pause short
+	case j.retry != nil && j.p.kind.Acts:
+		// A failed action waits for its timer, however often its variable changes.
 		return
 	case j.queued:
 		j.checkOnly = false
@@ -321,7 +326,7 @@ func (s *scheduler) end(j *job) {
 }
 
 // ended takes the result of a run. After a success, the job depends only on what that run has read. After a failure, it is
-// tried again later. s.mu is held.
+// tried again later. InRound says that the run began after the job's round did, and so counts for that round. s.mu is held.
 func (s *scheduler) ended(j *job, err error, inRound bool) {
 	if j.gone {
 		// What it read after it was removed.
@@ -417,6 +422,7 @@ func (s *scheduler) variableChanged(id wire.ID, novelty []byte) {
 	}
 	delete(s.byVariable, id)
 	delete(s.byFamily, id.Kind())
+	// A concern is a job's test of whether a change matters to it.
 	for j := range s.byConcern[id] {
 		if learned == nil || j.read.concerns[id](learned) {
 			s.enqueue(j)

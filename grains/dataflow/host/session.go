@@ -16,6 +16,10 @@ import (
 // and the hash of the last output that the reader has seen. If this copy is behind that position in the same history, the
 // read waits. If the copy is in another history, and is not known to contain what was seen, the read fails once with
 // wire.ErrReset.
+//
+// A wire.ViewStamp is that position and hash. Session.View returns the stamp under a name, with Ingress 0 if the session
+// has none, and SawView sets it. A read does not wait for another history, because what the old one showed may be on a silo
+// that never returns.
 
 // sessionPatience is how long a read waits for a copy that is behind its session.
 const sessionPatience = 2 * time.Second
@@ -68,8 +72,8 @@ func (f *outputCopy) useIn(s *wire.Session, use func(any)) error {
 		enough := func(at wire.Frontier) bool { return covers(at, seen.Frontier) }
 		return seen.Ingress == 0 || enough(now.Frontier) || slices.ContainsFunc(f.earlier, enough) || seen.Hash != 0 && seen.Hash == now.Hash
 	}
-	// A session that moves between builds meets a history for each, and none of them has started again. So each code has a stamp of
-	// its own. The stamp under the bare name is checked too, for builds that share a history.
+	// During an upgrade each build of a view has its own history, and a change of builds is no reset. So each code has a
+	// stamp of its own. The stamp under the bare name is checked too, for builds that share a history.
 	own := f.node
 	if f.code != 0 {
 		own += "\x00" + strconv.FormatUint(f.code, 36)
@@ -80,6 +84,7 @@ func (f *outputCopy) useIn(s *wire.Session, use func(any)) error {
 			return fmt.Errorf("%w: %w", wire.ErrNotExecuted, wire.ErrBehind)
 		}
 	}
+	// The session takes the present stamp even if the read fails with ErrReset. So that error comes once.
 	s.SawView(own, now)
 	s.SawView(f.node, now)
 	if !contains(seen) {

@@ -64,6 +64,8 @@ func planOf(g *flow.Graph, kinds map[string]wire.Kind) plan {
 		return p
 	}
 	for _, n := range g.Nodes() {
+		// Each node comes after its inputs. An operator is everywhere if all its inputs are, and the source of a variable if
+		// that is kept on all silos.
 		p.everywhere[n.Name] = !slices.ContainsFunc(n.Inputs, func(in string) bool { return !p.everywhere[in] })
 		switch v := kinds[n.Source].Variable(); {
 		case v != nil:
@@ -93,7 +95,8 @@ func (p plan) has(name string, anySplit bool) bool {
 // mergesParts says whether the instance at s only merges the parts of its split node, for readers.
 func (p plan) mergesParts(s site) bool { return !s.local && s.part == 0 && p.parts[s.node] > 0 }
 
-// feeding returns the instances from which an instance gets an input.
+// feeding returns the instances from which the instance at s gets an input. A part reads the same part of its input, and a
+// local instance the local one. Any other instance reads all parts of an input that is split.
 func (p plan) feeding(s site, input string) (all []site) {
 	if s.node = input; !p.mergesParts(s) {
 		return []site{s}

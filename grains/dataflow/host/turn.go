@@ -65,10 +65,12 @@ func (t *turn) may() error {
 // Read implements wire.Engine.
 func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) (err error) {
 	how := wire.ConsistencyOf(ctx)
+	// A read with a Tail waits for the variable's next change.
 	if how.Tail != nil {
 		return t.unsupported("waits for variable " + variable.String())
 	}
 	t.s.mu.Lock()
+	// With a concern, the job runs again only for the changes that this function accepts.
 	if c := wire.ConcernOf(ctx); c != nil {
 		note(t.s, t.job, variable, c, t.job.read.concerns, t.job.fresh.concerns, t.s.byConcern)
 	} else {
@@ -84,6 +86,8 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	if err != nil {
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.p.name, err)
 	}
+	// A process with an action reads the silo's own copy, unless it asks for a level. Any other read has Followed set, so
+	// that it shows the change because of which the job runs.
 	if t.job.p.kind.Acts && how.Level == wire.One {
 		return t.s.host.variables.ReadCopy(variable, use)
 	}
@@ -98,6 +102,7 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 	if err := t.s.host.variables.Follow(family); err != nil {
 		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.p.name, err)
 	}
+	// The list could lack keys whose replicas are all down, and the process would take those for removed (whole.go).
 	reached := t.s.host.reachable(family, 0)
 	keys, err := t.engine.Keys(ctx, family)
 	if err == nil && !(reached && t.s.host.reachable(family, 0)) {
@@ -153,6 +158,8 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 		}
 		return nil, fmt.Errorf("shared value %q of process %s: %w", name, p.name, v.err)
 	}
+	// A view has changed since the value was computed. The run uses it anyway, and the job runs again in the next round.
+	// Otherwise the job depends on the value's views as if it had read them.
 	if v.changed {
 		t.s.markDirty(t.job)
 		return v.value, nil

@@ -16,6 +16,11 @@ import (
 // down starts with the other variables, and marks its frontier as partial. It becomes whole when the rest has arrived
 // (completion). Ordinary readers may read a partial view. Processes may not (UseWhole), because they would store that the
 // missing elements are gone.
+//
+// reachable judges from the membership alone. The keepers are the silos that variables are placed on: those that are active
+// or leaving, and those that still vote. A silo that dies ceases to be a keeper when it loses its vote. Its variables then
+// get other replicas, which may lack what it had. So reachable counts such a former replica as down for as long as it may
+// return.
 
 // deadSilos knows which silos this silo has seen serve, and then die without leaving. Those have not handed their variables
 // over.
@@ -54,6 +59,7 @@ func (h *Host) mayReturn(m view.Member) bool {
 // count as down, because they have not answered.
 func (h *Host) reachable(kind string, unheard int) bool {
 	v, k := h.config.Views.Current(), h.kinds[kind].Variable()
+	// Without a membership nothing is known. A kind that is no variable has no replicas to miss.
 	if v == nil || k == nil {
 		return v != nil
 	}
@@ -78,6 +84,8 @@ func (h *Host) reachable(kind string, unheard int) bool {
 			down = append(down, m.ID)
 		}
 	}
+	// A negative number of copies stands for all silos, of which one is up. MostReplicas is the most replicas of one
+	// variable that can be on the silos that are down.
 	return copies < 0 || v.MostReplicas(copies, down)+unheard < copies
 }
 
