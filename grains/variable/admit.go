@@ -13,6 +13,11 @@ import (
 // one writer from making the writes of others fail or vanish. Package host calls Admit with the variable locked, and then
 // Skip before it mints dots. AdmitBlock checks the operations of a client's atomic block against each other. admitSet and
 // admitMap are the checks that set_engine.go and map_engine.go plug in.
+//
+// The caller says in the crdt.Admission whether the writer is not trusted (Stranger), and whether a device has prepared the
+// write (Handed). A check answers in the same struct. Refused is the verdict, and the fault Hopeless means that no other
+// replica would admit the write either. Changed says that the check has corrected the operation. Work counts its cost. Mints
+// notes the highest dot of this replica that the state has seen, which the host then passes to Skip.
 
 // errPanics replaces the value of a panic. Its text is the same on all silos, because the ledger stores it.
 var errPanics = errors.New("the operation makes its type panic")
@@ -31,6 +36,7 @@ func (o *object[L, O]) Admit(op []byte, a *crdt.Admission) (prepared []byte, err
 			return op, nil
 		}
 	}
+	// A plain operation observes nothing, so there is nothing to check or prepare. It only needs a new dot.
 	if set, ok := any(o.value).(dotted); ok && o.Plain(op) {
 		a.Mints(set.Context())
 		return bytes.Clone(op), nil
@@ -100,9 +106,14 @@ func (t *typed[L, O]) Skip(actor crdt.Actor, own []byte, last uint64) ([]byte, e
 
 var errBeyondBlock = errors.New("a change removes what its atomic block has not added: make it from what the block reads")
 
-// AdmitBlock refuses the operations of one atomic block if one of them has observed dots of the block that no earlier
-// operation has made. The ledger would take those for dots that it makes later. AdmitBlock finds the dots by applying the
-// operations in order, on trial.
+// AdmitBlock refuses the operations of one atomic block if one of them has observed more dots of an earlier one than that
+// has made. The ledger would take those for dots that it makes later, and the additions that get them would count as
+// removed.
+//
+// Until the commit, a block's dots are provisional. Each operation has a name, which is a multiple of crdt.BlockDots, and
+// its dots are the counters of crdt.BlockActor after that name. A first pass collects the provisional dots that each
+// operation has observed. If there are any, a second pass applies the operations in order, on trial, to learn the last dot
+// of each.
 func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 	defer func() {
 		if recover() != nil {
@@ -175,6 +186,7 @@ func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints 
 	a.Work += workOf(ended) // they were encoded
 	removes, mask := unmarked(op.Remove)
 	named := slices.Compact(slices.Sorted(slices.Values(slices.Concat(op.Add, removes))))
+	// dropNamed takes out of ended all elements that a build with that mask means by one of the names.
 	dropNamed := func(mask string, names ...string) {
 		a.Work += workOf(ended)
 		found, meant := map[string]bool{}, elemType.meant(mask, slices.Values(ended), names)
@@ -190,7 +202,8 @@ func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints 
 	if dropNamed("", named...); elemType.differs(mask) { // the device's build knows other fields
 		dropNamed(mask, removes...)
 	}
-	// Earlier releases send no mask. As a mask, an element has the fields that are set in it.
+	// Earlier releases send no mask, and may lack fields too. So each named element serves as a mask itself: it has the
+	// fields that are set in it. What is left when the work exceeds its bound is refused.
 	for i, most := 0, a.Work+maxCompared; !elemType.scalar && i < len(named) && len(ended) > 0 && a.Work < most; i++ {
 		dropNamed(named[i], named[i])
 	}
@@ -199,7 +212,8 @@ func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints 
 	}
 }
 
-// admitMap has the admission compare the timestamp of each write in op with the timestamp that the map has for that key.
+// admitMap has the admission compare the timestamp of each write in op with the timestamp that the map has for that key. It
+// refuses a write that would lose against a value whose time is ahead of the clock.
 func admitMap(op mapOp, m *encodedMap, key wire.Codec[encoding], a *crdt.Admission) {
 	writes := func(encoded string, at int64) {
 		var held int64

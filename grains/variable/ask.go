@@ -143,6 +143,7 @@ func setAnswers[L collection[E], E comparable, T interface{ All() iter.Seq[strin
 			wanted := texts(arguments)
 			meant := elemType.meant(mask, encoded(set, elem, elemType.among(mask, wanted)...).All(), wanted)
 			for i, b := range wanted {
+				// The caller sees its element if the set holds any that the caller cannot tell from it.
 				held[i] = byte(min(1, len(meant(b))))
 			}
 			return held, nil

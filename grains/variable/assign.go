@@ -14,6 +14,9 @@ import (
 // process calls Assign in each turn, and must leave alone what others have added or removed. So it compares with its record
 // (wire.Recorder) of its own earlier output. On that record an element is written, or doubtful: its addition was begun, or
 // it is being retracted, so some replica may or may not have it.
+//
+// A wire.OutputChange changes the record. Begun and Doubted make elements doubtful, before an addition and before a removal.
+// Written makes them written, after the addition. The record has each element in the bytes of the build that has written it.
 
 // assign is [SetHandle.Assign].
 func (l *setLattice) assign(ctx context.Context, h base, elements []encoding) error {
@@ -86,7 +89,9 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 			}
 		}
 	}
-	var ripe, seen []string // doubtful elements that may be forgotten; written ones that are found and removed
+	// ripe are doubtful elements that may be forgotten if no replica holds them. seen are written elements that the set
+	// holds, and that this turn removes. held is the part of retract that the set holds.
+	var ripe, seen []string
 	f, forgets := r.(forgetter)
 	if forgets && len(op.Add) > 0 { // only then the record grows
 		ripe = f.Ripe(h.id, max(forgetAtLeast, len(written)))
@@ -138,6 +143,8 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 	if err := r.RecordOutputs(ctx, h.id, done); err != nil || len(ripe) == 0 {
 		return err
 	}
+	// Forget only the ripe elements that are no output now, that no replica has held, and that were not on record as
+	// written.
 	return f.Forget(ctx, h.id, slices.DeleteFunc(ripe, func(b string) bool { return !has(retract, b) || has(held, b) || has(written, b) }))
 }
 
@@ -146,7 +153,8 @@ func (l *setLattice) assignByDifference(ctx context.Context, h base, r wire.Reco
 type forgetter interface {
 	// TookBack reports the removal of elements that were on record as written, and that the set held.
 	TookBack(variable wire.ID, elems []string)
-	// Ripe returns the doubtful elements of which no write is under way, if they are more than least.
+	// Ripe returns the doubtful elements of which no write can still arrive, if they are more than least. Those are the
+	// elements that TookBack has reported, and any that have been doubtful for long enough.
 	Ripe(variable wire.ID, least int) []string
 	// Forget takes doubtful elements off the record.
 	Forget(ctx context.Context, variable wire.ID, elems []string) error

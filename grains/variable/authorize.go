@@ -19,6 +19,11 @@ import (
 // operation into the hook's context as a wire.Asked, and these functions decode it. The writer is not trusted, and an
 // operation can remove more than it names: by the dots that it has observed, or by the mask of another build (mask.go). So
 // they also read the variable, and report what the operation would really do.
+//
+// The wire.Asked has the variable and the operation (Op). Place.Peek reads the variable without the writer's latest changes.
+// Early says that the silo asks before Op has arrived, and Weigh fails if Op would take too much memory. Names translates the
+// dots of a device into the ledger's. A silo first asks with reads that may lag, and repeats a refusal with fresh reads. Only
+// that second time, and only for a device, is Admits set: it asks the replicas whether they would take an operation.
 
 // Declaration returns the variable's name and types, for package rules.
 func (v Var[H]) Declaration() (name string, key struct{}, handle H) { return v.Name, key, handle }
@@ -107,6 +112,7 @@ func elements[S dotted](ctx context.Context, a *wire.Asked, elemType *elementTyp
 // the operation again on the present state. A device may also have seen dots that this state does not know: a.Admits decides
 // about those.
 func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.SetOp[string]) (err error) {
+	// The state knows the dots of a device only under the names that the ledger has given them.
 	op.Rename(func(run crdt.Run, each func(crdt.Run)) {
 		if !run.Actor.OnDevice() || a.Names == nil {
 			each(run)
@@ -117,6 +123,8 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 	if err != nil {
 		return errOtherElements
 	}
+	// others gets the observed dots that are not those of the named elements, and unseen those that this state has never
+	// seen.
 	var others, unseen crdt.SetOp[string]
 	readErr := a.Place.Peek(ctx, a.Variable, func(state wire.Object) {
 		var prepared []byte
@@ -139,6 +147,7 @@ func removesOnlyItsOwn[S dotted](ctx context.Context, a *wire.Asked, op crdt.Set
 				others.Observed = append(others.Observed, dot)
 			}
 		}
+		// The other dots are harmless only if the delta that removes them would change nothing.
 		if !others.IsZero() && !state.(wire.Copyable).Covers(crdt.SetCodec(verbatim).Append(nil, others.Effect(nil))) {
 			err = errOtherElements
 		}
@@ -245,6 +254,7 @@ func Amount(ctx context.Context) (int64, error) {
 		}
 		own := draft.Own(crdt.NewDraft().Actor) // a prepared operation also has the gifts that it has observed
 		up, down = own.Value(), own.Spent()
+		// The draft must be exactly what Add or Take would send for that amount. So it can hide no gift of rights.
 		if plain, err := boundedDraft(crdt.BoundedCounterOp{Inc: up, Dec: down}); err != nil || up > 0 && down > 0 || !plain.Equal(own) {
 			return 0, errors.New("the operation is neither Add nor Take")
 		}

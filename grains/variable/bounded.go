@@ -54,6 +54,7 @@ func newBounded() wire.LendingLattice {
 // moves rights between replicas.
 type boundedLattice struct{ *drafts[*crdt.BoundedCounter] }
 
+// inner returns the lattice that handles expect; see hostedLattice.
 func (l boundedLattice) inner() wire.Lattice { return l.drafts }
 
 // Spends implements wire.LendingLattice.
@@ -78,7 +79,7 @@ func (boundedLattice) Gift(to crdt.Actor, n uint64) ([]byte, error) {
 // state. The replica checks its real rights when the draft takes effect.
 func boundedDraft(op crdt.BoundedCounterOp) (*crdt.BoundedCounter, error) {
 	c := crdt.NewBoundedCounter()
-	c.Inc(1, op.Dec+op.Give)
+	c.Inc(1, op.Dec+op.Give) // under any replica id: a draft may spend the whole value, whoever has the rights
 	return op.Effect(crdt.NewDraft().Actor, c)
 }
 

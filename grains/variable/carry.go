@@ -13,6 +13,10 @@ import (
 // keeps a copy of the old variable, and the move gives it each delta. The source's trace method joins the delta and reports
 // which elements came or went. The Carrier converts those, and hands them to the target (carry_targets.go), which makes the
 // writes.
+//
+// Each delta is one numbered step. The move records its deltas, and after a restart gives them to Load. That rebuilds the copy
+// and the target's counts, and writes nothing. A source reports weights, and not just elements, because a set holds an element
+// by several dots. The Carrier adds the weights up, and passes on whether each touched element was present before and is now.
 
 // MoveSource is the handle of a variable that dataflow.Move can read: a Set, RWSet, GSet, Map, ORMap, Register, Counter or
 // GCounter. E is its element, as in graphs.
@@ -76,6 +80,7 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 		changes := make([]elementChange, 0, len(touched))
 		for _, key := range touched {
 			one := before[key]
+			// An element that was absent before, and is absent now, is no change.
 			if weights[key] > 0 {
 				one.change++
 			} else if delete(weights, key); one.change == 0 {
@@ -98,6 +103,7 @@ type elementChange struct {
 
 // joinInto calls join with the state of a copy and a decoded delta.
 func joinInto[L any](h base, into wire.Object, delta []byte, join func(state, delta L)) error {
+	// The Cursor serves only to get the lattice and the typed state from open.
 	l, state, err := open[L](h, &Cursor{copy: into})
 	if err != nil {
 		return err
@@ -141,6 +147,8 @@ func (h *GSetHandle[E]) trace(into wire.Object, delta []byte, tell func(E, any, 
 
 func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, any, int, int64)) error {
 	return joinInto(h.base, into, delta, func(m, d *crdt.ORMap[K, S]) {
+		// Each touched key loses its weight before the join, if it is held then, and gains it afterwards, if it is held
+		// then.
 		touched := map[K]bool{}
 		weigh := func(k K, weight int) {
 			if _, held := m.Get(k); held {

@@ -13,6 +13,12 @@ import (
 // This is the writing half of dataflow.Move. For each delta of the old variable, a Carrier (carry.go) passes the converted
 // elements that came or went to a receiver. There is one receiver for sets, one for counters, and one for maps and
 // registers. Several old elements may convert to the same new one, so receivers count them.
+//
+// An elementChange has the converted value, the time of the old variable's write (at), and a change: +1 if the element has
+// come, -1 if it has gone, and 0 if it was written again. Sets and counters get differences, which must be written exactly
+// once. Maps and registers get writes with fixed times, which may be repeated. Such a time is sent negated, which tells the
+// replica to keep it and not to use its clock (keptTime). After a restart the move replays its steps without writing, so that
+// the receivers have their counts again.
 
 // MoveTarget is the handle of a variable that dataflow.Move can write: a Set, RWSet, Map, Register, Counter or GCounter. E is
 // its element, as in graphs.
@@ -166,6 +172,7 @@ func (*timedReceiver) timed() bool { return true }
 func (r *timedReceiver) take(changes []elementChange, write bool) func(context.Context) error {
 	var all []timedWrite
 	indexOf := map[encoding]int{} // in all
+	// What has gone comes first, so that a value which replaces another is the only candidate of its key.
 	slices.SortStableFunc(changes, func(a, b elementChange) int { return a.change - b.change })
 	for _, one := range changes {
 		k, v := r.split(one.value)
@@ -186,7 +193,8 @@ func (r *timedReceiver) take(changes []elementChange, write bool) func(context.C
 	for i, w := range all {
 		c := r.keys[w.key]
 		if write {
-			all[i].at = max(w.at, c.at+1) // it replaces the move's last write
+			// The write must win over the move's last write of that key, also if its source's time is older.
+			all[i].at = max(w.at, c.at+1)
 		}
 		c.at = max(c.at, all[i].at)
 	}
@@ -205,6 +213,7 @@ func (c *candidates) take(v encoding, change int, at int64) bool {
 			}
 		}
 		return true
+	// Another element of the source still converts to v, or v is older than the written value.
 	case change < 0 || len(c.counts) > 1 && at < c.at:
 		return false
 	}

@@ -86,7 +86,7 @@ func newCounterLattice() *counterLattice {
 func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) func(O, crdt.Actor, []byte, origin) (L, []byte, error) {
 	return func(op O, actor crdt.Actor, own []byte, from origin) (delta L, _ []byte, err error) {
 		if from.naming != nil {
-			from.naming.Found.Rows = true
+			from.naming.Found.Rows = true // tells the caller that this change of a device adds to a row
 		}
 		var row crdt.CounterRow
 		if own != nil {
@@ -96,6 +96,7 @@ func effectWithRow[L, O any](effect func(O, crdt.Actor, *crdt.CounterRow) L) fun
 		}
 		before := row
 		delta = effect(op, actor, &row)
+		// The row is at its end, so the amount may have been clipped. Its effect on an empty row shows the whole amount.
 		if from.exact && max(row.P, row.N) == math.MaxUint64 {
 			var amount crdt.CounterRow
 			if effect(op, actor, &amount); row.P-before.P != amount.P || row.N-before.N != amount.N {

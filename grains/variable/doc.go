@@ -176,7 +176,35 @@ package variable
 //     SetKind and its like to make it. Package host, the ledger and devices call it. lattice.go implements it for all types.
 //
 // A write has two steps. Prepare adds to the operation what it observes in a state, such as the dots that a removal ends.
-// Effect turns the prepared operation into a delta, in the name of one actor. Replicas then join that delta.
+// Effect turns the prepared operation into a delta, in the name of one actor. Replicas then join that delta. Effect sees no
+// state, only the actor's own record, so it believes what the operation says that it has observed. Admission (admit.go) checks
+// that claim first. The type origin tells Effect which of three ways the write has come:
+//
+//   - An ordinary write is prepared and takes effect at one replica.
+//   - A write in an atomic block is prepared first, and takes effect in the ledger at the commit. Other blocks may have come
+//     between. So the operation observes again, "late", what they did (origin.past). If it cannot, it fails with wire.ErrMissed,
+//     and has to be prepared again.
+//   - A device prepares a write, and applies it at once under a name of its own. The ledger later applies it under the ledger's
+//     name, and translates the dots that it has observed (origin.naming).
+//
+// The struct typed is the lattice of every type. A constructor fills in its codecs (states, ops), its steps (operations), and
+// whether a state shows anything (shows); the other fields are optional. An object's method state returns the CRDT inside.
+//
+// A handle embeds a base: the wire.Engine of its place, and the variable's id. The function read runs a callback on the state,
+// and Engine.Mutate sends an operation. ask and askFor read one fact. lattice, engineOf and draftEngineOf find the lattice that
+// the node was started with, and fail if that is of another type. A handle that embeds of[E] or flow.Of[E] tells dataflow
+// graphs that it is a collection of E. The functions source and kindOf, and their forms for families, make the wire.Kind.
+//
+// Sets, maps, registers and lists hold their elements encoded, so that one compiled engine serves all element types. Two forms
+// occur, and an elementType has a codec for each:
+//
+//   - The type encoding (elementType.codec) has the bytes that this build makes of an element. Readers use it.
+//   - The type string (elementType.written, verbatim) has the bytes that the writer has made. Operations and deltas use it, so
+//     that they have the same effect in every build. A state's method Encoded returns some or all of its elements in this form.
+//
+// A build that lacks a field means several stored elements by one. So its removals and questions carry its mask (mask.go).
+// marked appends the mask to a list of removals, and unmarked takes it off. among selects the part of a state to search,
+// meant finds the elements there that the caller means, and widened adds those to the list.
 //
 //	declarations, handles   variable.go, of.go, handles.go, and a file for each of set, map, register, counters, text, list
 //	typed to encoded        encoding.go, the files *_engine.go, values.go, mask.go
@@ -188,6 +216,17 @@ package variable
 //
 // # Terms
 //
+//   - A silo is a server. A device keeps copies of variables, and changes them also offline. A node is either, or a client. A
+//     build is one compiled version of the application, and a release one version of the framework.
+//   - An atomic block, or block, is a transaction. The ledger is the Raft log that decides blocks and the changes of devices.
+//     A group is changes of a device that take effect all or none. A friend is a device of another user that shares a variable.
+//   - A process is a function that runs again when what it has read changes. A turn is one such run, or one call of a grain.
+//   - A rule, or the hook Config.Authorize, judges whether a client or a device may make a write.
+//   - A dot names one addition: an actor and its count. A state's context (crdt.Context) has all dots that it has seen. A dot
+//     that is in the context and at no element is removed. So a removal lists the dots that it has observed.
+//   - The parts of a composed type share one minter, so each part's context lacks the dots of the others. Such gaps take room
+//     until their actor closes them.
+//   - A counter has a row for each actor: the sums of its additions and of its subtractions.
 //   - A host is whatever keeps states of variables and calls their lattices: a silo's package host, for example.
 //   - An object is one state of a variable as a wire.Object.
 //   - An actor is the identity under which a write takes effect: a replica, the ledger, or a device. Its minter (crdt.Minter)
@@ -208,3 +247,7 @@ package variable
 //   - A move is dataflow.Move, which carries the changes of an old variable over to a new one.
 //   - A migration's way back converts a value to an earlier version (//grain:migrate back).
 //   - In texts and lists, a place is the position of one character or element, and a run (crdt.Run) is a range of consecutive ids.
+//     Each place is attached to a parent place. A shape (crdt.Shape) lists the places, contents and deleted ids of an edit. The
+//     writer's pen (crdt.Pen) gives out the ids, and its signature in the edit proves that the writer may use them.
+//   - JoinTrace is a CRDT's Join that also reports to callbacks what has come and what has gone.
+//   - Package meter counts the memory that untrusted bytes take, while a node decodes them on trial.

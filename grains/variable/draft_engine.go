@@ -47,7 +47,8 @@ func (t *typed[L, O]) given(state L) any {
 	return state
 }
 
-// givenType returns the type of what given returns.
+// givenType returns the type of what given returns. It is L, except for lists, which hold encodings and give out typed
+// elements.
 func (t *typed[L, O]) givenType() reflect.Type {
 	var none L
 	return reflect.TypeOf(t.given(none))
@@ -99,7 +100,8 @@ func typedOf(o wire.Object) any {
 	return nil
 }
 
-// staleTries is how often Mutate makes a change that a device rejects with wire.ErrStale.
+// staleTries is how often Mutate makes a change that a device rejects with wire.ErrStale. Such a change must be made at the
+// silos, but has observed changes of the device that were still on their way.
 const staleTries = 3
 
 // mutateDraft is [Handle.Mutate].
@@ -208,13 +210,17 @@ func (d *drafter[L]) draft(ctx context.Context, h base, w wire.Writer, change fu
 	if err != nil {
 		return delta, err
 	}
+	// Without texts and lists no Pen is needed. A type that is no crdt.Operation gets a minter that panics if it is used.
 	if !d.of.sequences || !performs[L]() {
 		return change(state, crdt.NewDraftOf[L]())
 	}
 	as := penOf(h.id, w).Draft()
 	delta, err = change(state, as)
+	// The draft has inserted under a device's Pen. A trial may show that the ledger cannot translate another part of it
+	// (Online), so that it must go straight to a replica. A replica accepts no device's names. So the change is made again,
+	// with the Pen of no device.
 	if err == nil && w.Principal != "" && as.Inserts() && d.of.Sequences(d.of.ops.Append(nil, delta)).Online != "" {
-		return d.draft(ctx, h, wire.Writer{}, change) // the change must be made online, and a replica accepts no device's names
+		return d.draft(ctx, h, wire.Writer{}, change)
 	}
 	return delta, err
 }
@@ -244,7 +250,9 @@ func (d *drafter[L]) check(ctx context.Context, h base, draft L) error {
 	}
 	err := crdt.CheckDraft(draft, crdt.EmptyState(d.of.states))
 	var foreign *crdt.ForeignChange
-	if errors.As(err, &foreign) { // the state may have that change already, in the first part of a LexPair
+	// The draft has a change under a replica's id. That is allowed in the first part of a crdt.LexPair, which each delta
+	// repeats whole, if the state has the change already. So only then is the state read.
+	if errors.As(err, &foreign) {
 		state, readErr := copyOf[L](ctx, h)
 		if readErr != nil {
 			return readErr

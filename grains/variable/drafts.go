@@ -29,17 +29,23 @@ func newDrafts[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 			if err != nil {
 				return delta, nil, err
 			}
+			// The minter has to translate the provisional dots of the draft's block or device.
 			defer from.prepare(&k.minter, func(own []byte) (crdt.Minter, error) {
 				before, err := decodeKept(codec, actor, own)
 				return before.minter, err
 			})()
+			// crdt.Effect closes the gaps in the actor's dots with each change, unless it is told to leave them. Devices
+			// leave them. Replicas close them later, from the state (closeGaps). A ledger with silos of commit ea1da76
+			// passes no past, and must make the same deltas as they do.
 			if from.past == nil && from.naming == nil || actor.OnDevice() {
-				// Replicas close gaps later, from the state. A ledger with silos of commit ea1da76 must make the same deltas as they do.
 				k.minter.LeaveGaps()
 			}
+			// Without exact, overflows are treated as earlier releases did, because a ledger's log must have the same result
+			// in all.
 			if !from.exact {
 				k.minter.Replay()
 			}
+			// UnknownField says that the draft changes a field of a struct that this build lacks.
 			if delta, err = crdt.Effect(draft, &k.minter, k.part); errors.As(err, new(*crdt.UnknownField)) {
 				return delta, nil, fmt.Errorf("%w: %w", err, wire.ErrNotExecuted) // so the next replica is tried
 			} else if errors.Is(err, crdt.ErrOverflow) {
@@ -83,15 +89,16 @@ func newOf[L crdt.Lattice[L]](codec wire.Codec[L]) *drafts[L] {
 	return l
 }
 
-// withDots says whether dots of the type may support values that have fields. It returns t.
+// withDots sets dotsOnly, and returns t. fields says that the type may hold structs under dots. Two replicas may then have
+// the same dots, and so the same hash, with other bytes. Hosts compare a checksum too.
 func (t *typed[L, O]) withDots(fields bool) *typed[L, O] {
 	t.dotsOnly = fields
 	return t
 }
 
 // lateDraft updates the draft of an atomic block with what earlier blocks did after it was prepared. A draft that is empty,
-// or depends on the state that it was made from, cannot be updated. It fails with wire.ErrMissed if the variable has
-// changed.
+// or that removes or overrides what it has observed (crdt.Dependent), might have come out otherwise from a later state. It
+// cannot be updated, and fails with wire.ErrMissed if the variable has changed.
 func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
 	if err := unchanged(past, draft.IsEmpty() || crdt.Dependent(draft)); err != nil {
 		return draft, err
@@ -101,6 +108,7 @@ func lateDraft[L crdt.Lattice[L]](draft L, past wire.Past) (L, error) {
 	}
 	states, err := past.States()
 	for _, s := range states {
+		// The least time stands for no clock: silos that apply the ledger must all make the same delta.
 		draft = crdt.Observe(s.(interface{ state() L }).state(), draft, math.MinInt64)
 	}
 	return draft, err

@@ -92,11 +92,15 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 		return err
 	}
 	draft := decoded.(L)
+	// A writer's ids grow, so an honest insertion is attached to an earlier id of the same writer, or to another writer's.
 	for _, p := range draft.Shape().Places {
 		if p.Parent.Actor == p.Actor && p.Parent.Counter >= p.From {
 			return errCycle
 		}
 	}
+	// Reach sums up what a draft does to a state. Hollow: the draft makes a place, but neither fills nor deletes it, so the
+	// rule would not see what comes to stand there. Hidden: this build cannot decode an element that the draft concerns.
+	// Lacks: the state lacks content that the draft removes or moves.
 	alone := empty.Reach(draft)
 	switch e.Inserts, e.Cuts = alone.Inserts, alone.Cuts; {
 	case alone.Hollow:
@@ -122,8 +126,10 @@ func compare[L sequence[L, V, C], V, C any](ctx context.Context, a *wire.Asked, 
 			use(state, draft)
 		}
 	}
+	// Peek leaves out the changes that the writer has made lately, or is making. Read includes them, and is tried if the
+	// write fails without them. failure is the error of reading, and err the verdict of look.
 	failure := a.Place.Peek(ctx, a.Variable, look)
-	if failure == nil && err != nil { // it may follow a change of the same hand-in or block
+	if failure == nil && err != nil {
 		failure = a.Place.Read(ctx, a.Variable, look)
 	}
 	return errors.Join(failure, err)

@@ -16,6 +16,10 @@ import (
 // A TextEditor has two goroutines, which end with its context. The user's edits change the copy at once, and are queued in
 // batches. sendAll writes the batches one at a time, in order. follow watches the variable, and collects the deltas in
 // incoming until the user calls Pull. Either goroutine stops the editor when it fails.
+//
+// Deltas only add to a state, so they cannot take back a change that the silos have refused. A device then reports a reset
+// (wire.Tail.Reset). follow answers it with reload, which puts a whole state into incoming, and the next Pull replaces the copy
+// by that. Each edit is an idempotent delta with its final ids. So it may be sent twice, and may come back through the watch.
 
 // TextEditor is a copy of a text for one user. Its edits return at once, and are sent in the background, each once. Those of others
 // enter the copy only in Pull. So a position always means what the user sees. It is safe for concurrent use.
@@ -162,6 +166,7 @@ func (e *TextEditor) apply(prepare func(*crdt.Minter) (*crdt.Text, error)) ([]cr
 	if err != nil || delta.IsEmpty() {
 		return nil, err
 	}
+	// If incoming is going to replace the copy, it needs the edit too.
 	if e.enqueue(pen, delta); e.whole {
 		e.incoming.Join(delta)
 	}
@@ -180,6 +185,7 @@ func (e *TextEditor) enqueue(pen *crdt.Pen, delta *crdt.Text) {
 
 func (e *TextEditor) addToBatch(pen *crdt.Pen, delta *crdt.Text, bytes int) {
 	room := min(batchBytes, e.limit/2) // a join may be a little longer than its parts
+	// One change has the signature of one pen. A batch that is being sent has no pen, and so takes no more edits either.
 	if n := len(e.unsent); n == 0 || e.unsent[n-1].pen != pen || e.unsent[n-1].bytes+bytes > room {
 		e.unsent = append(e.unsent, &batch{pen: pen, delta: crdt.NewText(), sent: make(chan struct{})})
 	}

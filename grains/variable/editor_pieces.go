@@ -18,7 +18,7 @@ import (
 // insertion and deleted at once. Each deletion names all marks, and so depends on all insertions. The marks have consecutive
 // ids, so one crdt.Run names them all.
 func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
-	_, signature := pen.Take(0)
+	_, signature := pen.Take(0) // uses up no id
 	add := func(s crdt.Shape[string]) *batch {
 		piece, _ := crdt.TextOf(s) // a part of a valid shape is valid
 		piece = piece.Signed(signature)
@@ -27,6 +27,7 @@ func (e *TextEditor) enqueuePieces(pen *crdt.Pen, edit crdt.Shape[string]) {
 	}
 	var inserted []crdt.Dot // one id of each change
 	var last *batch
+	// The characters of a piece take at most half a message. add may put several pieces into one batch, which is one change.
 	for _, piece := range insertions(edit, max(1, e.limit/2/utf8.UTFMax)) {
 		if b := add(piece); b != last {
 			inserted, last = append(inserted, piece.Contents[0].ID), b
@@ -59,6 +60,7 @@ func insertions(edit crdt.Shape[string], n int) (pieces []crdt.Shape[string]) {
 			content := crdt.Content[string]{ID: crdt.Dot{Actor: p.Actor, Counter: p.From}, Value: string(letters[:some])}
 			pieces = append(pieces, crdt.Shape[string]{Places: []crdt.Placement{p}, Contents: []crdt.Content[string]{content}})
 			letters = letters[some:]
+			// The rest is attached to the right of this piece's last character.
 			rest.From, rest.Parent, rest.Left = p.To+1, crdt.Dot{Actor: p.Actor, Counter: p.To}, false
 		}
 	}

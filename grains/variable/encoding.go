@@ -76,6 +76,7 @@ func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), 
 	}
 	// The decoder of a state counts the size of a string for each element. Readers and views hold the type, which may be larger.
 	beyond := max(0, int(of.Size())-int(unsafe.Sizeof(encoding(""))))
+	// counted also charges a trial of package meter for that difference, and for what the encoding has grown by.
 	counted := func(b []byte) (encoding, error) {
 		e, err := decode(b)
 		meter.Take(b, beyond+max(0, len(e)-len(b)), 1)

@@ -42,7 +42,8 @@ func keyTexts(check func(string) error) wire.Codec[string] {
 	return wire.Codec[string]{Append: verbatim.Append, Decode: func(b []byte) (string, error) { return string(b), check(string(b)) }}
 }
 
-// source is the kind of a variable that graphs read. elem encodes the elements as the feed does.
+// source is the kind of a variable that graphs read. elem encodes the elements as the feed does. The source node has no
+// function of the application, and gets the fingerprint 0.
 //
 //go:noinline
 func source[H flow.Collection[E], E any](v Var[H], elem wire.Codec[E], of sourceLattice) wire.Kind {

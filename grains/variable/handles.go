@@ -224,10 +224,13 @@ func newORMapLattice[K comparable, S crdt.DotStore[S]](keys wire.Codec[K], value
 		shows: func(m *crdt.ORMap[K, S]) bool { return m.Size() > 0 },
 		operations: &typedOperations[*crdt.ORMap[K, S], *crdt.ORMap[K, S], crdt.ORMapOp[K, S]]{
 			ops: ops, deltas: states,
+			// The handle has prepared the operation already, in Change.
 			prepare: unprepared[*crdt.ORMap[K, S], crdt.ORMapOp[K, S]],
 			admit:   crdt.ORMapOp[K, S].Admit,
 			effect:  effectWithDots(crdt.ORMapOp[K, S].Effect),
 			rename:  (*crdt.ORMapOp[K, S]).Rename,
+			// The caller's function has made the operation, so the ledger cannot update it. One that is empty, or has
+			// observed dots, fails with wire.ErrMissed if another block has changed the map since.
 			late: func(op crdt.ORMapOp[K, S], past wire.Past) (crdt.ORMapOp[K, S], error) {
 				return op, unchanged(past, op.IsZero() || op.Dependent())
 			},

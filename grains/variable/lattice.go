@@ -40,7 +40,8 @@ type typed[L crdt.Lattice[L], O any] struct {
 	mask func() string
 	// values is nil unless the type is a map, a register or a list.
 	values *wire.VariableValues
-	// dotsOnly says that the hash of a state leaves out elements that may have fields.
+	// dotsOnly says that the hash of a state covers only the dots of elements that may have fields. An earlier release may
+	// have dropped fields, so hosts compare a checksum too.
 	dotsOnly bool
 	// sequences says that the type may contain texts or lists.
 	sequences bool
@@ -60,7 +61,7 @@ type typed[L crdt.Lattice[L], O any] struct {
 	decodeAll func(deltas [][]byte) (L, error)
 }
 
-// origin is where an operation comes from. It is zero for one that a replica makes itself.
+// origin is where an operation comes from. past and naming are nil for one that a replica makes itself.
 type origin struct {
 	past   wire.Past    // of an operation of an atomic block
 	naming *crdt.Naming // of one that a device has made
@@ -163,7 +164,8 @@ func (t *typed[L, O]) joined(deltas [][]byte) (all L, err error) {
 	return all, nil
 }
 
-// With implements wire.LateLattice.
+// With implements wire.LateLattice. It applies a block's operations to a copy of the state, under the provisional actor
+// crdt.BlockActor, so that reads in the block show its writes.
 func (t *typed[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error) {
 	o := &object[L, O]{t, state.(interface{ state() L }).state().Clone()}
 	var own []byte
@@ -171,7 +173,7 @@ func (t *typed[L, O]) With(state wire.Object, ops [][]byte) (wire.Object, error)
 	for _, op := range ops {
 		delta, newOwn, err := t.EffectAfter(crdt.BlockActor, own, op, inBlock{o, names.Next(op)})
 		if errors.As(err, new(*crdt.NoRights)) {
-			continue // the log knows what rights blocks have
+			continue // own lacks the rights that blocks have; the ledger checks those at the commit
 		}
 		if err == nil && len(delta) > 0 {
 			_, err = o.Join(delta)
@@ -204,6 +206,7 @@ func (o origin) prepare(m *crdt.Minter, minter func(own []byte) (crdt.Minter, er
 		return m.Name(o.naming)
 	}
 	if past := o.past; past != nil {
+		// The minter as it was before an earlier operation of the block tells which real dots that operation has got.
 		m.Within(past.Change(), func(change uint64) (crdt.Minter, bool) {
 			own, made := past.Before(change)
 			if !made {

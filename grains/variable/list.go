@@ -12,6 +12,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// This file has the typed handles of List and MovableList, which share listHandle. Most changes go through edit: it prepares
+// a delta on the state at the nearest replica, without a copy, and sends that (sequence.go). Append and Watch go through the
+// listEngine (list_engine.go), which works on encoded elements. At an edge.Refusal, a handle shows only a device's refused
+// change.
+
 // ListHandle is a handle on a list that several writers edit at once. It may hold equal elements.
 //
 // Positions are those of the nearest replica at that moment. An edit outside the list fails with a *crdt.BadEdit.

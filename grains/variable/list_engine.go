@@ -20,6 +20,7 @@ import (
 func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourceLattice {
 	held := func(l crdt.AnyList) *crdt.List[encoding] { return crdt.ListAs(l, elem.listed) }
 	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
+	// The operation is decoded only so that the given codec sees each value in it; see values.go.
 	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
 	return asSource(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), flow.ListElements(elem.listed)).with(values)
 }
@@ -71,6 +72,8 @@ func (d *listDrafter[L]) probeEnd(list L) (L, error) {
 
 func (d *listDrafter[L]) codec() any { return d.typedCodec }
 
+// append inserts elements at the end. probed returns the shape of an insertion there, with an id for each element. append
+// fills in the contents, and signs the delta for the pen that has given the ids.
 func (d *listDrafter[L]) append(ctx context.Context, h base, elements []encoding) error {
 	if len(elements) == 0 {
 		return nil

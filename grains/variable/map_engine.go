@@ -76,6 +76,7 @@ func newMapLattice(codecs any, elemType, valueType *elementType) *mapLattice {
 				}
 				return prepareMap(part, op, now)
 			},
+			// A block's writes get timestamps above those that earlier blocks have given the same keys.
 			late: late(func(m *encodedMap, op mapOp) mapOp {
 				return m.Encoded(key, value, slices.Concat(keysOf(op))...).ObserveLate(op)
 			}, nil),
@@ -97,7 +98,8 @@ func liveKeys(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 	return func(yield func(string) bool) { m.All()(func(k, _ string) bool { return yield(k) }) }
 }
 
-// prepareMap gives each write in op its timestamp. The writes of a move keep theirs: see keptTime.
+// prepareMap gives each write in op its timestamp: now, or just above that of the write which it replaces. The writes of a
+// move come with negated timestamps, and keep those: see keptTime.
 func prepareMap(m *crdt.RegisterMap[string, string], op mapOp, now int64) mapOp {
 	prepared := m.Prepare(op, now)
 	for i, w := range op.Set {
@@ -115,7 +117,8 @@ func entriesOf(m *encodedMap) iter.Seq[encodedEntry] {
 	}
 }
 
-// mapAnswers returns the answers of a map. An answer has the value in its writer's bytes.
+// mapAnswers returns the answers of a map. An answer is empty if the key has no value. Otherwise it is a 1, and the value in
+// its writer's bytes.
 func mapAnswers(elemType *elementType, values wire.Codec[encoding]) answers[*encodedMap] {
 	return func(m *encodedMap, q question, arguments [][]byte, mask string) (answer []byte, _ error) {
 		if q != askEntry || len(arguments) != 1 {
@@ -151,6 +154,7 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 		}
 	}
 	if len(op.Remove) > 0 {
+		// The mask travels as one more removal: the first key again, with the mask as a field.
 		if mark, ok := l.elemType.mark(op.Remove[0].Key); ok {
 			op.Remove = append(op.Remove, mapRemove{Key: mark, Timestamp: op.Remove[0].Timestamp})
 		}
@@ -175,6 +179,7 @@ func (l *mapLattice) found(answer []byte) (optional, error) {
 		return optional{}, nil
 	}
 	v, err := l.value.Decode(answer[1:])
+	// A value of another build that this one cannot read is not shown.
 	if err != nil && unreadable(l.value, answer[1:]) {
 		return optional{}, nil
 	}

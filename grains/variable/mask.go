@@ -34,6 +34,7 @@ const (
 // no list of its fields. So probeMask decodes a small message for each field number: if the result is the zero value, the
 // field is unknown.
 func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask []byte) {
+	// try decodes an element that has only this field, at path. ignored says that the result is the zero value.
 	try := func(field []byte) (decodes, ignored bool) {
 		for _, n := range slices.Backward(path) {
 			field = wire.AppendBytes(nil, n, field)
@@ -41,6 +42,7 @@ func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask 
 		e, err := decode(field)
 		return err == nil, err == nil && (e == nil || reflect.ValueOf(e).IsZero())
 	}
+	// No struct has the field other. drops is false for a struct that keeps unknown fields, in a grains.Unknown.
 	other := wire.AppendUint(nil, maskField, uint64(1))
 	decodes, drops := try(other)
 	if !decodes {
@@ -50,15 +52,17 @@ func probeMask(decode func([]byte) (any, error), path []protowire.Number) (mask 
 		if _, unknown := try(wire.AppendUint(nil, n, uint64(1))); unknown {
 			continue
 		}
+		// width is 1, and one more for each of 8, 16, 32 and 64 bits that the field takes.
 		width := uint64(1)
 		for bits := 8; bits <= 64; bits *= 2 {
 			if fits, _ := try(wire.AppendUint(nil, n, ^uint64(0)>>(64-bits))); fits {
 				width++
 			}
 		}
+		// A known field that takes a message with an unknown field, and stays zero, is a nested struct.
 		if _, nested := try(wire.AppendBytes(nil, n, other)); nested && len(path) < maskDepth {
 			mask, last = wire.AppendText(protowire.AppendTag(mask, n, protowire.BytesType), probeMask(decode, append(path, n))), n
-		} else if drops || width < 5 { // else it cannot be told from a field that is kept
+		} else if drops || width < 5 { // a struct that keeps unknown fields takes 64 bits under any number
 			mask, last = wire.AppendUint(mask, n, width), n
 		}
 	}
@@ -127,7 +131,8 @@ func sortedFields(b []byte) []byte {
 	return out
 }
 
-// differs says whether the caller with a mask tells other elements apart than this build. Earlier releases send no mask.
+// differs says whether the caller with that mask knows other fields or widths than this build. Earlier releases send no
+// mask, and count as not differing.
 func (s *elementType) differs(mask string) bool { return !s.scalar && mask != "" && mask != s.mask() }
 
 // among returns the arguments for a state's method Encoded, so that its result has all that a caller means by some
@@ -146,6 +151,7 @@ func (s *elementType) meant(mask string, held iter.Seq[string], wanted []string)
 	if s.differs(mask) {
 		theirs = decodeMask([]byte(mask), 0)
 	}
+	// name is equal for elements that the caller cannot tell apart.
 	name := func(encoded string) string {
 		if theirs != nil {
 			return string(theirs.project([]byte(encoded)))

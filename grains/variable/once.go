@@ -54,8 +54,17 @@ const (
 	refusedForGood = "no earlier try will take anything"
 )
 
-// mutateOnce makes a write at most once. The first try gives o a random id. The engine notes in o.write.Silo which replica
-// may have made the write, and sends repetitions only there.
+// mutateOnce makes a write at most once. A replica stores the id of each such write, and does not make it again. So o is in
+// one of three states:
+//
+//   - Unsent: no replica may have made the write. The try gets a new random id, and may go to any replica.
+//   - In doubt (again): the engine has noted in o.write.Silo which replica may have made it. The try has the same id, and goes
+//     only there.
+//   - Done: the write was made, and further tries return nil.
+//
+// A bounded counter's refusal leads back to unsent only if no earlier try can still arrive: it answers the first try, or the
+// replica has logged it (refusedForGood). An error that says "not executed" of a repetition says nothing about the earlier
+// tries, and so becomes an ErrUnknown.
 func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	if o == nil {
 		return fmt.Errorf("variable %s: the Once is nil; declare one for each change, and pass it to every try", h.id)

@@ -25,8 +25,9 @@ type writersPen struct {
 	writer wire.Writer
 }
 
-// penOf returns the Pen of a variable and a writer. It replaces the Pen of another writer that has the same entry in the
-// table.
+// penOf returns the Pen of a variable and a writer. The writer is zero, except on a device: there it has the principal, and
+// a name that is new each time the device opens its database. penOf replaces the Pen of another writer that has the same
+// entry in the table.
 func penOf(id wire.ID, w wire.Writer) *crdt.Pen {
 	slot := &pens[xxh3.HashSeed([]byte(id.Kind()+"/"+id.Key()), w.Opening)%uint64(len(pens))]
 	for {
@@ -57,7 +58,9 @@ func (t *typed[L, O]) Sequences(op []byte) crdt.Findings {
 		return crdt.Findings{}
 	}
 	var n crdt.Naming
-	trial := crdt.FirstOpening | crdt.Actor(newSeed()>>2) // an operation that knew this name could fail only here
+	// Ids from FirstOpening on are those of devices. This one is random, because an operation that knew it could be made to
+	// fail only in the trial.
+	trial := crdt.FirstOpening | crdt.Actor(newSeed()>>2)
 	if _, _, err := t.EffectAs(trial, nil, op, &n); err != nil {
 		return crdt.Findings{}
 	}

@@ -57,6 +57,7 @@ func newRegisterLattice(codec any, values *elementType) *registerLattice {
 			prepare: func(r *encodedRegister, op operation, now int64) operation {
 				return prepareRegister(stamped(r), op, now)
 			},
+			// A block's write gets a timestamp above those of earlier blocks.
 			late: late(func(r *encodedRegister, op operation) operation { return stamped(r).ObserveLate(op) }, nil),
 		},
 	}}
@@ -109,6 +110,8 @@ func (l *registerLattice) judgedWrite(a *wire.Asked) (encoding, error) {
 	return op.Value, err
 }
 
+// watch yields the value after each write that wins. When a device replaces what it shows, the same value may come back with
+// another stamp. A register of an int64, a uint64 or a bool then yields only if the value differs.
 func (l *registerLattice) watch(ctx context.Context, h base, at *Cursor) iter.Seq2[optional, error] {
 	step := values(valueOf)
 	return watchWith(ctx, h, at, step, func(w watchable[*encodedRegister], c *Cursor, whole *encodedRegister) (*encodedRegister, optional, bool) {

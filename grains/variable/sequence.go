@@ -26,6 +26,8 @@ type sequence[L, V, C any] interface {
 	Changes(to L) []C
 }
 
+// newSequence returns the lattice of a text or a list. Its ids come from pens and not from the actor's minter, so it has no
+// gaps to close. Only a draft that deletes counts as depending on the state.
 func newSequence[L sequence[L, V, C], V, C any](codec wire.Codec[L]) *drafts[L] {
 	l := newDrafts(codec)
 	l.sequences, l.closeGaps = true, nil
@@ -106,7 +108,7 @@ func probed[L sequence[L, V, C], V, C any](ctx context.Context, h base, q questi
 	}
 	first, signature := h.pen(ctx).Take(n)
 	s.Places[0].Run = crdt.Run{Actor: first.Actor, From: first.Counter, To: first.Counter + uint64(n) - 1}
-	s.Places, s.Contents = s.Places[:min(n, 1)], nil
+	s.Places, s.Contents = s.Places[:min(n, 1)], nil // an edit that only deletes has no place
 	return s, first, signature, nil
 }
 
@@ -131,6 +133,8 @@ func joinChanges[L sequence[L, V, C], V, C any](state, delta L) (all []C, change
 	return all, len(all) > 0
 }
 
+// watchSequence is watch for a text or a list. When a device replaces what it shows, it yields the edits that turn the old
+// copy into the new one.
 func watchSequence[L sequence[L, V, C], V, C any](ctx context.Context, h base, at *Cursor) iter.Seq2[[]C, error] {
 	return watchWith(ctx, h, at, joinChanges[L, V, C], func(l watchable[L], c *Cursor, whole L) (L, []C, bool) {
 		changes := c.copy.(interface{ state() L }).state().Changes(whole)

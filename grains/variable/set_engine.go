@@ -70,6 +70,8 @@ func newSetLattice(codec any, elemType *elementType) *setLattice {
 				op.Observed = observed(s, op)
 				return op
 			},
+			// A block's removal also ends the dots that earlier blocks have added since it was prepared. An addition needs
+			// no update.
 			late: late(func(s *crdt.Set[encoding], op operation) operation {
 				op.Observed = append(op.Observed, observed(s, op)...)
 				return op
@@ -78,6 +80,8 @@ func newSetLattice(codec any, elemType *elementType) *setLattice {
 
 		plain:     func(s *crdt.Set[encoding], op []byte) bool { return addsNew(s, op, elem) },
 		decodeAll: func(deltas [][]byte) (*crdt.Set[encoding], error) { return crdt.DecodeSets(deltas, elem) },
+		// The delta of a single addition is written straight from the operation's bytes. It shares one allocation with
+		// newOwn.
 		shortcut: func(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, ok bool) {
 			m, err := decodeMinter(actor, own)
 			if err != nil {
@@ -206,18 +210,21 @@ func newRWSetLattice(codec any, elemType *elementType) *rwSetLattice {
 		operations: &typedOperations[*crdt.RWSet[encoding], *crdt.RWSet[string], operation]{
 			ops: ops, deltas: crdt.RWSetCodec(verbatim), effect: effectWithDots(operation.Effect),
 			admit: func(op operation, s *crdt.RWSet[encoding], a *crdt.Admission) {
+				// Every operation mints dots: a remove-wins set stores a removal as a mark with a dot of its own.
 				admitSet(crdt.SetOp[string](op), s, elemType, true, a)
 			},
 			rename: func(op *operation, by crdt.Renaming) { (*crdt.SetOp[string])(op).Rename(by) },
 			prepare: func(s *crdt.RWSet[encoding], op operation, _ int64) operation {
 				removes, mask := unmarked(op.Remove)
 				part := s.Encoded(elem, elemType.among(mask, slices.Concat(op.Add, removes))...)
+				// Each element that the writer means needs its own mark. So the list of those replaces the mask.
 				op.Remove = elemType.widened(mask, part.All(), removes)
 				return part.Prepare(op)
 			},
 			late: late(func(s *crdt.RWSet[encoding], op operation) operation {
 				return s.Encoded(elem, slices.Concat(op.Add, op.Remove)...).ObserveLate(op)
 			}, nil),
+			// An addition counts only if it has observed the marks of earlier removals. A removal wins without that.
 			observes: func(op operation) bool { return len(op.Add) > 0 },
 		},
 	}, elemType}

@@ -150,8 +150,9 @@ func (h *TextHandle) Append(ctx context.Context, parts ...string) error {
 	return h.splice(ctx, askTextEnd, nil, strings.Join(parts, ""), func(t *crdt.Text) (*crdt.Text, error) { return probeText(t, t.Len(), 0) })
 }
 
-// splice makes an edit without transferring the text. It gets a probe, puts insert in place of the placeholder, and sends
-// that.
+// splice makes an edit without transferring the text. The replica answers the question q with a probe: the same edit with
+// one placeholder as its insertion. probe makes that if the state is on this node. probed gives the probe's place new ids,
+// and splice fills in insert and sends the result.
 func (h *TextHandle) splice(ctx context.Context, q question, arguments []int, insert string, probe func(*crdt.Text) (*crdt.Text, error)) error {
 	shape, first, signature, err := probed(ctx, h.base, q, arguments, probe, utf8.RuneCountInString(insert))
 	if err != nil || len(shape.Places)+len(shape.Deleted) == 0 {

@@ -15,6 +15,11 @@ import (
 // with a NaN is refused, at the caller and again at the replica if the writer is not trusted. A migrated value is stored in
 // its writer's version and all earlier ones, but a rule sees only one of them. So checkValueVersions makes sure that a
 // writer cannot hide something else in the other versions.
+//
+// The versions follow each other in the stored bytes, the oldest first. wire.VersionOf returns the newest, and wire.UpTo cuts off
+// those after a given one. A wire.VariableValues works without the type: Of lists the values that an operation writes, and
+// Recode decodes one and encodes it as this build would. An error that wraps wire.ErrNotExecuted puts a write off, so that a
+// device keeps its change. Any other error refuses it.
 
 // valueCodec returns the codec by which a variable reads and writes its values. In a type without migrations, a grains.Unknown
 // would keep the later versions of a value and write them again, where no rule of this build can judge them. So they are cut off.
@@ -123,7 +128,7 @@ func checkValueVersions(a *wire.Asked) error {
 	}
 	values := k.Variable().Values
 	for _, v := range values.Of(a.Op) {
-		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil {
+		if err := checkVersions(values, []byte(v), schema.Parts[0].Version()); err != nil { // the first part describes the values
 			return err
 		}
 	}

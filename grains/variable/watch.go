@@ -17,6 +17,11 @@ import (
 // variable in the Cursor. nextDelta makes a read with a wire.Tail, which waits at the replica for the novelties after the
 // cursor's position. If the replica does not know that position, it sends the whole state. A step function (changes.go)
 // joins either into the copy, and computes what to yield.
+//
+// In a wire.Tail, Trail names one list of recent changes at a replica, and is 0 before the first read. Number is the position
+// in that list. A read advances both, and leaves the changes in Novelties, which nextDelta hands out one by one. Joining a
+// silo's whole state is enough, because states only grow. But a device's state may lose a refused change. So a device sets
+// Reset with its whole state, which then replaces the copy.
 
 // Cursor is how far a Watch has come. The zero Cursor is before everything. One Watch at a time may use it.
 //
@@ -43,7 +48,7 @@ type Cursor struct {
 //pb:message Cursor Cursor 1=variable.Kind 2=variable.Key 3=tail.Trail 4=tail.Number 5=encoded,copy
 func (c *Cursor) MarshalBinary() ([]byte, error) {
 	stored := *c
-	stored.tail.Number -= uint64(len(c.tail.Novelties))
+	stored.tail.Number -= uint64(len(c.tail.Novelties)) // the copy lacks those that wait, so they are fetched again
 	if c.copy != nil {
 		stored.encoded = c.copy.State()
 	}
@@ -138,6 +143,7 @@ func watchWith[L crdt.Lattice[L], V any](ctx context.Context, h base, at *Cursor
 func replace[L crdt.Lattice[L], V any](l watchable[L], c *Cursor, whole L, step func(state, delta L) (V, bool)) (state L, v V, changed bool) {
 	stateOf := func(o wire.Object) L { return o.(interface{ state() L }).state() }
 	old := stateOf(c.copy)
+	// A step from the empty state gives the whole value, once of the old state and once of the new.
 	before, _ := step(stateOf(l.New()), old)
 	c.copy = l.New()
 	state = stateOf(c.copy)
@@ -168,6 +174,7 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 		err := withoutTurn(ctx, func(ctx context.Context) error {
 			ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &tail })
 			err := read(ctx, h, func(state L) { delta, whole = state.Clone(), true })
+			// An answer without news may have come at once, from a replica that lets no more watchers wait.
 			if err == nil && !whole && len(tail.Novelties) == 0 {
 				backoff.Sleep(ctx, watchPoll-time.Since(asked))
 			}
@@ -178,7 +185,7 @@ func nextDelta[L crdt.Lattice[L]](ctx context.Context, h base, l watchable[L], c
 			if c.tail, answered = tail, time.Now(); whole {
 				return delta, nil
 			}
-		case ctx.Err() != nil:
+		case ctx.Err() != nil: // the loop ends with that error
 		case time.Since(answered) > watchPatience || !errors.Is(err, wire.ErrNotExecuted) && !errors.Is(err, wire.ErrUnknown):
 			return delta, err
 		default:

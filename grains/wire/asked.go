@@ -12,6 +12,11 @@ import (
 // gateway and other endpoints fill in the request, and cluster/internal/guard does the asking. Packages rules and grains
 // find the Asked in their context with AskedOf, and decode the operation or the arguments only if the application wants
 // them.
+//
+// One request may be asked about several times. A gateway may ask before the body has come (Early), so that it need not
+// receive what it would refuse anyway. The whole request is first judged with reads at the nearest replicas. These may lag,
+// and a device gives a refused change up for good. So a refusal that rests on such a read (Doubt) is asked about again, with
+// fresh reads.
 
 // Asked is the context of a hook or a rule, and describes the request that it decides about. It has what Access and Reading
 // leave out so that programs can compare those with ==. Nothing in it is decoded until somebody asks for it.
@@ -32,10 +37,11 @@ type Asked struct {
 	Op       []byte
 	// Before returns the operations on a variable that come before Op in the same block. It may be nil.
 	Before func(ID) [][]byte
-	// Names translates the dots of a device. It may be nil.
+	// Names translates a range of dots that a device has made into the ranges that the ledger has made of them. It may be
+	// nil.
 	Names func(crdt.Run, func(crdt.Run)) error
 	// Admits returns why replicas would refuse an operation of the device, or make it wait. It is nil unless a device has
-	// handed Op in.
+	// handed Op in, and the silo asks again with fresh reads.
 	Admits func(ctx context.Context, op []byte) error
 	// Reads is told of each variable that is read at Place, from any goroutine. It may be nil.
 	Reads func(ID)
@@ -51,7 +57,7 @@ type Asked struct {
 	// unless Looked is set.
 	Early bool
 
-	// Group is the encoded key of the group of View that is read, and nil for the whole view.
+	// View is the view that is read. Group is the encoded key whose rows are read, and nil for the whole view.
 	View  string
 	Group []byte
 

@@ -57,6 +57,7 @@ func Receive[T any](ctx context.Context, from <-chan T) (v T, ok bool) {
 // await gives up the turn of ctx while it calls wait. wait reports whether it has returned because the grain leaves.
 func await(ctx context.Context, wait func(leaving <-chan struct{}) (left bool)) {
 	host, _ := ctx.Value(WaiterKey{}).(Waiter)
+	// Outside of a turn there is nothing to give up.
 	if host == nil {
 		_ = wait(nil)
 		return
@@ -82,7 +83,8 @@ func AwaitNext(ctx context.Context, wait func(leaving <-chan struct{}) (left boo
 	await(ctx, wait)
 }
 
-// beginWait sends the reader the elements that the batch has so far, unless the reader is in an atomic block.
+// beginWait sends the reader the elements that the current batch has so far, because the wait may be long. A reader in an
+// atomic block gets no batch while the method runs: the block must not end before all that was done in it is known.
 func (s *source[A, R]) beginWait() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,6 +93,7 @@ func (s *source[A, R]) beginWait() {
 	}
 }
 
+// endWait restarts the time for which the method may keep its turn. It ends the iterator if the grain leaves its silo.
 func (s *source[A, R]) endWait(left bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

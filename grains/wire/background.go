@@ -101,8 +101,10 @@ func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
 		err = callCheckingDepth(WithoutDeadline(bounded), b.Engine, to, &BackgroundCall{inv, b.Background, b.may})
 	})
 	switch {
+	// err may be read only if the call has returned. A success counts even if it is late.
 	case returned && (err == nil || bounded.Err() == nil):
 		return err
+	// The caller has ended the try, and not its timeout.
 	case ctx.Err() != nil:
 		return &CallError{To: to, Method: inv.Method().Info().Name, Cause: ErrUnknown, Detail: "the silo has stopped waiting for it", Ended: ctx.Err()}
 	}

@@ -104,7 +104,7 @@ type sentCall struct {
 const endedCanceled, endedDeadline = 1, 2
 
 // append appends the encoding. own says that e is the failure of the very call that is being answered, and not of one that
-// the method made. depth is how many CallErrors are around e.
+// the method made. t and f are passed on to the encoder of Cause. depth is how many CallErrors are around e.
 func (e *CallError) append(b []byte, own bool, t *ErrorTable, f fate, depth int) []byte {
 	m := sentCall{to: e.To, method: e.Method, detail: shortened(e.Detail), call: e.Call, own: own}
 	if e.Cause != nil {

@@ -28,7 +28,32 @@
 //
 // A reference travels as the text of its key. Calls through a received reference are made as the receiver.
 //
-// The framework's own decoders read protobuf fields with [Field]. Those that grainc writes use [Reader].
+// The framework's own decoders read protobuf fields with [Field]. Those that grainc writes use [Reader]. Functions such as
+// putBatch, takeSegment and decodeReminderChange are generated into format_gen.go, from pb tags and directives. A put
+// function appends a message, and a take function decodes one into its argument.
+//
+// # What a grain stores
+//
+// A [Core] links the fields of a grain's struct to the host's side of the grain, an [Activation]. There are two sorts:
+//
+//   - Transactional state (txn.State, a [Cell]) is in the ledger, and changes only in atomic blocks.
+//   - Durable state (grains.State and grains.Journal, a [Saved]) is in records at a provider, outside of blocks.
+//     Activation.Save writes one record, or removes it if its last argument is true. It is a compare-and-swap on the record's
+//     version, which is "" for no record. A save whose answer was lost may still arrive, so the version is then in doubt,
+//     and the next save loads it first.
+//
+// Every kind also has methods and states that no interface declares. Their numbers begin at 1<<28:
+//
+//   - The state ReminderState is the list of a grain's reminders and waiting durable calls.
+//   - The method remind lists or changes that list. Its argument, a reminderChange, has the number of the method that silos
+//     are to call, and for a durable call (Post) its arguments. clear removes an entry instead. The number 0 only lists.
+//   - An expiry method deletes one field whose time to live is over. DeliverNumber and redeliver bring published events.
+//
+// # How a variable changes
+//
+// Object.Prepare adds to an operation what it observes in a state. Lattice.Effect makes a delta of it, in the name of one
+// actor, and needs no state but that actor's own record. Each replica then joins the delta. The operations of atomic blocks
+// and of devices are prepared first, and take effect in the ledger later.
 //
 // # Files
 //
@@ -44,7 +69,25 @@
 //
 // # Terms
 //
-// docs/glossary.md has the words of the manual. These are the package's own:
+// From docs/glossary.md:
+//
+//   - A silo is a server. A client hosts nothing. A device keeps copies of variables, changes them also offline, and hands
+//     its changes in to a silo. A principal is the name of a user, a client or a device. A rule says what a principal may do.
+//   - A build is one compiled version of the application, and a release one version of the framework.
+//   - A grain is a virtual actor. Its activation is its memory on one silo, and a turn is one call of it while that runs. A
+//     slot is one of the parts into which grains are divided among silos.
+//   - An atomic block, or block, is a transaction. The ledger is the Raft log that decides blocks, with the resulting states.
+//     A provider is a storage backend.
+//   - A reminder is a stored schedule for a method. A durable call is stored, and made until it succeeds. A dead letter is such
+//     work that is out of tries.
+//   - A variable is a replicated CRDT, and a family has one for each key. A delta is a change, as a small state. A dot names
+//     one addition, by an actor (a replica, the ledger or a device) and that actor's count. A global variable is shared by
+//     regions, which are linked clusters.
+//   - An operator is one step of a dataflow graph, and a view is its output. A process is a function that runs again when
+//     what it has read changes. Invariants and triggers are processes that run an action. A move is a process that carries the
+//     changes of an old variable over to a new one.
+//
+// The package's own:
 //
 //   - grainc is the code generator. A stub is the type that it writes to call a grain.
 //   - A node is a silo, a client or a device. In [NodeKind] it is a variable or an operator of a dataflow graph.
@@ -56,7 +99,12 @@
 //     has observed, and its effect is a delta. Novelty is the part of a delta that was new to a replica.
 //   - A stream is a method that returns an iterator, except in events.go and subscription.go, which are about published events.
 //   - A post ([Post]) is a durable call. It is stored among the reminders of a grain. A tick is one firing of a reminder or a timer.
-//   - The fate of a call is whether it ran: it did, it did not (ErrNotExecuted), or nobody knows (ErrUnknown).
+//   - The fate of a call is whether it ran: it did, it did not (ErrNotExecuted), or nobody knows (ErrUnknown). The type
+//     fate tells the encoder of an error what is known of that, so that it drops inner errors which would say otherwise.
+//   - A request's [Values] are named texts and its [Origin], which says who has begun it. They go on with the calls that
+//     it causes.
+//   - To weigh untrusted bytes is to decode them on trial, while package meter counts the memory. Outside of a trial,
+//     meter counts nothing.
 //   - A [Slot] or [Cell] is a field of transactional state, and not a slot of the key space. A draft is the value that an open
 //     atomic block has given it.
 //   - A hook is Config.Authorize or Config.AuthorizeRead of a silo.

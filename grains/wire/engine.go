@@ -38,8 +38,13 @@ type Engine interface {
 	Hosted(name string) (Kind, bool)
 }
 
-// Recorder is implemented by the engine of a process's turn. It records which elements the process has written to each
-// variable, so that the next run writes only the difference. Elements are in the encoding of the variable's type.
+// Recorder is implemented by the engine of a process's turn, which is one run of the process. It records which elements the
+// process has written to each set, so that the next run writes only the difference. Elements are in the encoding of the
+// variable's type.
+//
+// The set and the record are two variables, and a run may be cut off between their writes. So SetHandle.Assign of package
+// variable first records what it is about to add or remove as doubtful, then writes the set, and then records its additions
+// as written. A later run removes a doubtful element from the set unless it outputs that element itself.
 type Recorder interface {
 	// Outputs returns the elements that the process has written to the variable. Doubtful elements may be in the variable
 	// although the process no longer outputs them: their write was begun, or is being taken back.
@@ -55,8 +60,9 @@ type OutputChange struct {
 	Doubted []string // will be taken back: doubtful from now on, because a replica may still bring them
 }
 
-// Sharer is implemented by the engine of a process's turn. Shared returns the value of a name, which the runs of one round
-// share. make computes it.
+// Sharer is implemented by the engine of a process's turn. A process over a family has a run for each key. Shared returns
+// the value of a name, which these runs share. The first that asks computes it with make, and again after a view that make
+// has read has changed.
 type Sharer interface {
 	Shared(ctx context.Context, name string, make func(ctx context.Context, e Engine) (any, error)) (any, error)
 }

@@ -12,8 +12,15 @@ import (
 
 // This file has the framework's errors, and the wire form of any error. AppendError writes the text, and a number for each
 // error inside that the framework or the interface's ErrorTable knows. DecodeError rebuilds an error in which errors.Is and
-// errors.As find those. One rule runs through it: a caller may repeat a call after ErrNotExecuted. So if a method has run
-// and returns the ErrNotExecuted of a further call, that identity must not reach the method's caller (see fate).
+// errors.As find those. Texts and trees of errors are bounded first (errortree.go).
+//
+// One rule runs through it: a caller may repeat a call after ErrNotExecuted. So if a method has run and returns the
+// ErrNotExecuted of a further call, that identity must not reach the method's caller (see fate). In an atomic block a
+// repetition is safe all the same, once the block is undone. So the fact travels there under another name:
+//
+//  1. insideBlock marks the method's error with errUnserved.
+//  2. The encoding drops ErrNotExecuted, and keeps that mark.
+//  3. When the block's function has ended with the error, Undone makes it an ErrAborted.
 
 // Errors that say what happened to a call, whatever was called. Each is found by errors.Is in an error
 // whose text says what happened, to which grain, and what to do.
@@ -209,7 +216,8 @@ const (
 	methodNotRun             // the method surely did not run: an ErrUnknown inside is dropped too
 )
 
-// allows says whether a framework error keeps its identity in the encoding.
+// allows says whether a framework error keeps its identity in the encoding. Errors that wrap ErrNotExecuted, such as
+// ErrOverloaded, are dropped with it.
 func (f fate) allows(known error) bool {
 	return f == fateAsStated || !errors.Is(known, ErrNotExecuted) && (f == methodRan || known != ErrUnknown)
 }
@@ -226,6 +234,7 @@ func errorForCaller(err error, t *ErrorTable, f fate) error {
 	if hasTooManyParts(err) { // errors.Is might never return on it, so local callers get the flat form too
 		return DecodeError(appendError(nil, err, t, f), t)
 	}
+	// Most errors have no CallError to mark as passed on and no fate to drop. They stay as they are.
 	_, passedOn := errors.AsType[*CallError](err)
 	if !passedOn && !errors.Is(err, ErrNotExecuted) && (f != methodNotRun || !errors.Is(err, ErrUnknown)) {
 		return err
@@ -403,6 +412,8 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 	if len(e.causes) == 0 {
 		return &RemoteError{e.text}
 	}
+	// Where one cause is the whole error, it is returned unwrapped, so that == and type assertions work as after a local
+	// call. A CallError that was passed on stays wrapped: bare, it would look like the failure of this call.
 	if call != nil && !call.PassedOn && hasText(call, e.text) {
 		return call
 	}

@@ -21,7 +21,7 @@ import (
 // also stored with the time at which it expires. A tick that comes before that time is put off, and a scan of the stored
 // states (the backfill) makes the reminders that are missing.
 
-// expiryMethods plus the number of a field is the number of the method that deletes it.
+// expiryMethods plus the number of a field is the number of the method that deletes it. The range has 1<<20 numbers.
 const expiryMethods = reservedMethods + 1<<20
 
 func isExpiry(method uint32) bool { return method>>20 == expiryMethods>>20 }
@@ -102,7 +102,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 		return err
 	}
 	e.expire = func(ctx context.Context) error {
-		deleted := false // perhaps
+		deleted := false // set before the commit, whose outcome may stay unknown
 		defer func() {
 			if deleted {
 				g.activation.Deactivate()
@@ -110,6 +110,8 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 		}()
 		return g.activation.Atomic(ctx, Closure{
 			Run: func(ctx context.Context) error {
+				// The zero change only reads the reminders. That is in the block of the deletion, so no write can renew the
+				// value between the two.
 				all, err := changeReminders(ctx, g.id, g.activation, reminderChange{})
 				if err == nil {
 					err = all.due(r.Method)
@@ -154,10 +156,13 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 	}
 }
 
-// isDue says whether a grains.State is to be cleared now. end is the time of expiry that is stored with the value. If end
-// has not come yet, isDue moves the reminder there.
+// isDue says whether a grains.State is to be cleared now. Both its reminder and end must be due. end is the time of expiry
+// that is stored with the value. If the reminder is not due, the error is errNotDue. If only end has not come yet, isDue
+// moves the reminder there.
 func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time.Time) (due bool, _ error) {
-	if end.IsZero() && s.Version() != "" { // an earlier release has saved it without a time, perhaps after the backup
+	// An earlier release has saved the value without its time of expiry, perhaps after the backup from which the ledger was
+	// restored. So the value lives for its full time from the restore on. Without a restore, this end is long past.
+	if end.IsZero() && s.Version() != "" {
 		end = at.Restored().Add(e.after)
 	}
 	// Even a write that changes nothing proves that the reminder is current.

@@ -295,6 +295,7 @@ func UpdateSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }, 
 		return err
 	}
 	u.made = s.codec.Copy(u.value) // f may have kept what it was given
+	// If the field has a time to live, the same block sets its reminder anew (expire.go).
 	if err := s.grain.renew(ctx, s.number, false); err != nil {
 		return err
 	}
@@ -312,7 +313,7 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	if err := s.grain.activation.Change(ctx, Deletion{&update[T]{cell: cell[T]{s}, after: s.updates}}); err != nil {
 		return err
 	}
-	return s.grain.renew(ctx, s.number, true)
+	return s.grain.renew(ctx, s.number, true) // clears the reminder of its expiry, if it has one
 }
 
 func touch[T any](ctx context.Context, s *Slot[T], update bool) error {

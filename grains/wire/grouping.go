@@ -31,7 +31,7 @@ func (g Grouping) Of(key string) string {
 		switch {
 		case at < len(key)-1 && key[at] == '\\':
 			at, escaped = at+1, true
-		case at < len(key) && key[at] != ',':
+		case at < len(key) && key[at] != ',': // inside a field; the cases below are at the end of one
 		case field < g:
 			field, begin, escaped = field+1, at+1, false
 		case escaped:

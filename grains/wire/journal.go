@@ -11,12 +11,17 @@ import (
 // This file implements grains.Journal (event sourcing) on records of durable state. The fold is the application's function
 // that applies an event to the state. The first record has the field's number, and holds a snapshot: the state after all
 // events before some segment. The other records are segments, which hold the events. The events of one save are in one
-// segment, so they are durable together or not at all. The last segment (the tail) grows until it is full, and then a new
-// snapshot is saved. All segments stay until the journal is deleted. At activation the host loads the snapshot, and then
-// each record that Next returns. All of this runs in the grain's turns.
+// segment, so they are durable together or not at all. All of this runs in the grain's turns.
 //
-// A snapshot with the fingerprint of a fold is nested in a field of its own. A build with another fingerprint, or with none,
-// finds no snapshot there, and folds all events again.
+// Each append saves the last segment (the tail) again, until that is full. Then a new snapshot is saved. It only spares
+// work, so losing it does no harm. All segments stay until the journal is deleted (journal_delete.go). At activation the
+// host loads the snapshot, and then each record that Next returns, up to the first segment that is not full. From then on
+// the tail is segment next-1, and state is base with the tail's events folded in.
+//
+// A snapshot is valid only for the fold that has made it. So generated code gives a fingerprint of the fold, and the
+// snapshot is stored with that, nested in a field of its own. A build with another fingerprint, or with none, finds no
+// snapshot there, and folds all events again. A plain snapshot is one without a fingerprint. It stays in front of the nested
+// one.
 
 const (
 	// A segment is full when it has so many events, or so many bytes.
@@ -145,7 +150,7 @@ type journal[S, E any] struct {
 	state     S
 	base      S           // a copy of state before the events of tail: a fold may change state in place
 	count     uint64      // of events
-	next      uint32      // the segment that a new snapshot leaves to be loaded first
+	next      uint32      // the segment after tail; while tail is nil, the one to load first
 	tail      *segment[E] // the last one; nil until the snapshot is loaded
 	savedNext uint32      // next, as the stored snapshot has it
 	// plain is the last snapshot of a build without a fingerprint. Such a build would otherwise fold all events at each activation.
@@ -176,6 +181,7 @@ func (l *journal[S, E]) encode(b []byte) []byte {
 	if l.marked {
 		return AppendDeletionMark(b, l.left)
 	}
+	// A tail that is not full will still grow, so the snapshot ends before it.
 	state, count, next := l.state, l.count, l.next
 	if !l.tail.isFull() {
 		state, count, next = l.base, l.tail.from, l.next-1
@@ -259,9 +265,10 @@ func (l *journal[S, E]) Next() Saved {
 	return l.tail
 }
 
-// Unsaved implements Rebuilt.
+// Unsaved implements Rebuilt. It saves the next activation from folding the same segments again, as after a change of the
+// fold. A build without a fingerprint saves snapshots only when it appends.
 func (l *journal[S, E]) Unsaved(last bool) bool {
-	folded := l.next - 1 - l.savedNext
+	folded := l.next - 1 - l.savedNext // full segments that the stored snapshot lacks
 	return l.fingerprint != 0 && (folded >= rebuildStep || last && folded > 0)
 }
 
@@ -305,6 +312,7 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 		return nil
 	}
 	at := l.grain.activation
+	// A deletion that was cut off must be finished or revoked first. Otherwise its mark would hide these events.
 	if err := l.settle(ctx, at); err != nil {
 		return err
 	}
@@ -318,6 +326,8 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 	for i, e := range events {
 		events[i] = l.events.Copy(e)
 	}
+	// After an error or a panic the new events are taken back. A fold cannot be undone, so the state is folded again from
+	// base.
 	before, bytes, saved := l.tail.events, l.tail.bytes, false
 	defer func() {
 		if !saved {
@@ -377,6 +387,7 @@ func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error]
 			yield(none, ErrUnbound)
 			return
 		}
+		// The tail is read from memory, as it is now. The segments before it are full, so only a deletion changes them.
 		tail, last, end := l.tail.events, l.next-1, l.count
 		begin, deletions := end-uint64(len(tail)), l.deletions
 		read := func(n uint32) (s *segment[E], err error) {

@@ -6,8 +6,15 @@ import (
 	"fmt"
 )
 
-// A provider changes one record at a time. So a journal is deleted by one save, of a mark in place of its snapshot. Then its
-// segments are removed, the last one first, and then the mark. Nothing is appended while the mark may be there.
+// A provider changes one record at a time, and a journal (journal.go) has many: a snapshot, and segments of events. So
+// DeleteJournal works in steps, and may be cut off after each:
+//
+//  1. It saves a mark in place of the snapshot. From then on the journal loads as empty.
+//  2. It removes the segments, the last one first, so that those which are left have no gap.
+//  3. It removes the mark.
+//
+// Nothing is appended while the mark may be there: the next activation would not see those events. So each append calls
+// settle, which finishes steps 2 and 3, or overwrites a mark that is only in doubt.
 //
 // The mark is a zero byte, with which no snapshot begins, and the number of segments in 4 bytes, big-endian.
 
@@ -69,8 +76,9 @@ func DeleteJournal[S, E any](ctx context.Context, field interface{ log() *Log[S,
 	}
 	if !l.marked {
 		before := l.version
-		l.marked, l.left = true, l.next
+		l.marked, l.left = true, l.next // with marked set, the first record encodes as the mark
 		if err := at.Save(ctx, l.journal, false); err != nil {
+			// The mark may be stored despite the error: the answer was lost, or the error has come after the save.
 			l.marked, l.unsure = false, l.unsure || l.doubt || l.version != before
 			return err
 		}
@@ -87,6 +95,7 @@ func (l *journal[S, E]) settle(ctx context.Context, at Activation) error {
 	}
 	for ; l.marked && l.left > 0; l.left-- {
 		s := &record{number: segmentNumber(l.number, l.left-1), name: l.name, load: func([]byte) error { return nil }}
+		// The segment is loaded only for its version, which the removal requires.
 		err := at.Restore(ctx, s)
 		if err == nil && s.version != "" {
 			err = at.Save(ctx, s, true)
@@ -95,6 +104,7 @@ func (l *journal[S, E]) settle(ctx context.Context, at Activation) error {
 			return err
 		}
 	}
+	// This removes the mark, or else saves the snapshot.
 	if err := at.Save(ctx, l, l.marked); err != nil {
 		return err
 	}

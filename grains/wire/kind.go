@@ -197,8 +197,9 @@ type Lattice interface {
 	Effect(actor crdt.Actor, own, op []byte) (delta, newOwn []byte, err error)
 }
 
-// LateLattice is a Lattice whose operations can observe what earlier atomic blocks did, even if the replica that prepared
-// them lacked that.
+// LateLattice is a Lattice for atomic blocks. A block prepares an operation at one replica, and the ledger puts it into
+// effect at the commit. Other blocks may have changed the variable meanwhile, or that replica may have lagged. The later
+// block must win all the same, so its operation observes those changes late.
 type LateLattice interface {
 	Lattice
 	// EffectAfter is Effect of an operation that also observes past. The error is ErrMissed if the type cannot tell what the
@@ -216,10 +217,11 @@ type Past interface {
 	States() ([]Object, error)
 	// Changed says whether another block has changed the variable since the operation was prepared.
 	Changed() (bool, error)
-	// Change is the operation's name among those of its block; see ChangeNames.
+	// Change is the operation's name among those of its block; see ChangeNames. An operation may have observed additions of
+	// earlier ones under provisional dots, which are made of these names.
 	Change() uint64
-	// Before is what the actor kept for the variable before an earlier operation of the same block; false where the
-	// block has none of that name.
+	// Before is the actor's own record as it was before an earlier operation of the same block. It tells which real dots
+	// that operation has got. made is false if the block has no operation of that name.
 	Before(change uint64) (own []byte, made bool)
 }
 
@@ -411,6 +413,7 @@ type ProcessKind struct {
 
 // NewProcess returns the kind of a process.
 func NewProcess(name string, p ProcessKind) Kind {
+	// The writes of all but invariants and triggers are marked, so that engines refuse them for global variables.
 	if run := p.Run; run != nil && !p.HasAction() {
 		p.Run = func(ctx context.Context, turn Engine, key string) error {
 			return run(WithConsistency(ctx, func(c *Consistency) { c.Derived = true }), turn, key)
@@ -419,7 +422,7 @@ func NewProcess(name string, p ProcessKind) Kind {
 	return Kind{name: name, process: &p}
 }
 
-// HasAction says that the process is an invariant or a trigger.
+// HasAction says that the process is an invariant or a trigger. A move may have Acts too, but it has a Progress.
 func (p *ProcessKind) HasAction() bool { return p.Acts && p.Progress == "" }
 
 // GeneratedCodeAndModuleDisagree_RunGoGenerate_4 is referred to by generated code as an assertion: code that a newer

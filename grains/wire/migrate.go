@@ -18,7 +18,12 @@ import (
 // A build without the later version skips the layer, and reads what stands before it. If that build changes the value,
 // it drops the layer, or keeps it in an Unknown. Then the hash no longer fits, and the layer does not count.
 //
-// A value without a way back has one zero byte before its layer. That is no message, so all earlier builds refuse it.
+// A value without a way back has one zero byte before its layer. That is no message, so all earlier builds refuse it. So
+// version 3 is stored as one of these:
+//
+//	plain version 1, layer 2, layer 3   with both ways back
+//	zero byte, layer 2, layer 3         with a way back to version 2 only
+//	zero byte, layer 3                  with none
 const (
 	layerField = 19000 // protobuf reserves it, so lock files never give it out
 	noWayBack  = 0
@@ -41,6 +46,7 @@ func Migrated[Old, New any](version uint32, earlier Codec[Old], present Codec[Ne
 	})
 	if back != nil {
 		c.Append = func(b []byte, v New) []byte {
+			// back gets a copy, so that it cannot change the caller's value.
 			return appendLayer(earlier.Append(b, back(present.Copy(v))), len(b), version, present, v)
 		}
 	}
@@ -63,7 +69,7 @@ func versioned[T any](version uint32, present Codec[T], older func([]byte) (T, e
 			switch {
 			case l.version == version:
 				return present.Decode(l.value)
-			case len(b) == 1 && b[0] == noWayBack:
+			case len(b) == 1 && b[0] == noWayBack: // all layers are of later versions
 				return none, fmt.Errorf("the value is stored in version %d, and this build reads versions up to %d: go back to the later build", VersionOf(stored), version)
 			}
 			return older(b)

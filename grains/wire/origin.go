@@ -62,6 +62,8 @@ func (v *Values) FromSession(o Origin, w Written) *Values {
 	if o == (Origin{}) && len(both[0].all) == 0 {
 		return nil
 	}
+	// both[0] is the result. both[1] is used only for a Direct origin, as the Onward values: the same texts and origin, but
+	// without Direct and without w.
 	both[0].origin, both[1] = o, both[0]
 	if both[0].written = w; o.Direct {
 		o.Direct = false

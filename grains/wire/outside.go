@@ -18,7 +18,7 @@ var (
 func (k *GrainKind) Closed(method uint32, args []byte) error {
 	m := k.Method(method)
 	switch {
-	case m == nil:
+	case m == nil: // the call will fail anyway
 		return nil
 	case BringsEvents(method):
 		return errBringsEvents
@@ -31,6 +31,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 		return nil
 	}
 	c, err := decodeReminderChange(args)
+	// The call is of remind, so c.Method is the method that it schedules, stores or clears. Of a sealed kind, a client may
+	// only store durable calls.
 	posts, s := c.Post && !c.clear && c.Method != 0, c.Schedule
 	switch {
 	case err != nil: // the method says what is wrong with arguments

@@ -98,7 +98,7 @@ func (h *entryPart) add(r *Reader) {
 		r.Refuse("the parts of a key or a value are too large to be joined")
 		return
 	case h.parts == 2: // h.b still aliases the message, so it is copied
-		meter.Refuse(m)
+		meter.Refuse(m) // a trial could not count what is decoded from the copy, so it fails
 		h.b = append(make([]byte, 0, 2*(len(h.b)+len(m))), h.b...)
 	}
 	h.b = append(h.b, m...)

@@ -42,6 +42,7 @@ func (all Reminders) Admit(e Engine, grain ID, r Reminder, room int) error {
 			args += len(all[i].Args)
 		}
 	}
+	// size and args include r, and posts does not. The first durable call of a grain may exceed maxPostBytes.
 	if size > room || r.Post && (posts >= maxPosts || posts > 0 && args > maxPostBytes) {
 		return errPosts
 	}
@@ -88,6 +89,7 @@ func (m *Method[A, R]) admit(e Engine, to ID, args []byte) error {
 
 // roomForKey refuses a call if the values of ctx leave no room for the call key, which each delivery adds to them.
 func roomForKey(ctx context.Context, to ID, method string) error {
+	// This tries the longest key. WithValue returns a context that has ended if the values exceed their limits.
 	if with := WithValue(ctx, postKey, keyOfPost(0, math.MaxUint64)); with.Err() != nil {
 		return Ended(with, to, method)
 	}
@@ -112,7 +114,8 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 		return err
 	}
 	c := reminderChange{Reminder: Reminder{Method: m.Number, Name: m.Name, Post: true, Args: b, Values: ValuesOf(ctx).WithClaims(nil)}}
-	// A grain that calls another from its own turn stores the call itself. If it cannot, the called grain does.
+	// A grain that calls another from its own turn stores the call itself. The Waiter of ctx is the activation whose turn it
+	// is. If that grain cannot store the call, as in a readonly turn, the called grain does.
 	if own, ok := r.at().(Activation); ok && ctx.Value(WaiterKey{}) == any(own) && TurnOf(ctx) != r.id && hosts(own, r.id) {
 		c.To = r.id
 		if _, err := changeReminders(ctx, TurnOf(ctx), own, c); !errors.Is(err, ErrReadOnly) && !errors.Is(err, ErrUnsupported) {
@@ -121,6 +124,7 @@ func Post[A any](ctx context.Context, r Ref, m *Method[A, struct{}], args A) err
 		c.To = ID{}
 	}
 	_, err = change(ctx, r, c)
+	// The error names the method that the caller knows, and not remind.
 	if call, ok := err.(*CallError); ok && call.Method == remind.Name {
 		named := *call
 		named.Method = m.Name
@@ -135,6 +139,7 @@ func hosts(e Engine, id ID) bool {
 	return k.Grain() != nil
 }
 
+// keyOfPost returns a call key, from a hash of the grain that stores the call, and the ID of its Reminder.
 func keyOfPost(grain, call uint64) string { return fmt.Sprintf("%016x-%x", grain, call) }
 
 // postKey is the name of the value by which the calls of a durable method are told apart.

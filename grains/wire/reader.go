@@ -56,7 +56,7 @@ func NewReader(b []byte, fields Fields) Reader { return Reader{b: b, fields: fie
 func (r *Reader) Next() uint64 {
 	r.start = r.off
 	if r.off < len(r.b) {
-		if c := r.b[r.off]; c-1 < 0x7f {
+		if c := r.b[r.off]; c-1 < 0x7f { // a tag of one byte; 0 wraps around, and next refuses it
 			r.off++
 			r.tag = uint64(c)
 			return uint64(c)
@@ -307,6 +307,7 @@ func ReadUint[T Unsigned](r *Reader) T {
 func (r *Reader) countNumber() {
 	const outgrown = 6 // a list that grows by a quarter allocates so many times its size
 	for _, f := range r.fields {
+		// The decoder knows this number as a packed field too, so the integer is an element of a list.
 		if f.Tag == r.tag|uint64(protowire.BytesType) {
 			meter.Take(r.b, outgrown, 8)
 		}
@@ -430,7 +431,8 @@ func Room[S ~[]T, T any](r *Reader, s S) S {
 	return meter.Grow(r.b, s, r.countAdjacent(limit))
 }
 
-// More returns s with one element more, which is zero.
+// More returns s with one element more, which is zero. Generated code then decodes the current field into it. On trial, More
+// first counts what the element's pointers will allocate.
 func More[S ~[]T, T any](r *Reader, s S) S {
 	if meter.Counts(r.b) {
 		element, _ := protowire.ConsumeBytes(r.b[r.off:])

@@ -13,6 +13,11 @@ import (
 // grain's transactional state, so it changes together with the caller's atomic block. All changes through SetReminder,
 // ClearReminder and Post end in changeReminders, in a turn of that grain. Other callers reach it through remind, a method
 // that every kind has. This file only keeps the list: package cluster/reminder makes the calls when they are due.
+//
+// An entry that needs no more delivery may stay in the list for a while. The host knows which those are
+// (ReminderKeeper.Finished). Listings leave them out, and the next change removes them. The list also has a reminder for each
+// field with a time to live (expire.go). If such an expiry is withdrawn, its entry is kept with a time that never comes,
+// because a missing one would be made again.
 
 // Schedule says when a reminder's method is called. One of Cron, Period, At and In is set.
 type Schedule struct {
@@ -145,10 +150,12 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	}
 	m := k.Method(c.Method)
 	switch {
+	// Only a grain's own turn stores a call for another grain, and it does not come this way.
 	case !c.To.IsZero():
 		return "", fmt.Errorf("a call for %s is not kept here", c.To)
 	case c.clear && (m == nil || c.ID != 0): // it may be a call for another grain
 		return "ClearReminder", nil
+	// A stored call requires a durable method, and a schedule a reminder method. Clearing requires neither.
 	case m == nil || !c.clear && (c.Post && !m.Info().Durable || !c.Post && !m.Info().Reminder):
 		return "", fmt.Errorf("method number %d is not called by silos", c.Method)
 	}
@@ -178,6 +185,7 @@ var errNothingToClear = errors.New("no reminder")
 // changeReminders changes the reminders of a grain, in its turn. Inside an atomic block the change is a part of that. Each
 // change also removes those that are finished, so they take no room while the grain keeps its turn.
 func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange) (all Reminders, err error) {
+	// No struct declares the list, so its field is made at the first use.
 	held, ok := at.Field(ReminderState, func() Cell {
 		return cell[Reminders]{&Slot[Reminders]{grain: &Core{id: id, activation: at}, number: ReminderState, name: "reminders", codec: ReminderCodec}}
 	}).(cell[Reminders])
@@ -225,6 +233,7 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 			}
 			return nil
 		},
+		// The list is the reply of remind. The ledger keeps it for a retry of that call.
 		Encode: func(codec any) ([]byte, bool) {
 			c, ok := codec.(Codec[Reminders])
 			if !ok {
@@ -261,6 +270,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 	set := c.Reminder
 	set.Set, set.ID = now, rand.Uint64()|1 // not the time: a clock may stand still, or go back when the grain moves
 	for _, r := range all {
+		// same says that the change removes r.
 		same := !c.Post && !r.Post && r.Method == c.Method
 		if r.Schedule.recurs() && !c.clear && same && r.Schedule == set.Schedule {
 			return all // a program that sets it whenever it starts does not put its ticks off

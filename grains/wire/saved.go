@@ -107,7 +107,9 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 	if k.grain == nil {
 		return ErrUnbound
 	}
-	end := k.grain.endOf(k.number) // not after the time of the reminder
+	// For a field with a time to live, the reminder is set before the save, so that no stored value lacks one. The time of
+	// expiry that is stored with the value is taken first, so that the reminder does not come before it.
+	end := k.grain.endOf(k.number)
 	if err := k.grain.renew(ctx, k.number, false); err != nil {
 		return err
 	}
@@ -124,7 +126,7 @@ func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T]
 	if err := k.grain.activation.Save(ctx, saved[T]{k}, true); err != nil {
 		return err
 	}
-	return k.grain.renew(ctx, k.number, true)
+	return k.grain.renew(ctx, k.number, true) // clears the reminder of its expiry, only after the value is gone
 }
 
 // LoadField replaces the field's value by what is stored.

@@ -48,7 +48,8 @@ type Stamp struct {
 const regionRun = 1 << 63
 
 // RegionStamp returns a stamp that stands for the writes of global variables that one origin has made, up to a number: see
-// commit.Serial. It reuses the fields of a Stamp.
+// commit.Serial. An origin is one region, from its founding or its last restore on. If its ledger goes back in time, it
+// gives the same numbers out again in another era. RegionStamp reuses the fields of a Stamp.
 func RegionStamp(origin, number, era uint64) Stamp {
 	return Stamp{Silo: origin, Run: regionRun, Number: number, View: era}
 }
@@ -142,16 +143,17 @@ func (s *Session) RegionStamps() []Stamp {
 func (s *Session) Saw(id ID, before []Stamp, now Stamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A region's stamp counts for all global variables, and replaces only that of the same origin.
 	if now.OfRegion() {
 		id, before = ID{}, nil
 	}
 	var next []Stamp
 	for _, old := range s.variables[id] {
 		switch {
-		case slices.Contains(before, old):
+		case slices.Contains(before, old): // now includes it
 		case old.Silo != now.Silo:
 			next = append(next, old)
-		case cmp.Or(cmp.Compare(old.Run, now.Run), cmp.Compare(old.Number, now.Number)) > 0:
+		case cmp.Or(cmp.Compare(old.Run, now.Run), cmp.Compare(old.Number, now.Number)) > 0: // a later stamp of the same silo
 			now = old
 		}
 	}
@@ -168,7 +170,8 @@ func (s *Session) View(name string) ViewStamp {
 	return s.views[name]
 }
 
-// SawView notes a state of a view, unless the session has read a later one.
+// SawView notes a state of a view, unless the session has read a later one. The numbers of different starts of the view's
+// source (Ingress) cannot be compared, so then now wins.
 func (s *Session) SawView(name string, now ViewStamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,6 +12,14 @@ import (
 // elements in numbered batches, with one call for each. StreamMethod.pull serves such a call: it finds or opens the iterator
 // in the activation's Streams (streams.go), and calls answer. That lets the method's goroutine run in the call's turn, and
 // waits until the batch is ready. The last batch is kept, so a repeated call gets the same elements.
+//
+// A call brings a pull: the stream's id, the number of the batch (seq; 0 opens the stream), the most elements (want), and
+// whether the reader has stopped (over). A batch has the elements, as values or encoded, and says whether the method has
+// returned (end). It is full at batchBytes. A status other than good ends the reading with an error.
+//
+// The invariant is that the method runs only in a turn of its grain. So a call that resumes the method keeps its turn until
+// the method is suspended or has returned, even beyond its own answer (holdTurn). A call that finds the method running gives
+// its turn up while it waits (StreamHost.Aside), or takes none (joins). To end a suspended method takes a turn too (end).
 
 const (
 	// batchTime is how long an element waits for others before it is sent. It is also how long a method may have the turn
@@ -122,12 +130,14 @@ func (m *StreamMethod[A, R]) pull(ctx context.Context, impl any, p pull, encoded
 		return &batch[R]{status: batchLost, detail: "the grain does not know it: it has moved, was idle, or the reader has paused for too long"}, nil
 	}
 	s, ok := n.source.(*source[A, R])
+	// The id is that of a stream of another method, or of a reader of the other sort, local or remote. That stream stays.
 	if !ok || s.encoded != encoded || s.m != m {
 		streams.endCall(p.id, n, false, true, 0)
 		return &batch[R]{status: batchLost, detail: "it is another's"}, nil
 	}
 	if p.over {
 		s.end(ctx, context.Canceled)
+		// The stream is over, and nothing of it is kept.
 		streams.endCall(p.id, n, true, false, 0)
 		return &batch[R]{end: true}, nil
 	}
@@ -253,6 +263,7 @@ func (s *source[A, R]) ask(p pull, inBlock bool) (f *pendingBatch[R], why string
 	switch {
 	case s.methodState == methodReturned:
 		s.complete(f)
+	// The batch has begun with the element from overflow, and is not to wait for more.
 	case f.full(), f.late:
 		s.complete(f)
 	case !inBlock:
@@ -299,7 +310,7 @@ func (s *source[A, R]) joins(p pull) bool {
 	switch {
 	case s.lost != nil, s.methodState == methodReturned:
 		return true
-	case s.current != nil && p.seq == s.seq && !p.over:
+	case s.current != nil && p.seq == s.seq && !p.over: // a repeated call
 		return s.current.ready || s.methodState == running
 	case s.methodState == running && p.over:
 		s.abort(context.Canceled)
@@ -336,6 +347,7 @@ func (s *source[A, R]) stop(is methodState) {
 // or the method has had the turn for batchTime, it blocks until a call resumes the method. It returns false if the method
 // must return.
 func (s *source[A, R]) yield(v R, err error) bool {
+	// A method that has begun an atomic block must not be suspended in it. The reader gets that error as the last element.
 	if misplaced := s.host.Yielded(*s.turnContext.turn.Load()); misplaced != nil {
 		var none R
 		s.put(none, misplaced, true)
@@ -391,6 +403,7 @@ func (s *source[A, R]) put(v R, err error, own bool) {
 		return
 	}
 	f := s.current
+	// yield suspends the method while there is an overflow, and the next ask takes it. So there is only one.
 	if f.ready || s.encoded && f.count > 0 && len(f.encoded)+size > batchBytes {
 		s.overflow = &pendingBatch[R]{late: f.ready}
 		f = s.overflow

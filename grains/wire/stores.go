@@ -27,7 +27,8 @@ type Store struct {
 // Durable says whether a provider of states keeps the records. Otherwise they are transactional.
 func (s Store) Durable() bool { return s.Is == IsState || s.Is == IsJournal }
 
-// Has says whether the record of that number has values. The snapshot of a journal has none: it is made of the events.
+// Has says whether the record of that number has values. The events of a journal are in further records, its segments, whose
+// numbers differ only in the lowest segmentBits. Its snapshot has no values: it is made of the events.
 func (s Store) Has(record uint32) bool {
 	if s.Is == IsJournal {
 		return record>>segmentBits == segmentNumber(s.Number, 0)>>segmentBits
@@ -85,6 +86,8 @@ func storeOf[T any](is Sort, number uint32, codec Codec[T]) Store {
 	}
 }
 
+// store returns a Store whose records are the journal's segments. Each event in one has a version of its own. A segment that
+// cannot be decoded counts as older, so that Convert reports the error.
 func (l *journal[S, E]) store() Store {
 	event := storeOf(IsJournal, l.number, l.events)
 	s := event
@@ -110,7 +113,9 @@ func (l *journal[S, E]) store() Store {
 		}
 		full := raw.isFull()
 		converted := raw.encode(nil)
-		if full && !raw.isFull() { // a segment that is not full counts as the last one, so it is padded
+		// Loading stops at the first segment that is not full. So one that has shrunk is padded, with a field that decoders
+		// skip.
+		if full && !raw.isFull() {
 			converted = AppendBytes(converted, 3, make([]byte, segmentBytes-len(converted)))
 		}
 		return converted, nil

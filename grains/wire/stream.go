@@ -113,6 +113,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 	return func(yield func(R, error) bool) {
 		e := r.at()
 		c := streamCall[A, R]{m: m, args: args, pull: pull{id: rand.Uint64()>>1 + 1, want: firstBatch}}
+		// open says that the grain may still keep the stream, and so has to be told when the reader stops.
 		open := true
 		defer func() { // the loop may have ended by a panic
 			if open {
@@ -120,7 +121,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 			}
 		}()
 		for ; ; c.seq++ {
-			call := c
+			call := c // each call has its own copy, with its own batch
 			err := callCheckingDepth(ctx, e, r.id, &call)
 			if err == nil {
 				if err = call.batch.refused(r.id, m.Name); err != nil {
@@ -128,6 +129,7 @@ func Stream[A, R any](ctx context.Context, r Ref, m *StreamMethod[A, R], args A)
 				}
 			}
 			if err != nil {
+				// A first call that was not executed has opened nothing.
 				open = open && (c.seq > 0 || !errors.Is(err, ErrNotExecuted))
 				err = c.ended(ctx, r.id, err)
 				var none R
@@ -165,7 +167,7 @@ type streamCall[A, R any] struct {
 func (c *streamCall[A, R]) ended(ctx context.Context, to ID, err error) error {
 	call, own := err.(*CallError)
 	switch {
-	case !own || call.To != to || ctx.Err() == nil && call.Ended == nil:
+	case !own || call.To != to || ctx.Err() == nil && call.Ended == nil: // not of this call, or no context has ended
 	case call.Cause == ErrUnknown, call.Cause == ErrNotExecuted && c.seq > 0, call.Cause == ErrStreamLost:
 		return &CallError{To: to, Method: c.m.Name, Cause: ErrStreamLost, Detail: call.Detail, Ended: EndOf(ctx)}
 	}
@@ -184,6 +186,8 @@ func (c *streamCall[A, R]) Method() Handler { return c.m }
 // Joins is StreamMethod.Joins for a reader in this process.
 func (c *streamCall[A, R]) Joins(s *Streams) bool { return s.joins(c.pull) }
 
+// Traits lets the engine repeat each call but the first: the grain's side answers a repetition with the same batch. The
+// closing call is one-way.
 func (c *streamCall[A, R]) Traits() Traits {
 	t := c.m.Info().Traits
 	t.Idempotent = t.Idempotent || c.seq > 0 || c.over

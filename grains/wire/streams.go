@@ -13,6 +13,10 @@ import (
 // StreamMethod.pull (source.go) brackets each call of a reader with read or add, and endCall. This file limits how many are
 // open, and ends those whose reader has paused or was revoked. A suspended method can end only in a turn, so a timer finds
 // such streams and asks the host for a turn in which to call Expire.
+//
+// A stream is open until its method has returned. It has then ended, and may be kept with its last batch, in case the reply
+// was lost. Each stream also reserves bytes in the silo's StreamRoom, in the name of its reader: a principal, or the silos.
+// The limits keep a share for readers that have few streams, so that one reader cannot lock the others out.
 
 // StreamHost is what an activation does for the streams of its grain.
 type StreamHost interface {
@@ -217,7 +221,7 @@ func (s *Streams) checkIdle() {
 	for id, n := range s.all {
 		left := s.pause - time.Since(n.used)
 		switch {
-		case n.reads > 0:
+		case n.reads > 0: // a call is at it, so it is not idle
 		case left > 0:
 			waits = min(waits, left)
 		case n.over:

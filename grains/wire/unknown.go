@@ -21,7 +21,9 @@ func (u *Unknown) Keep(r *Reader) {
 	if r.Skip(); r.err != nil {
 		return
 	}
-	// So that many fields take linear time, the string has room up to the next power of two. Only its decoder writes there.
+	// So that many fields take linear time, the string's memory has room up to the next power of two. If n is above half of
+	// room, the memory has that size already, and the field is appended in place. That changes no byte of an existing
+	// string. Only the decoder of this value writes there.
 	field, n := r.b[r.start:r.off], len(u.fields)
 	var b []byte
 	if room := 1 << bits.Len(uint(n+len(field)-1)); n > room/2 {

@@ -8,8 +8,10 @@ import (
 	"reflect"
 )
 
-// This file is about the values of maps, registers and lists, which may have floats and migrations. Their codecs refuse a value
-// with a *PathError. A replica keeps and passes on such a value without showing it, so all builds accept the same operations.
+// The values of maps, registers and lists may have floats and migrations. Generated code wraps their codec with Converted if
+// it has migrations, and then with WithoutNaN if it has floats. Those codecs refuse a value with a *PathError, which tells
+// package crdt that another build may be able to read it. A replica then keeps and passes on the value without showing it.
+// So all builds accept the same operations, even if a migration fails in one of them.
 
 // VariableValues gives hosts the values of a map, a register or a list, without their type.
 type VariableValues struct {
@@ -41,7 +43,9 @@ func Converted[T any](migrated Codec[T]) Codec[T] {
 			if err != nil {
 				return err
 			}
-			if again := migrated.Append(nil, decoded); !bytes.Equal(again, b) { // a migration may have made the value
+			// A migration may have made the value. It then passes through its encoding too. The last Append only finds out
+			// whether the way back panics for the result.
+			if again := migrated.Append(nil, decoded); !bytes.Equal(again, b) {
 				if decoded, err = migrated.Decode(again); err != nil {
 					return err
 				}
@@ -55,6 +59,8 @@ func Converted[T any](migrated Codec[T]) Codec[T] {
 	return c
 }
 
+// converting calls convert, and returns its error or panic as a *PathError. It refuses a stored value that has no way back
+// to version 1, which begins with the byte noWayBack.
 func converting(stored []byte, convert func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {

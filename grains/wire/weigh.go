@@ -31,6 +31,9 @@ func WeighCall(k Kind, method uint32, args []byte, s meter.Scale) error {
 	return nil
 }
 
+// weigh weighs the arguments of a call. If they are a Carrier, such as a published event, they hold an application's value
+// that is still encoded. Then that value is weighed, with the codec that k has for it. The type of that codec is known only
+// at run time.
 func (m *Method[A, R]) weigh(k Kind, b []byte, s meter.Scale) error {
 	if _, carries := any((*A)(nil)).(Carrier); !carries {
 		return s.WeighValue(b, reflect.TypeOf((*A)(nil)).Elem(), func(b []byte) { _, _ = m.Args.Decode(b) })

@@ -21,12 +21,34 @@
 // table.go and type.go build the Table from the schemas. fromjson.go encodes, with the JSON scanner of scan.go. tojson.go
 // decodes. scalar.go and errors.go have both directions for numbers, bytes, times and errors.
 //
+// # Types and their encoding
+//
+// A [Type] has a Class. Of has the types of its elements, or of key and value. Fields has those of a struct, each with its
+// protobuf number and its JSON name. Len is the length of an array, or the bits of a number.
+//
+//   - A field whose value is zero is left out. Only an Array always has all its elements.
+//   - A Pointer that is not nil is wrapped, even if that message is empty. If its target can be null too, JSON has the target
+//     in an array of one, so that the two nulls differ.
+//   - A Slice or an Array of numbers or booleans is packed into one field. Otherwise each element is a field: a string as it
+//     is, anything else wrapped.
+//   - An Entry has two halves, wrapped as fields 1 and 2. A Map is a list of entries, sorted by their encoded keys. In JSON it is
+//     an object if its keys are strings or integers (NamesMembers), and else an array of entries.
+//   - Arguments are encoded like a struct, except that a single one is alone. JSON may give them as an array.
+//   - A Reference to a grain has the text of its key as field 1. An Observer is a reference to a callback object, and becomes
+//     null in JSON. Proto is an application's protobuf message, and is base64 like Bytes.
+//
+// The encoder embeds a scanner, whose methods (text, number, object, array) read the next JSON value. It writes a nested
+// message between open and seal, which fills in the length. Inner functions return an *[Error]. Its methods in and at put a
+// name or an index before the path, and keep nil. So code calls them without a check.
+//
 // # Terms
 //
 //   - The encoding is the protobuf form that generated codecs write. To encode is to turn JSON into it, and to decode is the reverse.
 //   - A value is alone if it fills a message: a struct as its fields, most other types as field 1. It is wrapped if that
 //     message is a field of another message.
 //   - A layer holds a stored value in one version of its type: see migrate.go of package wire.
+//   - A kind is one declaration of the application: a grain (a virtual actor), a variable (a replicated CRDT), a view (the
+//     result of a dataflow graph), a stream of events, or a saga (a workflow). A signal is a value that is sent to a saga.
 //   - A lattice is the type of a variable. A page is a program for the browser.
 //
 // # Tests

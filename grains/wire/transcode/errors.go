@@ -77,6 +77,7 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 			d.write(`,"value":`)
 			err = d.alone(known.Type, payload).in("value")
 		}
+		// The name stands for this field only if the encoder would find the same error by it.
 		if errorNamed(all, known.Name) == known {
 			untold--
 		}
@@ -88,6 +89,8 @@ func (d *decoder) errorValue(all []Field, encoded []byte) *Error {
 	return err
 }
 
+// errorValue encodes an error inside a value. "encoded" wins over the other members. Without it the encoding has the text,
+// and the entry of the error with that name.
 func (e *encoder) errorValue(number uint32, all []Field) *Error {
 	var text, name, encoded []byte
 	value := scan([]byte("{}"), 1) // it is read when its type is known
@@ -124,6 +127,7 @@ func (e *encoder) errorValue(number uint32, all []Field) *Error {
 		e.putBytes(entryPayload, nil)
 		return nil
 	}
+	// Go back to the member "value", now that its type is known, and then on behind the object.
 	rest := e.scanner
 	e.scanner = value
 	err = e.wrapped(entryPayload, known.Type).in("value")

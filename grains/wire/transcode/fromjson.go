@@ -43,6 +43,7 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 	if len(json) > maxSize {
 		return dst, tooLarge("JSON", maxSize).in(o.Path)
 	}
+	// The value names an element or a key of a variable. Without its hidden field it would name another one.
 	if t.ambiguous {
 		return dst, e.fail(t.Name + ` has a field with json:"-", so JSON cannot tell its values apart. Remove the tag, or call a grain`).in(o.Path)
 	}
@@ -53,10 +54,10 @@ func (t *Type) FromJSON(dst, json []byte, o Options) ([]byte, error) {
 		return dst, err.in(o.Path)
 	}
 	switch encoded := e.out[len(dst):]; {
-	case t.bare:
+	case t.bare: // an event that is a string or bytes is stored without a message around it
 		text, err := wire.TakeString[string](encoded)
 		return append(dst, text...), err
-	case t.version > 1 || t.recode != nil:
+	case t.version > 1 || t.recode != nil: // a stored value gets its layers, or passes the application's codec
 		stored, err := t.Stored(encoded)
 		if err != nil {
 			return dst, e.wrap(err).in(o.Path)
@@ -363,6 +364,7 @@ func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 	if err != nil {
 		return err
 	}
+	// A span is the field of one entry. Its content is the entry, whose first field has the key.
 	key := func(s span) []byte { return content(content(e.out[s.from:s.to])) }
 	slices.SortFunc(spans, func(a, b span) int { return bytes.Compare(key(a), key(b)) })
 	for n := 1; n < len(spans); n++ {
@@ -421,6 +423,7 @@ func (e *encoder) observerRef(t *Type) *Error {
 		return err
 	}
 	ref, refused := e.observer(t.To, string(id))
+	// An observer's type embeds a wire.ObserverRef, whose fields are Node, Run and Number.
 	embedded := t.Fields[0]
 	number := func(field int) protowire.Number { return protowire.Number(embedded.Type.Fields[field].Number) }
 	at := e.open(embedded.Number)

@@ -56,7 +56,7 @@ func (d decimal) magnitude() (n uint64, ok bool) {
 			switch digit := uint64(c - '0'); {
 			case places > 0 && n <= (math.MaxUint64-digit)/10:
 				n, places = n*10+digit, places-1
-			case places > 0 || digit != 0:
+			case places > 0 || digit != 0: // too large, or a digit behind the point that is not 0
 				return 0, false
 			}
 		}
@@ -240,6 +240,7 @@ func parseTime(b []byte) (_ time.Time, ok bool) {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z07:00:00"} {
 		if t, err := time.ParseInLocation(layout, text, time.UTC); err == nil {
 			seconds := t.Unix() + cycles*cycleSeconds
+			// The sum has wrapped around if its sign is not that of a year so far from 2000.
 			overflows := cycles > 1 && seconds < 0 || cycles < -1 && seconds > 0
 			return time.Unix(seconds, int64(t.Nanosecond())), !overflows
 		}

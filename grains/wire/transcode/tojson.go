@@ -38,6 +38,8 @@ func (t *Type) ToJSONChecked(encoded []byte) (json []byte, leftOut bool, err err
 
 // stored decodes a value as a kind stores it.
 func (d *decoder) stored(t *Type, encoded []byte) (err error) {
+	// An event that is a string or bytes is stored without a message around it. Present takes any other value out of its
+	// layer.
 	if t.bare {
 		encoded = wire.PutBytes(nil, encoded)
 	} else if encoded, err = t.Present(encoded); err != nil {
@@ -198,6 +200,7 @@ func (d *decoder) locate(t *Type, message []byte, spans []span) *Error {
 		if at, err = f.Read(message, at); err != nil {
 			return damaged(err.Error())
 		}
+		// Only the unknown fields of structs count as left out.
 		known := t.Class != Struct
 		for range t.Fields { // from the previous one on, because most writers keep the order
 			if t.Fields[n].Number == uint32(f.Number) {
@@ -297,6 +300,7 @@ func (d *decoder) list(number uint32, t *Type, message []byte) *Error {
 	}
 	d.write("[")
 	err := each(message, number, func(typ protowire.Type, bits uint64, b []byte) (err *Error) {
+		// The field is one element, or else many packed numbers. Decoders accept both forms of numbers.
 		if typ == elem.wireType() {
 			return one(bits, b)
 		}
@@ -335,6 +339,7 @@ func (d *decoder) members(number uint32, t *Type, message []byte) *Error {
 		if err := d.wrapped(1, t.Of[0], entry); err != nil {
 			return err
 		}
+		// The name of a member must be a string, also for an integer key.
 		if d.out[key] != '"' {
 			d.out = append(slices.Insert(d.out, key, '"'), '"')
 		}

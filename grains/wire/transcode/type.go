@@ -174,6 +174,8 @@ type resolver struct {
 
 const observerRef = "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"
 
+// typ returns the Type of a name in the schema. It enters the Type in r.types before it resolves the parts, so that a
+// recursive type finds itself.
 func (r resolver) typ(name string) *Type {
 	if t := r.types[name]; t != nil {
 		return t
@@ -215,6 +217,8 @@ func (r resolver) typ(name string) *Type {
 		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
 	default:
 		t.Class, t.Lattice = Lattice, s.Class
+		// Elements and keys of these lattices come back as JSON to be removed or inserted again. With a hidden field they
+		// would come back as other values. So the lattice gets a copy of their type that FromJSON refuses.
 		canRemove := slices.Contains([]string{"Set", "RWSet", "SetStore", "Map", "RegisterMap", "ORMap", "MapStore"}, s.Class)
 		canRestore := s.Class == "List" || s.Class == "MovableList" // An undo inserts the JSON of an element again.
 		if (canRemove || canRestore) && t.Of[0].HidesFields() {
@@ -282,7 +286,8 @@ func (r resolver) referred(name string) *Kind {
 	return r.table.byRef[name]
 }
 
-// part returns the present type of what a kind stores.
+// part returns the present type of what a kind stores, as a copy that also says how it is stored. An event that is a string
+// or bytes is bare: it has no message around it.
 func (r resolver) part(p wire.PartSchema) *Type {
 	t := *r.typ(p.Types[len(p.Types)-1])
 	t.version, t.bare = p.Version(), p.Is == wire.IsEvent && (t.Class == String || t.Class == Bytes)
