@@ -8,11 +8,13 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -361,4 +363,30 @@ func TestOutputsMove(t *testing.T) {
 		require.NoError(t, favorites.At(w.at(1).place(), user).Remove(ctx, user))
 	}
 	eventually(t, func() error { return m.ranked(w, w.at(1)) })
+}
+
+// The news of a run's own write to its record may come after that run has failed.
+func TestAChangeOfItsRecordLeavesAFailedJobItsRetry(t *testing.T) {
+	t.Parallel()
+	for _, acts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var runs atomic.Int64
+			kind := dataflow.ForEach("flaky", favorites, func(context.Context, *dataflow.Turn, string) error {
+				if runs.Add(1) == 1 {
+					return errors.New("as asked")
+				}
+				return nil
+			}).Kind()
+			kind.Process().Acts = acts
+			n := newWorld(t, 1, 1, kind).at(0)
+			require.NoError(t, favorites.At(n.place(), "u").Add(t.Context(), "a"))
+			for n.host.Progress().Failing == 0 {
+				time.Sleep(time.Millisecond) // the first retry comes after ten
+			}
+			n.host.scheduler.outputsChanged(wire.NewID(record.Name, record.Key("flaky", "u")))
+			time.Sleep(time.Second)
+			require.EqualValues(t, 2, runs.Load(), "acts: %v", acts)
+			require.Zero(t, n.host.Progress().Failing)
+		})
+	}
 }

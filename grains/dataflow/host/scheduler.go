@@ -231,6 +231,8 @@ func (s *scheduler) outputsChanged(id wire.ID) {
 	case j == nil || j.gone || j.queued || s.stopped:
 	case j.running:
 		j.suspect = true
+	case j.retry != nil:
+		// The job has failed, and its retry reads the record anyway. A comparison would take the place of that retry.
 	default:
 		s.enqueue(j)
 		j.checkOnly = true
