@@ -73,8 +73,7 @@ func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableK
 }
 
 // equalise returns when a silo has logged all that some variables hold here. It sends their hashes (opDiffer), and gives the
-// silo those that differ. The silo answers an opDiffer only when all in its queue is durable, so an empty one waits for its
-// disk.
+// silo those that differ.
 func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, keys []string) error {
 	r := request{op: opDiffer, kind: kind}
 	for _, key := range keys {
@@ -93,7 +92,13 @@ func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, 
 		return err
 	}
 	// What it had already, and was not given, may still wait for its disk.
-	_, err = x.bulk.ask(ctx, silo, request{op: opDiffer, kind: kind}.append(nil))
+	return x.awaitDisk(ctx, silo, kind)
+}
+
+// awaitDisk returns when all that a silo has joined is durable there. It sends an empty opDiffer, which the silo answers only
+// then.
+func (x *exchange) awaitDisk(ctx context.Context, silo view.SiloID, kind string) error {
+	_, err := x.bulk.ask(ctx, silo, request{op: opDiffer, kind: kind}.append(nil))
 	return err
 }
 

@@ -132,8 +132,8 @@ type destination struct {
 
 // round hands over the variables that which selects. It skips those that nobody has written, and those whose hash is still
 // the one in before, the result of the last round. It chooses a receiver for each of the others, lists that silo's hashes,
-// and gives it the variables that differ. It returns the hashes of all that are handed over by now, and why some are left,
-// if any are.
+// gives it the variables that differ, and waits for its disk. It returns the hashes of all that are handed over by now, and
+// why some are left, if any are.
 func (ho *handover) round(ctx context.Context, at *placement, choice int, before map[wire.ID]uint64, which func(*wire.VariableKind, wire.ID) bool) (handed map[wire.ID]uint64, left error) {
 	handed = map[wire.ID]uint64{}
 	byDestination := map[destination][]wire.ID{}
@@ -186,8 +186,25 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 			}
 			handed[id] = hash
 		}
+		left = errors.Join(left, ho.confirm(ctx, dest, all, handed))
 	}
 	return handed, left
+}
+
+// confirm waits for the receiver's disk, because a replica has the hash of a delta before that delta is durable. If the wait
+// fails, confirm takes the receiver's variables, all, out of handed again.
+func (ho *handover) confirm(ctx context.Context, dest destination, all []wire.ID, handed map[wire.ID]uint64) error {
+	if !slices.ContainsFunc(all, func(id wire.ID) bool { return handed[id] != 0 }) {
+		return nil
+	}
+	err := ho.exchange.awaitDisk(ctx, dest.to, dest.kind)
+	if err == nil {
+		return nil
+	}
+	for _, id := range all {
+		delete(handed, id)
+	}
+	return fmt.Errorf("%s to store %s: %w", dest.kind, dest.to, err)
 }
 
 // receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. to is "" if none

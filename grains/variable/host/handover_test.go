@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -196,4 +197,27 @@ func TestALeavingSiloHandsOver(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, alone.HandOver(ctx), context.DeadlineExceeded, "there is nobody")
+}
+
+// A replica shows a delta before its disk has it. A power cut there would lose what the leaving silo has acknowledged.
+func TestAHandOverWaitsForTheReceiversDisk(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 2, 1)
+	hosts := w.startAll()
+	w.synced()
+	id := wire.NewID("test.Bags", "k")
+	w.nodes[1].stalled.Lock()
+	resume := sync.OnceFunc(w.nodes[1].stalled.Unlock)
+	defer resume()
+	require.NoError(t, hosts[0].Mutate(t.Context(), id, add("a")))
+	w.eventually("the hashes are equal", func() bool { return hosts[1].table.hash(id) == hosts[0].table.hash(id) })
+
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	require.ErrorIs(t, hosts[0].HandOver(ctx), context.DeadlineExceeded)
+	resume()
+	require.NoError(t, hosts[0].HandOver(t.Context()))
+	w.close(0)
+	w.crash(1, 0)
+	require.Equal(t, "a", of(t, w.start(1), id))
 }

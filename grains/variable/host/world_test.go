@@ -58,6 +58,7 @@ type world struct {
 	short atomic.Bool
 
 	ownZoneFirst bool
+	firstView    uint64 // not zero in a cluster that was restored
 
 	mu    sync.Mutex
 	rng   *rand.Rand
@@ -80,6 +81,7 @@ type node struct {
 	mem         *vfs.MemFS
 	off         *atomic.Bool // no power: no fsync succeeds
 	fs          vfs.FS       // on mem
+	stalled     sync.RWMutex // while it is locked, fsyncs wait
 	dir         string
 	host        *Host // nil: down
 	fatal       chan error
@@ -123,7 +125,7 @@ func (w *world) config(i int) Config {
 	return Config{
 		Self: n.id, Incarnation: n.incarnation, Actor: crdt.Actor(100 + i), Views: w.views, Kinds: w.kinds,
 		Requests: wires{w, i, n.incarnation}, Replicas: wires{w, i, n.incarnation}, Repairs: repairs{wires{w, i, n.incarnation}},
-		IdleAfter: w.idle, Short: w.short.Load, OwnZoneFirst: w.ownZoneFirst,
+		IdleAfter: w.idle, Short: w.short.Load, OwnZoneFirst: w.ownZoneFirst, FirstView: func() uint64 { return w.firstView },
 		FS: n.fs, Dir: n.dir, Limit: w.limit, RepairLimit: w.limit * repairRoom,
 		Logger: slog.New(slog.NewTextHandler(testWriter{w}, nil)), Fatal: func(err error) { fatal <- err }, hooks: w.hooks,
 	}
@@ -193,6 +195,8 @@ func (n *node) plug(mem *vfs.MemFS) {
 	n.fs = errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		switch op.Kind {
 		case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo:
+			n.stalled.RLock()
+			defer n.stalled.RUnlock()
 			if off.Load() {
 				return errors.New("no power")
 			}
