@@ -77,10 +77,14 @@ func (h *Host) readHere(k *wire.VariableKind, id wire.ID, use func(wire.Object))
 
 // followedStamp returns the stamp of the copy here, if a read must show all that watchers here were told (how.Followed). The
 // replica that answers may not be the one that brought the last change. If it has another hash, the stamp makes it fetch
-// from this silo first.
+// from this silo first. The stamp names the present view, or a restored cluster would take it for one from before the restore.
 func (h *Host) followedStamp(how wire.Consistency, id wire.ID) []wire.Stamp {
 	if !how.Followed || h.table.has(id, 0) {
 		return nil
 	}
-	return []wire.Stamp{{Silo: uint64(nodeOf(h.cfg.Self)), Hash: h.table.hash(id)}}
+	s := wire.Stamp{Silo: uint64(nodeOf(h.cfg.Self)), Hash: h.table.hash(id)}
+	if v := h.placement.Load().view; v != nil {
+		s.View = v.Number
+	}
+	return []wire.Stamp{s}
 }
