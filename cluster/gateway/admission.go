@@ -107,6 +107,7 @@ func (s *sessionLimiter) take(g *Guest) *session.Refused {
 	if s.taken >= s.limit {
 		full := &session.Refused{Reason: session.Full, Detail: fmt.Sprintf("the silo allows %d sessions", s.limit)}
 		var newest *Guest
+		// Only a principal with more sessions than this may lose one.
 		most := max(min(sessionShare, s.limit/8), len(s.of[g.Principal])+1)
 		for _, guests := range s.of {
 			if len(guests) > most {

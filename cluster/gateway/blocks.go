@@ -18,6 +18,9 @@ import (
 // ServiceAtomic (atomic). For each attempt, the silo asks back on ServiceRun (runAttempt). The function's calls and
 // operations then arrive as separate requests that name the attempt (enter). When the function has returned without an
 // error, the silo commits. blocks_time.go bounds the time, and blocks_authorize.go asks the hooks.
+//
+// In a request, ID names the block: ID.Client is the number that the ledger has given to the client. Block is the number of the
+// attempt, and 0 outside of blocks. Up to Answered, the client needs the outcomes of its ids no more.
 
 // attempt is one execution of a block's function at the guest. Its number, the key in client.attempts, means nothing in
 // other sessions.
@@ -105,9 +108,12 @@ func (c *client) runAttempt(ctx context.Context, id wire.BlockID, w *blockTimer)
 	if err != nil {
 		return fmt.Errorf("atomic block %v: running its function: %s: %w", id, wire.WithoutFate(err.Error()), wire.ErrAborted)
 	}
+	// A request is still on its way, or the client does not know a request's fate. So the block's effects are unknown, and
+	// Doom keeps the attempt from committing.
 	if unfinished || reply.Error != nil {
 		link.BranchOf(wire.BlockOf(ctx)).Doom(fmt.Errorf("its function has not waited for a call or an operation: %w", wire.ErrAborted))
 	}
+	// The status is protocol.Failed. The function's own error stays at the client.
 	if reply.Status != 0 {
 		return errFailed
 	}
@@ -153,12 +159,15 @@ func (c *client) ledger(ctx context.Context, r *protocol.Request) (reply protoco
 	principal, number := c.guest.Principal, r.ID.Client
 	switch r.Op {
 	case protocol.Register:
+		// The guest's ids will be this number (Client) with the counts after Seq. Reply.Trail carries Seq.
 		before, err := c.silo.Blocks.NewSeries(ctx, commit.OwnerOf(principal))
 		reply.Number, reply.Trail, reply.Error = before.Client, before.Seq, err
 	case protocol.Outcome:
 		if err := c.silo.MayAsk(ctx, principal, number); err != nil {
 			return protocol.Reply{Error: fmt.Errorf("asking for the outcome of atomic block %v: %w", r.ID, err)}
 		}
+		// The last argument says that the id is the principal's own. Only then may the question make the ledger forget older
+		// ids.
 		outcome, err := c.silo.Blocks.OutcomeFor(ctx, r.ID, c.silo.MayUse(ctx, principal, number) == nil)
 		reply.Number, reply.Error = uint64(outcome), err
 	case protocol.End:

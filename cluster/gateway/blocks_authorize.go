@@ -22,6 +22,10 @@ import (
 // leaks information too. Think of a safe that counts wrong codes: only a wrong guess writes, so the guest learns from each
 // refusal, and the count is never committed. So once a principal was denied a write by a method, the hook is asked
 // about the grain before each such call.
+//
+// The coordinator keeps a commit.Record for each grain that the attempt has called. It has all that the grain has done so far:
+// Writes of its state, and Ops on variables. Records only grow, so attempt.allowed notes how much of each the hook has allowed.
+// link.Branch is the attempt as its context carries it.
 
 // deniedWrite names a method by which a principal's block has tried a change that it could not commit.
 type deniedWrite struct {
@@ -76,6 +80,7 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		return protocol.Reply{Error: errAttemptOver}
 	}
 	method := deniedWrite{c.guest.Principal, r.To.Kind(), r.Method.Number}
+	// This asks the hook about a made-up write of the grain's state, whether or not the call would write.
 	checkIfDeniedBefore := func() error {
 		if !c.deniedWrites.has(method) {
 			return nil
@@ -105,6 +110,7 @@ func (c *client) callInBlock(ctx context.Context, r *protocol.Request) protocol.
 		return refuse(err)
 	}
 	if err := c.mayChange(ctx, a, ops, records...); err != nil {
+		// Blame the method only if the called grain has itself changed something.
 		if slices.ContainsFunc(records, func(o commit.Record) bool { return o.Participant.Grain == r.To && len(o.Writes)+len(o.Ops) > 0 }) {
 			c.deniedWrites.add(method)
 		}
@@ -140,7 +146,8 @@ func (c *client) mayChange(ctx context.Context, a *attempt, ops []commit.Operati
 }
 
 // mayOperate asks the hook about one operation on a variable. The hook's reads show the attempt's earlier operations, as
-// they will at the commit.
+// they will at the commit: Before returns those that come before o in all. Judged leaves the rules out, so only the hook is
+// asked.
 func (c *client) mayOperate(ctx context.Context, o commit.Operation, all []commit.Operation) error {
 	asked := &wire.Asked{Judged: true, Op: o.Op, Before: func(id wire.ID) (ops [][]byte) {
 		for _, other := range all {

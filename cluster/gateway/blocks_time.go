@@ -95,6 +95,8 @@ func (w *blockTimer) tick() {
 	}
 	step, a := w.most/100, w.running
 	var more, limit time.Duration
+	// The cases say whose fault the delay is. Nothing is owed between attempts, during the commit, or while the attempt
+	// waits for its first result.
 	switch {
 	case a != nil && a.requests == 0: // The silo waits for the guest's function.
 		more, limit = step, 2*w.most

@@ -12,6 +12,8 @@ import (
 // call routes a guest's call to the silo that has the grain, marked as relayed for the guest's principal. That silo asks
 // Authorize, because it knows the method. guardedCall has made this silo's own checks before.
 func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
+	// In is the block's attempt, and nil outside of blocks. Written lets the hooks of the grain's silo see the guest's own
+	// writes.
 	how := link.Calling{
 		In:  link.BranchOf(wire.BlockOf(ctx)),
 		For: &link.Relay{Principal: c.guest.Principal, Claims: c.guest.claims.Load(), Written: c.guest.written.all(), Serve: c.silo.ServeCall},
@@ -25,6 +27,7 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	if how.In != nil && r.Method.OneWay {
 		return refuse(wire.ErrOneWayInBlock, "")
 	}
+	// A call outside of blocks may have an id, so that a repetition commits once. The id must be the principal's own.
 	if how.In == nil && r.ID.Client != 0 {
 		if err := c.silo.MayUse(ctx, c.guest.Principal, r.ID.Client); errors.Is(err, wire.ErrDenied) {
 			return refuse(wire.ErrDenied, reasonOf(err))
@@ -39,6 +42,7 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	m := r.Method
 	inv := &relayed{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
 	err := c.silo.Router.Call(wire.WithValues(ctx, r.Values), c.silo.Self, r.To, inv, how)
+	// The method's own error goes on encoded: only the client may know its type.
 	if err != nil && err == inv.failure {
 		return protocol.Reply{Status: protocol.MethodError, Body: inv.result}
 	}

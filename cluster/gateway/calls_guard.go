@@ -26,7 +26,7 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 			return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrDenied, Detail: err.Error()}}
 		}
 		if len(r.Body) > lightBody && c.guest.visitor == nil { // For a visitor, package api has asked.
-			if err := c.mayCall(ctx, r, true); err != nil {
+			if err := c.mayCall(ctx, r, true); err != nil { // early: about the sender alone
 				return protocol.Reply{Error: err}
 			}
 		}

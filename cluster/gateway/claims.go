@@ -32,6 +32,7 @@ func (h *Handler) askWho(r *http.Request) (principal string, _ *wire.Claims, err
 	if err != nil || principal != note.Principal {
 		return principal, nil, err
 	}
+	// Package login stores and shows its principals with their prefix. The caller adds Config.Prefix, so take it off here.
 	if note.Whole {
 		var fits bool
 		if principal, fits = strings.CutPrefix(principal, h.config.Prefix); !fits {
@@ -81,6 +82,7 @@ var errNoClaims = errors.New("logins have claims, and none are stored for the au
 // claimsOfAuthor returns the claims by which a change is judged that a friend hands in. They are nil where no login has any.
 // After an error the change waits: without claims, a rule could allow what it refuses to the author.
 func (o *friendRequest) claimsOfAuthor(author string) (claims *wire.Claims, err error) {
+	// The author has no session here. So use the claims that the login service has stored last for that principal.
 	if sources := o.config.Logins.Sources(); len(sources) > 0 {
 		ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 		defer cancel()

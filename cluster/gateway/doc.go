@@ -46,6 +46,47 @@
 //     seen. A new era begins whenever the cluster may have gone back in time.
 //   - In views*.go, a group is the rows of one key of a view, as in dataflow.Group.
 //   - A ticket is the secret by which peers trust each other. A signal is a message by which they set up a connection.
+//   - Claims (wire.Claims) are what a login says of its user: a name, an email address and roles. Rules read them.
+//   - A dot names one addition to a variable, by an actor and a counter. A run (crdt.Run) is consecutive dots of one actor.
+//   - An opening (commit.Opening) is the time from one opening of a device's database to the next. The device makes its dots
+//     under the opening's name. The ledger gives them names of its own when it applies the change.
+//   - A stale variable is one of which a device may have missed a delta. The device fetches it again.
+//   - To pace a principal is to delay its work while other principals need the silo. Nothing is refused by pacing.
+//
+// # State of a guest
+//
+// Each part has a type for one guest: client (clients.go), holder (holds.go) and viewGuest (views.go). The receiver d is a
+// holder in holds*.go and handin*.go. Guest.sessionQuota is the guest's way to the account of its principal. Its methods take
+// and give count a resource. Its methods worked and compared charge work, by which the principal is paced.
+//
+// A hold has four states. It is wanted when a fetch names its variable (holder.want). It is allowed when the hook has agreed
+// (holder.allow). Only then is it in Holds.of, and gets novelties. It is stale from a missed novelty until the next fetch. A
+// recheck makes it doubted and no longer allowed, so that the hook is asked again. holder.release ends it in any state.
+//
+// # Asking hooks
+//
+// The context of a hook is a wire.Asked. The gateway fills in what it knows, and reads back what the hook has done:
+//
+//	Op, Args  the encoded operation or arguments. They are decoded only if a rule or a hook looks at them
+//	Looked    one has looked, so its verdict holds for this request alone
+//	Weigh     called before Op is decoded; an error prevents that
+//	Reads     called with each variable that a rule or a hook reads
+//	Written   the variables that must be read at all replicas (written.go)
+//	Doubt     a read may have been out of date. Package guard then asks again, with fresh reads, before it refuses
+//
+// A verdict is nil, a refusal, or any other error, which means "not now". The function refuses tells the last two apart.
+//
+// # Answers to a hand-in
+//
+// The changes of a sequence are numbered from 1, and the ledger takes them only in that order. So a change that is refused for
+// good still goes to the ledger: without its Op, and with a Refusal, which is a commit.Cause. CauseDenied says that the principal
+// may not write, and CauseInvalid that the change itself is unfit. A change that has to wait stays out of the ledger, and so
+// must the rest of its sequence.
+//
+// The device gets a commit.Handed. It has the position of the entry, the deltas that the changes have made, and a
+// commit.Answered for each sequence. In that, Receipt.Count is how many changes the ledger has counted, and Before how many it had
+// counted before this hand-in. Stop says why it has taken no more: CauseLater means "send them again". The device also sends
+// again the changes that no answer mentions.
 //
 // # Sizes
 //

@@ -83,6 +83,8 @@ func (d *holder) abandoned(changes []commit.Change, verdicts map[wire.ID]error) 
 		if !errors.Is(verdicts[c.Variable], errUnheard) || counted == nil {
 			continue
 		}
+		// A device sets CauseWithdrawn on its own changes of a variable that its build has dropped. A counted change shows
+		// that the silos once had the variable.
 		if c.Refusal == commit.CauseWithdrawn || counted(owner, c.Sequence()) {
 			if all == nil {
 				all = map[commit.Sequence]bool{}

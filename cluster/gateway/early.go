@@ -28,6 +28,7 @@ func (g *Guest) mayAccess(ctx context.Context, access wire.Access, asked *wire.A
 	if asked.Early && (asked.Looked.Load() || rules.Undecided(err)) { // the whole request will be asked about
 		return nil
 	}
+	// Without a method, the access is to a variable. The refusal of a call is a *wire.CallError.
 	if err == nil || access.Method == "" {
 		return wire.Denied(access, err)
 	}
@@ -64,10 +65,12 @@ func (v *Visitor) MayBegin(ctx context.Context, access wire.Access, key string) 
 		reply.Error = v.guest.mayAccess(ctx, access, &wire.Asked{Early: true, Kind: v.silo.Kinds[access.Grain.Kind()]})
 		return reply
 	}
+	// The usual case costs no quota here. Otherwise v.ask counts the request, so that refused requests cannot run rules for
+	// free.
 	if !v.refused.Load() && ask(ctx, nil).Error == nil {
 		return nil
 	}
-	r := &protocol.Request{Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: true}}}
+	r := &protocol.Request{Method: wire.MethodInfo{Traits: wire.Traits{ReadOnly: true}}} // so a silo that stops does not wait for it
 	err := v.ask(ctx, session.ServiceCalls, r, func(ctx context.Context, r *protocol.Request) protocol.Reply {
 		reply := ask(ctx, r)
 		if reply.Error != nil && key != "" && v.host.Keys.MayHave(ctx, v.guest.Principal, key) {

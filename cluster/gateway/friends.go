@@ -24,6 +24,10 @@ import (
 // rights), for statements (signed states), and to hand in each other's changes. friend.Notary has that protocol. For each
 // request, serveFriends gives the Notary a friendRequest, through which it reaches the hooks, the replicas and the ledger.
 // The methods for hand-ins are in friends_handin.go.
+//
+// A request has Scopes, Wants and Units. A scope is a variable or a prefix for which the device wants a grant. A want is a
+// variable of which it wants a statement. A unit is a friend's signed change or group. A friend.Refusal is final. After any other
+// error the device asks again.
 
 // Friends lets devices of different principals exchange variables, and hand in each other's changes. The zero value works.
 type Friends struct {
@@ -77,6 +81,7 @@ func (d *holder) serveFriends(ctx context.Context, b []byte) ([]byte, error) {
 	if err != nil {
 		return nil, &wire.DecodeFailure{Err: err}
 	}
+	// Count the memory of the largest state once, if any statement is wanted.
 	release, err := d.guest.Session.Hold(min(len(r.Wants), 1) * friend.MaxState)
 	if err != nil {
 		return nil, err
@@ -137,17 +142,21 @@ func (o *friendRequest) CatchUp() error { return o.config.CatchUp(o.ctx) }
 
 func (o *friendRequest) Lineage(position uint64) grant.Lineage { return o.config.Lineage(position) }
 
+// Grouped returns the grouped kinds.
 func (o *friendRequest) Grouped() string {
 	kinds, _ := o.holds.cutNow()
 	return string(kinds)
 }
 
+// Receipts returns the ledger's receipts for a tag, and charges the work.
 func (o *friendRequest) Receipts(tag commit.Tag) []commit.Owned {
 	all := o.config.Ledger.Receipts(tag)
 	o.guest.sessionQuota.compared(len(all))
 	return all
 }
 
+// Tap collects the deltas that the ledger makes of some variables, until the returned function is called. Joined with a
+// state that was read in between, they give exactly the state that the receipts describe.
 func (o *friendRequest) Tap(ids []wire.ID, room int) (uint64, func() commit.Tapped) {
 	after, end := o.config.Ledger.Tap(ids, room)
 	return after, func() commit.Tapped {
@@ -167,6 +176,7 @@ func asFinal(err error) error {
 	return err
 }
 
+// shareable refuses invalid ids, unknown kinds, and the built-in variables in which processes record what they have written.
 func (o *friendRequest) shareable(id wire.ID) error {
 	if id.Kind() == record.Name || variables.CheckID(id) != nil {
 		return fmt.Errorf("no device shares %.100v: %w", id, wire.ErrDenied)
@@ -213,6 +223,8 @@ func (o *friendRequest) rights(ctx context.Context, s grant.Scope) (write bool, 
 	}
 }
 
+// State returns a variable that the device may read, as of a position of the ledger or later. Past is the encoded marks of
+// that state: first the ledger's, then those of the silos that it came from.
 func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, err error) {
 	ctx, cancel := context.WithTimeout(o.ctx, hookTime)
 	defer cancel()
@@ -229,6 +241,7 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 	defer func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
+		// Reading begins an interest in the variable. End it, unless a device holds the variable.
 		h.dropUnheld(id)
 	}()
 	if state, err = o.whole(ctx, variables.Comparison{Variable: id, After: position}); err != nil {
@@ -242,6 +255,7 @@ func (o *friendRequest) State(id wire.ID, position uint64) (state, past []byte, 
 	return state, marks.Append(nil), err
 }
 
+// Advance joins deltas that the ledger has just made into a result of State, and renews the ledger's mark.
 func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte) (newState, newPast []byte, err error) {
 	marks, err := device.DecodePast(past)
 	if err != nil {
@@ -256,6 +270,7 @@ func (o *friendRequest) Advance(id wire.ID, state, past []byte, deltas [][]byte)
 func (o *friendRequest) whole(ctx context.Context, c variables.Comparison) ([]byte, error) {
 	h := o.holds
 	pieces, err := h.interests.Lacks(ctx, c)
+	// A large variable needs a token of the principal and one of the silo. Then ask again.
 	if c.Large = errors.Is(err, variables.ErrLarge); c.Large {
 		defer o.guest.sessionQuota.large(ctx)()
 		select {

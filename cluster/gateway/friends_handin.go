@@ -31,6 +31,7 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 			return friend.Refusal{Why: err}
 		}
 	}
+	// Past is the marks that the author had seen. Units with the same marks need one verdict.
 	if bytes.Equal(p.Past, o.judged) {
 		return nil
 	}
@@ -49,6 +50,8 @@ func (o *friendRequest) Vet(p *friend.Opened) error {
 	return nil
 }
 
+// Renamed gives other names to the dots that an operation has observed. An operation of a type without that method stays as
+// it is.
 func (o *friendRequest) Renamed(id wire.ID, op []byte, by crdt.Renaming) ([]byte, error) {
 	type renaming interface {
 		Renamed(op []byte, by crdt.Renaming) ([]byte, error)
@@ -112,8 +115,11 @@ func (o *friendRequest) Apply(author string, changes []commit.Change) (stopped m
 			stopped, err = s.all(changes, errNotTaken), nil
 		}
 	}()
-	// Open stays zero: only the author knows which receipts it needs no more.
+	// Shared tells the ledger that other devices may have built on these changes. Open stays zero: only the author knows which
+	// receipts it needs no more.
 	h := commit.HandIn{Device: changes[0].Opening.Device, Shared: true, Changes: slices.Clone(changes)}
+	// This holder stands for the author, and holds nothing. With stoppedSequences set, holder.append leaves refused changes
+	// out of the entry, and notes their sequences in s.
 	as := &holder{holds: o.holds, guest: g, stoppedSequences: s}
 	propose := as.propose
 	if h.HasGroup() {

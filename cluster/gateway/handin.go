@@ -55,7 +55,8 @@ func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	d.send(session.Changes, &answer)
 }
 
-// tombstone returns what the ledger knows of the device's sequences that it has forgotten, as of pos or later.
+// tombstone returns what the ledger still knows of the device's forgotten openings, as of pos or later: how many changes it
+// had counted of each sequence.
 func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 	if d.holds.config.Tombstone == nil {
 		return nil, nil
@@ -70,8 +71,13 @@ func (d *holder) tombstone(device, pos uint64) (*commit.Tombstone, error) {
 }
 
 // propose authorizes a hand-in without groups, and appends it to the ledger. A refused change goes there without its
-// operation, so that the ledger counts the refusal. A change that has to wait is left out. If a hook reads what earlier
-// changes of the hand-in write, those go first, so one hand-in may take several entries.
+// operation, so that the ledger counts the refusal. A change that has to wait is left out. The steps:
+//
+//  1. Take out the changes that a quota holds up.
+//  2. Weigh the light changes. A large one is weighed only when a rule looks at it, or allows it.
+//  3. Ask the hook about the first change of each variable (authorize). An error in verdicts holds for all its changes.
+//  4. Go through the changes in order, and collect them for an entry. If the hook of a change has read a variable that collected
+//     changes write, these go to the ledger first (enter). So one hand-in may take several entries.
 func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Handed, err error) {
 	config := &d.holds.config
 	var later []commit.Answered
@@ -95,6 +101,8 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 	judged := d.authorize(ctx, h.Device, h.Changes)
 	verdicts := judged.verdicts
 	abandoned := d.abandoned(h.Changes, verdicts)
+	// MayApply makes a change wait while some silo's build lacks a field that it writes. It decodes the change, so weigh
+	// first.
 	mayApply := func(i int) error {
 		if weigh(i); verdicts[all[i].Variable] == nil && config.MayApply != nil {
 			verdicts[all[i].Variable] = config.MayApply(all[i].Variable, all[i].Op)
@@ -134,11 +142,13 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 		} else if verdict == nil && deferred[i] {
 			verdict = mayApply(i)
 		}
+		// The silo decides on refusals: one that the device has sent is dropped. A change that fits no case is allowed.
 		switch c.Refusal, c.Reason = 0, ""; {
 		case abandoned[c.Sequence()] || errors.Is(verdict, errDropped): // earlier releases cannot read a new cause
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrDropped.Error()
 		case heavy[i] != nil && (verdict == nil || refuses(verdict)):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, wire.WithoutFate(heavy[i].Error())
+		// It stands for a change that the device has lost.
 		case verdict == nil && device.Void(&c):
 			c.Op, c.Refusal, c.Reason = nil, commit.CauseInvalid, device.ErrLost.Error()
 		case refuses(verdict):
@@ -151,6 +161,7 @@ func (d *holder) propose(ctx context.Context, h commit.HandIn) (handed commit.Ha
 			c.Op = nil
 		}
 		c.Reason = wire.Cut(c.Reason, commit.MaxReason)
+		// The hand-in is full, and the device sends the rest again. The first change always fits.
 		if bytes += c.Size(); bytes > config.MaxMessage && bytes > c.Size() {
 			d.postponed.noteAll(all[i:])
 			break
@@ -197,6 +208,8 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 		ctx, cancel := context.WithTimeout(ctx, handInTime)
 		defer cancel()
 		entry := h
+		// Hide refuses the changes of deleted variables, and replaces their names by hashes, so that the ledger never names
+		// them. Reveal puts the names back into the answer.
 		hidden := entry.Hide(config.Variables.IsDeleted)
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(entry))); err != nil {
 			return commit.Handed{}, err
@@ -211,7 +224,8 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 	return handed, nil
 }
 
-// join merges next, the ledger's answer to a later entry of the same hand-in, into all.
+// join merges next, the ledger's answer to a later entry of the same hand-in, into all. A sequence keeps one answer. If an
+// earlier entry has stopped the sequence, that answer stands.
 func join(all *commit.Handed, next commit.Handed) {
 	all.Pos, all.Newest, all.Deltas = max(all.Pos, next.Pos), max(all.Newest, next.Newest), append(all.Deltas, next.Deltas...)
 	earlier := len(all.Sequences)

@@ -15,6 +15,9 @@ import (
 // Whether an operation is valid may depend on the state of its variable, which the replicas have. So before each entry of a
 // hand-in, the silo has the changes compared with that state (variables.Host.AdmitChanges). This is the last step before the
 // ledger, and runs on the hand-in's goroutine.
+//
+// AdmitChanges corrects a change in place, or sets its Refusal. There, CauseLater means that it has stopped before this change.
+// An error makes all changes of the variable wait. It also returns its work, of which one entry may take variables.MaxWork.
 
 // admitTime is how long one entry waits for replicas on other silos. Changes that need none go on after it.
 const admitTime = 2 * time.Second
@@ -55,6 +58,7 @@ func (d *holder) admit(ctx context.Context, h *commit.HandIn) (later []commit.An
 		}
 	}
 	d.guest.sessionQuota.compared(work)
+	// If a variable waits, its changes leave the entry. Adjacent changes of one sequence share an answer.
 	h.Changes = slices.DeleteFunc(h.Changes, func(c commit.Change) bool {
 		if c.Refusal == commit.CauseLater && waits[c.Variable] == nil {
 			waits[c.Variable] = errLeftOver

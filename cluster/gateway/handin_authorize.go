@@ -63,6 +63,7 @@ type handInAuth struct {
 func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Change) *handInAuth {
 	j := &handInAuth{holder: d, device: from, verdicts: map[wire.ID]error{}, found: map[wire.ID]authResult{}, changed: map[wire.ID]bool{}}
 	ops := map[wire.ID][]byte{}
+	// Going backwards leaves the first operation of each variable that is not void, if there is one.
 	for i := len(changes) - 1; i >= 0; i-- {
 		if c := &changes[i]; ops[c.Variable] == nil || !device.Void(c) {
 			ops[c.Variable] = c.Op
@@ -76,6 +77,8 @@ func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Ch
 		if _, seen := j.found[id]; seen {
 			continue
 		}
+		// A variable in d.slow has timed out before, so it is asked about in the background. If the hook times out now, the
+		// variable gets a nil entry there, and the next hand-in starts the background call.
 		var f authResult
 		if _, slow := d.slow[id]; slow {
 			f = d.askInBackground(ctx, id, ops[id])
@@ -89,6 +92,8 @@ func (d *holder) authorize(ctx context.Context, from uint64, changes []commit.Ch
 			}
 			d.slow[id] = nil
 		}
+		// A refusal holds for all changes of the variable only if the hook has looked neither at the operation nor at a
+		// variable.
 		if j.found[id] = f; !refuses(f.verdict) || !f.perChange && len(f.reads) == 0 {
 			j.verdicts[id] = f.verdict
 		}
@@ -143,6 +148,7 @@ func (j *handInAuth) entered() {
 // read a variable whose changes are still to come (handin_postponed.go).
 func (j *handInAuth) of(ctx context.Context, c *commit.Change) error {
 	d, id, f := j.holder, c.Variable, j.find(ctx, c)
+	// The device hands in a change of another device. Such changes come in no causal order, so a refusal may be premature.
 	carried := c.Opening.Device != j.device && !device.Void(c)
 	switch {
 	case f.verdict == nil && carried:
@@ -177,6 +183,8 @@ func (d *holder) askAfter(ctx context.Context, id wire.ID, op []byte, earlier []
 		defer mu.Unlock()
 		reads[id] = true
 	}}
+	// An operation names dots as the device has made them, and replicas know them by the ledger's names. Names translates
+	// for rules.
 	a.Names = func(run crdt.Run, each func(crdt.Run)) error {
 		err := d.became(id, earlier, run, each)
 		if err != nil { // the change that has made the dots may be in this hand-in, or the silo's ledger may lag
@@ -226,6 +234,7 @@ func (d *holder) askInBackground(ctx context.Context, id wire.ID, op []byte) aut
 		}
 		if time.Since(a.at) < hookTime && !errors.Is(a.verdict, context.DeadlineExceeded) {
 			delete(d.slow, id)
+			// The variables that the hook has read may have changed since, so find asks again before an error counts.
 			a.old = a.verdict != nil && len(a.reads) > 0
 			return a.authResult
 		}

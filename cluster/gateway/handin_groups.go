@@ -20,6 +20,9 @@ import (
 // single change. Each unit passes the quotas, the hooks and the replicas as a whole (judge). The hook of a later change in a
 // group sees the effects of the earlier ones (preview). Accepted units collect in one entry, which goes to the ledger at the
 // end, or sooner if a hook has read what they change. It all runs on the hand-in's goroutine.
+//
+// A group takes effect whole or not at all. A refused group goes to the ledger without its operations, so that its sequences go
+// on. A refused single change does not go there from this path: it ends the hand-in, and the device sends it again.
 
 // maxGroupWork bounds the crdt.Admission.Work of one group, which cannot be left for the next hand-in.
 const maxGroupWork = 16 * variables.MaxWork
@@ -50,6 +53,7 @@ type orderedHandIn struct {
 // the first other change that is not applied. The device sends those again, at the front of a hand-in.
 func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Handed, error) {
 	o := &orderedHandIn{holder: d, entry: h, changed: map[wire.ID]bool{}, inserted: map[wire.ID]variables.Inserted{}, over: map[wire.ID]error{}}
+	// The quota check overwrites the changes that it gets, and only its answers are needed here.
 	o.entry.Changes = slices.Clone(h.Changes)
 	_, later := d.guest.sessionQuota.handIn(o.entry)
 	for _, a := range later {
@@ -59,6 +63,7 @@ func (d *holder) proposeInOrder(ctx context.Context, h commit.HandIn) (commit.Ha
 	o.entry.Changes, o.entry.Now = nil, began.UnixNano()
 	defer func() { d.guest.sessionQuota.compared(o.work) }()
 	for unit := range commit.Units(h.Changes) {
+		// The first unit is judged whatever it costs, so that each hand-in makes progress.
 		first := bytes == 0
 		bytes += sizeOf(unit) + commit.MaxReason
 		if spent := bytes > d.holds.config.MaxMessage || o.work >= variables.MaxWork || time.Since(began) > authorizeTime; spent && !first {
@@ -152,6 +157,7 @@ func (o *orderedHandIn) judge(ctx context.Context, unit []commit.Change) error {
 	if err := o.admitAll(ctx, unit); err != nil {
 		return err
 	}
+	// All silos must know the group's kinds as grouped before the ledger applies it (holds_cut.go).
 	return o.holds.announce(ctx, unit)
 }
 
@@ -200,6 +206,8 @@ func (o *orderedHandIn) extend(p preview, c commit.Change, earlier []commit.Chan
 	if !ok {
 		return
 	}
+	// Make the delta about as the ledger will. The change's dots begin after c.After, and Latest bounds the time of its
+	// writes.
 	naming := &crdt.Naming{After: c.After, Writer: commit.Actor, Latest: o.entry.Now + int64(crdt.DefaultMaxDrift) + int64(len(earlier))}
 	naming.Became = func(run crdt.Run, each func(crdt.Run)) error {
 		_ = o.became(c.Variable, earlier, run, each) // this silo's ledger may lag, and the change is to show all the same
@@ -214,6 +222,7 @@ func (o *orderedHandIn) extend(p preview, c commit.Change, earlier []commit.Chan
 // same group have made keep their names.
 func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each func(crdt.Run)) error {
 	i := slices.IndexFunc(earlier, func(c commit.Change) bool { return c.Variable == id && c.Opening.Name == run.Actor })
+	// The group's own dots of this opening are those after After. The ledger translates the part of the run before them.
 	if i >= 0 && run.To > earlier[i].After {
 		each(crdt.Run{Actor: run.Actor, From: max(run.From, earlier[i].After+1), To: run.To})
 		run.To = earlier[i].After
@@ -224,7 +233,9 @@ func (d *holder) became(id wire.ID, earlier []commit.Change, run crdt.Run, each 
 	return d.holds.config.Became(commit.OwnerOf(d.guest.Principal), id, run, each)
 }
 
-// admitAll has replicas check all changes of a unit, and correct them.
+// admitAll has replicas check all changes of a unit, and correct them. A change may refer to text or list elements that
+// earlier changes of the entry insert, and that no replica has yet. So these insertions are passed along. Those of this unit
+// count in o.inserted only if the whole unit is admitted.
 func (o *orderedHandIn) admitAll(ctx context.Context, unit []commit.Change) error {
 	before, ofUnit := o.work, map[wire.ID]variables.Inserted{}
 	for i := range unit {

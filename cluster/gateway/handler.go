@@ -166,6 +166,7 @@ func (h *Handler) admit(ctx context.Context, c session.Conn, r *http.Request, v 
 	l := &login{handler: h, request: r.Clone(context.Background()), byToken: hello.Token != ""}
 	l.request.Body, l.request.GetBody = http.NoBody, nil
 	host := h.host()
+	// Read before the login is checked, so that the host notices a Revoke that comes during the check.
 	revocations := host.revocationCount()
 	principal, claims, why := l.ask(ctx, hello.Token)
 	if errors.Is(ctx.Err(), context.Canceled) { // It was evicted. That is no reason to log in again.
@@ -262,6 +263,8 @@ func unanswered(err error) bool {
 // reconfirmPeriodically checks the login at each Guest.Every, and closes the session if the check fails.
 func (l *login) reconfirmPeriodically(g *Guest) {
 	life := g.Session.Context()
+	// Each round asks the session's context to stop its timer. Stop withdraws that, so that a long session does not collect
+	// them.
 	var stop atomic.Pointer[func() bool]
 	timer := time.AfterFunc(g.Every, func() {
 		if stop := stop.Load(); stop != nil {
@@ -269,6 +272,7 @@ func (l *login) reconfirmPeriodically(g *Guest) {
 		}
 		if err := l.confirm(g); err != nil {
 			why, _ := err.(*session.Refused)
+			// Peers ends the principal's tickets if a login that has one was refused.
 			g.refused.Store(why != nil && why.Reason == session.Denied)
 			g.Session.Close(err)
 		} else if life.Err() == nil {

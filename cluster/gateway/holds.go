@@ -25,6 +25,10 @@ import (
 // goroutine for each device sends the backlog (flush). A device that lags is told that the variable is stale, and fetches it
 // again.
 //
+// No change is lost between the two: a hold gets novelties from before the replica compares (allow, then Interests.Lacks). The
+// device may get a change twice, which does no harm. Answers to fetches have the class session.Bulk, so a flush, of the class
+// Changes, may overtake them.
+//
 // "The lock" is Holds.mu, here and in the other holds*.go files.
 
 const (
@@ -109,7 +113,7 @@ type holder struct {
 	unnamed    map[*heldPrefix]*newKeys // the keys to name before the next cut
 	awaitFlush []chan struct{}          // closed when the next flush has been sent
 
-	follows map[wire.ID]*heldPrefix // by prefix
+	follows map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
 	listing bool                    // a goroutine runs listRounds
 
 	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
@@ -122,6 +126,7 @@ type holder struct {
 // NewHolds returns the part. Close ends it.
 func NewHolds(c HoldsConfig) *Holds {
 	h := &Holds{config: c, large: make(chan struct{}, maxLarge), holders: map[*holder]struct{}{}}
+	// The second function is called when novelties of a variable may have been missed.
 	h.interests = c.Variables.Interests(h.changed, func(id wire.ID) { h.changed(id, nil) })
 	h.interests.OnPrefixes(h.named, h.missed)
 	h.followLedger()
@@ -345,6 +350,7 @@ func (d *holder) serve(f *device.Fetch) {
 func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary *variables.Summary, send func(piece []byte)) error {
 	ctx, h, id := d.guest.Session.Context(), d.holds, w.Variable
 	err := d.allow(id, f.Number, verdict)
+	// A recheck has come since the hook was asked, so ask again.
 	for err == errDoubted {
 		err = d.allow(id, f.Number, d.mayHold(ctx, id))
 	}
@@ -356,12 +362,14 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 		defer h.mu.Unlock()
 		h.dropUnheld(id)
 	}()
+	// The ledger's deltas up to fed may have passed before this hold began. So the replica must have applied them.
 	_, fed := h.cutNow()
 	c := variables.Comparison{Variable: id, Hash: w.Hash, Digest: w.Digest, After: max(f.After, fed)}
 	if w.Summarise {
 		c.Summary = summary
 	}
 	pieces, err := h.interests.Lacks(ctx, c)
+	// A large variable waits for its turn at the device, at the principal and at the silo. Then the replica is asked again.
 	if errors.Is(err, variables.ErrLarge) {
 		d.large.Lock()
 		defer d.large.Unlock()
@@ -398,7 +406,8 @@ func (d *holder) serveOne(f *device.Fetch, w device.Want, verdict error, summary
 	return err
 }
 
-// allow records what authorization has said of a hold, and returns why the variable is not sent.
+// allow records what authorization has said of a hold, and returns why the variable is not sent. An error as the verdict
+// ends the hold. It returns errDoubted once after a recheck: the verdict may be older than that.
 func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	h := d.holds
 	h.mu.Lock()
@@ -406,6 +415,7 @@ func (d *holder) allow(id wire.ID, fetch uint64, verdict error) error {
 	switch one := d.held.Get(id); {
 	case one == nil && d.over != nil:
 		return d.over
+	// There was no room for the hold, or the device has released the variable or fetched it again since.
 	case one == nil || one.fetch != fetch:
 		return fmt.Errorf("a device may hold %d variables. Release some", maxHeld)
 	case verdict != nil:
@@ -460,6 +470,7 @@ func (d *holder) flush() {
 		}
 		m.Cut = d.nextCut()
 		d.holds.mu.Unlock()
+		// The device must hear of the new keys of its ranges before it gets the cut that covers them.
 		for f, keys := range unnamed {
 			f.nameNew(keys)
 		}

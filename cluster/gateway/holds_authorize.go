@@ -92,6 +92,8 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	if id.Kind() != record.Name {
 		return d.mayRead(ctx, id)
 	}
+	// A record's key has the name of the process, and the key for which the process runs. Process.Of is the family of that
+	// key.
 	name, key, _ := record.Split(id.Key())
 	process := kinds[name].Process()
 	if process == nil {
@@ -154,6 +156,8 @@ func (d *holder) askAgain() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !d.detached {
+		// The right to a prefix is checked when it is listed. Confirmed tells the device that it may keep all that was not
+		// revoked.
 		d.relistAll()
 		d.backlog.Confirmed = true
 		d.flushSoon()

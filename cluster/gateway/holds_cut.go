@@ -43,7 +43,8 @@ type CutsConfig struct {
 	Applied func(ctx context.Context, position uint64) error
 }
 
-// cuts says how much of the ledger is queued for the devices.
+// cuts says how much of the ledger is queued for the devices. A commit.Fed is what one entry has done: its deltas, the
+// position of the last group so far (Group), and the grouped kinds (Record). Gap says that entries before it were not told.
 type cuts struct {
 	life      context.Context
 	stop      func()
@@ -53,7 +54,7 @@ type cuts struct {
 	entries   []commit.Fed // applied by the ledger, and not queued yet
 
 	// Holds.mu guards the rest.
-	at  device.Cut
+	at  device.Cut      // what the next flush tells its device
 	pos uint64          // of the last entry that is queued. A new hold needs a replica that has come so far
 	fed map[uint64]bool // fingerprints of the last deltas, which replicas will send again
 
@@ -157,6 +158,8 @@ func (h *Holds) changed(id wire.ID, novelty []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.feed()
+	// A novelty is dropped if the ledger has fed the same delta. It is queued at once unless its kind is grouped. Then it
+	// waits for check.
 	switch c := &h.cuts; {
 	case c.wasFed(id, novelty):
 	case novelty == nil || !c.at.Grouped.Has(id):
@@ -272,6 +275,7 @@ func (d *holder) completeAnswer(handed *commit.Handed) error {
 // device knows them. The caller holds the lock.
 func (d *holder) nextCut() *device.Cut {
 	cut := d.holds.cuts.at
+	// No grouped kinds means no groups. In a cut that is sent, no kinds means "the same as before".
 	switch cut.Grouped {
 	case "":
 		return nil

@@ -30,8 +30,9 @@ const (
 	leastRetry, mostRetry = time.Second, 16 * time.Second
 )
 
-// heldPrefix is a prefix that a device holds. The silo names the keys that the device may read and has not asked for. It keeps no
-// list of them. Holds.mu guards the fields that change.
+// heldPrefix is a prefix that a device holds. The silo names the keys that the device may read and has not asked for. It
+// keeps no list of them. Follow is the device's request: the Prefix, and a Number that each answer repeats. Holds.mu guards
+// the fields that change.
 type heldPrefix struct {
 	device.Follow
 	holder *holder
@@ -112,7 +113,7 @@ func (h *Holds) named(id wire.ID) {
 	for heldPrefixes := range h.heldPrefixes.Of(id) {
 		for f := range heldPrefixes {
 			switch {
-			case f.stale || f.holder.allowed(id):
+			case f.stale || f.holder.allowed(id): // The coming list has the key, or the device gets its deltas already.
 			case len(f.named) >= maxNamed:
 				f.relist()
 			default:
@@ -196,6 +197,8 @@ func (f *heldPrefix) serve(ctx context.Context) {
 	if !unlisted {
 		err = f.name(ctx, keys)
 	}
+	// Only a whole list has an end, which tells the device that it knows all keys, or why not. A failed round of either sort
+	// leads to a new list, unless the prefix is denied.
 	end := &device.Listed{Prefix: f.Prefix, Number: f.Number, Ends: true}
 	if err != nil {
 		end.Reason, end.Denied = reasonOf(err), refuses(err)
@@ -249,6 +252,8 @@ func (f *heldPrefix) list(ctx context.Context) ([]string, error) {
 	if err := f.resume(); err != nil {
 		return nil, err
 	}
+	// The ledger's deltas up to fed may have passed before resume. So only silos that have applied them may answer. For a
+	// type that keeps its removals, the list has the emptied keys too.
 	_, fed := d.holds.cutNow()
 	keys, err := d.holds.interests.KeysUnder(ctx, f.Prefix, maxHeld, fed, device.KeepsRemovals(k.Lattice.New()))
 	if err == nil {

@@ -63,6 +63,7 @@ func (c *client) observer(_ context.Context, r *protocol.Request) (reply protoco
 			delete(g.stops, r.Observer)
 		}
 	case protocol.Resume:
+		// The proxies have ended, or this session has made others. A session has one set.
 		if earlier := d.byKey[who]; earlier == nil || g != nil && g != earlier {
 			reply.Status = protocol.Gone
 		} else {

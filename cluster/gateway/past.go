@@ -16,7 +16,12 @@ import (
 // A cluster can go back in time, for instance when it is restored from a backup. A device that has seen the lost changes
 // must not go on as if nothing had happened. So messages to a device have marks (device.Mark), which name states of the
 // ledger and of the silos' variables. The device shows its marks, its past, in each hello. The silo's verdict says whether
-// the cluster still has all of that. "Store" here means the variables in one silo's data directory.
+// the cluster still has all of that. A verdict above device.Same says that it does not: it went back, was restored, or is
+// another cluster.
+//
+// Writes outside of blocks do not pass the ledger, so each silo has marks of its own. "Store" here means the variables in one
+// silo's data directory. In its mark, the era is an incarnation of the silo, and the position counts its syncs to disk.
+// config.Mark(0) is the ledger's present mark.
 
 // judgeTime is how long a verdict may take. It requires a majority if the silo's replica of the ledger is behind the device.
 const judgeTime = 5 * time.Second
@@ -90,6 +95,7 @@ func (d *holder) mark(class session.Class, m *device.Message) error {
 		pos = m.Handed.Pos
 	}
 	mark := d.holds.config.Mark(pos)
+	// The device reads 0 as the era of its welcome.
 	if mark.Era == d.guest.era {
 		mark.Era = 0
 	}
@@ -104,6 +110,7 @@ func (d *holder) mark(class session.Class, m *device.Message) error {
 			}
 		}
 	})
+	// A flush leaves out the marks in d.flushed, which an earlier flush has sent.
 	for _, p := range sources {
 		if class != session.Changes || !slices.Contains(d.flushed, MarkOf(p)) { // flushes arrive in their order
 			m.Past.Marks = append(m.Past.Marks, MarkOf(p))

@@ -52,6 +52,7 @@ func (p *Peers) Attach(g *Guest) (detach func()) {
 		if g.Principal == "" {
 			return nil, errAnonymous
 		}
+		// A request that is not empty says that the device understands the notification of renew.
 		p.addTicketHolder(g, len(listens) > 0) // Before the epoch is read, so that the guest hears of the next.
 		key, err := p.keyOf(ctx, g.Principal)
 		if err != nil {

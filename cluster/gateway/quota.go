@@ -112,6 +112,7 @@ func NewQuotas(c QuotasConfig) *Quotas {
 		quota.Devices: 1 << 10, quota.Stored: 32 << 20, quota.Written: 256 << 20,
 	}
 	processors := int64(runtime.GOMAXPROCS(0))
+	// While it is paced, a principal still gets Pace requests a second, and runs Places of them at a time.
 	q.book.Spare, q.book.Pace, q.book.Places = q.spare, 100*processors, 4*processors
 	if !c.Simulated {
 		q.book.Busy = new(scheduler).busy

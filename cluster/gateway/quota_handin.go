@@ -17,15 +17,20 @@ import (
 
 // handIn returns the changes that fit the quotas, and the answers for those that have to wait. The changes of one variable
 // all fit, or all wait. It reuses the array of h.Changes.
+//
+// A first pass (admit) adds the receipts and devices that the changes would make to a copy of the principal's usage, and
+// checks Devices and Stored. A second pass checks Written, variable by variable. Nothing is spent here: see wrote.
 func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []commit.Answered) {
 	changes := h.Changes
 	if s == nil {
 		return changes, nil
 	}
 	ledger, owner := s.quotas.config.Ledger, commit.OwnerOf(s.principal)
+	// All is the bytes of all principals. It decides whether this one may borrow beyond its share.
 	usage, all := ledger.Usage(owner)
 	devices, sequences := map[uint64]bool{}, map[commit.Sequence]bool{} // the new ones that usage counts already
-	// A principal at its limit must be able to make the hand-in that frees room.
+	// A principal at its limit must be able to make the hand-in that frees room. When a change of the device's newest opening
+	// gets a receipt, the ledger forgets receipts of older openings. frees returns that opening, and their bytes.
 	h.Owner, h.Now = owner, time.Now().UnixNano()
 	frees, before := sync.OnceValues(func() (commit.Opening, int64) { return ledger.Frees(h) }), usage.Bytes
 	most, oneDevice := usage.Bytes, true
@@ -45,6 +50,8 @@ func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []com
 				return over
 			}
 		}
+		// A change that frees room is judged by what is left afterwards. It always passes if that is no more than before the
+		// hand-in.
 		var over *wire.OverQuota
 		if newest, freed := frees(); c.Opening != newest || freed == 0 {
 			over = s.account.Fits(quota.Stored, next.Bytes, next.Bytes, all)
@@ -65,6 +72,7 @@ func (s *sessionQuota) handIn(h commit.HandIn) (fit []commit.Change, later []com
 	now, total := time.Now(), int64(0)
 	s.account.Work(int64(len(changes)*changeWork), now) // The next hand-in waits for it.
 	fit = slices.DeleteFunc(changes, func(c commit.Change) bool {
+		// The first change of a variable asks for the bytes of all. Zero then marks the variable as checked.
 		if n := bytes[c.Variable]; n > 0 && waits[c.Variable] == nil {
 			bytes[c.Variable], waits[c.Variable] = 0, s.refusal(s.account.Affords(quota.Written, total+n, now))
 			if waits[c.Variable] == nil {

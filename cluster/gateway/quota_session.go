@@ -18,6 +18,10 @@ import (
 // sessionQuota as its session.Meter and session.Budget; a Visitor calls it directly. There are two mechanisms. A limit
 // refuses a request with a *wire.OverQuota. Pacing only delays, and only while other principals compete: work, counted in
 // bytes, waits for its turn (quota.Turn), and a request waits for one of a few permits (quota.Place).
+//
+// Account.Begin gives a request a permit only if it is to be paced. The request waits for the permit and then for its turn, and
+// runs. It gives the permit up when it ends, or after Place.Time if that is sooner. The size of the answer is known only
+// afterwards, so an estimate is charged first (ahead), and Account.Answered corrects it.
 
 // The cost of each kind of work, as a number of bytes that would cost as much to move.
 const (
@@ -200,6 +204,7 @@ func (s *sessionQuota) serve(ctx context.Context, service session.Service, kind 
 	}
 	var ahead int64
 	if permit != nil {
+		// These are the reads of views and variables, without those that wait for a change.
 		if service == session.ServiceViews || kind == quota.Calls && service == session.ServiceVariables && op != protocol.Mutate {
 			permit.Time = readTime
 		}
@@ -271,6 +276,7 @@ func (s *sessionQuota) spend(op protocol.Op, bytes int, now time.Time) *wire.Ove
 // classify says which resource a request counts against, without decoding all of it. For variables and the ledger it also
 // returns the Op, the same as protocol.DecodeRequest would. A read that waits for a change counts as a reader.
 func classify(service session.Service, b []byte) (kind quota.Resource, op protocol.Op) {
+	// The numbers of the fields Op and Tail of protocol.Request.
 	const opField, tailField = 1, 19
 	tail := false
 	switch service {

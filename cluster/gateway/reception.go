@@ -82,6 +82,7 @@ func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 		defer d.mu.Unlock()
 		v.users, v.used = v.users-1, true
 	}
+	// A Revoke has come while the login was checked. The shared visitor may be newer than that, and so would still serve.
 	if host.revokedSince(a) {
 		done()
 		return nil, nil, errUnavailable
@@ -128,6 +129,7 @@ func (d *Reception) expire(key visitorKey, v *sharedVisitor) {
 	for over := false; !over; {
 		over = v.err != nil || !backoff.Sleep(v.visitor.Context(), visitorIdleTime)
 		d.mu.Lock()
+		// The visitor is idle if no request is under way, and none has ended during the last pause.
 		over, v.used = over || v.users == 0 && !v.used, false
 		if over && d.sharedVisitors[key] == v {
 			delete(d.sharedVisitors, key)

@@ -78,6 +78,7 @@ func (c *client) callWithReservation(ctx context.Context, r *protocol.Request) p
 	}
 	reply := c.call(ctx, r)
 	if size := int64(len(reply.Body)); reply.Error == nil && max(size, expected) > smallResult {
+		// The estimate rises at once, and falls by a sixteenth with each smaller result.
 		lately.Store(max(size, expected-expected/16))
 	}
 	return reply

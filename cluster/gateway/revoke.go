@@ -83,6 +83,8 @@ func (h *Host) RenewTickets(principal string) {
 // Recheck calls the method Recheck of each part that has one: for a variable and the views that are computed from it, or for
 // a view. The part sends no later change to a guest before the hook was asked again.
 func (h *Host) Recheck(id wire.ID) {
+	// For a while, hooks about these read all replicas (written.go), and so see the change that has ended the right. The
+	// name of a group stands for its whole view too.
 	view, _ := wire.SplitGroup(id.Kind())
 	h.rechecked.addAll(wire.WrittenOf(id) | wire.WrittenOf(wire.NewID(view, "")))
 	for _, p := range h.Parts {
@@ -130,6 +132,7 @@ func (h *Holds) Recheck(variable wire.ID) {
 			if one == nil {
 				continue
 			}
+			// A hold that is not allowed yet has a fetch under way. Doubted makes that fetch ask the hook again.
 			if one.doubted = true; one.allowed {
 				h.of.remove(one)
 				one.allowed = false

@@ -23,6 +23,8 @@ import (
 // shown encodes the reply to a client.
 func (c *client) shown(ctx context.Context, service session.Service, r *protocol.Request, reply protocol.Reply) []byte {
 	f := c.guest.errors
+	// The body of a call's reply may have errors too: the method's own, those among an iterator's elements, or those of a
+	// saga's runs.
 	switch {
 	case service != session.ServiceCalls:
 	case reply.Status == protocol.MethodError:
@@ -36,14 +38,17 @@ func (c *client) shown(ctx context.Context, service session.Service, r *protocol
 		return reply.Append(nil)
 	}
 	show := f.Error
+	// A crdt.NoRights says how much a bounded counter has. Only a guest that may read the counter learns that.
 	if c.mayCount(ctx, r, reply.Error) {
 		show = f.OfReadable
 	} else if lack, ok := errors.AsType[*crdt.NoRights](reply.Error); ok && c.guest.AuthorizeRead != nil {
 		reply.Error = replaced{reply.Error, &crdt.NoRights{Want: lack.Want}}
 	}
+	// Leave out the addresses of the silos that lack the variable.
 	if lacking, ok := errors.AsType[*wire.NotEverywhere](reply.Error); ok && f != nil {
 		reply.Error = replaced{reply.Error, &wire.NotEverywhere{Variable: lacking.Variable}}
 	}
+	// The number of the field Error of protocol.Reply.
 	const errorField = 2
 	return conceal.Field(reply.Append(nil), errorField, show)
 }

@@ -15,6 +15,10 @@ import (
 
 // This file serves a client's reads and writes of variables. It asks the hooks, and then uses the same engine as a client
 // with a listening port, which talks to the replicas. That engine's transport is the type replicas.
+//
+// The request has the client's wire.Consistency, field by field. With Session set, Stamps are what the client's session token
+// has seen of the variable, and the reply has the new ones. With Tail set, the read waits for the novelties after the position
+// Trail and Number. The Body of a read is a question, which a replica may answer in place of sending the whole state.
 
 // variable serves an operation, a read or a list of keys. Replicas trust requests that come from a silo, so everything is
 // authorized here.
@@ -50,8 +54,13 @@ func requiring(ctx context.Context, how wire.Consistency) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = how })
 }
 
-// mutate serves a write. A write with an id (r.Once) may be repeated only at the replica that got its first try. So a first
-// request gets the list of replicas, and the client then names one in r.Only.
+// mutate serves a write. A write with an id (r.Once) may be repeated only at the replica that got its first try, because no
+// other can tell a repetition. The client must know that replica even if the reply is lost. So there are three sorts of
+// request:
+//
+//   - Without r.Only and r.Silo, nothing is written. The reply (protocol.Choose) lists the replicas.
+//   - With r.Only, the first try is made at that replica alone.
+//   - With r.Silo, the write is repeated at that replica.
 func (c *client) mutate(ctx context.Context, r *protocol.Request, how wire.Consistency) (reply protocol.Reply) {
 	w := &weight{guest: c.guest, body: len(r.Body)}
 	defer w.release()

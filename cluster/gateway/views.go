@@ -22,6 +22,11 @@ import (
 // fetches a snapshot, and then listens for changes. This file authorizes and dispatches those requests, each on its own
 // goroutine, and counts the users of the silo's shared copies (views_shared.go). views_subscription.go sends the changes. A
 // group here is the rows of one key of a view.
+//
+// Open makes a subscription, whose number the guest chooses, and raises with each Open. Compare, Piece and Since bring the
+// guest's copy to a version of the shared copy, and Listen asks for all changes after that. The answer Behind says that the
+// guest cannot go on from where it is: it fetches a snapshot, or opens the view again. Page is a query, and needs no
+// subscription.
 
 // viewLinger is for how long a silo keeps the encoded copy of a view after its last guest. So a guest that comes and goes cannot
 // make the silo encode the view all the time.
@@ -200,6 +205,7 @@ func (p *Views) Attach(g *Guest) (detach func()) {
 	guest := &viewGuest{Guest: g, part: p, life: life, subscriptions: map[string]*viewSubscription{}}
 	g.Session.Handle(session.ServiceViews, func(ctx context.Context, b []byte) ([]byte, error) {
 		m, err := exchange.Decode(b)
+		// The answer may have many elements. So wait for the largest reservation that the session gives.
 		if err == nil && m.Type.Carries() {
 			err = session.Reserve(ctx, math.MaxInt)
 		}
@@ -267,6 +273,8 @@ func (g *viewGuest) admit(ctx context.Context, m *exchange.Message) (viewKey, er
 	if err := g.mayFollow(ctx, view, group); err != nil {
 		return viewKey{}, err
 	}
+	// The guest says by which code it expects the view to be computed. If this silo's code differs, silos of that build
+	// serve it.
 	theirs := wire.Build{Fingerprint: m.Fingerprint, Code: m.Code}
 	if ours, known := g.part.builds[view]; known && ours.Serves(theirs) {
 		return viewKey{name: m.View}, nil
@@ -303,6 +311,7 @@ func (g *viewGuest) open(ctx context.Context, m *exchange.Message) (*exchange.Me
 	} else if s.life.Err() != nil {
 		answer = &exchange.Message{Behind: true}
 	}
+	// No silo has the guest's build of the view. A guest without Builds is of a release that ignores this error.
 	if gone, ok := errors.AsType[*wire.BuildError](err); ok && !m.Builds && m.Fingerprint != 0 {
 		return &exchange.Message{Failure: gone.Operator()}, nil // after an error, an older release would go on showing its copy
 	}

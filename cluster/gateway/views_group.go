@@ -11,6 +11,10 @@ import (
 // A group here is the rows of one key of a view. A guest may follow just one group, which then has a sharedView of its own.
 // The sharedView of the whole view feeds it. So a change of the view is encoded once, and costs work only for the groups
 // that it touches. The whole view's lock is taken before that of a group.
+//
+// An element is an encoded row, which has its key (wire.KeyOfEntry). The weight +1 adds it, and -1 removes it. A sharedView is
+// ready when it has its first elements. Its channel news is closed at each change, and over when it has ended. Its failure is
+// the panic of an operator, which all groups must hear of.
 
 // viewGroups is what a whole view knows of its groups, by their encoded keys.
 type viewGroups struct {
@@ -38,6 +42,7 @@ func (g *viewGroups) put(elem string, weight int64) (key string) {
 func (v *sharedView) runGroup(ctx context.Context, whole *sharedView, key string) error {
 	defer whole.release(key, v)
 	for {
+		// Once the group is registered, news is nil. The loop then waits only for the end, and the next feed returns why.
 		news, err := whole.feed(key, v)
 		if err != nil {
 			return err
@@ -78,6 +83,7 @@ func (v *sharedView) feed(key string, group *sharedView) (again <-chan struct{},
 	for elem := range v.groups.members[key] {
 		group.put(elem, +1)
 	}
+	// An empty change makes the group ready.
 	group.apply(nil, nil, false, v.state.Frontier, v.failure)
 	return nil, nil
 }

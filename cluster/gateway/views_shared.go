@@ -20,6 +20,10 @@ import (
 // three ways: the changes since a version (since), the difference to their own copy (compare), or a snapshot in pieces
 // (piece). An element's name is its hash, and a cell is a part of the table by which two sets are compared: see package
 // exchange.
+//
+// A batch is encoded elements with weights: +1 adds one, and -1 removes one. An exchange.State has the version, the frontier
+// (which updates of its source the view contains), and Whole, a hash of all elements. Guests check each step against Whole. So
+// put must keep elements, Whole and table in step. The answer Behind tells a guest that it cannot go on in this way.
 
 const (
 	// viewCombine is the least time between two changes of a copy. What happens meanwhile is one change.
@@ -68,7 +72,7 @@ type sharedView struct {
 	groups    *viewGroups     // nil until a guest follows one
 }
 
-// viewChange leads from one version to the next.
+// viewChange leads from one version to the next. Reset says that the view's operator has started again.
 type viewChange struct {
 	batch []byte
 	reset bool
@@ -297,6 +301,7 @@ func (v *sharedView) compare(cells exchange.Table) *exchange.Message {
 		}
 		return &exchange.Message{Want: uint64(min(2*len(cells), exchange.MaxCells))}
 	}
+	// Only one side has each of the names. The guest gets the elements that are here, and drops the others.
 	answer := &exchange.Message{State: v.state, Failure: v.failure}
 	var born []flow.Weighted[string]
 	size := 0

@@ -16,6 +16,10 @@ import (
 // viewGuest.subscribe (views.go) makes a subscription when a guest opens a view. It has up to three goroutines. send passes
 // on the changes of the shared copy, once the guest listens. guard asks the hook again at intervals. endAt ends the
 // subscription at a recheck.
+//
+// A message with Behind makes the guest open the view again, and one with Denied makes it delete its copy. A message without a
+// change confirms the copy: a device may show a copy only for a limited time after that. So send makes one each time that the
+// hook has agreed again.
 
 const (
 	// viewAskAgain is the longest time until the hook is asked again after it could not decide.
@@ -51,6 +55,7 @@ func (s *viewSubscription) compare(more []exchange.Cell) (*exchange.Message, err
 	}
 	s.cells = append(s.cells, more...)
 	answer := s.view.compare(s.cells)
+	// Want asks for more cells. Without it the answer is final: the difference, or Behind.
 	if answer.Want == 0 {
 		s.cells, s.compared = nil, true
 	}

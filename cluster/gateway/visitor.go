@@ -24,6 +24,9 @@ import (
 // the protocol.Request that a client would send, and ask passes it through the quotas to the same handler that serves
 // sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_once.go serves requests
 // with idempotency keys, and visitor_views.go views.
+//
+// Visitor.ids makes the ids. It gets its number from the ledger (Register) when the first call needs one. Settle gives an id up
+// when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may forget.
 
 // Visitor is a guest for which a handler in this process speaks. It is a wire.Engine that passes the checks and quotas of a
 // session, without its frames. The error of a method that has run is a front.Ran.
@@ -130,6 +133,7 @@ func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.
 		defer v.changing.Add(-1)
 	}
 	err := grains.CheckKey(r.To, v.silo.MaxKey)
+	// A visitor that has ended may still close its iterators, so that the grain need not keep them.
 	closesIterator := r.Method.Stream && r.Method.OneWay
 	switch most := v.silo.MaxMessage; {
 	case v.Context().Err() != nil && !closesIterator, changes && v.leaving.Load():
@@ -138,6 +142,7 @@ func (v *Visitor) ask(ctx context.Context, service session.Service, r *protocol.
 		err = fmt.Errorf("%d bytes, of %d at most: %w: %w", len(r.Body), most, wire.ErrTooLarge, wire.ErrNotExecuted)
 	case err == nil:
 		kind := quota.Calls
+		// A read that waits for a change counts as a reader.
 		if r.Tail {
 			kind = quota.Readers
 		}
@@ -243,7 +248,7 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 		return v.once(front.WithOnce(ctx, once), r, hasID, v.tryCall)
 	}
 	if hasID && !v.ids.HasNumber() { // Getting a number writes to the ledger, so ask the rules first.
-		if err := v.mayCall(ctx, r, true); err != nil {
+		if err := v.mayCall(ctx, r, true); err != nil { // early: about the sender alone
 			return protocol.Reply{Error: err}
 		}
 	}
@@ -256,7 +261,8 @@ func (v *Visitor) callWithID(ctx context.Context, r *protocol.Request) protocol.
 	return reply
 }
 
-// mayCallNow is mayMutateNow for a call.
+// mayCallNow asks the rules about a call, with its arguments, before its idempotency key is claimed. A refusal stops only a
+// new key, and no repetition.
 func (v *Visitor) mayCallNow(ctx context.Context, r *protocol.Request) error {
 	w := &weight{guest: v.guest, body: len(r.Body)}
 	defer w.release()
@@ -278,6 +284,8 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	}
 	r := &protocol.Request{Op: protocol.Mutate, To: id, Body: op}
 	err := v.ask(ctx, session.ServiceVariables, r, handle).Error
+	// A bounded counter has too little, and the visitor may read it. So the problem may say how much it has: Shown keeps
+	// package api from hiding that.
 	if v.mayCount(ctx, r, err) {
 		p := front.Explain(err)
 		p.Shown = true

@@ -22,6 +22,12 @@ import (
 // and stores its answer. A repetition gets that answer. If an earlier try has left no answer, the claim has Again set, and
 // the id of that try. A call is then repeated under the same id, so that its block commits once. An increment runs as an
 // atomic block for the same reason. once has these steps, and a tryFunc makes one try.
+//
+// A claim ends in one of three ways. Settle stores the answer. Release frees the key, which is safe only if no try has had an
+// effect or can still have one. Leave keeps the key without an answer, and lets the next try take over.
+//
+// front.Once.Effect says what a write does if it is made twice. One that Settles is simply repeated. One that Counts runs as a
+// block. One that Spends the rights of a replica cannot run as a block, so it is never repeated, and its fate stays unknown.
 
 // maxOnceKey bounds an idempotency key, in bytes.
 const maxOnceKey = 255
@@ -85,6 +91,7 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	case err != nil: // The ledger keeps the outcome for a repetition.
 	case ended == endedEarlier:
 		return v.once(caller, r, hasID, try)
+	// Give the id up. Known delays that, because an earlier try may still be running.
 	case claim.Again:
 		calling.Known.Settle(v.ids, claim.ID, failure)
 	default:
@@ -129,6 +136,7 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	if err != nil { // The entry may have the id.
 		return nil, inDoubt(err)
 	}
+	// The new id is not used: the key was refused, or has the id of an earlier try.
 	if refusal != nil || claim.ID != request.ID {
 		v.ids.Answer(request.ID)
 	}
@@ -147,7 +155,8 @@ func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempoten
 	switch {
 	case err == nil:
 		return reply, endedAnswered
-	case errors.Is(err, wire.ErrUnknown):
+	case errors.Is(err, wire.ErrUnknown): // in doubt
+	// Only the first try can tell that none has had an effect.
 	case !c.Again && (!hasRun(reply) || errors.Is(err, wire.ErrClientGone)):
 		return reply, endedUndone
 	case hasRun(reply) && !stopped:
@@ -163,6 +172,7 @@ func (v *Visitor) mutateOnce(ctx context.Context, r *protocol.Request) protocol.
 		return v.once(ctx, r, true, v.tryInBlock)
 	}
 	return v.once(ctx, r, false, func(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {
+		// This is a repetition whose operation cannot be made from the present state.
 		if once.Refusal != nil && r.Body == nil {
 			return protocol.Reply{Error: once.Refusal}, endedInDoubt
 		}
@@ -201,7 +211,7 @@ func endOfWrite(err error, c *idempotency.Claim) tryOutcome {
 // tryInBlock makes a write as an atomic block, so that the ledger can say whether it has counted.
 func (v *Visitor) tryInBlock(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {
 	if c.Again {
-		switch outcome, err := v.silo.Blocks.OutcomeFor(ctx, c.ID, true); {
+		switch outcome, err := v.silo.Blocks.OutcomeFor(ctx, c.ID, true); { // true: the id is the principal's own
 		case err != nil:
 			return protocol.Reply{Error: err}, endedInDoubt
 		case outcome == wire.Committed:

@@ -64,6 +64,8 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 	ctx, release := context.WithCancel(ctx)
 	defer release()
 	var r viewReader
+	// A recheck between the hook's answer and the loop would close no channel that the loop knows. This count shows it
+	// (doubted).
 	rechecks := v.views.rechecks.Load()
 	err := v.askView(ctx, name, func(asking context.Context) (err error) {
 		if r.view, err = v.views.acquire(ctx, viewKey{name: name}); err == nil {
@@ -84,6 +86,7 @@ func (v *Visitor) FollowView(ctx context.Context, name string, changed func(fron
 		if err != nil {
 			return err
 		}
+		// There is a change.
 		if news == nil {
 			if !changed(change) {
 				return nil

@@ -40,6 +40,7 @@ func (w *weight) reserve(total int) error {
 	want := total + total/8
 	if s := w.guest.sessionQuota; s != nil {
 		if limit := s.account.Limit(quota.Memory); limit > 0 {
+			// The request's bytes count already. Leave meter.Free, the size up to which weighing reserves nothing, besides.
 			if want = int(min(int64(want), limit-int64(w.body+meter.Free))); want < total {
 				return errHeavy
 			}

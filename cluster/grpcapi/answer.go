@@ -64,6 +64,7 @@ func (a *answer) passHeaders() {
 func (a *answer) Write(b []byte) (int, error) {
 	a.WriteHeader(http.StatusOK)
 	a.body = append(a.body, b...)
+	// For an iterator, pass on each event that is whole. An empty line ends one.
 	for a.yield != nil && a.status == http.StatusOK && a.err == nil {
 		event, rest, whole := bytes.Cut(a.body, []byte("\n\n"))
 		if !whole {

@@ -94,6 +94,7 @@ func (c *conversion) take(bytes int) error {
 
 // convert returns the body for the API.
 func (x *exchange) convert(in *request) (_ []byte, err error) {
+	// The total begins with what metered (exchange.go) has counted while Connect received the message.
 	c, message := &conversion{x, copies * len(in.bytes)}, in.bytes
 	if bytes.HasPrefix(message, []byte("\x1f\x8b")) { // Neither protobuf nor JSON begins so.
 		message, err = c.inflate(message)
@@ -104,6 +105,7 @@ func (x *exchange) convert(in *request) (_ []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+	// The size of the JSON is not known in advance. So count some room, try, and take eight times as much if it does not fit.
 	most := min(x.MaxMessage, x.inner.MaxBody)
 	for room := min(most, 4*len(message)+smallMessage); ; room = min(most, 8*room) { // Two bytes may stand for a large struct.
 		if err := c.take(2 * room); err != nil {
@@ -146,6 +148,7 @@ func (c *conversion) inflate(packed []byte) ([]byte, error) {
 func (c *conversion) fromJSON(json []byte) ([]byte, error) {
 	objects, values := front.Count(json)
 	weight := 2*len(json) + objects*objectBytes + values*valueBytes
+	// This is the silo's limit for what any request may decode to.
 	if weight > meter.PerByte*len(json)+meter.For(c.MaxMessage).Spare {
 		return nil, front.Refuse(front.TooLarge, "the message takes too much memory for its size. Send fewer elements at a time, or protobuf in place of JSON")
 	}

@@ -50,4 +50,6 @@ package grpcapi
 //	answer.go    the API's result, events or problem, for Connect
 //
 // A problem is an error of the API in JSON. Its fate says whether the method has run. A front.Inner in the context tells the API
-// that a request comes from this package, and lets the two share limits and the deadline.
+// that a request comes from this package, and lets the two share limits and the deadline. Before it reads its body, the API
+// sets Inner.MaxBody and Inner.Reserve. Reserve gets the total of bytes so far, and counts it as the principal's Memory. This
+// package sets Inner.Deadline, and Inner.Refusal for an error that the API is to return once it has checked the login.

@@ -54,7 +54,9 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 	}()
 	defer func() {
 		cancel()
+		// This wakes the API if Connect has refused the request, and so has given it no message.
 		close(x.message)
+		// The API's panic goes on here, where the HTTP server handles it.
 		if <-x.done; x.panic != nil {
 			panic(x.panic)
 		}

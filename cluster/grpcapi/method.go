@@ -115,6 +115,8 @@ func (m *method) request(ctx context.Context, outer *http.Request, inner *front.
 	if err != nil {
 		inner.Refusal = front.Refuse(front.BadRequest, "%v", err)
 	}
+	// The length -1 makes the API ask the rules before it reads the body. The deleted headers describe the caller's
+	// protocol, and not the JSON.
 	r := outer.Clone(inner.In(ctx))
 	r.URL, r.ContentLength = &url.URL{Path: "/grains/" + m.kind + "/-/" + m.Name, RawQuery: "key=" + url.QueryEscape(key)}, -1
 	for _, name := range []string{"Accept", "Accept-Encoding", "Content-Encoding", "Content-Length", "Content-Type", "Last-Event-Id"} {

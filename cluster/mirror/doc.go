@@ -18,6 +18,13 @@
 //   - A batch is encoded elements with a weight of +1 (born) or -1 (died).
 //   - The whole (exchange.Whole) is a hash of all elements. The frontier says which updates of its source a view contains.
 //   - A silo confirms a copy with each message that leads to the silo's own hash.
+//   - A frontier has an Ingress, which names one start of the view's source, and the Number of that start's last update.
+//   - An element's name is a hash of its encoding, under a seed that each silo chooses. A cell is the exclusive or of some names,
+//     and one entry of the Bloom table.
+//   - A version numbers the changes of the silo's copy. It means nothing outside one subscription.
+//   - A build (wire.Build) identifies the code that computes a view. Its Fingerprint is a hash of the source text, and its Code a
+//     hash that renaming does not change.
+//   - An operator is a step of the dataflow graph. While one has panicked, readers get a *wire.OperatorError and not the copy.
 //
 // Locks, in the order in which they may be taken: Copies.mu, contents.mu.
 package mirror

@@ -18,7 +18,16 @@ import (
 // A follower brings the copy of one view up to the silo's, and keeps it there. Its goroutine opens the view, compares the
 // old copy (compare) or else gets a snapshot (fetch), and then asks the silo to send changes. The session's reader applies
 // those (notified). Each step must lead to the hash that the silo has sent. After any failure the follower pauses and opens
-// the view again. Package exchange has the messages, and explains names and cells. "The lock" is Copies.mu.
+// the view again. "The lock" is Copies.mu.
+//
+// The silo's answers, by request (package exchange):
+//
+//	Open     its Seed, the Version and Whole of its copy, and the most cells that it Wants
+//	Compare  how many cells it Wants in all; or, with Want 0, a Batch to add and the names to Drop
+//	Piece    one Batch of a snapshot, and whether there is More
+//	Since    the changes after a Version, as one Batch
+//
+// Behind in any message says that the silo cannot go on from this copy.
 
 const (
 	// The pauses between tries to follow a view.
@@ -91,7 +100,8 @@ func (f *follower) locked(do func() error) error {
 	return do()
 }
 
-// failed takes the error with which a subscription has ended.
+// failed takes the error with which a subscription has ended. Readers get a panic of an operator, or a lasting error, in
+// place of the copy. A denial deletes the copy. After any other error, readers go on seeing the old copy.
 func (f *follower) failed(err error) {
 	f.listening = false
 	if errors.As(err, new(*wire.OperatorError)) || isLasting(err) {
@@ -198,6 +208,7 @@ func (f *follower) compare(old *contents, opened *exchange.Message) (version uin
 			return 0, err
 		}
 	}
+	// The silo knows only the names of the elements that it lacks. Find them, and remove them in the same batch.
 	if len(answer.Drop) > 0 {
 		drop := make(map[uint64]bool, len(answer.Drop))
 		for _, name := range answer.Drop {
@@ -226,6 +237,7 @@ func (f *follower) sendCells(table *exchange.Encoder, whole exchange.Whole, open
 	if least > opened.Want {
 		return nil, errBehind
 	}
+	// About 1.4 cells are needed for each element that differs.
 	for want := min(exchange.FirstCells+least*3/2, opened.Want); want > 0; want = answer.Want {
 		if want > exchange.MaxCells || int(want) <= table.Made() {
 			return nil, errDiffers
@@ -321,6 +333,7 @@ func undecodable(err error) error {
 // confirm notes that the copy is the silo's now. The caller holds the lock.
 func (f *follower) confirm(m *exchange.Message, changed bool) {
 	c, v := f.copies, f.view
+	// A copy that was too old to show appears again, which is a change for readers.
 	if changed || !c.shows(v) {
 		c.changed = append(c.changed, v.name)
 	}
@@ -351,7 +364,7 @@ func (c *Copies) notified(l *link, b []byte) error {
 	switch {
 	case m.Denied != "":
 		c.forget(v, fmt.Errorf("%w: %s", wire.ErrDenied, m.Denied))
-	case !f.listening:
+	case !f.listening: // An earlier message has failed, and the follower will open the view again.
 	case m.Behind:
 		err = errBehind
 	default:

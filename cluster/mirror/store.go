@@ -72,7 +72,8 @@ func (v *view) code() uint64 {
 	return cmp.Or(v.build.Code, v.build.Fingerprint, v.kind.Bound.Fingerprint())
 }
 
-// madeBy says whether a record with this fingerprint is of the view's build. Older generated code has stored no code.
+// madeBy says whether a record with this fingerprint is of the view's build. Older generated code has no Code, so its
+// records have the Fingerprint.
 func (v *view) madeBy(stored uint64) bool {
 	return stored == v.code() || stored != 0 && stored == v.build.Fingerprint
 }
@@ -207,7 +208,9 @@ func (c *Copies) Load(key string, value []byte) error {
 	return nil
 }
 
-// record takes the next record. It returns false if the records up to here are of no use.
+// record takes the next record. It returns false if the records up to here are of no use. A snapshot collects in part, and
+// replaces the copy only at its last record, so a crash within it leaves the older copy. A change applies to the copy. After
+// a gap in the numbers, only a new snapshot counts.
 func (l *loading) record(number uint64, b []byte) bool {
 	v := l.view
 	follows := number == v.stored.next
@@ -242,6 +245,7 @@ func (l *loading) record(number uint64, b []byte) bool {
 // finishLoading holds the views that were loaded, and deletes the records that no copy needs.
 func (c *Copies) finishLoading() {
 	for node, l := range c.loading {
+		// The first useless keys are deleted: those before the copy's snapshot, or all if there is no head or no copy.
 		v, useless := l.view, len(l.keys)
 		if l.held {
 			if c.views[node] = v; v.contents != nil {

@@ -74,8 +74,11 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 	defer cancel()
 	ctx, abandon := context.WithCancel(ctx) // The request must end if the function panics.
 	defer abandon()
+	// The block is tried a second time only if the ledger has forgotten this node's number (ErrClientGone). The next id gets
+	// a new one.
 	for renewed := false; ; renewed = true {
 		id, err := e.atomic(ctx, c)
+		// The error does not give the id to the application, so nobody will ask for its outcome.
 		if !wire.AsksAbout(err, id) {
 			e.ids.Answer(id)
 		}
@@ -132,6 +135,7 @@ func (e *engine) atomic(ctx context.Context, c wire.Closure) (id wire.BlockID, e
 			return id, &wire.InDoubt{ID: id}
 		case lost != nil:
 			return id, aborted(ctx, fmt.Sprintf("atomic block %v", id), lost)
+		// The caller gets the function's own error. Undone adds ErrAborted if the cause may pass.
 		case reply.Status == protocol.Failed && failed != nil:
 			return id, wire.Undone(failed)
 		case reply.Status == protocol.Failed:
@@ -153,7 +157,7 @@ func (a *attempt) run(ctx context.Context, c wire.Closure) (mayCommit bool, fail
 		answer.Error = *abortCause
 	}
 	if failed == nil && ctx.Err() == nil && a.wanted.Err() == nil {
-		answer.Status = 0
+		answer.Status = 0 // success
 	}
 	return answer.Status == 0 && answer.Error == nil, failed
 }

@@ -14,6 +14,10 @@ import (
 // A call of a grain becomes one request on ServiceCalls, on the caller's goroutine. Inside a block it goes over the block's
 // session, once. Outside, deliver may send it again in the next session, by the rules of package calling. One-way calls
 // return early: see oneway.go.
+//
+// A caller who is told that a call did not run may make it anew. So call.earlier remembers whether an earlier try may have run,
+// and Judge then turns "not executed" into wire.ErrUnknown. Settle marks the call's id as answered, unless the error tells the
+// application to ask for its outcome.
 
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
@@ -36,6 +40,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	if wire.ConsistencyOf(ctx).Validated {
 		c.Op = protocol.ValidatedCall
 	}
+	// The application repeats a call by txn.Retry. It keeps its id, so that its block commits once.
 	if id, retry := wire.RetryOf(ctx); retry && calling.HasID(ctx, c.Method.Traits) {
 		c.ID, c.Retry, c.earlier = id, true, calling.Known
 	}
@@ -80,6 +85,7 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 		if first == nil {
 			first = n
 		}
+		// The call and its id belong to one cluster and one principal.
 		if n.Identity() != first.Identity() {
 			n.exit()
 			return root, c.fail(ctx, fmt.Errorf("the next session is with another cluster or principal: %w", wire.ErrNotExecuted))
@@ -94,9 +100,11 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 		switch {
 		case err == nil:
 			return root, c.result(ctx, reply)
+		// The error has another cause than the end of the session.
 		case ctx.Err() != nil || n.isUp():
 			return root, c.fail(ctx, err)
-		case errors.Is(err, wire.ErrNotExecuted):
+		case errors.Is(err, wire.ErrNotExecuted): // Send it in the next session.
+		// It may have run, and a repetition does no harm.
 		case calling.Repeats(ctx, c.Method.Traits):
 			c.earlier, c.ID, c.Retry = calling.Again(c.Method.Traits, c.ID)
 		default:

@@ -17,4 +17,11 @@
 //   - An id names a call or a block, so that its outcome can be asked for. See calling.Series.
 //   - An attempt is one execution of a block's function.
 //   - A proxy is an observer at the silo that forwards its calls to an observer of this node.
+//   - This node is the client or device in which the package runs.
+//   - An id is answered when nobody will ask for its outcome any more. Each call and block tells the silo up to which id all are
+//     answered (Request.Answered), so that the ledger can forget their outcomes.
+//   - The link is barred while the silos at its URLs are of another cluster than the one that this node knows.
+//
+// A request has two kinds of error. The error of ask is the session's: no reply has come, and only the error's fate says whether
+// the request has run. Reply.Error is the silo's answer.
 package remote

@@ -71,6 +71,7 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 	defer cancel()
 	l.skipPause()
 	for {
+		// A refusal counts only if a round that began after this call has met it: the user may have logged in since.
 		n, err := l.await(patient, func(why error) bool { return l.failed > begun && isLasting(why) })
 		if err != nil {
 			if _, why := l.State(); why != nil && ctx.Err() == nil {
@@ -81,6 +82,7 @@ func (e *engine) enter(ctx context.Context) (*siloSession, error) {
 		if n.enter() {
 			return n, nil
 		}
+		// The silo is stopping. Wait for the end of its session, and then for the next.
 		select {
 		case <-n.Context().Done():
 		case <-patient.Done():
@@ -103,6 +105,7 @@ func (e *engine) ask(ctx context.Context, service session.Service, class session
 		if !harmless {
 			n.exit()
 		}
+		// Go round again only if the session has ended, and the request is harmless or surely has not run.
 		if err == nil || ctx.Err() != nil || n.isUp() || !harmless && !errors.Is(err, wire.ErrNotExecuted) {
 			return reply, err
 		}

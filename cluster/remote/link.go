@@ -199,6 +199,7 @@ func (l *Link) keep() {
 		n, err := l.round(&next)
 		if err == nil {
 			began := time.Now()
+			// After silence or a refusal, the next round begins with the next URL.
 			if err = l.stayOnline(n); !errors.Is(err, session.ErrSilent) && !errors.As(err, new(*Refused)) {
 				next = (next + len(l.urls) - 1) % len(l.urls) // The same silo first: it has this node's observers.
 			}
@@ -340,12 +341,15 @@ func (l *Link) stayOnline(n *siloSession) error {
 // set changes the state, wakes those who wait, logs, and calls Config.Changed.
 func (l *Link) set(n *siloSession, why error) {
 	l.mu.Lock()
+	// Equal sessions are both nil here, so neither error is.
 	news := n != l.siloSession || why.Error() != l.why.Error()
+	// Offline before and after: a round has failed.
 	if n == nil && l.siloSession == nil {
 		l.failed = l.begun
 	}
 	flipped := n != l.siloSession
 	l.siloSession, l.why = n, why
+	// Silos of another cluster bar the link. A session has no why, and so lifts the bar.
 	barred := errors.Is(why, wire.ErrOtherCluster) && l.Barred() == nil
 	if n != nil || barred {
 		l.engine.Bar(why)

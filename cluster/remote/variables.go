@@ -14,6 +14,10 @@ import (
 // has what the context asks for (wire.Consistency). Its Session is the session token, whose stamps say what the reader has
 // seen. Its Tail is the position of a watcher, which gets the novelties after it. Its Once is the id of a write that must
 // count once.
+//
+// Such a write takes two requests. The first writes nothing, and gets the list of replicas (protocol.Choose). The second names
+// one of them in Only. So this node knows which replica may have the write, even if no reply comes. It notes that replica in
+// Once.Silo, and a repetition goes there alone.
 
 func (e *engine) lattice(kind string) (wire.Lattice, error) {
 	k := e.link.config.Kinds[kind].Variable()
@@ -36,6 +40,7 @@ func (e *engine) askVariable(ctx context.Context, class session.Class, r *protoc
 	if in != nil {
 		reply, err = in.ask(ctx, session.ServiceVariables, class, r)
 	} else if err == nil {
+		// The second case is the request that only asks for the list of replicas.
 		harmless := r.Op.Reads() || r.Once != "" && r.Silo == "" && r.Only == ""
 		reply, err = e.ask(ctx, session.ServiceVariables, class, r, harmless)
 	}
@@ -74,6 +79,7 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 		} else if !errors.Is(err, wire.ErrNotExecuted) {
 			once.Silo = r.Only
 		}
+		// Try the next replica only if the silo has answered that this one surely has not made the write.
 		if answer == nil || once.Silo != "" || !errors.Is(err, wire.ErrNotExecuted) {
 			break
 		}
@@ -102,6 +108,7 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		r.Op = protocol.Validate
 	}
 	class := session.Changes // A state may be large, and must not keep calls waiting.
+	// A replica may answer a question in place of sending the whole state. One that is too large is not sent.
 	question := wire.QuestionOf(ctx)
 	if question != nil {
 		if b := question.Encode(); len(b) > 0 && e.link.fits(len(b)) == nil {
@@ -127,6 +134,7 @@ func (e *engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		if err == nil {
 			use(object)
 		}
+	// Only a watcher may get neither. It gets novelties.
 	case tail == nil:
 		err = errors.New("it has neither a state nor an answer")
 	}

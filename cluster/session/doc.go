@@ -22,4 +22,16 @@
 //   - A refusal is the answer to a request whose handler was not started. A [Refused] refuses a whole session.
 //   - Room is the memory that one session allows for answers (reserve.go). A [Budget] is memory that several sessions share.
 //     A [Meter] slows the other side down, or refuses its requests. At a silo, both are the quotas of the principal.
+//
+// # A request
+//
+// Session.mu guards all of this state.
+//
+//  1. The sender numbers the request, and keeps it in Session.waiting until the answer comes or its caller gives up.
+//  2. The receiver's reader refuses it, or admits it (receive.go). An admitted request is in Session.serving. Its bytes count in
+//     Session.held, and it takes these bytes and 4 KiB of the Budget.
+//  3. When the handler returns, the answer takes the request's place in held and in the Budget (queueAnswer).
+//  4. When the writer has taken the answer's last chunk, serving, held and the Budget are freed (pop).
+//
+// So a side that sends requests and reads no answers runs into the limits, and cannot fill the other side's memory.
 package session

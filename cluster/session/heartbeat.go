@@ -37,6 +37,7 @@ func (s *Session) isDead() bool {
 	p := &s.heartbeat
 	sent, received := s.Bytes()
 	p.silent++
+	// While this side's reader is busy or paused, it cannot tell whether the other side is silent.
 	if received != p.received || s.handling.Load() {
 		p.silent = 0
 	}

@@ -14,6 +14,10 @@ import (
 // Reserve waits while the session's room is full of answers that are being made, or have not left. That room is
 // Config.MaxMessage bytes. Bytes that really are in memory also count against the Budget, which refuses and never waits. A
 // reservation does not count there.
+//
+// The bytes of an answer are reserved (Reserve), then kept (Keep), then unsent (queueAnswer), and free once the writer has taken
+// them (answersLeft). Reservations are granted in the order of their calls. Handlers that keep bytes could fill the room and
+// wait for each other. So one request at a time may go beyond the room: see answerMemory.ahead.
 
 // Budget is memory that several sessions share. Its methods do not wait, and do not call a session.
 type Budget interface {
@@ -150,7 +154,7 @@ func (s *Session) grant(w *reservation) bool {
 	switch {
 	case r.answered || s.ended: // Nothing will be sent.
 		return true
-	case answers.making+answers.unsent+w.bytes <= s.config.MaxMessage:
+	case answers.making+answers.unsent+w.bytes <= s.config.MaxMessage: // It fits.
 	case answers.unsent < queueBytes && (answers.ahead == nil || answers.ahead == r):
 		answers.ahead = r
 	default:
@@ -198,6 +202,7 @@ func (s *Session) unreserve(r *requestContext) {
 // queueAnswer queues the answer to a request of size bytes. The answer takes over what the request has of the Budget, and
 // takes or returns the difference. If the Budget refuses, the answer becomes a failure. The caller holds mu.
 func (s *Session) queueAnswer(r *requestContext, size int, answer *message) {
+	// Session.admit has taken size and smallAnswer of the Budget, and Keep the rest.
 	has, needs := size+smallAnswer+r.kept, len(answer.data)
 	if s.ended {
 		needs = 0

@@ -88,6 +88,8 @@ func (s *Session) giveUp(r *request, why error) {
 		r.finish(nil, fmt.Errorf("%w before the request was sent: %w", why, wire.ErrNotExecuted))
 		return
 	}
+	// A request that has begun must be sent whole. The cancel has the class Control, unless the request is still in its
+	// queue.
 	cancel := &message{head: head{kind: kindCancel, id: m.id}}
 	if !m.done { // It must not overtake its request.
 		cancel.class = m.class

@@ -122,6 +122,7 @@ func (s *Session) Admit(ctx context.Context, c Conn, w Welcome) error {
 func (s *Session) Start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A session that has ended after its welcome still starts the writer, which tells the other side why.
 	if s.started || s.ended && !s.welcomed {
 		return
 	}
@@ -165,6 +166,7 @@ func (s *Session) end(why error, last *message) {
 	s.ended = true
 	s.cancel(why)
 	for _, r := range s.waiting {
+		// Only a request whose last chunk was taken can have run.
 		if r.message.done {
 			r.finish(nil, unanswered(why))
 		} else {

@@ -63,6 +63,7 @@ func (c *caller) admit(ctx context.Context, r *front.Request) (release func(), e
 	total := len(r.Body)
 	if r.Op == "write" {
 		_, values := front.Count(r.Body)
+		// A write takes about three times its JSON, and more for each value.
 		total = 3*total + valueBytes*values
 	}
 	reserve, release := c.visitor.Weigh(len(r.Body))

@@ -39,6 +39,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 		}
 	}
 	held := &countedMemory{hold: c.visitor.Hold}
+	// Package grpcapi makes the body while it is read. The memory for that counts as the principal's too.
 	if inner := front.InnerOf(r.Context()); inner != nil {
 		reserve, release := c.visitor.Weigh(0)
 		defer release()
@@ -81,9 +82,11 @@ func (c *countedMemory) read(r io.Reader, b []byte, expected, most int) ([]byte,
 	for len(b) < most {
 		if len(b) == cap(b) {
 			room := min(max(2*cap(b), lightBody), most)
+			// One byte more lets the reader report the end without another step.
 			if expected >= len(b) {
 				room = expected + 1
 			}
+			// The first smallBody bytes are free.
 			if more := room - max(cap(b), smallBody); more > 0 {
 				release, err := c.hold(more)
 				if err != nil {
@@ -113,7 +116,7 @@ func toUTF8(header http.Header, body []byte) ([]byte, error) {
 		return nil, err
 	}
 	switch marked := bytes.HasPrefix(body, []byte("\xff\xfe")) || bytes.HasPrefix(body, []byte("\xfe\xff")); {
-	case marked:
+	case marked: // Decode reads the mark, whatever the header says.
 	case name == "iso-8859-1" || name == "latin1":
 		var text []byte
 		for _, b := range body {

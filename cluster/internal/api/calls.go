@@ -123,6 +123,8 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([
 	if err != nil {
 		return nil, err
 	}
+	// Build the method as generated code would, with encoded bytes as its types. Of identifies the version of the interface,
+	// and table encodes the application's errors.
 	hosted, _ := c.visitor.Hosted(k.Name)
 	own := hosted.Grain().Method(m.Number)
 	ref, of, table := wire.NewRef(wire.NewCaller(c.visitor), k.Name, r.Key), own.Info().Of, own.ErrorTable()
@@ -140,6 +142,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([
 	ctx, cancel := c.bound(ctx, key, strconv.Itoa(int(m.Number)), args)
 	defer cancel()
 	var result wire.Encoded
+	// Post stores the call, and does not wait for the method.
 	if m.Durable {
 		err = wire.Post(ctx, ref, &wire.Method[wire.Encoded, struct{}]{Number: m.Number, Name: m.Name, Args: encoded}, args)
 	} else {

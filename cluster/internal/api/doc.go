@@ -17,6 +17,13 @@
 //   - To hold bytes is to count them against the principal's Memory. To weigh a value is to compute the memory that it decodes
 //     to. To pace is to delay a principal while others need the silo.
 //   - The group of a view is the key by which its rows are selected. A store is a named collection of files.
+//   - A front.Request is any request, whichever transport has brought it. Op is the operation, such as "call" or "watch". Name
+//     and Key are the kind and the key of its target, and Body is JSON. Once is the idempotency key.
+//   - A front.Ran wraps the error of a request that has run. front.Run, NotRun and Unknown are the three fates. A problem with
+//     Retry set may be sent again.
+//   - An update (front.Update) is one message of a watch, of events or of an iterator. Its Position is where a client resumes.
+//   - A transcode.Kind describes a kind's types, so that JSON can be turned into the encoding of grains and back. A wire.Encoded
+//     is a value that stays in that encoding. A wire.Kind, which Hosted returns, is the application's generated declaration.
 //
 // # Requests
 //

@@ -133,9 +133,11 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		}}.In(ctx)
 	}
 	result, err := c.do(ctx, &to.Request, nil)
+	// A request that has failed gets a session token too, if it may have written.
 	if err == nil || to.posts && explain(err).Fate != front.NotRun {
 		c.giveToken(w, r, to.posts)
 	}
+	// A read can be repeated, so say why it was ended. A write keeps its own error, which has its fate.
 	if err != nil && ctx.Err() != nil && !to.posts {
 		return whyEnded(ctx)
 	} else if err != nil {
@@ -152,6 +154,7 @@ func (c *caller) longLivedContext(r *http.Request) (context.Context, func()) {
 	if !ok {
 		return ctx, cancel
 	}
+	// A server never forgets a function of RegisterOnShutdown. So register one for each server, and not for each request.
 	fresh, end := context.WithCancel(context.Background())
 	running, known := c.shutdowns.LoadOrStore(server, fresh)
 	if known {

@@ -83,6 +83,8 @@ func (c *caller) startIterator(r *front.Request) *resumableIterator {
 	go func() {
 		defer cancel()
 		defer c.iterators.Delete(name)
+		// After its end the iterator stays until it expires, if the handler has room. The last elements may not have reached
+		// the client.
 		kept := t.end(c.fill(ctx, r, t))
 		size := int64(kept + streamBytes)
 		defer c.endedBytes.Add(-size)

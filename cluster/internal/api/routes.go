@@ -104,6 +104,8 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 	to.Name, to.posts, to.allow = parts[1], r.Method == http.MethodPost, getAndPost
 	rest := parts[2:]
 	keyed := len(rest) > 0
+	// ?key= gives the key if the path has "-" in its place. It also does if the path has no key, unless the application
+	// reads that parameter itself. Without ?key=, "-" is an ordinary key.
 	if to.keyInQuery = keyed && rest[0] == "-" || !keyed && !slices.Contains(c.Query, "key"); to.keyInQuery && to.query.Has("key") {
 		to.Key, keyed = to.query.Get("key"), true
 	} else if keyed {
@@ -148,6 +150,7 @@ func (c *caller) routeCall(to *route, method string) error {
 		return front.Wrong("args", "a POST has its arguments in the body")
 	}
 	to.accepted, to.iterates = m.OneWay || m.Durable, m.Stream
+	// GET is only for readonly methods, and not for those of a room of presence.
 	if k, _ := c.visitor.Hosted(to.Name); !m.ReadOnly || k.Presence() != nil { // Any page can cause a GET with the user's cookies.
 		to.allow = onlyPost
 	}

@@ -136,6 +136,7 @@ func (s *socket) beat(conn *front.Conn) {
 // awaitIsolation returns true when the silo has lost its lease for a while, so that the client looks for another. A client that
 // comes back may stay, because variables work without a majority. It returns false when ctx ends.
 func awaitIsolation(ctx context.Context, v *gateway.Visitor) bool {
+	// Had says that the silo has had its lease during this socket. Two misses in a row count.
 	for had, misses := v.Leased(), 0; backoff.Sleep(ctx, leaseEvery); {
 		if misses++; v.Leased() {
 			had, misses = true, 0
@@ -163,6 +164,8 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	}
 	var refusal error
 	var dropped int64
+	// A longer message is read under the quota, up to most bytes. Half of readLimit more is dropped before the refusal is
+	// sent, and any rest after it.
 	if len(message) == smallBody {
 		held, most := &countedMemory{hold: v.Hold}, smallBody+s.MaxBody+maxEnvelope
 		message, refusal = held.read(r, slices.Clip(message), -1, most)

@@ -57,7 +57,7 @@ func (c *caller) stream(w http.ResponseWriter, r *http.Request, to *route) error
 	p := c.shown(out.run(r, to, last))
 	c.Metrics.count(&to.Request, p)
 	switch {
-	case out.err != nil || r.Context().Err() != nil:
+	case out.err != nil || r.Context().Err() != nil: // The client has gone.
 	case p == nil:
 		_ = out.write(event("end", endOfStream, []byte("null"))) // Nobody is left to tell.
 	case out.begun:
@@ -80,6 +80,8 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 		cancel()
 	})
 	emit := func(u front.Update) error {
+		// A watch that resumes begins with the whole value. If the client has that already, a comment only starts the
+		// response.
 		known := last != "" && u.Position == last
 		if last = ""; known {
 			return out.write([]byte(":\n\n"))
@@ -95,6 +97,7 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 		return out.write(event("", u.Position, u.JSON))
 	}
 	var err error
+	// An iterator of package grpcapi never resumes, so it runs on this goroutine.
 	if to.iterates && front.InnerOf(r.Context()) == nil {
 		err = out.serveIterator(ctx, &to.Request, last, emit)
 	} else {
@@ -107,6 +110,7 @@ func (out *eventWriter) run(r *http.Request, to *route, last string) *front.Prob
 		return explain(err)
 	}
 	p := whyEnded(ctx)
+	// The silo has ended the request while the method ran, so calling again may not be safe.
 	if to.iterates {
 		p.Fate, p.Retry = front.Unknown, false
 	}

@@ -40,6 +40,8 @@ func (c *caller) topic(r *front.Request, method string) (*topic, error) {
 	}
 	hosted, _ := c.visitor.Hosted(k.Name)
 	t := &topic{event: k.Value, codec: codecOf(hosted.Events().Codec)}
+	// Declare the stream once more, with string keys and encoded events. Its codec passes each event through the
+	// application's (codec.go).
 	family := stream.By[string](stream.Of[wire.Encoded](k.Name))
 	t.Topic = family.At(wire.NewCaller(singleKindEngine{c.visitor, stream.KindBy(family, wire.EncodedCodec(t.codec.recode))}), r.Key)
 	return t, front.CheckKey(k, r.Key)
@@ -109,6 +111,7 @@ func (t *topic) relay(ctx context.Context, after stream.Position, emit front.Emi
 			json, err = resultJSON(t.event, e.Value)
 		}
 		at := positionText(e.At)
+		// The error is about one event. With its position, the client can go on after it.
 		if err != nil && e.At != 0 {
 			p := explain(err)
 			p.At, err = at, p

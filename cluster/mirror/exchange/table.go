@@ -98,6 +98,8 @@ func (t Table) Flip(name uint64) {
 // Differing returns the names that only one of two sets has, or false if t has too few cells for that. other must be at least
 // as long as t. Neither is changed. Whatever t holds, it costs O(len(t) log len(t)).
 func (t Table) Differing(other Table) (names []uint64, ok bool) {
+	// Names that both sets have cancel out. A cell with one name left gives that name away. Taking it out of its other cells
+	// may leave more such cells. Every name is in cell 0, so all are found when that is empty.
 	rest := make(Table, len(t))
 	var pure []uint32
 	for i := range rest {

@@ -20,7 +20,8 @@ const TicketDays = 7
 type Ticket struct {
 	// Group is the same in all tickets of one principal of one cluster.
 	Group [32]byte
-	// Seeds are for First and the days after it. All tickets of a group have the same seed for the same day.
+	// Seeds are for First and the days after it. Peers derive the key of a day from its seed, and prove to each other that they
+	// have it. All tickets with one Group have the same seed for the same day.
 	First Day
 	Seeds [TicketDays][32]byte
 }
