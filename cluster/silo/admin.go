@@ -16,6 +16,7 @@ func (s *server) requestDrain() { s.once.Do(func() { close(s.drainRequested) }) 
 // drain gives all that the silo holds to the others, and then yields ErrLeft on Silo.Failed. Stop ends it early.
 func (s *server) drain() {
 	r := s.run
+	// First go the variables that are stored here, but that this build does not declare.
 	r.disks.Try(func() { r.offers.OfferUntilDone(s.life) })
 	r.leave(s.life)
 	r.disks.Try(func() { r.loseVote(s.life) })

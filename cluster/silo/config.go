@@ -308,7 +308,8 @@ func (c Config) inMemory() Config {
 	return c
 }
 
-// check refuses what cannot work, before anything is opened.
+// check refuses what cannot work, before anything is opened. It runs before withDefaults, so an empty field is one that the
+// application has left out.
 func (c Config) check() error {
 	for field, negative := range map[string]bool{"MaxMessage": c.MaxMessage < 0, "MaxKey": c.MaxKey < 0, "Connections": c.Connections < 0, "PeerCalls": c.PeerCalls < 0, "Queue": c.Queue < 0, "Calls": c.Calls < 0, "CallBytes": c.CallBytes < 0, "IdleAfter": c.IdleAfter < 0, "ReaderPause": c.ReaderPause < 0, "Silence": c.Silence < 0, "Lease": c.Lease < 0, "DiskTimeout": c.DiskTimeout < 0, "Forget": c.Forget < 0, "Expect": c.Expect < 0, "StateCache": c.StateCache < 0} {
 		if negative {
@@ -437,7 +438,8 @@ func (c Config) usualLease() time.Duration {
 	return c.Lease
 }
 
-// times are those of leases and failure detection. DistantZones does not slow down renewals: all that it adds is for elections.
+// times derives the times of leases and of failure detection from Lease and Silence. The fractions are those of the defaults
+// in package view. DistantZones does not slow down renewals: all that it adds to the lease is for elections.
 func (c Config) times() (view.Times, view.DetectorConfig) {
 	usual := c.usualLease()
 	t := view.Times{Lease: c.Lease, Renew: usual / 5, Batch: usual * 2 / 25, Retry: usual * 3 / 25, Stall: usual * 3 / 50}

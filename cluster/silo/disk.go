@@ -109,6 +109,7 @@ func (s *run) reachDisk(context.Context) error {
 // empty. Those databases notice single missing files themselves. It also refuses a new DataDir with an incomplete backup.
 func (s *run) checkWhole(store *consensus.Store) error {
 	c := s.config
+	// The store has begun once its membership log has held an entry. Before that, no directory can have been lost.
 	if !store.Begun() {
 		pending := backup.Pending(c.DataDir)
 		names, err := c.on().List(pending)

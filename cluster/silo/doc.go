@@ -211,6 +211,27 @@ package silo
 //
 // The other files each have one feature: its exported names, its checks of the Config, and its connection to a part.
 //
+// The parts, by their fields in run
+//
+//	life        Go runs a loop until the incarnation ends. Opened registers what to close, in reverse order. Fail ends the
+//	            silo. Halt ends the silo, or its start. Abort ends a start, and says whether that had succeeded before
+//	disks       notices a stalled disk. UnlessStalled and Try call a function, and stop waiting for it after a stall
+//	self        the incarnation's store, its Node (connections) and its Views. Before is the store's last incarnation.
+//	            Outlived is not zero if that incarnation's process is proven dead
+//	joiner      founds or joins a cluster; admission lets other stores in
+//	restore     a backup in the directory. It is Pending while it lies there, and Active while a cluster is founded from it
+//	judge       checks the build against the cluster's schemas; record enters the build there
+//	builds      says which variables and fields all members know; lattices applies operations on variables for ledger 0
+//	stores      the databases on disk that have the ledgers' states. These are not the stores of the Terms
+//	membership  joins, renews the lease, and leaves
+//	variables   the replicas of variables; offers passes on those that are stored here, but that the build does not declare
+//	ledgers     the logs; keeper does their background work
+//	hosts       the engines: grains, blocks, dataflow, streams, reminders and files
+//	past        tells clients and devices whether the cluster has lost what they have seen
+//	rights      gives the rights to bounded counters of a store that is gone to a successor
+//	edges       the sessions of devices, and of clients by WebSocket
+//	admin       carries out the orders of siloctl; reporter makes status and metrics; health collects troubles
+//
 // Terms
 //
 //   - A store is the data directory as the cluster knows it: a consensus.Store. Its id outlasts incarnations. A store of
@@ -232,4 +253,11 @@ package silo
 //   - An era is a stretch of the history of ledger 0, by which a cluster notices that it has gone back in time: see package
 //     eras.
 //   - A misfit is a build, or a directory, that does not fit the cluster's data.
+//   - A kind is a declaration in Config.Grains: a wire.Kind. One of Grain, Variable, Node (a view or an index), Process and
+//     Events (a stream) usually describes it, and the others are nil.
+//   - A slot is a share of the grains of a kind, and one silo holds it. A lease is the time for which a silo may serve its
+//     slots without hearing from a majority.
+//   - A voter is a store with a vote in a log. A silo has left when it has given its slots away and is out of the view. Its
+//     store may still vote then.
+//   - The hooks are Config.Authorize and Config.AuthorizeRead. A principal is the name of whoever calls from outside.
 //   - Operators, in Config and Live, are administrators. Elsewhere an operator is a step of a dataflow graph.

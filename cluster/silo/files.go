@@ -41,7 +41,8 @@ func (m *memoryOfFiles) provider() seam.Provider {
 	return m.kept
 }
 
-// filesAreOwn says whether the silo has stores whose bytes no other silo can reach.
+// filesAreOwn says whether the silo has stores whose bytes no other silo can reach. Silos without a DataDir on one Network
+// share their files, so those are not meant.
 func (c Config) filesAreOwn(kinds map[string]wire.Kind) bool {
 	return c.Files == nil && (c.DataDir != "" || c.Network == nil) && files.StoreIn(kinds) != nil
 }
@@ -111,6 +112,7 @@ func (s *run) openFiles(ctx context.Context) error {
 			return err
 		}
 	}
+	// A silo that joins again after a removal is not refused.
 	if s.silo.hasServed { // A trouble reports missing files, and the rest of the application goes on.
 		return nil
 	}

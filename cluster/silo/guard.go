@@ -27,6 +27,8 @@ func (c Config) rulesOf(kinds map[string]wire.Kind) (book *rules.Book, err error
 			return nil, &ConfigError{"Rules", err.Error()}
 		}
 	}
+	// AuthorizeRead sees the events of a stream only with AuthorizeEvents. Warn of the streams that have no rule of their
+	// own either.
 	var streams []string
 	for name, k := range kinds {
 		if k.Events() != nil && (book == nil || book.Leaves(name)) {
@@ -43,6 +45,8 @@ var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNot
 
 // guard replaces the hooks in the incarnation's Config by ones that ask the rules too. It also lets rules and hooks read
 // variables.
+//
+// The membership and the variables do not exist yet. The closures find them in s later, and refuse until the silo serves.
 func (s *run) guard(views *view.Holder) {
 	g := &guard.Guard{
 		Rules: s.silo.rules, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,

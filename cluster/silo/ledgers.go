@@ -12,7 +12,8 @@ import (
 // The number of ledgers and of their replicas is fixed when a cluster is founded. Each store keeps it as a setting, which
 // package consensus compares between silos. This file makes that setting from the Config, and explains a mismatch.
 
-// ledgers returns the layout of a cluster that is founded with this Config. It is zero for a single ledger.
+// ledgers returns the layout of a cluster that is founded with this Config. It is zero for a single ledger. Whole says that
+// a grain's ledger has its saved states, journals and reminders too, and not only its transactional state.
 func (c Config) ledgers() view.Ledgers {
 	if c.Ledgers <= 1 {
 		return view.Ledgers{}
@@ -64,6 +65,7 @@ func otherLedgers(err error) error {
 		return nil
 	}
 	given, theirs := view.LedgersOf(other.Given).String(), view.LedgersOf(other.Theirs).String()
+	// The settings differ only in Whole, which String does not show.
 	if given == theirs {
 		return &ConfigError{"Ledgers", "is set, and the founders have releases that divide the states differently. Found the cluster with one release, and with empty directories"}
 	}

@@ -182,6 +182,8 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 	v := s.self.Views.Current()
 	stores, ledger := s.ledgers.Members()
 	for _, m := range v.Members {
+		// log is the store's higher standing in the two logs: NotInLog, NonVoter or Voter. Keeps says that the member still
+		// counts as a replica of variables.
 		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
 			continue // it is gone for good
@@ -205,7 +207,8 @@ func (w liveCluster) Members() (all []live.Member, err error) {
 	return all, nil
 }
 
-// Ask implements live.Cluster.
+// Ask implements live.Cluster. It fetches the figures of the silo id. If via is not empty, that silo asks on behalf of this
+// one.
 func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, error) {
 	s, err := w.run()
 	if err != nil {

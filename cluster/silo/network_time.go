@@ -71,7 +71,8 @@ func (n *Network) lagOf(from, to string) time.Duration {
 	return n.lag - time.Duration(xxh3.HashStringSeed(from+" "+to, n.seed)%uint64(n.lag/2+1))
 }
 
-// clock returns the clock of idle periods. It is nil for silos over TCP.
+// clock returns the clock of idle periods, which all networks from Another share with the first. It is nil for silos over
+// TCP.
 func (n *Network) clock() *idle.Clock {
 	if n == nil {
 		return nil

@@ -102,6 +102,10 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 }
 
 // begin starts an incarnation, and returns when it serves. After a failed step it closes what the steps before have opened.
+//
+// Besides the error of a step, two things end a start. A part may cancel ctx with a reason, through life.Halt or
+// life.Refuse; lifetime.Halted returns that reason. Or the disk stalls: the steps run on a goroutine of their own, so that
+// begin need not wait for them then.
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)

@@ -31,9 +31,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has two steps of a start, which server.begin calls in order. open locks the data directory and listens. found
-// makes the store a member of a cluster, and opens the variables, the membership log and the ledgers. Whatever they open is
-// registered with s.life.Opened, which closes it in reverse order. run_serve.go has the next steps.
+// This file has two steps of a start, which server.begin calls in order. run_serve.go has the next ones.
+//
+// open locks the data directory, numbers the incarnation, and listens. found goes on in this order:
+//
+//  1. It asks other silos whether the directory is an old copy. That comes before any log is opened, because such a copy
+//     must not vote.
+//  2. It founds a cluster or joins one, which gives the cluster's id.
+//  3. It makes ledger 0 and opens the variables. Replaying the ledger's log changes variables, so they come before it.
+//  4. It opens the logs (openLogs), and loads the variables of a backup, if there is one.
+//
+// Whatever is opened is registered with s.life.Opened, which closes it in reverse order. Handlers that other silos need
+// early get an atomic pointer to their part (s.admission, s.admin), which is nil until that part exists.
 
 // open locks the data directory, gives the incarnation its number, and starts the node at Config.Listen.
 func (s *run) open(views *view.Holder) (err error) {
@@ -61,6 +70,7 @@ func (s *run) open(views *view.Holder) (err error) {
 		}
 	}
 	s.life.Opened(func(context.Context) error { s.stores.Close(); return nil })
+	// Remove what an earlier incarnation has left: working copies of the ledgers' states, and the rest of a restored backup.
 	if err := cmp.Or(s.stores.Clear(), s.restore.RemoveRest()); err != nil {
 		return fmt.Errorf("silo: Config.DataDir: %w", consensus.DiskError(c.DataDir, err))
 	}
@@ -74,6 +84,7 @@ func (s *run) open(views *view.Holder) (err error) {
 	}
 	who := identity.Config{Store: store, Before: store.Run(), Incarnation: next, Addr: c.Advertise, Views: views, Log: s.silo.log}
 	who.HasServed = s.silo.hasServed
+	// The proof is a lock of the process on a real file, so a simulated silo has none.
 	if c.DataDir != "" && c.Disk == nil && c.Network == nil {
 		who.ProveCrash(s.life, last)
 	}
@@ -126,6 +137,8 @@ func (s *run) found(ctx context.Context) error {
 		return err
 	}
 	said := s.joiner.SayWaiting("for the cluster to be founded or joined: by " + s.silo.source.String())
+	// founders is empty if the store has joined. If an earlier release has founded the cluster, the store adopts that layout
+	// of the ledgers, and asks again.
 	founders, id, err := s.joiner.Belong(ctx)
 	if setting, earlier := s.config.foundedEarlier(err); earlier {
 		if err = s.self.Store.Settle(setting); err == nil {
@@ -166,6 +179,8 @@ func (s *run) found(ctx context.Context) error {
 	// none comes before the silo serves.
 	successor := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.SuccessorOf(ctx, of) }
 
+	// OnTrial: a directory that has run before may be a copy. Its variables exchange nothing with other silos until serve
+	// has compared them with the cluster (eras.Trial).
 	if s.variables, err = variables.Open(ctx, variables.Config{
 		Self: s.self.ID, Incarnation: s.self.Incarnation, Actor: rights.ActorOf(s.self.ID), ActorOf: rights.ActorOf,
 		Views: s.self.Views, Kinds: s.silo.kinds, OwnZoneFirst: s.config.DistantZones,
@@ -187,6 +202,7 @@ func (s *run) found(ctx context.Context) error {
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Ledger: ledger, Variables: s.variables,
 	})
 	ledger.WatchWrites(s.judge.NoteWrites)
+	// CheckTables: after an incarnation has noted damage, the next one reads all tables of the ledgers.
 	config := consensus.Config{
 		Self: self, Founders: servers, FS: s.config.on(), Lull: s.self.Views.Lull, Distant: s.config.DistantZones,
 		Fatal: func(err error) { s.stores.NoteDamage(err); s.life.Fail(err) }, CheckTables: s.stores.WasDamaged(),
@@ -212,6 +228,7 @@ func (s *run) markZoned(zoned bool) {
 // openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has
 // what is the same for all of them. cluster is the id of the cluster, and of its membership log.
 func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster string, founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
+	// Ledger 0 is a Raft group of its own, with its own id. part is this store's identity in that group.
 	part, id, err := s.joiner.BelongToLedger(ctx, cluster, founders)
 	if err != nil {
 		return fmt.Errorf("silo: the ledger: %w", err)
@@ -274,6 +291,8 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	if err != nil {
 		return err
 	}
+	// A seed is the state with which a ledger begins; there are none without a backup. Prompt has the leader tell followers
+	// of a commit at once.
 	data.Seed, data.Prompt = seeds[0], true
 	group, err := open(ledgers.LedgerGroup, data)
 	if err != nil {

@@ -29,8 +29,16 @@ import (
 )
 
 // This file has the last steps of a start, which server.begin calls after those of run_open.go. host makes the engines and
-// the remaining parts, and registers their handlers. serve waits for the logs, checks the directory and the build against
-// the cluster, joins the membership, and starts the background work. finish completes a restore.
+// the remaining parts, and registers their handlers. finish completes a restore. serve goes in this order:
+//
+//  1. It starts the loops that a silo needs before it is a member, and waits until both logs are replayed.
+//  2. It checks the directory and the build against the cluster: the variables (trial), the releases of the other silos,
+//     the providers of states and files, the schemas (record.Enter) and the region.
+//  3. It joins the membership, and waits until the others have admitted the incarnation.
+//  4. It starts the background work that requires a member.
+//
+// The cluster's format depends on the view, and on which stores have a copy of ledger 0. Both change during these steps, so
+// serve repeats CountFormat.
 
 // host starts what serves calls, variables, views and blocks, and makes the parts that rely on that.
 func (s *run) host(context.Context) (err error) {
@@ -175,11 +183,13 @@ func (s *run) serve(ctx context.Context) error {
 			return fmt.Errorf("silo: replaying the cluster's logs: %w", context.Cause(ctx))
 		}
 	}
+	// Several ledgers may have started from copies of different ages. Compare finds that out.
 	s.life.Go(s.hosts.Leaders.Compare)
 	stores, _ := s.ledgers.Members()
 	if err := trial.Pass(ctx, s.past, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
+	// From here on, ledger 0 keeps the changes of variables until this store has confirmed them too.
 	if err := s.keeper.ConfirmFirst(ctx); err != nil {
 		return err
 	}
@@ -215,6 +225,7 @@ func (s *run) serve(ctx context.Context) error {
 	// The standing gets each view a moment before s.self.Views does. Wait until that has the view in which this silo serves.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
 	s.membership.CountFormat(s.ledgers.LedgerLog)
+	// Older builds refuse the directory from now on. Before the silo served, its view may have been an old one.
 	driver.MarkFormat()
 	s.hosts.Regions.Start()
 	if err := s.hosts.Flows.Start(ctx); err != nil {

@@ -53,7 +53,8 @@ type services struct {
 	life context.Context
 	end  context.CancelFunc
 	left map[string]chan struct{} // by name; each is closed when its service has ended for good
-	// failing and findings have one for each of Config.Services.
+	// failing and findings have one element for each of Config.Services. failing remembers the errors of Run, and findings
+	// has what the service reports itself through its context.
 	failing  []wire.Failing
 	findings []findings.Source
 }
@@ -71,6 +72,7 @@ const (
 // startServices starts what the Config lists.
 func (s *server) startServices() {
 	v := &s.services
+	// TellerKey lets a service tell observers through the silo, as a turn can.
 	v.life, v.end = context.WithCancel(context.WithValue(context.WithValue(context.Background(), serviceKey{}, s), wire.TellerKey{}, &s.door))
 	v.left = map[string]chan struct{}{}
 	for i, one := range s.config.Services {

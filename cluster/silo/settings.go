@@ -45,7 +45,8 @@ func (c Config) hasLabel(label string) bool {
 	return has && (!exact || own == value)
 }
 
-// asMember describes this incarnation for its request to join.
+// asMember describes this incarnation for its request to join. A member can show only view.MaxVersions pairs, and the rest
+// is cut off. So the order matters: pairs that others rely on come first.
 func (s *run) asMember() view.Member {
 	kinds, lacking := s.hosted()
 	m := view.Member{
@@ -75,6 +76,7 @@ func (s *run) asMember() view.Member {
 	m.Versions = append(m.Versions, view.GatherVersions(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfVariables(s.silo.kinds)...)
 	m.Versions = append(m.Versions, versions.OfFields(s.silo.kinds)...)
+	// The last incarnation is proven dead, so the others need not wait for its lease.
 	if s.self.Outlived != 0 {
 		m.Versions = append(m.Versions, view.OutlivedVersion(s.self.Outlived))
 	}

@@ -63,7 +63,7 @@ type server struct {
 
 	life              context.Context // until Stop
 	end               context.CancelFunc
-	untilStopDeadline context.Context // until the context of Stop ends
+	untilStopDeadline context.Context // until the context of Stop ends; it bounds work that goes on after life has ended
 	reachStopDeadline context.CancelFunc
 	supervisorDone    chan struct{}       // closed when supervise has returned
 	run               *run                // used by supervise, then by Stop; nil while there is none
@@ -183,7 +183,8 @@ func (s *server) supervise() {
 	}
 }
 
-// replaceRun closes an incarnation that was removed, and begins a new one.
+// replaceRun closes an incarnation that was removed, and begins a new one. Other silos serve its grains by now, so it drops
+// them without OnDeactivate. Its writes to variables are still valid, and may be on no other silo, so it hands those over.
 func (s *server) replaceRun() error {
 	old := s.run
 	old.disks.Try(func() {
@@ -319,6 +320,7 @@ func (s *Silo) Stop(ctx context.Context) error {
 	}
 	defer close(srv.gone)
 	defer context.AfterFunc(ctx, srv.reachStopDeadline)()
+	// Services end first, while the silo still takes their calls. Then supervise ends, so that only Stop uses srv.run.
 	srv.stopServices(ctx)
 	srv.door.Close()
 	srv.end()

@@ -24,16 +24,21 @@ import (
 // leave gives what the silo holds to the others, and leadership too.
 func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ctx) }) }
 
-// handOverAll does the work of leave. It always steps down as the leader of the logs. Beyond that, an incarnation that was
-// removed hands over only its writes, and one that could not leave nothing.
+// handOverAll does the work of leave. It gives the slots away, and always steps down as the leader of the logs. The rest
+// depends on how membership.Leave has ended:
+//
+//   - The silo has left: it hands over everything else.
+//   - The others have removed the incarnation: it hands over only its writes.
+//   - It is alone, cut off or out of time: it hands over nothing, and warns if other silos may lack writes.
 func (s *run) handOverAll(ctx context.Context) {
-	heard := s.self.Node.Clients()
+	heard := s.self.Node.Clients() // how many requests each client has sent, by its address
 	s.membership.Leave(ctx)
 	// A leader that cannot step down is replaced a moment later.
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, (*consensus.Group).StepDown)
 	switch {
 	case s.membership.HasLeft():
 		if s.config.Network == nil {
+			// Clients learn of the new view meanwhile. The last silenceTime shows which of them still send.
 			backoff.Sleep(ctx, lingerTime-silenceTime)
 			heard = s.self.Node.Clients()
 			backoff.Sleep(ctx, silenceTime)
@@ -70,6 +75,7 @@ func (s *run) handOverVotes(ctx context.Context) {
 	ctx, cancel := withinHalf(ctx, partingTime)
 	defer cancel()
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, func(g *consensus.Group) error {
+		// led is when the log last had a leader. Without one nobody takes votes, so the wait ends after LeaderlessTime.
 		for led := time.Now(); ctx.Err() == nil && s.membership.SomebodyElse() && time.Since(led) < ledgers.LeaderlessTime; {
 			if _, ok := g.Leader(); ok {
 				led = time.Now()
@@ -193,9 +199,12 @@ func (s *run) loseVote(ctx context.Context) {
 
 const loseVoteTime = 5 * time.Second
 
-// closeLedger takes a snapshot of ledger 0 in two cases. If this incarnation has applied changes of variables: only a build
-// that declares a variable can apply such an entry again, and the next build may have dropped it. And if the snapshot is a
-// checkpoint: that is cheap, and without it the next start would read the disk for each entry of the log.
+// closeLedger takes a snapshot of ledger 0 before its log is closed, in two cases:
+//
+//   - This incarnation has applied changes of variables. Only a build that declares a variable can apply such an entry
+//     again, and the next build may have dropped the variable.
+//   - The ledger's snapshots are checkpoints, which share their tables with its database. That is cheap, and without it the
+//     next start would read the disk for each entry of the log.
 func (s *run) closeLedger(ctx context.Context, group *consensus.Group, checkpoints bool) error {
 	if !s.lattices.Used() && !checkpoints || ctx.Err() != nil {
 		return nil

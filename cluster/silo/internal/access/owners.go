@@ -52,6 +52,7 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 	if err != nil {
 		return err
 	}
+	// The zero Owner stands for everybody.
 	if by != (commit.Owner{}) && by != commit.OwnerOf(principal) {
 		return fmt.Errorf("the ids that begin with %d are those of another principal: %w", client, wire.ErrDenied)
 	}
@@ -60,7 +61,7 @@ func (s *Policy) MayUse(ctx context.Context, principal string, client uint64) er
 }
 
 // MayAsk is MayUse for a client that asks what became of a block or a call. A client may ask about any block that a silo has
-// begun, because silos begin blocks for clients.
+// begun, because silos begin blocks for clients. The numbers of those blocks have the owner commit.Blocks.
 func (s *Policy) MayAsk(ctx context.Context, principal string, client uint64) error {
 	if by, _ := s.Ledger.Owner(client); by == commit.Blocks {
 		return nil

@@ -40,14 +40,14 @@ func New(c Config) *Policy {
 	return &Policy{Config: c}
 }
 
-// Denied asks Config.Authorize about what from wants. The rest of the request is in more.
+// Denied asks Config.Authorize whether from may do a. more has the rest of the request, which hooks and rules find in their
+// context. Call it only if Authorize is set.
 func (s *Policy) Denied(ctx context.Context, from actor.Peer, a wire.Access, more *wire.Asked) error {
 	a.Principal = from.Principal
 	return s.mayAccess(asking(ctx, from, more), a)
 }
 
-// asking returns the context of a hook, which says who asks. A sender without an address is a session. This silo coordinates
-// the blocks of a session, and the rules have allowed each of their calls and writes when it was made.
+// asking returns the context of a hook, which says who asks. A sender without an address is a session.
 func asking(ctx context.Context, from actor.Peer, a *wire.Asked) context.Context {
 	a.Origin = wire.Origin{Principal: from.Principal, Client: true, Session: from.Addr == "", Direct: true}
 	if a.Origin.Session {
@@ -78,6 +78,7 @@ func (s *Policy) ForGrains() func(context.Context, wire.Access) error {
 // DecisionDenied says why a client may not have the commit record of a block appended, or returns nil. It asks
 // Config.Authorize about each variable and each grain that the block changes.
 func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.Decision) error {
+	// Call would make the block count as an effect of some other call.
 	if !d.Call.IsZero() {
 		return fmt.Errorf("only silos say whose part a block is: %w", wire.ErrDenied)
 	}
@@ -87,6 +88,8 @@ func (s *Policy) DecisionDenied(ctx context.Context, from actor.Peer, d commit.D
 	if err := s.CheckDecision(d); err != nil || !s.Asked(from) {
 		return err
 	}
+	// The blocks of a session are Judged: this silo coordinates them, and the rules have allowed each call and write when it
+	// was made. So only the hook is asked again. Before gives it the block's earlier operations on a variable.
 	for i, o := range d.Ops {
 		more := &wire.Asked{InBlock: true, Judged: from.Addr == "", Op: o.Op, Before: operationsOn(d.Ops[:i])}
 		if err := s.Denied(ctx, from, wire.Access{Variable: o.Variable}, more); err != nil {
@@ -113,7 +116,8 @@ func operationsOn(all []commit.Operation) func(wire.ID) [][]byte {
 	}
 }
 
-// CheckDecision refuses, before it is in the log, what a silo could not apply.
+// CheckDecision refuses, before it is in the log, what a silo could not apply: an operation on a variable, or on a field,
+// that the build of some member lacks, for example. It checks the blocks of silos too.
 func (s *Policy) CheckDecision(d commit.Decision) error {
 	for _, o := range d.Ops {
 		if err := variables.CheckID(o.Variable); err != nil {

@@ -128,9 +128,11 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		return err
 	}
 	c := &captured{id: id, pos: pos, files: map[string]*part{}, release: func() error { ledger.Release(); return stored.Release() }}
+	// The hold may have run out while the snapshots were taken.
 	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
 		return errors.Join(errLate, c.release())
 	}
+	// Detach removes what belongs to this cluster alone, with the owed changes. Those become a part of their own.
 	ledger.Detach()
 	c.life, c.cancel = context.WithCancel(s.Life.Context())
 	c.parts = map[link.BackupPart]*part{

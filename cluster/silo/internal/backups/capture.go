@@ -203,7 +203,10 @@ func (p *part) pull(seq uint64) (data []byte, end bool, err error) {
 	return reply.Data, reply.End, err
 }
 
-// answer is pull for a request that may ask for outlines.
+// answer answers a pull. Pulls are numbered from 1, and the last one may be repeated.
+//
+// In an incremental backup the first pull asks for outlines. Each answer then has the outline of the next chunk, and the
+// sections of the last chunk that the pull wants (r.Wanted). The part ends when no outline is left.
 func (p *part) answer(r *link.BackupRequest) (reply link.BackupReply, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

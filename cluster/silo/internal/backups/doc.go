@@ -11,6 +11,10 @@
 //  5. Pull and File: the administrator fetches the parts of the capture, and the bytes of files, in numbered chunks.
 //  6. End: the silo drops the capture.
 //
+// The position of step 3 is the greatest that any silo has answered in step 2. Blocks change variables, and silos pass those
+// changes on to each other. So a silo that applied more would put changes into the variables of the others that the captured
+// ledger lacks. That is why all stay at one position until all have captured.
+//
 // # Terms
 //
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
@@ -19,6 +23,8 @@
 //     silos.
 //   - To hold a ledger is to keep its replica from applying entries: see ledgers.Gate. A hold ends by itself after
 //     backupHold.
+//   - A ledger's FSM applies its log, and has the Gate. Hold closes the gate, Advance lets entries pass up to a position,
+//     and Open ends the hold. Drained is the position up to which the variables here have the changes of blocks.
 //   - A capture is the snapshots that one silo has taken for one backup. A part is one stream of bytes of a capture.
 //   - The archive is the events of streams in a backup.
 //   - Owed changes are changes of variables that the ledger still keeps, because a silo has not confirmed them as durable.

@@ -14,9 +14,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file backs up a cluster with several ledgers consistently. Only its leader answers for a ledger. So the leaders stop
-// applying, all capture what they have, and then all go on. Each proves afterwards that nobody else has led meanwhile. So if
-// a capture has an effect, the other captures have its causes. One silo merges the captures into a single ledger, so a
+// This file backs up a cluster with several ledgers consistently. Only its leader answers for a ledger, so the leaders are
+// captured:
+//
+//  1. Each leader notes its Raft term, and stops applying (holdLedgers).
+//  2. When all have stopped, each takes a snapshot (captureLedgers).
+//  3. Each goes on, and proves that it was held throughout and still leads in that term (releaseLedgers).
+//
+// So there was a moment at which no ledger answered anything new. If one capture has an effect, the others have its causes.
+//
+// The silo from which the ledger is pulled fetches the captures of all leaders, and merges them into a single ledger. So a
 // backup does not depend on the number of ledgers. A restore divides it again.
 
 // heldLedger is a ledger that this silo led when a backup began.
@@ -98,6 +105,7 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 			if !held && h.Number != 0 { // the caller has opened the gate of ledger 0
 				return errLate
 			}
+			// Barrier succeeds only at the leader, so it confirms what Leadership says.
 			err := h.Group.Barrier(ctx)
 			if lead, _ := h.Group.Leadership(); err != nil || !lead.Self || lead.Term != h.term {
 				return fmt.Errorf("ledger %d has changed its leader during the backup", h.Number)
@@ -121,7 +129,8 @@ func (s *Backups) releaseHeld(backup uint64) {
 	}
 }
 
-// mergeInto replaces the ledger of a capture by all ledgers in one.
+// mergeInto replaces the part link.BackupLedger of a capture by all ledgers in one. Ledger 0 alone stays as the part with
+// its number. The merge begins at the first pull, in scratch ledgers that no log feeds.
 func (s *Backups) mergeInto(c *captured, leaders []string) {
 	c.parts[link.BackupLedgerPart(0)] = c.parts[link.BackupLedger]
 	c.parts[link.BackupLedger] = c.writingLazily(func(w io.Writer) error {

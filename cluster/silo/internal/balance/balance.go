@@ -22,6 +22,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
+// The leader of the membership log ends a round in these steps (lead):
+//
+//  1. It takes the counts of all living silos. If one does not answer, the round does not count.
+//  2. The planner returns moves only if the plan from the round before would have helped in this round too. So it needs
+//     complete rounds in sequence, and is reset to its zero value after any gap.
+//  3. The holders let the slots rest (rest.go). A busy slot ends the plan.
+//  4. The leader proposes the moves to the membership log. The next view then seals the slots, which ends the rests.
+
 // Config is what [Balancer] depends on.
 type Config struct {
 	Self          *identity.Self
@@ -35,10 +43,10 @@ type Config struct {
 // Balancer is a silo's part in moves by load.
 type Balancer struct {
 	Config
-	due     atomic.Bool   // a silo has counted enough for a round
-	rate    atomic.Uint64 // calls a second here, between the last two ticks
-	moved   atomic.Uint64 // slots, while this silo led
-	endRest atomic.Pointer[context.CancelFunc]
+	due     atomic.Bool                        // another silo has counted enough for a round, or the last round has failed
+	rate    atomic.Uint64                      // calls a second here, between the last two ticks
+	moved   atomic.Uint64                      // slots, while this silo led
+	endRest atomic.Pointer[context.CancelFunc] // ends the present rest of this silo's slots
 	failing wire.Failing
 	planner view.Planner // of tick's goroutine
 	ticked  time.Time    // likewise
@@ -46,7 +54,7 @@ type Balancer struct {
 	mu        sync.Mutex
 	calls     map[view.Place]uint64 // of this round
 	inRound   uint64                // their sum
-	sinceTick uint64
+	sinceTick uint64                // calls since the rate was last measured
 }
 
 // Start returns the Balancer of an incarnation. It does nothing if Every is zero.
@@ -111,6 +119,7 @@ func (s *Balancer) measure() (enough bool) {
 func (s *Balancer) tick() {
 	enough, t := s.measure(), s.Self.Views.Current()
 	switch {
+	// Balancing requires several silos that are all active and allow it, and no slot that moves already.
 	case !t.MayBalance() || s.Membership.Format() < versions.FormatOfRests:
 		s.endRound() // nobody will ask for it
 		s.planner = view.Planner{}

@@ -56,7 +56,9 @@ func placesOf(l view.Load) (all []view.Place) {
 	return all
 }
 
-// serveRest is the handler of link.ServiceRest. The rest lasts until the membership changes, which seals the slots.
+// serveRest is the handler of link.ServiceRest. It replaces any earlier rest, and answers with the slots that are busy. The
+// rest lasts until the next view, or for restLimit. If that view has the moves, it seals the slots: no new turn begins
+// there.
 func (s *Balancer) serveRest(ctx context.Context, request []byte) ([]byte, error) {
 	slots, err := view.DecodeLoad(request)
 	if err != nil {

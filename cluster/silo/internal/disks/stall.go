@@ -14,17 +14,16 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A silo whose disk does not answer still answers heartbeats and probes, so nobody replaces it (hashicorp/raft issue 503). It has
-// to notice by itself. Nothing can interrupt the operation that waits, and any lock may be held by somebody who waits for it.
-// So the silo cuts itself off, as if it had been killed, and leaves the closing of its files to a goroutine that nobody waits
-// for. The directory stays locked until that has ended: no late write meets another incarnation.
-//
+// A silo whose disk does not answer still answers heartbeats and probes, so nobody replaces it (hashicorp/raft issue 503).
+// It has to notice by itself. Nothing can interrupt the operation that waits, and any lock may be held by somebody who waits
+// for it. So the silo cuts itself off, as if it had been killed, and leaves the closing of its files to a goroutine that
+// nobody waits for. The directory stays locked until that has ended: no late write meets another incarnation.
 //
 // The silo looks at its disk 30 times within Config.DiskTimeout. It counts looks, not time, so a pause does not count.
 //
-// Operations run on their callers' goroutines. To abandon one would need a goroutine and a copy of its bytes each time,
-// and it could still write later. A leader does not step down before the timeout, because it would also do so on disks
-// that are only slow.
+// Operations run on their callers' goroutines. To abandon one would need a goroutine and a copy of its bytes each time, and
+// it could still write later. A leader does not step down before the timeout, because it would also do so on disks that are
+// only slow.
 
 const (
 	// looksPerTimeout is how often a silo looks at its disks within Config.DiskTimeout.
@@ -44,6 +43,7 @@ type Disks struct {
 
 // OwnDisk is a provider of states with a directory on this machine: see package local.
 type OwnDisk interface {
+	// CheckDisk adds passed to the waiting time of the operations under way. It fails if one has waited for limit.
 	CheckDisk(passed, limit time.Duration) (dir string, err error)
 }
 

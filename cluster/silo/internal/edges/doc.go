@@ -21,7 +21,11 @@
 //   - A signal is a message by which peers find each other. Silos relay it.
 //   - Friends are devices of different principals that exchange variables offline. A grant is the cluster's signed
 //     permission for that.
-//   - The bulletin is the ledger's list of revoked grants.
+//   - A certificate says, with the cluster's signature, whose device has a key.
+//   - The bulletin is the ledger's list of revoked grants and certificates. Its serial grows with each revocation.
+//   - A record is a state of ledger 0 that only silos write. Ledger.Get reads this silo's replica, which may be behind.
+//     Blocks.Load asks the leader. Blocks.Write commits only if the versions that were read are current, and otherwise
+//     returns ErrStale.
 //   - An era is a stretch of the history of ledger 0, and a mark is an era with a position: see package eras. A lineage is a
 //     mark, followed by the ends of the eras before it.
 //   - An order is a request that all living silos must carry out: see revoke.go.

@@ -72,6 +72,8 @@ func (s *Edges) Host() *gateway.Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.host == nil && !s.closed {
+		// The filter hides the addresses of silos, and the amounts of counters, in the errors that sessions get. Without
+		// AuthorizeRead every session may read every counter, so amounts stay.
 		filter := conceal.New(s.Self.Views, s.Self.Log)
 		filter.Counters = s.AuthorizeRead == nil
 		s.host = &gateway.Host{

@@ -60,7 +60,9 @@ func (s *Edges) hasBulletin() bool {
 	return has
 }
 
-// lineage returns the era of a position that this silo has applied, and the ends of the eras before it, newest first.
+// lineage returns the era of a position that this silo has applied, and the ends of the eras before it, newest first. An
+// era's After is the last position of the era before it. With a lineage, a device can tell without a silo whether the
+// cluster has gone back in time between two states.
 func (s *Edges) lineage(position uint64) (l grant.Lineage) {
 	for _, era := range slices.Backward(s.Eras.History().Eras) {
 		if era.After < position && len(l) < grant.MaxLineage {
@@ -80,8 +82,10 @@ func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) 
 	})
 }
 
-// endGrants notes a revocation for friends. The caller then orders tickets to be renewed, which tells the devices.
+// endGrants adds a revocation to the bulletin. noted is false if there is no bulletin, because nothing was ever granted. The
+// caller then orders tickets to be renewed, which tells the devices.
 func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, err error) {
+	// This silo's replica may not have the bulletin yet.
 	if s.Friends != nil && !s.hasBulletin() {
 		err = s.Past.CatchUp(ctx)
 	}
@@ -102,5 +106,6 @@ func (s *Edges) EndGrants(ctx context.Context, variable wire.ID) error {
 	if noted, err := s.endGrants(ctx, grant.OfVariable(signing.Scheme{}, variable)); !noted {
 		return err
 	}
-	return s.OrderAll(ctx, orderRenewTickets, wire.ID{}) // earlier releases know that order, and no ticket is without a principal
+	// With the empty principal, which has no tickets, the order only sends devices the new revocations. Earlier releases know it.
+	return s.OrderAll(ctx, orderRenewTickets, wire.ID{})
 }

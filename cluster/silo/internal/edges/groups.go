@@ -18,6 +18,8 @@ import (
 // groupedRecord is where the ledger keeps the device.Kinds that groups change. A cluster without groups has none.
 var groupedRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "grouped"), State: wire.PlaceState}
 
+// cutsConfig returns what package gateway needs to send groups whole. Feed tells it of the record, and of what the ledger
+// applies.
 func (s *Edges) cutsConfig() gateway.CutsConfig {
 	return gateway.CutsConfig{
 		Feed:    func(tell func(commit.Fed)) func() { return s.Ledger.Feed(groupedRecord, tell) },

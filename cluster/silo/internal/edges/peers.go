@@ -94,6 +94,7 @@ func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	if err == nil {
 		_, err = s.endGrants(ctx, grant.OfPrincipal(signing.Scheme{}, principal))
 	}
+	// Replace the epoch by a random one. If another silo was first (ErrStale), try again until ctx ends.
 	for record := epochRecord(principal); err == nil; {
 		var version commit.Attempt
 		if version, _, err = s.Hosts.Blocks.Load(ctx, record); err != nil {

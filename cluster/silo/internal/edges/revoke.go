@@ -19,10 +19,10 @@ import (
 
 // What a request of link.ServiceRevoke orders. The numbers are sent, so keep them. A principal is sent as the key of an ID.
 const (
-	OrderEndSessions byte = iota + 1
-	orderRenewTickets
-	OrderRecheck
-	orderCatchUp
+	OrderEndSessions  byte = iota + 1 // end the sessions of a principal
+	orderRenewTickets                 // have a principal's devices fetch a new ticket, and all devices with friends the new revocations
+	OrderRecheck                      // ask rules and hooks again about the sessions that read a variable
+	orderCatchUp                      // apply ledger 0 as far as it is committed now
 )
 
 // orderAgain is the pause before an order is sent again.
@@ -64,7 +64,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	if err == nil && r.Order == orderCatchUp {
 		return nil, s.catchUp(ctx)
 	}
-	if err == nil && r.Order == OrderEndSessions { // Its session may be with another silo.
+	if err == nil && r.Order == OrderEndSessions { // Also without sessions here: one on another silo may read this silo's iterators.
 		s.Hosts.Grains.EndStreamsOf(r.About.Key())
 		for _, source := range s.Logins.Sources() {
 			source.Forget(r.About.Key())

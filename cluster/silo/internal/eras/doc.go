@@ -42,6 +42,9 @@
 //     incarnation appends as the leader. The history is the ledger's record of its eras and restores.
 //   - A mark names a state that somebody has seen. A mark of the ledger is an era and a position. A mark of a store's
 //     variables is the store, an incarnation and a count of fsyncs.
+//   - The ids of eras grow with time. Era.After is the last position before an era. The history is Resumed once the ledger
+//     may have gone back in time; only then do new ids change.
+//   - A hand-in is an entry by which a silo brings the changes of a device into ledger 0.
 //   - A client number is given out by the ledger. The id of a block is such a number and a sequence.
 //   - A crossing is the event that an invariant's variable passes its threshold.
 //   - A straggler is a silo that is still down just after the whole cluster has started.

@@ -93,6 +93,7 @@ func (s *Eras) MarkForDevices(pos uint64) device.Mark {
 // TellOfEra adds to the leader's answer what the proposer of an entry needs to know of the ledger's past. The hand-in of a
 // device gets its era. A client that registers gets the sequence after which its ids begin.
 func (s *Eras) TellOfEra(entry []byte, reply *link.LeaderReply) {
+	// Longer entries are no commit.Register, and are not decoded. The two formats below are those of hand-ins.
 	const longestRegister = 32
 	if form := commit.Form(entry); form == versions.FormatOfDevices || form == versions.FormatOfGroups {
 		reply.Era = s.History().Mark(reply.Applied).Era
@@ -155,12 +156,15 @@ func (s *Eras) begin(group *consensus.Group) error {
 	}
 	after, known := s.Ledger.Pos(), s.readHistory()
 	next := known.Begin(after, time.Now(), rand.Uint64())
+	// The ledger may have gone back if this store has run before, because it may be a copy. Entries before the first era are
+	// of an earlier release, which has noted nothing.
 	next.Resumed = known.Resumed || s.Self.Before.Number != 0 || len(known.Eras) == 0 && after > 0
 	entry, err := group.Submit(next.Entry(known.version, s.Ledger.NextClient()))
 	if err != nil {
 		return err
 	}
-	// The era's entry may be in doubt. But the caller's entry was not submitted, so the error must not say "in doubt".
+	// The era has begun if the history now has it at the position after+1. If not, its entry may be in doubt. But the
+	// caller's entry was not submitted, so the error must not say "in doubt".
 	if _, err := entry.Wait(context.Background()); err != nil || s.History().Mark(after+1) != next.Mark(after+1) {
 		return &consensus.NotLeader{}
 	}

@@ -105,6 +105,11 @@ func (s *Past) ServeUptime(context.Context, []byte) ([]byte, error) {
 const lacksWhatWasSeen = "a client or a device says that it has seen changes that the cluster lacks: check whether silos were started from copies"
 
 // Judge says whether the cluster has what all marks of a device or a client stand for. After an error, ask again later.
+//
+// A mark without a Store is one of ledger 0, and the history decides about it. A mark with a Store is one of that store's
+// variables: its Era is an incarnation, and its Position a count of fsyncs. Only that store can tell whether it has lost the
+// state. The stores are asked unless all marks of the ledger are of this incarnation's first era, or later. A store that
+// does not answer delays the verdict only during StragglerTime, and afterwards counts as having the state.
 func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, error) {
 	var stores []variables.Progress
 	var oldest uint64 // of the eras
@@ -145,7 +150,8 @@ func (s *Past) Judge(ctx context.Context, past *device.Past) (device.Verdict, er
 	return device.Same, nil
 }
 
-// Serve is the handler of link.ServicePast. The node has made sure that the client is of this cluster.
+// Serve is the handler of link.ServicePast. It answers with the verdict, and with new marks of the ledger and of this
+// store's variables. The node has made sure that the client is of this cluster.
 func (s *Past) Serve(ctx context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	if !s.Membership.IsServing() {
 		return nil, identity.ErrStarting

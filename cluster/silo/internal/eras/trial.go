@@ -20,9 +20,16 @@ import (
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 )
 
-// Package silo calls Trial.Pass during a restart, before the silo joins. The silo tells the other stores on which writes its
-// variables depend (a variables.Seen), and gets the same from them. Both sides judge. A silo that must give way fails its
-// start.
+// A store names its writes to variables by a counter. One that starts from an old copy uses those names again, and a replica
+// that has the first write drops the second. So package silo calls Trial.Pass during a restart, before the silo joins or
+// exchanges variables. A silo that must give way fails its start.
+//
+// The silo tells the other stores on which writes its variables depend (a variables.Seen), and gets the same from them. A
+// Seen has the last write of each store that is included, and a mark of the ledger. Both sides judge, by three tests:
+//
+//  - a.Lacks(id, b): the store id, whose Seen is a, has lost a write of its own that b knows, and has not written since.
+//  - a.Repeats(id, b): likewise, but it has written since.
+//  - a.Outdated(b): a includes a write that its store has lost, as a later write of that store in b proves.
 
 // TrialConfig is what [Trial] depends on.
 type TrialConfig struct {
@@ -62,6 +69,7 @@ func (t *Trial) serve(_ context.Context, from actor.Peer, payload []byte) ([]byt
 		return nil, err
 	}
 	state := byte(starts)
+	// A silo that asks is still on trial, so it does not serve.
 	if t.judge(from, theirs, false) {
 		state = serves
 	}
@@ -78,8 +86,11 @@ func (t *Trial) judge(other actor.Peer, theirs variables.Seen, theyServe bool) (
 	switch own := t.Variables.Seen(); {
 	case t.refusal != nil:
 		return false
+	// This directory is the older one. If it has written since and the other silo starts too, the other finds itself
+	// outdated.
 	case own.Lacks(t.Self.ID, theirs), theyServe && own.Repeats(t.Self.ID, theirs):
 		t.refusal = Misfit(t.Dir, other.Addr, true)
+	// This directory is the newer one: it has a write that the cluster goes on without.
 	case own.Outdated(theirs), theyServe && theirs.Lacks(view.SiloID(other.Store), own):
 		t.refusal = Misfit(t.Dir, other.Addr, false)
 	default:

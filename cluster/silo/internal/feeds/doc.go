@@ -13,6 +13,10 @@
 //     silos.
 //   - A trail is the recent entries of one replica of a ledger. A point is a commit.Point: the name of a position in a
 //     trail.
-//   - A step is what an entry has done for one block. A block within one ledger has a single step (commit.StageAlone).
+//   - A point has a hash of the ledger's past beside the position. So a reader notices a replica with another past.
+//   - A step is what an entry has done for one block. A block within one ledger has a single step (commit.StageAlone). Any
+//     other block has steps in several ledgers, which the reader matches by the block's hash (Sum).
+//   - A copy is a state in which a ledger repeats an indexed value that another provider keeps. Readers get no copies.
+//   - The home of a kind is a record that says which provider has its saved states, if that is not the ledger.
 //   - A prepare is the part of a block over several ledgers that waits in one of them for the block's outcome.
 package feeds

@@ -68,6 +68,7 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 		return reply, nil
 	case r == nil:
 		return nil, fmt.Errorf("it has no replica of ledger %d", q.Ledger)
+	// Only the requests for ledger 0 are passed on. One is enough, because keep starts the trails of all ledgers.
 	case q.Ledger == 0:
 		s.tellOthers()
 	}
@@ -88,6 +89,8 @@ func (s *Feeds) Answer(ctx context.Context, q records.FeedRequest) (*records.Fee
 	return nil, fmt.Errorf("%.50q is no step of a feed that this build knows", q.Op)
 }
 
+// readTrail answers records.FeedRead with a page of the entries after q.After. It first waits for the position q.Until. If
+// that is 0, it catches up, and tells the reader which position that was. Lost says that the trail does not pass q.After.
 func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q records.FeedRequest, reply *records.FeedReply) (err error) {
 	if reply.Until = q.Until; q.Until == 0 {
 		reply.Until, err = s.catchUp(ctx, r, q.Settled)
@@ -102,7 +105,8 @@ func (s *Feeds) readTrail(ctx context.Context, r *ledgers.Replica, t *trail, q r
 	return nil
 }
 
-// catchUp waits until a replica has all that is committed now, and returns its position.
+// catchUp waits until a replica has all that is committed now, and returns its position. With settled it also waits until
+// the prepares that the replica has now are finished.
 func (s *Feeds) catchUp(ctx context.Context, r *ledgers.Replica, settled bool) (uint64, error) {
 	pos, err := s.Blocks.Position(ctx, r.Number)
 	if err == nil {
@@ -134,6 +138,8 @@ func copyPage(ctx context.Context, r *ledgers.Replica, q records.FeedRequest, re
 	from, within, room := q.From.StateKey(), commit.OfKind(q.From.Kind), records.FeedPage
 	within.From, within.Sorted = from.Grain.Key(), true
 	return r.Ledger.Scan(within, func(w commit.Write) bool {
+		// The scan begins at the grain of q.From, so it skips that grain's earlier states. Next is the first state without
+		// room.
 		switch state := records.StoredOf(w); {
 		case w.Key.Compare(from) < 0, commit.IsCopy(w.Key.State):
 		case room > 0:

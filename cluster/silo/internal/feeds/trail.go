@@ -17,8 +17,8 @@ import (
 
 // trail has the last entries of one replica. It implements commit.Trail.
 type trail struct {
-	mu      sync.Mutex // after that of the ledger
-	base    commit.Point
+	mu      sync.Mutex      // after that of the ledger
+	base    commit.Point    // the point before the first entry
 	entries []records.Entry // all after base; replies share their steps
 	size    int
 	limit   int
@@ -42,6 +42,7 @@ func (t *trail) Add(at commit.Point, steps []commit.TrailStep) {
 			if commit.OfApplication(w.Key.State) && !commit.IsCopy(w.Key.State) {
 				step.Writes = append(step.Writes, records.StoredOf(w))
 			}
+			// A new home or a new record of builds may change the answer to FeedSchemas, so the reader is told.
 			_, isHome := blocks.HomeOf(commit.Write{Key: w.Key})
 			e.Schemas = e.Schemas || isHome || w.Key == builds.Key
 		}
@@ -79,7 +80,8 @@ func (t *trail) age(calls int) {
 	}
 }
 
-// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their positions.
+// erase turns each write of some grains into a deletion, if a deletion of its state follows. All writes keep their
+// positions. It goes backward, so it meets the deletion first. It copies what it changes, because replies share the steps.
 func (t *trail) erase(grains map[wire.ID]bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

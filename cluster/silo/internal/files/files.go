@@ -99,6 +99,8 @@ func (s *Files) Start() {
 		Next: "See whether the servers or the disk of Config.Files work, and whether this silo reaches them",
 	}, func(ctx context.Context, _ *wire.Findings) error { return s.Storage.ping(ctx) })
 	sweeping := s.Health.Chore("files", "the bytes of deleted files cannot be removed", "See whether all silos answer, and may delete at Config.Files")
+	// All silos run this loop, and the first of those with a store sweeps. Tidy removes what this silo itself replaces or
+	// deletes. Sweep removes what any silo has left behind.
 	sweep := func() {
 		var err error
 		if all := s.hosting(); len(all) > 0 && all[0].ID == s.Self.ID {

@@ -35,6 +35,8 @@ func (s *Files) change(caller context.Context, f func(seam.Values) error) error 
 		t := &try{ctx: ctx, blocks: s.Ledger.Blocks, read: map[wire.ID]link.Stored{}, set: map[wire.ID][]byte{}}
 		refusal := f(t)
 		err := t.end(refusal == nil)
+		// The reads were current if err is nil. A commit in doubt may have happened, so it is not repeated. After any other
+		// error nothing has changed, and only a conflict (ErrStale) is tried again.
 		switch {
 		case err == nil:
 			return refusal
@@ -77,6 +79,7 @@ func (t *try) end(write bool) error {
 	}
 	var reads []commit.Read
 	var writes []commit.Write
+	// Set requires a Get of the same id before it, so this loop meets all changes.
 	for id, stored := range t.read {
 		reads = append(reads, commit.Read{Key: stored.Key, Version: stored.Version})
 		if value, isSet := t.set[id]; write && isSet && !bytes.Equal(value, stored.Value) {

@@ -58,7 +58,9 @@ func (s *Storage) newName() string {
 	return s.cluster + "/" + seam.NewName(random)
 }
 
-// mark gives the cluster a marker, unless it has one.
+// mark gives the cluster a marker, unless it has one of its own. A restored cluster has another id, so the marker that it
+// has inherited does not count. The object is stored before the ledger names it. Of several silos the first to change the
+// record wins, and the others delete their objects.
 func (s *Storage) mark(ctx context.Context) error {
 	isOwn := func(marker string) bool { return strings.HasPrefix(marker, s.cluster+"/") }
 	if isOwn(s.marker()) {
@@ -82,8 +84,10 @@ func (s *Storage) mark(ctx context.Context) error {
 	return err
 }
 
-// ping reads the marker. Without one, it only sees whether the provider answers.
+// ping reads the marker, and returns an [*Elsewhere] if the provider lacks it. Without a marker it asks for a random name,
+// only to see whether the provider answers.
 func (s *Storage) ping(ctx context.Context) error {
+	// A restored cluster gets its own marker here.
 	if s.IsUsed() {
 		if err := s.mark(ctx); err != nil {
 			return err

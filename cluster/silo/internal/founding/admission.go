@@ -84,6 +84,7 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 	if a.ID != string(s.Self.ID) && s.OwnFiles() {
 		return nil, actor.Refuse(ownFiles)
 	}
+	// The applicant's build must be of the previous release at least, and must know the format that the cluster writes.
 	if a.Format < view.Oldest {
 		err := &view.TooOld{Addr: from.Addr}
 		if s.tooOld.Swap(a.ID) != a.ID { // it asks again and again
@@ -96,6 +97,8 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 		return nil, actor.Refuse(err.Error())
 	}
 	admission, err := group.Admit(ctx, a)
+	// Another member has the applicant's address. Vacate frees it if that member is dead or has moved. That is done for a
+	// store that has been a member (Joined), and for a new one only with Config.Rejoin.
 	if errors.As(err, new(*consensus.AddressTaken)) && (a.Joined || s.Rejoin) && s.Membership.Vacate(ctx, group, a.Server) {
 		admission, err = group.Admit(ctx, a)
 	}
@@ -179,9 +182,9 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 	}
 }
 
-// CheckUpgrade refuses to start beside silos of 811117a while a silo from before 811117a is still a member.
-// They would let that member in, and behave as its release does until then. Call it before the incarnation joins. The error is
-// a *view.TooOld.
+// CheckUpgrade keeps an upgrade from skipping a release. It refuses to start beside silos of 811117a while a silo from before
+// 811117a is still a member. The silos of 811117a would let that member in, and behave as its release does until then. Call it
+// before the incarnation joins. The error is a *view.TooOld.
 //
 // After a stop of all silos the table still lists their incarnations as alive. So only an incarnation that answers counts.
 func (s *Admission) CheckUpgrade(ctx context.Context) error {
@@ -196,6 +199,7 @@ func (s *Admission) CheckUpgrade(ctx context.Context) error {
 	defer cancel()
 	var answered atomic.Bool
 	_ = lifetime.AtOnce(others, func(m view.Member) error { // an error says that the incarnation is not there
+		// A member that shows OldestVersion refuses the old silo itself, so it is not asked.
 		if !m.Alive() || slices.Contains(m.Versions, view.OldestVersion()) {
 			return nil
 		}

@@ -11,6 +11,17 @@
 // Package consensus has the protocols for founding and joining. This package finds the addresses, carries the messages and
 // retries.
 //
+// # States of a store
+//
+// A store says how far it is in its consensus.Answer, which link.ServiceFounding serves. Each step is durable before it shows.
+//
+//   - A founder first has a Promise: the list of founders, once all of them have answered with the same list. A promise is
+//     never taken back. When all have promised, the store has a ClusterID and the Founders.
+//   - A store that joins is first Joining: it has promised itself to one cluster. When the leader has added it, it has a
+//     ClusterID, and no Founders.
+//
+// Store.Founded is true in both cases once there is a ClusterID. Self.Cluster is the ClusterID, or else Joining.
+//
 // # Terms
 //
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.

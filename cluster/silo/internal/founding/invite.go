@@ -87,6 +87,7 @@ func (s *Joiner) joinOrFound(ctx context.Context, giveUp context.CancelCauseFunc
 	list := promisedWith(s.Self.Store)
 	for {
 		attempt, interrupt := context.WithCancel(ctx)
+		// told yields the list of an invitation that has interrupted this attempt, or nil.
 		told := make(chan []string, 1) // one: sent once
 		go func() {
 			select {

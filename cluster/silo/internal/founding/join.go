@@ -86,7 +86,7 @@ func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, clust
 	switch {
 	case !founded && s.Restore.Pending(): // alone, whoever Join names: they join it
 		return s.agree(ctx, []string{s.Self.Addr}, giveUp)
-	case founded && len(f.Founders) == 0:
+	case founded && len(f.Founders) == 0: // it has joined earlier
 		return nil, f.ClusterID, nil
 	case founded: // the list of now may be another one, and this silo may have moved
 		list = nil
@@ -97,8 +97,8 @@ func (s *Joiner) Belong(ctx context.Context) (founders []consensus.Server, clust
 			return f.Founders, f.ClusterID, nil
 		}
 		return s.agree(ctx, list, giveUp)
-	case s.Self.Cluster() != "" || s.WasRemoved(): // it has a cluster, and founds no other
-	case written && slices.Contains(list, s.Self.Addr):
+	case s.Self.Cluster() != "" || s.WasRemoved(): // it has begun to join, or replaces a removed directory: a cluster exists
+	case written && slices.Contains(list, s.Self.Addr): // Join is a list of founders with this silo
 		if founders, cluster, err = s.agree(ctx, list, giveUp); !tooLate(err) {
 			return founders, cluster, err
 		}
@@ -203,8 +203,11 @@ func (s *Joiner) agree(ctx context.Context, list []string, giveUp context.Cancel
 	})
 }
 
-// foundOrJoin founds the cluster when Join yields as many silos as are expected. If one that it yields belongs to a
-// cluster, this silo joins that, however many there are.
+// foundOrJoin founds the cluster when Join yields as many silos as are expected. If one that it yields belongs to a cluster,
+// this silo joins that, however many there are.
+//
+// What Join yields may change. So each try to agree lasts for resolveAgain at most, and then Join is asked again. If Join no
+// longer yields a valid list, a store that has promised goes on with the list of its promise.
 func (s *Joiner) foundOrJoin(ctx context.Context, giveUp context.CancelCauseFunc) ([]consensus.Server, string, error) {
 	last := errors.New("it has not answered")
 	for ctx.Err() == nil {
@@ -275,7 +278,9 @@ func (s *Joiner) others(addrs []string) []string {
 	return slices.DeleteFunc(slices.Clone(addrs), func(addr string) bool { return addr == s.Self.Addr })
 }
 
-// join makes a store a member of a group of the cluster that the silos of Join belong to.
+// join makes a store a member of a group of the cluster that the silos of Join belong to. Each round resolves Join, finds
+// the seeds that answer, and applies through them for resolveAgain at most. The rounds go on while nobody admits the store
+// (*consensus.NotJoined).
 func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store *consensus.Store, group byte) (string, error) {
 	own, err := address.OfLog(s.Self.Addr)
 	if err != nil {
@@ -309,6 +314,8 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 				giveUp(foreign)
 			}
 		}
+		// A build that would misread the cluster's data is refused before it becomes a member. Two seeds are asked for the
+		// schemas.
 		if err == nil && group == ledgers.MembershipGroup {
 			if err := s.Exchange.JudgeByOthers(ctx, seeds[:min(len(seeds), 2)]); err != nil {
 				return "", err

@@ -89,8 +89,8 @@ func (s *Joiner) rival(ctx context.Context, from string) *Rival {
 // RivalsEvery is how often the founder of a restored cluster looks for another one.
 const RivalsEvery = 15 * time.Second
 
-// WatchRivals tells of a second cluster that could not be refused, because its founder did not reach this one.
-// From is the cluster that was backed up, if any.
+// WatchRivals reports a second cluster that could not be refused, because its founder did not reach this one. from is the
+// cluster that was backed up, if any. Only the founder of a restored cluster watches.
 func (s *Joiner) WatchRivals(from string) {
 	if f, _ := s.Self.Store.Founded(); from == "" || len(f.Founders) == 0 {
 		return

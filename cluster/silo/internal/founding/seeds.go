@@ -101,11 +101,14 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 	return answer, err
 }
 
-// CheckForOldCopy asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries that it
-// has acknowledged. One silo that has missed its last marks would take its vote, and could be elected without those entries.
+// CheckForOldCopy asks whether the directory is an old or second copy, before any log is opened. Such a copy lacks entries
+// that its store has acknowledged. A silo that does not know that would take the copy's vote, and could be elected without
+// those entries.
 //
-// It asks the silos that it knows, and the address of its last incarnation: it may have been copied from there a moment ago.
-// They also say whether the schemas have changed meanwhile.
+// The check itself is part of each connection's handshake (package identity): a silo that knows of a later state of this
+// store refuses, and the store then has an OldCopy. So any request will do. It goes to the silos that the store knows, and
+// to the address of its last incarnation, from where it may have been copied a moment ago. They also say whether the schemas
+// have changed meanwhile.
 func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()

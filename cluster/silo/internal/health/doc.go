@@ -18,5 +18,6 @@
 //   - A figure is the value of a metric.
 //   - A source is a function that adds its present troubles and figures to a wire.Findings.
 //   - A chore is a background loop of the silo itself. It notes each outcome in a wire.Failing, which remembers the last
-//     failure.
+//     failure. Failing.Note(nil) ends the failure. With NoteFor it also ends by itself unless another follows in time, and
+//     a single failure does not count. Failing.Report adds a trouble while the failure lasts.
 package health

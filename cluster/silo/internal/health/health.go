@@ -56,7 +56,8 @@ func (h *Health) Chore(name, what, next string) *wire.Failing {
 	return failing
 }
 
-// Examine asks all sources. The oldest trouble comes first.
+// Examine asks all sources, and returns the troubles that have lasted for TroubleAfter, oldest first. A trouble whose source
+// does not say since when it lasts counts from the first call that found it. One that a call does not find is forgotten.
 func (h *Health) Examine() ([]trouble.Trouble, []wire.Figure) {
 	h.mu.Lock()
 	sources := h.sources
@@ -104,9 +105,11 @@ func (h *Health) LogTo(to *slog.Logger) {
 // troubleLog logs when a trouble begins and ends, and now and then in between.
 type troubleLog struct {
 	*slog.Logger
-	said map[trouble.ID]time.Time
+	said map[trouble.ID]time.Time // when each trouble was last logged; its end is still to be logged
 }
 
+// tell logs the present troubles that are new, or due for a reminder, and then those that have ended. Each sort gets
+// linesAtOnce lines, and the rest waits for the next call.
 func (l *troubleLog) tell(all []trouble.Trouble) {
 	before := l.said
 	l.said = map[trouble.ID]time.Time{}

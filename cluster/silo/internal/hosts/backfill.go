@@ -59,8 +59,12 @@ type olderBuilds struct {
 	known   builds.Known
 }
 
-// of is backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind. round counts
-// the kind's setbacks, and a backfill counts only for the round in which it ran.
+// of is backfill.Config.Builds. It returns the silos whose builds have an older version of a part of a kind. It looks at the
+// living silos, and at all stores that the ledger knows, which may come back. builds.Known is the ledger's record of what
+// each has.
+//
+// round counts the kind's setbacks: the starts of builds that may write an older version than an earlier build had. Such a
+// build may undo conversions, so a backfill counts only for the round in which it ran.
 func (b *olderBuilds) of(kind string, part wire.PartSchema) (round uint64, older []string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -33,7 +33,8 @@ func (s *Hosts) CheckDeletion(id wire.ID) error {
 	return variables.CheckID(id)
 }
 
-// DeleteVariable implements wire.VariableDeleter. It returns when this silo has applied the deletion.
+// DeleteVariable implements wire.VariableDeleter. It returns when this silo has applied the deletion. After an error of the
+// ledger the outcome is unknown, and the deletion can be repeated.
 func (s *Hosts) DeleteVariable(ctx context.Context, id wire.ID) error {
 	if err := s.CheckDeletion(id); err != nil {
 		return err
@@ -75,8 +76,10 @@ func (s *Hosts) KeysToDelete(ctx context.Context, prefix wire.ID) ([]string, err
 	return keys, nil
 }
 
-// FinishDeletions repeats the deletions whose invariants, triggers and moves had not retired when the silo stopped. Only their
-// records still have the key, and the silo that runs the process may keep none of them. A deletion tells the key to all silos.
+// FinishDeletions repeats the deletions that a stop has interrupted. When a variable is deleted, the invariants, triggers
+// and moves of its key retire, and delete their records. If the silo stops before that, only those records still have the
+// key, and the silo that runs the process may keep none of them. So any silo that keeps one deletes the variable again,
+// which tells the key to all silos. That is repeated until the variables with the records are deleted too.
 func (s *Hosts) FinishDeletions() {
 	ctx := s.Life.Context()
 	var left map[wire.ID]bool
@@ -117,11 +120,13 @@ func (s *Hosts) deletedWithRecords(ctx context.Context) map[wire.ID]bool {
 				found[id] = true
 			}
 		}
+		// A record is a state in a ledger, under the name of the process.
 		for _, r := range s.Ledgers.All() {
 			if r.Ledger.Scan(commit.OfKind(name), func(w commit.Write) bool { note(w.Key.Grain.Key()); return ctx.Err() == nil }) != nil {
 				return nil
 			}
 		}
+		// A move keeps its records as variables of the hidden family record.Name, under the name p.Progress.
 		if p.Progress != "" {
 			s.Variables.Names(record.Name, func(id wire.ID) {
 				if of, key, _ := record.Split(id.Key()); of == p.Progress {

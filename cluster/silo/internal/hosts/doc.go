@@ -27,6 +27,9 @@
 //     of its grains. A wound is the notice that aborts an attempt in favour of an older one.
 //   - In stamps.go a store is a provider of states outside the ledgers. A stamp is a small record that shows how recent such
 //     a store is.
+//   - A family is a kind of variables with keys. A process may run for each key of a family, which is its Of.
+//   - A kind's states are in the ledger or at an outside provider. blocks.Ends returns that provider, and the one to which
+//     the states move, or nil. blocks.Outside returns those of the two that are not the ledger.
 //   - A process acts if it has effects outside, as invariants and triggers do. It keeps a record for each key, and retires
 //     by deleting it.
 package hosts

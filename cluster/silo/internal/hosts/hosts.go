@@ -29,6 +29,11 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
+// This file makes the engines, and hands each what it needs of the others. Several need each other, so some get a pointer or
+// a closure that is filled later: s.Engine is set after grains and dataflow have its address, and s.Letters after the
+// deletions of streams are made. Life closes in reverse order, so the position of each Life.Opened decides when that engine
+// stops.
+
 // Config is what [Hosts] depends on.
 type Config struct {
 	Self       *identity.Self
@@ -133,6 +138,7 @@ func (s *Hosts) openGrains() {
 	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
 	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
 	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse
+	// The time of the restore, but only for a kind whose states an outside provider has.
 	c.Restored = func(kind string) time.Time {
 		if len(blocks.Outside(s.States, kind)) == 0 {
 			return time.Time{}

@@ -71,9 +71,11 @@ func (s *Hosts) PollStores() {
 		p.wentBack = func(ctx context.Context) error {
 			return s.indexed.Distrust(ctx, func(other string) bool { return other == kind || s.mayKeep(store, other) })
 		}
+		// Values that expire have reminders in the ledger, which may not match a store of another age.
 		p.differs = s.Backfill.CheckExpiries
 		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Mend Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, hangs, func(ctx context.Context, f *wire.Findings) error {
+			// The holder of the slot of the kind's empty key stamps. Any silo may give the target of a move its first stamp.
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {
 				return nil
 			}
@@ -100,7 +102,14 @@ func (s *Hosts) mayKeep(store states.Pinger, kind string) bool {
 	})
 }
 
-// stamp compares the store's stamp with the ledger's, and renews both. With onlyFirst it stamps a store that has none.
+// stamp compares the store's stamp with the ledger's, and renews both:
+//
+//  1. It reads the ledger's stamp (noted), and then the store's (stored).
+//  2. If the store has gone back, it tells the indexes and notes that in the ledger. A crash after that loses no finding.
+//  3. It saves a stamp that is later than both into the store, and then into the ledger.
+//
+// So a store that has lost nothing is never behind the ledger. Both writes fail if another silo has written since the read.
+// With onlyFirst it stamps a store that has no stamp, and leaves the ledger alone.
 func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 	b, replace, err := p.notes.Open(ctx, p.id) // first: the store's stamp is never behind it
 	var noted, stored stamp
@@ -118,7 +127,7 @@ func (p *stamper) stamp(ctx context.Context, onlyFirst bool) error {
 	_ = json.Unmarshal(found[0].Value, &stored) // there may be none
 	cause := ""
 	switch expected := noted.Time.Format(time.RFC3339); {
-	case onlyFirst || noted.Store == "":
+	case onlyFirst || noted.Store == "": // there is nothing to compare with
 	case stored.Store == "":
 		cause = fmt.Sprintf("the storage of %s is empty or another one: it lacks what was saved until %s", p.id.Key(), expected)
 	case stored.Store == noted.Store && stored.Time.Before(noted.Time):

@@ -15,9 +15,15 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file finds old copies of data directories. At the beginning of each connection both silos send their consensus.Run.
-// Each refuses the other if that has started from a directory without the newest mark known of its store. Advance makes new
-// marks, and tells the voters.
+// This file finds old copies of data directories. A copy lacks votes and entries that its store has acknowledged, so it must
+// not take part in the logs.
+//
+//  1. Advance saves a new mark every two seconds, and only then tells the voters. So a power cut loses no mark that others know.
+//  2. At the beginning of each connection both silos send their consensus.Run (Introduce). It names the incarnation, and the
+//     newest mark that the directory had when the incarnation began.
+//  3. Store.Meet compares that with the newest mark known of the store. If the directory lacked it, Meet refuses, and sends
+//     the known Run as the reason.
+//  4. The refused silo checks that reason (Refused). If it is true, the store is dismissed.
 
 // identity implements actor.Identity. It introduces this silo's store on each connection, and checks the other side's.
 type identity struct {
@@ -48,6 +54,7 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 	if len(other.Run) == 0 || json.Unmarshal(other.Run, &run) != nil || run.Store != other.Store {
 		return nil, nil // a tool, which has no store
 	}
+	// KnowsZones is false for the releases before 811117a.
 	if !run.KnowsZones && other.Cluster != "" { // one without a cluster is told why when it asks to be admitted
 		return []byte("{}"), i.tooOld(run.Addr) // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
 	}
@@ -76,6 +83,7 @@ func (s *Self) Advance(ctx context.Context, troubles *health.Health, serving <-c
 	tick := time.NewTicker(markEvery)
 	defer tick.Stop()
 	failing := troubles.Chore("directory", "the silo cannot note how far it has come, so a copy of its directory would not be known for one", "See whether its disk works and has room")
+	// Marks say whether the silo served when it made them. Of two copies, the one that has served later wins.
 	note, begins := s.Store.AdvanceWaiting, serving
 	for {
 		select {

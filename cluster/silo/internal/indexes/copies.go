@@ -130,7 +130,8 @@ func (c *Copies) Save(ctx context.Context, by state.Owner, f state.Field, r stat
 	return version, nil
 }
 
-// doubt marks a copy as in doubt. It is backfill.Copying.Doubt.
+// doubt marks a copy as in doubt. It is backfill.Copying.Doubt: the backfill leaves a value that it cannot load to mend. It
+// takes no turn of the grain, so it may run during a Load or a Save.
 func (c *Copies) doubt(ctx context.Context, by state.Owner, number uint32) error {
 	kept, err := c.open(ctx, by, number)
 	if err != nil {
@@ -169,7 +170,8 @@ func (r *record) inDoubt() ledgers.Copy {
 	return ledgers.Copy{Value: ledgers.DecodeCopy(r.Value).Value, InDoubt: true}
 }
 
-// save writes the record. If doubt has marked the copy since it was loaded, save loads it again and retries.
+// save writes the record, unless it has changed since it was loaded. The one change that save gets over is that of
+// Copies.doubt: the same value, now in doubt. It then writes again with the new version.
 func (r *record) save(ctx context.Context, value []byte) error {
 	version, err := r.ledger.Save(ctx, r.by, r.field, state.Record{Version: r.Version, Value: value})
 	if errors.Is(err, state.ErrChanged) && !ledgers.DecodeCopy(r.Value).InDoubt { // Copies.doubt takes no turn, and may have come between

@@ -16,10 +16,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A silo of another build, or with another Config.States, saves without copies. So the copies of a field count only when the
-// backfill has finished the field's present round. An incarnation that makes no copies of a field begins a new round before
-// its first load. The backfill works only while all members make them. The roll, a JSON record in ledger 0, has the rounds
-// and lists those incarnations.
+// This file says when the copies of a field are complete. A silo of another build, or with another Config.States, saves
+// without copies, and so makes them stale. The roll, a JSON record in ledger 0, guards against that. For each field it has a
+// round, and the incarnations that make copies.
+//
+//  1. Before its first load or save, each incarnation enrols. It adds itself to the fields that it copies. It begins a new round
+//     for each field on the roll that it hosts without copies (neglects).
+//  2. The backfill works on a round only while all living silos that host the kind are on the field's list. It loads every
+//     value, which mends the copy, and then notes the round as finished.
+//  3. The copies count while the finished round is the present one (isWhole).
+//
+// So while a silo that saves without copies is a member, the present round is unfinished and cannot be finished.
 
 // rollKey names the record of all fields that have had copies.
 var rollKey = commit.StateKey{Grain: wire.NewID("martinelli.copies", ""), State: wire.PlaceState}

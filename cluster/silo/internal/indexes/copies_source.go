@@ -93,7 +93,8 @@ func (c *Copies) checkWatches() {
 	}
 }
 
-// Watch implements dataflow.Indexes.
+// Watch implements dataflow.Indexes. changed gets the states that each commit writes, by key. It gets nil if any state may
+// have changed, and the index then takes a Snapshot.
 func (s source) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (cancel func()) {
 	w, kept := &watch{x, changed}, s.inLedger(x)
 	if kept != x {
@@ -115,7 +116,7 @@ func (s source) Watch(x *wire.Index, changed func(iter.Seq2[string, []byte])) (c
 	}
 }
 
-// Await implements dataflow.RemoteIndexes.
+// Await implements dataflow.RemoteIndexes. It waits until the copies are complete, and then for the source of the ledgers.
 func (s source) Await(ctx context.Context, x *wire.Index) error {
 	for s.check(x) == errUncopied && backoff.Sleep(ctx, followEvery) {
 		s.Providers.Host.Views.Lull.Await(ctx.Done())

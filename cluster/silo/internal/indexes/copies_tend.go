@@ -47,11 +47,14 @@ func (c *Copies) mend(f *copied) error {
 		if saving && time.Since(began.(time.Time)) < copyTime || !ledgers.DecodeCopy(r.Value).InDoubt {
 			return nil
 		}
+		// Rewrite loads the value through Copies.Load in a turn of the grain, so no save runs beside it. The nil result
+		// saves nothing.
 		return c.Providers.Host.Rewrite(ctx, r.by.Grain, state.Field{Number: f.Number, Name: f.name}, func([]byte) ([]byte, error) { return nil, nil })
 	})
 }
 
-// sweep deletes the copies that would outlive their values. No index reads them while this incarnation is a member.
+// sweep deletes the copies of the fields that this incarnation saves without copies, because those would outlive their
+// values. It enrols first, which begins a new round. So no index reads these copies while this incarnation is a member.
 func (c *Copies) sweep() (failures error) {
 	for _, e := range c.roll() {
 		if !c.neglects(e.field) {

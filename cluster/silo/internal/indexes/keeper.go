@@ -67,7 +67,8 @@ func (k *keeper) run(ctx context.Context, idleClock *idle.Clock) {
 	}
 }
 
-// settle returns when the rows show all that the replica had applied before.
+// settle returns when the rows show all that the replica had applied before. It asks once, and is answered by a round that
+// begins after that.
 func (k *keeper) settle(ctx context.Context) error {
 	answer := make(chan error, 1)
 	for asks := k.asks; ; asks = nil {
@@ -81,10 +82,12 @@ func (k *keeper) settle(ctx context.Context) error {
 	}
 }
 
-// round brings the rows up to the replica's position.
+// round brings the rows up to the replica's position. Without ready rows it first gets the Derived, retries the grains that
+// had failed, and scans. After any error it gives the Derived up, so the next round begins like that again.
 func (k *keeper) round(ctx context.Context) (err error) {
 	d := k.ready.Load()
-	if d != nil && k.through == k.ledger.Pos() && read(d, func(*reader) {}) == nil { // a restore may keep the position
+	// A restore of the replica may keep the position. The empty read fails after one.
+	if d != nil && k.through == k.ledger.Pos() && read(d, func(*reader) {}) == nil {
 		return nil
 	}
 	k.busy.Store(new(time.Now()))
@@ -167,7 +170,9 @@ func (k *keeper) retry(ctx context.Context, d *commit.Derived, failure string) e
 	return nil
 }
 
-// follow takes one batch from the queue. That has whole entries of the log, so no page shows a part of a block.
+// follow takes one batch from the queue, and advances k.through: to goal if the queue is empty then. A batch has whole
+// entries of the log, so no page shows a part of a block. The change that writes the rows also removes those writes from the
+// queue.
 func (k *keeper) follow(d *commit.Derived, goal uint64) error {
 	b, last := newBatch(), k.through
 	err := read(d, func(r *reader) {
@@ -205,6 +210,7 @@ func (b *batch) isFull() bool { return b.count >= batchWrites || b.bytes >= batc
 // apply replaces the row of each grain in a batch, and updates the sizes of the groups. It writes all that in one change.
 func (k *keeper) apply(d *commit.Derived, b *batch) error {
 	grown := map[string]int{} // by group
+	// change sets or removes a row. Only the rows of entries count for the size of their group.
 	change := func(key, value string, by int) {
 		if key != "" {
 			b.rows[key] = value

@@ -92,6 +92,7 @@ func (o *order) rowOf(grain string, w commit.Write) (key, value string) {
 	case entry == nil:
 		return "", ""
 	}
+	// The keys sort by group, rank and entry. The value says where the rank ends, so that a reader finds the entry.
 	return keyOf(entryRow, string(wire.KeyOfEntry(entry))) + string(rank) + string(entry), strconv.Itoa(len(rank))
 }
 

@@ -85,6 +85,7 @@ func (p *Pages) Answer(ctx context.Context, name string, q *wire.Query, room int
 	if err != nil {
 		return fmt.Errorf("%w: %w", dataflow.ErrStart, err)
 	}
+	// Copies count only if their present round is finished.
 	if commit.IsCopy(o.index.State) { // this silo may not have heard of a new round
 		if err := cmp.Or(p.Copies.Providers.CatchUp(ctx), p.Copies.CheckView(name)); err != nil {
 			o.reading.NoteFor(err, longRound)
@@ -124,6 +125,8 @@ func merge(parts []answer, q *wire.Query, room int) error {
 		q.Total += part.Total
 	}
 	page.Fit(room)
+	// A ListPage serves here as a sorted list that can be merged. Key is a rank followed by an entry, and Brief is the
+	// rank's length.
 	for _, row := range page.States {
 		rank, _ := strconv.Atoi(row.Brief)
 		q.Entries = append(q.Entries, []byte(row.Key[rank:]))
@@ -132,7 +135,8 @@ func merge(parts []answer, q *wire.Query, room int) error {
 	return nil
 }
 
-// question translates a query into what each ledger is asked.
+// question translates a query into what each ledger is asked. q.From is an entry that names the group. With q.After, the
+// page begins behind that entry: the added zero byte makes the least key after it.
 func (o *order) question(q *wire.Query, room int) (ask question, err error) {
 	defer func() {
 		if p := recover(); p != nil { // at an entry that anybody may have made up
@@ -147,8 +151,10 @@ func (o *order) question(q *wire.Query, room int) (ask question, err error) {
 	return ask, err
 }
 
-// askLedger finds a replica that has the pages. It tries the leader first, because the others hear of commits later.
-// It prefers one that decodes all states.
+// askLedger finds a replica that has the pages. It asks the hinted silo, then this one, and then all that live. The hint is
+// usually the leader, because the others hear of commits later. After a failure, the replica that answers becomes the hint
+// for standInTime. The answer of a replica that cannot decode some states counts only if no other replica has a complete
+// one.
 func (p *Pages) askLedger(ctx context.Context, ledger int, q question) (a answer, err error) {
 	q.Ledger = ledger
 	if q.Pos, err = p.Blocks.Position(ctx, ledger); err != nil {
