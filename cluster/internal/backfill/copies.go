@@ -66,14 +66,16 @@ func (s *Service) newCopying(c Copying) *job {
 			}
 		}
 		own := records(at, c.Field.Number)
+		// Copies have no versions, so only the round counts.
 		goal := Goal{1, round}
 		return plan{goal: goal, source: copied{own, append(all, own), c, func() progress { return j.progress().towards(goal) }}}, nil
 	}
 	return j
 }
 
-// copied is the source of such a job. It lists the grains that have a value at the provider, at the old provider of a move,
-// or a copy.
+// copied is the source of such a job. Its lists (all) have the grains with a value at the provider, with one at the old
+// provider of a move, or with a copy. The embedded durable does the work. It has nothing to convert, so it only loads each
+// record.
 type copied struct {
 	*durable
 	all      []*durable
@@ -117,6 +119,7 @@ func (c copied) do(ctx context.Context, of share, records []state.Entry) []outco
 		})
 	})
 	for i, o := range outcomes {
+		// A refusal or a fence is no failure of the grain: this silo has lost the slot.
 		if o.err == nil || errors.As(o.err, new(*view.Refusal)) || errors.Is(o.err, wire.ErrFenced) {
 			continue
 		}

@@ -25,6 +25,24 @@
 //   - A source lists and converts the records of a job. It is transactional for txn.State, and durable for a provider.
 //   - A share is the slots that this silo works on together, and a pass goes through one share once.
 //   - The holder of a slot is the silo that serves it.
+//   - A record (state.Entry) is what one grain stores under one number: a state, or a segment of a journal.
+//   - A provider stores grains.State and journals. It is a database, or the ledger itself. During a move (blocks.Move) a kind
+//     has an old and a new provider, and loading a record carries it to the new one.
+//   - A round ([Goal].Round) ends when a silo starts that may undo the job's work, such as one with an older build.
+//
+// Most files work through Config.States. Its Host is the silo's host of grains, whose Standing says which slots the silo holds,
+// and under which fencing tokens. Its Ledger is the silo's replica of ledger 0, and Change replaces records of that ledger by
+// compare-and-swap. Its Blocks writes to any ledger, and Of returns the provider of a kind.
+//
+// # Why a finished slot has no old value
+//
+//  1. A migration gets a source only while no silo may store old values.
+//  2. Before it lists, a pass fences the earlier holders of its slots, or catches up with the ledger (source.prepare). So the
+//     list has what those silos have stored.
+//  3. A slot is finished only if each listed record was done without an error.
+//  4. Progress counts for one goal. A new round begins with no slot finished.
+//
+// An old silo that stood still may yet commit a block afterwards. job.recheck looks for such values in the ledgers.
 //
 // # When it runs
 //

@@ -47,6 +47,8 @@ func (s *Service) held(kind string) share {
 
 func (d *durable) shares() []share { return []share{d.held(d.kind)} }
 
+// prepare fences the earlier holders of the slots, so that none of them saves a value that the list would miss. A provider
+// that is no state.Fencer cannot do so.
 func (d *durable) prepare(ctx context.Context, of share) error {
 	if inLedger(d.at) {
 		return d.States.Fence(ctx, d.kind, of.tokens)
@@ -59,6 +61,8 @@ func (d *durable) prepare(ctx context.Context, of share) error {
 	return d.States.CatchUp(ctx) // for the slots that grains have chosen
 }
 
+// list yields only the old values if the records are in the ledger, where it sees them. A provider lists names alone, so all
+// its records are yielded, and rewrite tests each.
 func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry)) error {
 	found := func(e state.Entry) {
 		if slot := d.States.Host.Slot(e.Grain); of.slots.Has(slot) {
@@ -89,6 +93,7 @@ func (d *durable) list(ctx context.Context, of share, each func(int, state.Entry
 
 // scan calls each with the records of a share in the ledgers, and with some others.
 func (d *durable) scan(ctx context.Context, of share, each func(state.Entry, []byte)) error {
+	// Unless Whole is set, ledger 0 has the saved states of all grains, and this silo has a replica of it.
 	if !d.Ledgers.Whole {
 		return scan(ctx, d.States.Ledger, d.kind, d.has, each)
 	}
@@ -115,6 +120,7 @@ func (d *durable) batch() int {
 	return 32
 }
 
+// do works on different grains in parallel. The pass has sorted the records by their grains.
 func (d *durable) do(ctx context.Context, _ share, records []state.Entry) []outcome {
 	ctx, cancel := context.WithTimeout(ctx, 2*stepTime)
 	defer cancel()
@@ -137,6 +143,8 @@ func (d *durable) do(ctx context.Context, _ share, records []state.Entry) []outc
 	return outcomes
 }
 
+// rewrite does the work of one record. Host.Rewrite loads it in a turn of its grain, and saves what the function returns,
+// unless that is nil.
 func (d *durable) rewrite(ctx context.Context, e state.Entry) (o outcome) {
 	o.err = d.States.Host.Rewrite(ctx, e.Grain, state.Field{Number: e.Field, Name: d.name}, func(record []byte) ([]byte, error) {
 		if d.visit != nil {

@@ -27,6 +27,7 @@ func (j *job) watch(ctx context.Context, p plan) {
 	if j.goal != p.goal {
 		j.goal, j.check, j.since = p.goal, time.Time{}, 0
 	}
+	// The one silo that looks is the holder of the kind's empty key.
 	if _, holds := j.States.Host.Standing().Holds(wire.NewID(j.title.Kind, "")); !holds || j.progress().Reached == p.goal {
 		j.passing.Note(nil)
 		return
@@ -47,9 +48,12 @@ func (j *job) watch(ctx context.Context, p plan) {
 	j.check = time.Now().Add(j.since)
 }
 
-// hasOld reads up to the first old event. It reads no event twice, but that one.
+// hasOld reads up to the first old event. It reads no event twice, but that one. The keys of a stream are divided into
+// parts, which are read one by one. A read does not end by itself, so each stops at the position that was the last at the
+// start. A mark is no event: it only tells how far the read has come.
 func (s *events) hasOld(ctx context.Context) (found bool, err error) {
 	var last uint64
+	// A read after NoEvent begins with a mark of the last position.
 	err = s.read(ctx, wire.EventQuery{After: wire.NoEvent, Part: 1}, func(e wire.Event) bool { last = e.Position; return false })
 	for i := 0; i < len(s.newer) && err == nil && !found; i++ {
 		if s.newer[i] >= last {

@@ -225,7 +225,8 @@ func (j *job) progress() progress {
 
 var errOtherGoal = errors.New("the backfill has begun again")
 
-// record changes the progress towards a goal.
+// record changes the progress towards a goal. It fails with errOtherGoal if this silo's plan has another goal by now, or
+// another silo has begun a later round. So a slow pass cannot put an old goal back.
 func (j *job) record(ctx context.Context, g Goal, change func(progress) progress) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
@@ -265,6 +266,7 @@ func (j *job) work(ctx context.Context) {
 		j.recheck(ctx, p, time.Unix(progress.Changed, 0))
 		return
 	}
+	// worked says that a pass has run. left says that this silo has unfinished slots, even if they wait for their next try.
 	finished, worked, left := progress.finished(), false, false
 	var problem error
 	for _, share := range p.source.shares() {
@@ -298,7 +300,9 @@ func (j *job) work(ctx context.Context) {
 	j.passing.Note(problem)
 }
 
-// recheck opens a finished migration again if a ledger has an old value.
+// recheck opens the slots of a finished migration again in which a ledger has an old value. It skips moves, which end for
+// good, and sources that are not cheap, whose lists do not tell old values from new ones. Each pause is four times the one
+// before, up to lastCheck.
 func (j *job) recheck(ctx context.Context, p plan, finished time.Time) {
 	if p.finish != nil || !p.source.isCheap() {
 		j.passing.Note(nil)
@@ -349,7 +353,7 @@ func (j *job) report() link.Migration {
 	switch {
 	case p.phase == link.MigrationDone, endsAtGoal && record.Reached == p.goal:
 		m.Phase, m.Detail, m.Percent = link.MigrationDone, j.advice, 100
-	case p.source == nil:
+	case p.source == nil: // the plan says what the job waits for
 	case m.Failed > 0:
 		m.Phase, m.Detail = link.MigrationFailing, "The values that have failed are tried again. Mend the migration, or what their errors name"
 		if problem != nil {

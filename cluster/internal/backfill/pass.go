@@ -73,6 +73,8 @@ type pass struct {
 // portion is the records of some slots.
 type portion map[int][]state.Entry
 
+// run lists the share once, to count the records of each slot. If their keys fit into one portion, it keeps them from that
+// list. Otherwise it lists again for each portion.
 func (p *pass) run(ctx context.Context) error {
 	p.unrecorded, p.recorded = unrecorded{slots: map[int]int{}}, time.Now()
 	bounded, cancel := context.WithTimeout(ctx, stepTime)
@@ -184,6 +186,8 @@ func (p *pass) do(ctx context.Context, batch []state.Entry, of []*tally) error {
 // has moved.
 func (p *pass) note(t *tally, e state.Entry, o outcome) {
 	switch {
+	// The slot or the replica has left this silo, and its next holder does the work. A provider's fence counts as a failure
+	// while this silo still holds the slot.
 	case errors.As(o.err, new(*view.Refusal)), errors.Is(o.err, state.ErrFenced) && !p.holds(t.slot), errors.Is(o.err, wire.ErrFenced):
 		t.lost = true
 	case o.err != nil:

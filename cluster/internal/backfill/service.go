@@ -176,6 +176,7 @@ func (s *Service) Report() []link.Migration {
 	defer s.mu.Unlock()
 	table := s.States.Host.Standing().Table()
 	for _, m := range s.stranded {
+		// A kind that only other silos host is left to their reports.
 		if _, hosted := table.OfSlot(m.Kind, 0); !hosted || s.States.Host.Kinds[m.Kind].Grain() != nil {
 			all = append(all, m)
 		}

@@ -63,6 +63,7 @@ func (t *transactional) replica(of share) (Replica, error) {
 	return r, nil
 }
 
+// prepare waits until the replica has applied all that its ledger has committed.
 func (t *transactional) prepare(ctx context.Context, of share) error {
 	r, err := t.replica(of)
 	if err != nil {
@@ -147,6 +148,7 @@ func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bo
 		c.outcome.err = err
 		return false
 	}
+	// After a conflict of another record, the converted value of this one is still good.
 	if c.value != nil && version == c.read.Version {
 		return true
 	}
@@ -158,7 +160,9 @@ func (t *transactional) convert(ctx context.Context, r Replica, c *converted) bo
 	return c.outcome.err == nil
 }
 
-// write writes records in one entry. If a block has changed one meanwhile, it tries each half of the others.
+// write writes records in one entry, on the condition that none has changed since convert. If one has (ErrStale), the ledger
+// does not say which. So write catches up, converts the changed ones again, and tries each half. Only the tries of a single
+// record count against tries.
 func (t *transactional) write(ctx context.Context, of share, r Replica, entry []converted, tries int) {
 	if len(entry) == 0 {
 		return

@@ -9,9 +9,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file has the decisions of a silo that starts. Judge compares its build with all schemas that have ever run, and
-// Beside with the builds of the other silos. Enter and Notice return the next Known, which the caller writes to the ledger.
-// Package schema finds the differences, and this file decides which of them forbid a start.
+// This file has the decisions of a silo that starts. Package schema finds the differences, and this file decides which of them
+// forbid a start. The caller (cluster/silo/internal/schemas) takes these steps with the Known that it has read from ledger 0:
+//
+//  1. Notice adds the silos of earlier releases, which do not enter themselves.
+//  2. Judge compares the build with all schemas that have ever run, because their values may still be stored.
+//  3. Beside compares it with the build of each running silo, which must be able to read what this one writes.
+//  4. Enter returns the next Known. The caller writes that by compare-and-swap, so of two silos that start at once, one is
+//     judged by the other.
+//
+// Known (builds.go) has a History for each kind, the last build of each store (a silo's data directory), and the schemas by
+// their IDs. Build.ids has the ID of each kind's schema, or "" if its generated code has none. A part is what a kind stores
+// under one name or number, and each migration adds a version to it. History.Setbacks counts the starts of builds that may
+// write older versions: a backfill counts only if there was none since it began. History.Since and Known.Converted give a
+// version below which a part has no stored value. A grouping (//grain:group) says which part of a key decides a grain's slot.
 
 // Verdict is what the schemas that have run say of a build.
 type Verdict struct {
@@ -91,7 +102,9 @@ func appendNew(all, more []schema.Difference) []schema.Difference {
 	return all
 }
 
-// compare compares a kind of a build with one schema that has run.
+// compare compares a kind of a build with one schema that has run. A state or a method that the build lacks gives only a
+// warning, because its values stay. So does a narrower integer, if the build returns: its schema has run before, as in a
+// rollback.
 func (k Known) compare(id string, b Build, kind string) (refused, warned []schema.Difference) {
 	now, described := b.Schemas[kind]
 	if !described || id == b.ids[kind] {
@@ -100,6 +113,7 @@ func (k Known) compare(id string, b Build, kind string) (refused, warned []schem
 	returns := slices.Contains(k.Kinds[kind].Schemas, b.ids[kind])
 	for _, d := range schema.Compare(k.Schemas[id], now) {
 		switch {
+		// The build has removed a migration, and no stored value needs it any more.
 		case d.Class == schema.Unconverted && max(k.Converted[kind][PartName(d.Part)], k.Kinds[kind].Since[PartName(d.Part)]) >= d.Part.OldestRead():
 		case d.Class == schema.Lacks && returns: // the build has run before, and got the warning at its first start
 		case d.Class == schema.Lacks, d.Class == schema.Narrows && returns:

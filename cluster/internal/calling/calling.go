@@ -63,6 +63,8 @@ func (e Earlier) Judge(err error, to wire.ID, inv wire.Invocation, id wire.Block
 		return err
 	}
 	last, ok := err.(*wire.CallError)
+	// Two sorts of errors suggest that nothing has run: ErrNotExecuted, and a refusal of this very call, as opposed to one
+	// that its method has passed on. A refusal is replaced only if the application does not know of the earlier try.
 	refused := ok && last.To == to && !last.PassedOn && isRefusal(err)
 	if !errors.Is(err, wire.ErrNotExecuted) && !(e == Hidden && refused) {
 		return err

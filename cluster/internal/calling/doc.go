@@ -7,6 +7,10 @@
 // # Terms
 //
 //   - A node is a silo or a client. A try is one sending of a call.
+//   - wire.Traits are the directives of the called method, such as ReadOnly, Idempotent and OneWay (nobody waits for the
+//     result).
+//   - A wire.CallError is a failure of the call itself. Any other error is one that the method has returned.
+//   - An observer is an object of a node that others call one-way. A wire.Told is one such call, and a wire.Hear makes it.
 //   - An id (wire.BlockID) names a call or a block, so that the ledger can tell its outcome. It is a number that the ledger
 //     has given to the node, and a count. A [Series] makes ids.
 //   - An id is answered when nobody will ask for its outcome any more. The ledger may then forget it.

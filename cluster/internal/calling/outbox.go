@@ -83,7 +83,7 @@ func (o *Outbox) End(to wire.ID, size int, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case err == ErrTold:
+	case err == ErrTold: // the caller has the error, so no count shows it
 	case err == nil:
 		o.counts.Delivered++
 	case Failed(err, to):

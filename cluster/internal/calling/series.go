@@ -115,6 +115,7 @@ func (s *Series) OfCall(ctx context.Context, n Registrar) wire.BlockID {
 	short, cancel := context.WithTimeout(ctx, registerTime)
 	defer cancel()
 	id, err := s.Next(short, n)
+	// An ended session and an overloaded silo do not show that the ledger is down, so the next call asks again.
 	if err == nil || n.Context().Err() != nil || errors.Is(err, wire.ErrOverloaded) {
 		return id
 	}

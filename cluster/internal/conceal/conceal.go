@@ -75,6 +75,8 @@ func (h *redaction) placeholder() string {
 
 // text returns a text of the error with placeholders for panics, addresses and the values of counters.
 func (h *redaction) text(text string) string {
+	// The panic of a method reads as its value, followed by this text. A known value is replaced exactly. If any such ending
+	// is left without a placeholder before it, the value's start is unknown, and the whole text is replaced.
 	method := ": " + wire.ErrPanic.Error()
 	if h.panic != "" && strings.Contains(text, h.panic+method) {
 		text = strings.ReplaceAll(text, h.panic+method, h.placeholder()+method)

@@ -8,8 +8,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Errors stay encoded here, because the silo may lack the application's types in them. The numbers are those of format_gen.proto
-// in the packages wire and txn.
+// This file hides parts of errors that are on their way to a session, in protobuf. A Filter (conceal.go) replaces the value of
+// a panic, the addresses of silos and the values of counters in a text by an id, and logs the whole text. Its redaction does
+// that for all texts of one error, under one id. Here the texts are replaced inside the encoding, because the silo may lack the
+// application's types in it. The field numbers are those of format_gen.proto in the packages wire and txn.
 
 // fields says what becomes of some fields of a message.
 type fields map[protowire.Number]func([]byte) []byte
@@ -48,6 +50,8 @@ func (f *Filter) Error(encoded []byte) []byte { return f.error(encoded, false) }
 // OfReadable is Error for a write to a variable that the session may read.
 func (f *Filter) OfReadable(encoded []byte) []byte { return f.error(encoded, true) }
 
+// error replaces the texts of an error, and those of the wire.CallError in it. The cause of that is an error again, so
+// ofError and ofCall refer to each other.
 func (f *Filter) error(encoded []byte, mayReadCounter bool) []byte {
 	if f == nil || len(encoded) == 0 {
 		return encoded

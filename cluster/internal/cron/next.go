@@ -6,9 +6,12 @@ import (
 	"time"
 )
 
-// This file finds the next tick of a schedule. Next goes through the spans of time in which the zone's offset does not
-// change. In each it looks for the first reading of the clock that matches the fields, and takes it if it falls within that
-// span.
+// This file finds the next tick of a schedule. Next goes through the spans of time in which the zone's offset does not change.
+// In each it looks for the first reading of the clock that matches the fields, and takes it if it falls within that span.
+//
+// parse.go makes the Schedule. Each of its fields, from seconds to weekdays, is a set with a bit for each value that matches.
+// The bit lastDay among the days stands for the last day of the month. fixed says that neither the minute nor the hour is open,
+// as * is. either says that a day is due if it matches the days or the weekdays, and not only if it matches both.
 
 // Times here are seconds since 1970. A reading is what the zone's clock shows, counted in the same way.
 const (
@@ -31,6 +34,9 @@ func (s *Schedule) Next(t time.Time) time.Time {
 		offset, end := s.offsetAt(begin)
 		if now := max(begin, earliest); now < end {
 			from := now + offset
+			// A fixed schedule goes on from the first reading that the clock has not reached. After a jump forward, that is
+			// before from, so the skipped times are found, and are due now. After a jump back, it is later, so no time is
+			// due twice.
 			if s.fixed && (now == begin || unseen > from) {
 				from = unseen
 			}

@@ -10,6 +10,14 @@
 // A silo that dies just after it has stored a letter may leave the work to the next silo, for one more try. If that
 // succeeds, the letter is dropped.
 //
+// # Terms
+//
+//   - A letter is one piece of work that was given up: its grain, method and arguments, and the last error. Its Source says
+//     whether it was an event, a durable call, or a tick, which is one firing of a reminder.
+//   - The id of a letter is a hash of the work. The number of its record is only where it is stored.
+//   - A record's version (commit.Attempt) names its last write. A write fails with host.ErrStale if a version that it has read
+//     is no longer the present one.
+//
 // # Room
 //
 // A cluster keeps 16,384 letters with 64 MiB. One method has at most as much as is still free, so half if it is alone.

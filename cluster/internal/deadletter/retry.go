@@ -66,6 +66,8 @@ func (s *Store) begin() {
 // retry makes the try of a letter, and stores its result. It leaves the order as it is if the method was not reached.
 func (s *Store) retry(l *letter) {
 	failure := s.deliver(l)
+	// The order stays if the grain has moved, this silo stops, or the call itself has failed (Untaken). A grain that fails
+	// to activate is an exception: that counts as a failed try.
 	if failure == errElsewhere || failure != nil && s.life.Err() != nil || wire.Untaken(failure) && !wire.Unactivated(failure) {
 		backoff.Sleep(s.life, pause)
 		return
@@ -90,6 +92,8 @@ func (s *Store) retry(l *letter) {
 	}
 }
 
+// deliver calls the letter's method. The try names the letter's record as its Keeper, and the order as its ID. The grain's
+// silo checks by those that the order still stands when the turn comes: see Wants. So a dropped letter does not run.
 func (s *Store) deliver(l *letter) error {
 	var h wire.Handler
 	if k := s.Kinds[l.Grain.Kind()].Grain(); k != nil {

@@ -76,12 +76,12 @@ type Store struct {
 	writing chan struct{}    // one: a lock that is held while the ledger is asked
 	doubted map[int]struct{} // the records whose last write has failed, and may still arrive; guarded by writing
 
-	newsMu   sync.Mutex // the ledger takes it while it is locked
-	news     map[int]struct{}
-	restored bool
+	newsMu   sync.Mutex       // the ledger takes it while it is locked
+	news     map[int]struct{} // the records that were written since the last lock
+	restored bool             // all records must be read again: at first, and after a snapshot
 
 	mu       sync.Mutex
-	records  []record
+	records  []record // by their numbers
 	byID     map[string]*letter
 	total    Amount
 	methods  map[method]*Amount
@@ -137,7 +137,8 @@ func (s *Store) wake() {
 	}
 }
 
-// written is called by the ledger.
+// written is called by the ledger under its own lock, with nil after a snapshot. It must not read the ledger, so it only
+// notes which records to read.
 func (s *Store) written(writes []commit.Write) {
 	if writes == nil {
 		s.newsMu.Lock()
@@ -288,7 +289,8 @@ func (s *Store) beginWriting(ctx context.Context) error {
 
 func (s *Store) endWriting() { <-s.writing }
 
-// Settle returns when each failed write of this store has arrived, or never will. It gives their records new versions.
+// Settle returns when each failed write of this store has arrived, or never will. It gives their records new versions, so a
+// write that is still on its way fails its compare-and-swap.
 func (s *Store) Settle(ctx context.Context) error {
 	if err := s.beginWriting(ctx); err != nil {
 		return err

@@ -178,6 +178,7 @@ func (h *Host) VariableChanged(id wire.ID) {
 	for _, changed := range h.listeners[id.Kind()] {
 		changed(id)
 	}
+	// A source is listed under its kind alone, also if it is a family.
 	views := h.bySource[wire.NewID(id.Kind(), "")]
 	for _, v := range views {
 		if v.changed != nil {
@@ -214,6 +215,7 @@ func (h *Host) ViewChanged(node string) {
 	v := h.views[node]
 	h.mu.Unlock()
 	if v != nil {
+		// A view that is computed here does not use the followed copy.
 		if v.computed.Load() {
 			return
 		}

@@ -28,6 +28,27 @@
 //     most once in the process's Round.
 //   - A network is the operators of one view with their state. A feed turns the deltas of a variable into batches for them.
 //   - Novelties (wire.Tail) are the deltas that a variable has got after a position.
+//   - A wire.Tail is both that position and the output of Pull, which sets its Novelties or its Reset.
+//   - A batch is an encoded list of elements with weights: positive for those that come, negative for those that go. A copy
+//     (wire.Materialized) is the present elements of a view. Applying a batch to it gives those that are born and have died.
+//   - A group of a view is its rows with one key. A group of changes is changes of a device that take effect together.
+//   - A frontier says which updates a copy has. Only frontiers with the same Ingress can be compared. So a view that is
+//     computed here draws a random Ingress whenever it starts from scratch.
+//   - The record (package record) is a hidden family in which the silos list the elements that each job has assigned to sets.
+//   - A shared value is computed from views once, and then used by all jobs of a process until a round renews it.
+//   - The depth of a run is the length of the chain of runs whose writes have led to it. It is 0 if anything else has.
+//
+// # Where a job waits
+//
+//   - In scheduler.queue, to run next.
+//   - In process.dirty, for the next round, after a view that it has read has changed.
+//   - In scheduler.optional, after a change of a variable that only matters to its writes. scheduler.next queues the job if the
+//     node is not settled, and otherwise only marks it stale.
+//   - In scheduler.paused, until job.resting, after a failure.
+//
+// A job is stale if its overlays may lack what it would write, as after a dry run. The first round after the node has stopped
+// being settled runs the stale jobs. A job is lacking if its last run could not read something. That is not reported, and the
+// job runs again when something that it has tried to read changes, or the node settles.
 //
 // # Locks
 //

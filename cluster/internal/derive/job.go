@@ -78,7 +78,8 @@ func (j *job) add(to map[*job]struct{}, depth int) {
 	to[j] = struct{}{}
 }
 
-// caused notes a reason for the next run, with its depth. A reason that no process has caused resets the depth to 0.
+// caused notes a reason for the next run, with its depth. The first reason sets the depth. Among several, 0 wins, because
+// then the run is no mere echo of other runs. Otherwise the greatest wins.
 func (j *job) caused(depth int) {
 	if _, dirty := j.p.dirty[j]; !j.queued && !dirty || depth == 0 {
 		j.depth = depth
@@ -132,6 +133,7 @@ func (s *scheduler) variableChanged(id wire.ID, views []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.running
+	// t.writes is the variable that the present run is writing, and t.heard says that the node has reported that write.
 	if t == nil || t.writes != id {
 		s.changed(id, views, 0)
 	} else if t.heard {
@@ -151,6 +153,8 @@ func (s *scheduler) changed(id wire.ID, views []string, depth int) {
 	}
 	for _, d := range []dependency{{id, onVariable}, {wire.NewID(id.Kind(), ""), onKeys}} {
 		for j := range s.readers[d] {
+			// The job runs again even while the node is settled if the variable is a real input, if the job may have waited
+			// for it, or if the job is running and may have read the old state.
 			if j.reads[d] || j.lacking || s.running != nil && s.running.job == j {
 				s.enqueue(j, depth)
 			} else {
@@ -170,6 +174,8 @@ func (s *scheduler) viewChanged(node string) {
 	s.viewChangedAt(node, 0)
 }
 
+// viewChangedAt leaves the readers of a view for the next round. A lacking job is queued at once, because it may have waited
+// for this view.
 func (s *scheduler) viewChangedAt(node string, depth int) {
 	s.outdate([]string{node})
 	for j := range s.readers[viewDependency(node)] {

@@ -159,6 +159,8 @@ func (v *localView) compute() error {
 func (v *localView) pull() (batches [][]byte, err error) {
 	node := v.host.config.Node
 	var ids []wire.ID
+	// A new network pulls all that is held. So does one whose variables may have expired, which the node does not report. It
+	// also pulls those that it has had before (s.at), to find which are gone.
 	if ages := node.Ages(); v.network == nil || ages != v.ages {
 		if v.ages = ages; v.network == nil {
 			v.network = newNetwork(v.plan, v.host.config.Kinds)

@@ -9,9 +9,13 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file runs the operators of one view, for view.go and local.go, under their locks. pull asks the node for the new
-// deltas of each source variable, and has a feed turn them into a batch of added and removed elements. run pushes those
-// batches through the operators, and returns the change of the view.
+// This file runs the operators of one view, for view.go and local.go, under their locks. pull asks the node for the new deltas
+// of each source variable, and has a feed turn them into a batch of added and removed elements. run pushes those batches
+// through the operators, and returns the change of the view.
+//
+// There are two sorts of failures. After an error of pull, a feed may have missed a delta, so the caller drops the whole
+// network. After an error of run the feeds are intact. So run drops only the operators, and later builds them again from the
+// feeds.
 
 // plan is how a device computes a view.
 type plan struct {
@@ -21,14 +25,15 @@ type plan struct {
 }
 
 // planOf returns nil if the view cannot be computed here: a source is an index, or is a family while families is false, or
-// kinds lack a part of the graph.
+// kinds lack a part of the graph. Each source also needs a flow.ReplacingFeed, because a pull may replace a state and not
+// only add to it.
 func planOf(kinds map[string]wire.Kind, node string, families bool) *plan {
 	p := &plan{graph: follow.GraphOf(kinds, node)}
 	if p.graph == nil {
 		return nil
 	}
 	for _, n := range p.graph.Nodes() {
-		if p.node = n; len(n.Inputs) > 0 { // the view is the last
+		if p.node = n; len(n.Inputs) > 0 { // p.node ends as the last node, which is the view. Only sources have no inputs.
 			continue
 		}
 		v := kinds[n.Source].Variable()
@@ -64,8 +69,8 @@ type source struct {
 	lattice wire.Lattice
 	feed    flow.ReplacingFeed
 	family  bool
-	whole   uint64                // of a family, as Families.Whole has returned it
-	at      map[string]*wire.Tail // by key
+	whole   uint64                // of a family: Families.Whole at begin. Another number means that a part was not held since
+	at      map[string]*wire.Tail // by key: how far the feed has got in each variable's novelties
 	number  uint64                // of the last batch
 }
 
@@ -184,6 +189,8 @@ func (n *network) run(batches [][]byte) (change []byte, whole bool, err error) {
 			return nil, false, err
 		}
 		for i, s := range n.sources {
+			// New operators need all elements. The first pull has them. After a failure the feed's snapshot has them, with
+			// the changes of this pull. Without a limit (0), a snapshot is one batch.
 			if s.number = 0; n.failure != nil {
 				batches[i] = slices.Concat(slices.Collect(s.feed.Snapshot(0))...)
 			}

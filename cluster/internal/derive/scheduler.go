@@ -70,6 +70,7 @@ func newScheduler(h *Host) *scheduler {
 	}
 	for _, name := range slices.Sorted(maps.Keys(h.config.Kinds)) {
 		kind := h.config.Kinds[name].Process()
+		// Processes with effects outside of variables (Acts), and those whose run never ends (Stays), run only on silos.
 		if kind == nil || kind.Acts || kind.Stays {
 			continue
 		}
@@ -224,12 +225,14 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 		s.wake()
 		return nil, nil, alarm
 	}
+	// due says whether a time has come. If not, it sets the alarm to that time at the latest.
 	due := func(at time.Time) bool {
 		if at.After(now) && (alarm.IsZero() || at.Before(alarm)) {
 			alarm = at
 		}
 		return !at.After(now)
 	}
+	// With flipped, the node may have been unsettled since the last look, and have settled again.
 	if settled != s.settled || settled && flipped {
 		s.settle(settled, now)
 	}
@@ -253,6 +256,7 @@ func (s *scheduler) next() (t *turn, expired []wire.ID, alarm time.Time) {
 	for t == nil && len(s.queue) > 0 {
 		j := s.queue[0]
 		s.queue[0], s.queue, j.queued = nil, s.queue[1:], false
+		// The job was removed while it was queued.
 		if j.p.jobs[j.key] != j {
 			continue
 		}
@@ -279,6 +283,8 @@ func (s *scheduler) settle(settled bool, now time.Time) {
 			}
 		}
 	}
+	// After a long time unsettled, each overlay gets its whole grace again. The short times of online writes do not prolong
+	// it.
 	if wasAway {
 		for _, o := range s.overlays {
 			o.until = time.Time{}
@@ -366,6 +372,7 @@ func (s *scheduler) ended(t *turn, err error) error {
 	}
 	denied := errors.Is(err, wire.ErrDenied)
 	j.lacking = denied || errors.Is(err, s.host.config.NotHeld) || errors.Is(err, session.ErrOffline)
+	// A run that has lacked a variable may run again as soon as that arrives. One that was denied must rest first.
 	if err == nil || j.lacking && !denied {
 		j.failures, j.resting = 0, time.Time{}
 	} else {
@@ -396,7 +403,7 @@ func (s *scheduler) echo(t *turn) (ok bool) {
 	ok = true
 	for id, views := range t.echoes {
 		switch last, again := t.job.wrote[id]; {
-		case t.depth > 0 && again && last == t.wrote[id]:
+		case t.depth > 0 && again && last == t.wrote[id]: // the same write again
 		case t.depth >= maxDepth:
 			ok = false
 		default:

@@ -92,17 +92,20 @@ func (t *turn) locked(do func()) error {
 	return nil
 }
 
-// depend comes before the reading, so that no change is missed.
+// depend comes before the reading, so that no change is missed. With always, a change runs the job again even while the node
+// is settled. Without it, a settled node may skip that run.
 func (t *turn) depend(d dependency, always bool) error {
 	return t.locked(func() { t.s.depend(t.job, d, always) })
 }
 
 // Read implements wire.Engine.
 func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+	// A read with a Tail waits for the next change, and would hold up all other jobs.
 	if wire.ConsistencyOf(ctx).Tail != nil {
 		return t.refuse("waits for variable " + variable.String())
 	}
-	// Each round of the silos changes what Assign reads. That is no reason for a dry run.
+	// Assign of a set reads the record, and reads the set with a wire.Concern. The silos' own runs keep changing both. That
+	// is no reason for a dry run.
 	byAssign := variable.Kind() == record.Name || wire.ConcernOf(ctx) != nil
 	if err := t.depend(dependency{variable, onVariable}, !byAssign); err != nil {
 		return err
@@ -147,7 +150,7 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 		return err
 	}
 	if t.dry {
-		return t.locked(func() {})
+		return t.locked(func() {}) // This only refuses a write after the run has ended.
 	}
 	t.s.writing.Lock()
 	defer t.s.writing.Unlock()
@@ -177,6 +180,8 @@ func (t *turn) overlaid(variable wire.ID) map[string]bool {
 }
 
 // Outputs implements wire.Recorder: the silos' record, with what runs on this device have done since.
+// Assign of a set asks for it, so that it writes only the difference from the last run. Written elements are those that the
+// job has added. Doubtful ones may be in the set or not, and Assign removes them unless the run outputs them.
 func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful map[string]struct{}, err error) {
 	if err := t.hold(ctx, variable); err != nil {
 		return nil, nil, err
@@ -198,7 +203,9 @@ func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful
 	})
 }
 
-// RecordOutputs implements wire.Recorder.
+// RecordOutputs implements wire.Recorder. Before it writes the set, Assign names the elements that it will add (Begun) and
+// remove (Doubted), which become doubtful. Afterwards it names those that it has added (Written). The device keeps that only
+// in job.output, which is forgotten with the overlay.
 func (t *turn) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputChange) error {
 	return t.locked(func() {
 		if t.dry {
@@ -216,7 +223,9 @@ func (t *turn) RecordOutputs(_ context.Context, variable wire.ID, c wire.OutputC
 	})
 }
 
-// Shared implements wire.Sharer.
+// Shared implements wire.Sharer. The first run that asks for a name computes the value. Each job that gets it depends on the
+// views that it was made of. A value that is out of date is still returned, and the job runs again in the next round, which
+// renews the value. A failure is not kept.
 func (t *turn) Shared(ctx context.Context, name string, value func(context.Context, wire.Engine) (any, error)) (any, error) {
 	p, who := t.job.p, fmt.Sprintf("shared value %q of %s", name, t.who)
 	var v *shared

@@ -86,6 +86,7 @@ func (v *view) refresh(ctx context.Context) error {
 	if err == nil && !ok {
 		return fmt.Errorf("view %s: %w: Config.Follow returns a %T, and not a copy of package mirror", v.plan.node.Name, wire.ErrUnsupported, followed)
 	}
+	// The sources may have arrived while Follow waited. Its error does not matter then.
 	if computed, failure := v.update(mirror); computed || err == nil {
 		return failure
 	}
@@ -100,6 +101,8 @@ func (v *view) update(mirror follow.Tapped) (computed bool, err error) {
 		return computed, err
 	}
 	var items []flow.Weighted[string]
+	// A new mirror replaces the whole copy. Tap returns its elements, and a watcher from which Drain takes all later
+	// changes.
 	whole, reset := v.mirror != mirror, false
 	if whole {
 		v.untap()
@@ -169,6 +172,8 @@ func (v *view) pull(changed []wire.ID) (batches [][]byte, held bool, err error) 
 	return batches, held, err
 }
 
+// takeChanged returns the variables of families that have changed since the last call. A device computes no families here,
+// and pulls each of its sources every time.
 func (v *view) takeChanged() (ids []wire.ID) {
 	if v.host.families == nil {
 		return nil

@@ -174,6 +174,8 @@ func (v *variable) showStruct(t *transcode.Type, states [][]byte) ([]byte, error
 	return o.End(), nil
 }
 
+// operation reads the state, and returns one draft for all parts. It expects no elements, so a socket reads the whole state
+// before it sends the ack.
 func (s composed) operation(w *write) []byte {
 	root := s.root(w.variable)
 	if name := typeWithoutJSON(root); name != "" {
@@ -187,7 +189,7 @@ func (s composed) operation(w *write) []byte {
 	w.variable = w.within(root)
 	draft := w.draft(root, before)
 	w.unread, w.expected = cmp.Or(unread, w.unread), nil
-	if draft == nil { // Its key must be taken even so: in a later state it might change something.
+	if draft == nil { // The idempotency key must be taken even so: in a later state a repetition might change something.
 		return leastState()
 	}
 	return draft
@@ -249,6 +251,8 @@ func below(path string, err error) error {
 	return p
 }
 
+// These functions make the drafts of parts whose own shapes send an operation that a replica completes. Inside a composed
+// variable the change must be a draft, made here on the state that was read.
 func draftSet(w *write) []byte {
 	op, _ := w.setOp()
 	return drafted(w, crdt.SetCodec(w.keyCodec()), func(s *crdt.Set[string], as *crdt.Minter) *crdt.Set[string] {

@@ -117,7 +117,7 @@ func (c *Conn) stopOrCredit(r *Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch t := c.open[r.ID]; {
-	case t == nil:
+	case t == nil: // it has ended meanwhile
 	case r.Op == "stop":
 		t.stop()
 	default:
@@ -162,6 +162,7 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 	case r.Op == "watch":
 		c.enqueue(v, func(q *variableQueue) { q.watch(t) })
 	default:
+		// Each write waits for the one before it, also if that is in the queue of another variable.
 		before, done := c.written, make(chan struct{})
 		c.written = done
 		c.enqueue(v, func(q *variableQueue) {
@@ -255,6 +256,7 @@ func (c *Conn) answer(r *Request, result []byte, err error) {
 }
 
 func (c *Conn) send(o Object) error {
+	// The request has been charged requestBytes already.
 	release, err := c.config.Data.hold(len(o) - requestBytes)
 	if err == nil {
 		defer release()

@@ -70,6 +70,9 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 	if err != nil || len(theirs) > 0 && (len(theirs) == saltBytes || len(theirs)%(sketchRows*cellBytes) != saltBytes) {
 		return Wrong("after", "this is no sketch. Leave it out to get the whole state")
 	}
+	// The first read brings the whole state, and later ones novelties. A state, also a later one from a replica that does
+	// not know the position, is sent whole if it is small or the editor cannot sketch. The first is also sent whole to an
+	// editor that has nothing, and is otherwise compared with the sketch. A later large state ends the watch.
 	for n, first := f.ask(ctx, wire.Tail{}), true; ; n, first = f.await(ctx, wire.Tail{Trail: n.at.Trail, Number: n.at.Number}), false {
 		var json []byte // nil: the editor has to send a new sketch
 		switch {
@@ -137,7 +140,9 @@ func (f *deltaFeed) update(n readResult) ([]byte, error) {
 	return o.Raw("deltas", array(deltas)).End(), nil
 }
 
-// withSeed adds a new seed and its writer. With a principal, the seed begins with its owner: see crdt.Signature.
+// withSeed adds a new seed and its writer. The writer is a hash of the seed, so only an editor that knows the seed can
+// insert under it. Friends see the seed of the edits that they get. So with a principal, the seed begins with a hash of that
+// principal, its owner, whose devices alone may use it: see crdt.Signature.
 func withSeed(o Object, principal string) Object {
 	var random [8]byte
 	wire.ReadRandom(random[:])

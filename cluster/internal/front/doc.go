@@ -15,6 +15,30 @@
 //   - A group is the rows of one key of a view. A page is a part of those, except where it is a browser's web page.
 //   - An editor is a client with its own replica of a text or a list. See Editors, also for seed, writer and place.
 //   - A fate says whether a request that failed has run: see [Problem].
+//   - A dot is the id of one addition to a lattice: a writer and a counter. A removal names the dots that it has observed.
+//   - Elements, keys and values stay encoded, in strings, so that no Go type of the application is needed. A transcode.Type
+//     describes one such type by its schema, and converts between the encoding and JSON.
+//   - A member is a field of the JSON body of a write. A splice removes and inserts at one position of a text or a list.
+//   - To charge memory is to count it against the caller's quota, through [Data].Hold, until it is released.
+//
+// # What the files share
+//
+// A variable (variable.go) is a named variable with its shape and its types. types[0] is the type of the elements or keys, and
+// types[1] that of a map's values. Its methods element and entry return JSON, or "" for what this build cannot read.
+//
+// A contents (variable.go) is the JSON of a variable: one value, a sequence, or elements with counts. A shape's open returns a
+// joiner, which keeps a contents current. Each flush of the contents returns the update for watchers.
+//
+// A write (write.go) is the state of one request while a shape reads its body. Its methods take members and encode them. They
+// return no errors: fail keeps the first, and check returns it. A shape may set these fields:
+//
+//   - before is the variable's encoded state, if the operation depends on it. as gives the dots of the draft.
+//   - unread and unclear are refusals that depend on that state: it could not be read or does not fit the edit, or a removal is
+//     ambiguous in it. Unlike an error of the body, they do not refuse the repetition of a request with an idempotency key,
+//     because the first request may be what has changed the state.
+//   - content is the body in a canonical form, which note adds to. Two requests with one key must have the same content.
+//   - effect says what making the write twice would do: see [Effect].
+//   - expected has the elements that show the write. The socket waits for them before it sends the ack.
 //
 // # The WebSocket
 //

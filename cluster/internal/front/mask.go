@@ -10,7 +10,9 @@ import (
 )
 
 // A caller may remove an element without seeing all its fields, because another build has written more. So a removal carries a
-// mask, which tells a replica which fields the caller sees. grains/variable/mask.go describes it.
+// mask, which tells a replica which fields the caller sees. A mask is a message with the numbers of those fields. An operation
+// has no field for it. So the list of removals repeats its first element at the end, with the mask in the field maskField. The
+// lattice's Mark returns that element with the mask of this build. grains/variable/mask.go has the replica's side.
 
 const maskField = protowire.MaxValidNumber
 

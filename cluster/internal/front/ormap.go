@@ -147,6 +147,9 @@ func (w *write) draftORMap() []byte {
 	return codec.Append(nil, m.Apply(w.changeEntries(m.Values())))
 }
 
+// changeEntries reads the members delete and update, and returns their change of a map. A crdt.Change has new dots with
+// their values (Live), and a Context with those dots and the ones that it removes. So the changes of all keys are added up
+// by uniting both. Each is made on the state before the write.
 func (w *write) changeEntries(m mapStore) crdt.Change[mapStore] {
 	all, updated := m.Remove(w.elements("delete", false)...), map[string]bool{}
 	if all.Live = m.New(); len(w.partial) > 0 {

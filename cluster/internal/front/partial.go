@@ -92,6 +92,8 @@ func (w *write) checkAmong(elements iter.Seq[string]) {
 	}
 	for held := range elements {
 		for _, p := range w.partial {
+			// inherit with "" cuts an element down to the fields of a type. So this finds an element that equals a removed
+			// one in the named fields, and differs from it in the other fields of this build.
 			if removed, alike := p.removed[inherit(p.named, held, "")]; alike && removed != inherit(w.types[0], held, "") {
 				w.unclear = p.refusal()
 				return

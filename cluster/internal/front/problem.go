@@ -154,7 +154,7 @@ func classify(err error) *Problem {
 	wrong, malformed := errors.AsType[*transcode.Error](err)
 	over, overQuota := errors.AsType[*wire.OverQuota](err)
 	switch {
-	case errors.Is(err, wire.ErrUnknown), errors.Is(err, wire.ErrTooLarge):
+	case errors.Is(err, wire.ErrUnknown), errors.Is(err, wire.ErrTooLarge): // causes decides, whatever else the error wraps
 	case malformed:
 		p := as(BadRequest)
 		p.Field = wrong.Field
@@ -175,6 +175,7 @@ func classify(err error) *Problem {
 			return p
 		}
 	}
+	// A change that no replica will ever admit is the client's fault, unless a method has made it.
 	r, inadmissible := errors.AsType[*crdt.Inadmissible](err)
 	hopeless := inadmissible && r.Fault == crdt.Hopeless || errors.As(err, new(*crdt.ForeignChange))
 	if hopeless && !errors.As(err, new(Ran)) {

@@ -213,6 +213,7 @@ func (q *viewQuery) take(ctx context.Context, c Change) error {
 
 func (q *viewQuery) appendRows(rows []eval.Row, elements []string, weight int64) []eval.Row {
 	for _, e := range elements {
+		// The query is of a group, whose rows are the values of the view's entries.
 		if q.of.first != nil {
 			e = eval.ValueOfEntry([]byte(e))
 		}

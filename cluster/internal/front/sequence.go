@@ -72,6 +72,7 @@ const indexBytes = 16
 func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 	codec, measured := s.form.codec(v), 0
 	held := &sequenceCopy[L]{of: v, form: s.form, state: crdt.EmptyState(codec)}
+	// A follower opens again after a reset. Watchers then get the whole value, because no splices lead to it.
 	c.sequence, c.replaced, c.bytes = held, c.sequence != nil, 0
 	return func(b []byte) error {
 		delta, err := codec.Decode(b)
@@ -125,6 +126,7 @@ func (s sequence[L, F]) operation(w *write) (op []byte) {
 	} else {
 		op = s.byPositions(w)
 	}
+	// A copy shows the write when it includes the operation: see sequenceCopy.has.
 	w.expected = map[string]bool{string(op): true}
 	return op
 }

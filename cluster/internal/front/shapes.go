@@ -122,6 +122,8 @@ func (set) operation(w *write) []byte {
 	return nil
 }
 
+// setOp reads the members remove and add. The removals get a mask, by which a replica also removes the elements that differ
+// only in fields that the caller cannot see (mask.go). The caller then refuses ambiguous removals (partial.go).
 func (w *write) setOp() (op crdt.SetOp[string], some bool) {
 	op.Remove = w.withMask(w.elements("remove", false))
 	op.Add = w.elements("add", true)
@@ -182,6 +184,8 @@ func (registerMap) operation(w *write) []byte {
 
 func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	deleted := w.elements("delete", false)
+	// The contents of a map has entries. So a deletion is expected by its encoded key, and not as the JSON that elements has
+	// noted.
 	clear(w.expected)
 	for _, key := range deleted {
 		w.expected[key] = false
@@ -200,6 +204,8 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 		return maps.Keys(maps.Collect(m.All()))
 	})
 	if len(op.Set) > 0 {
+		// A new value keeps the fields of other builds that the old one has (unknown.go), unless the same write deletes its
+		// key.
 		before, _ := replaced(w, w.types[1], crdt.RegisterMapCodec(w.keyCodec(), verbatim))
 		slices.Sort(deleted)
 		for i, set := range op.Set {
@@ -244,7 +250,7 @@ func (boundedCounter) operation(w *write) []byte {
 	w.effect = Spends
 	op := crdt.BoundedCounterOp{Inc: w.amount("increment"), Dec: w.amount("take")}
 	rights := crdt.NewBoundedCounter()
-	rights.Inc(1, op.Dec) // The draft has what it takes: the rights of the replica are what counts.
+	rights.Inc(1, op.Dec) // Made-up rights let the draft take the amount. The replica checks its real rights.
 	draft, err := op.Effect(crdt.NewDraft().Actor, rights)
 	if w.fail(err); err != nil || draft.IsEmpty() {
 		return nil

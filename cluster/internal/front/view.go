@@ -249,6 +249,8 @@ func (d *Data) page(k *transcode.Kind, r *Request) (*page, error) {
 	case r.After == "":
 		return &page{v, wire.Query{From: v.first, Size: int(r.Size)}}, nil
 	}
+	// A cursor is a letter that says whether it is encrypted, and the last row of the page before. It comes from the client,
+	// so the row must decode, and be of this group.
 	last, err := base64.RawURLEncoding.DecodeString(r.After[1:])
 	readable := strings.HasPrefix(r.After, nextPrefix)
 	if err == nil && strings.HasPrefix(r.After, sealedPrefix) {

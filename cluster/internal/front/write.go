@@ -47,6 +47,8 @@ func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, erro
 	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft(), expected: map[string]bool{}}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
+	// Only the engine knows whether a key has been used. So a request that may be a repetition goes there with its refusal,
+	// and gets the first request's answer if there was one. If the state was unread, it goes without an operation.
 	refusal, mayRepeat := cmp.Or(w.unread, w.unclear), r.Once != "" && v.KeepsKeys
 	switch err := w.check(); {
 	case err != nil:

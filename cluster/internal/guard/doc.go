@@ -13,4 +13,16 @@
 //   - A fresh read shows all that was committed. A decision is unsure if a fresh read was not possible. Its refusal then says
 //     "try again", and is not final.
 //   - A range is the keys of a family that begin with a prefix. A room is one of package presence.
+//   - A block is an atomic block, and a group is changes of a device that take effect together.
+//   - A grant is the right that a device shows to its friends: devices of other principals, with which it exchanges changes
+//     directly.
+//
+// # The fields of wire.Asked that matter here
+//
+//   - Place is the engine through which the decision reads. Each read of a replica sets Doubt, because the replica may lag.
+//   - Judged says that rules have allowed each part of the block already, so only hooks are asked.
+//   - Early says that the body of the request has not come yet, so only rules are asked.
+//   - Written has the variables that the session has changed lately.
+//   - Before returns the earlier operations of the same block on a variable. Reads is told of each variable that is read.
+//   - Admits says why replicas would refuse an operation of a device.
 package guard

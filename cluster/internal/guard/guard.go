@@ -81,7 +81,8 @@ func (g *Guard) makeRounds() {
 	}
 }
 
-// Hooks returns what the silo asks in place of the application's hooks. One is nil if it would allow everything.
+// Hooks returns what the silo asks in place of the application's hooks. One is nil if it would allow everything. Reading
+// events and watching a room are calls, so they come to write, which then asks ReadHook too.
 func (g *Guard) Hooks() (write func(context.Context, wire.Access) error, read func(context.Context, wire.Reading) error) {
 	if g.Rules != nil || g.WriteHook != nil || g.Events || g.ReadHook != nil && g.hasRooms() {
 		write = g.mayAccess
@@ -182,6 +183,7 @@ func (g *Guard) ask(ctx context.Context, principal string, decide func(context.C
 	admits := a.Admits
 	a.Admits = nil // What the nearest replica lacks is not lost: another may have it.
 	err := decide(ctx, a)
+	// The first answer stands if it allows, has read no replica, or is no refusal but a failure to decide.
 	if a.Admits = admits; err == nil || !a.Doubt.Load() || rules.Undecided(err) || ctx.Err() != nil {
 		return err
 	}
@@ -224,7 +226,9 @@ func (p *hookEngine) catchUp(ctx context.Context) {
 	})
 }
 
-// Read implements wire.Engine.
+// Read implements wire.Engine. It shows the variable as the request would find it: with the session's recent writes, and
+// with the earlier operations of its block, which LateLattice.With applies to a copy. Without a wire.Question in its
+// context, a read gets the whole state, and not just a replica's answer.
 func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	a := p.asked
 	if a.Reads != nil {
@@ -252,7 +256,8 @@ func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)
 	return errors.Join(err, wrong)
 }
 
-// Peek implements wire.HookPlace.
+// Peek implements wire.HookPlace. It is Read without the session's recent writes and the block's earlier operations. Rules
+// use it to see which elements an operation would remove or change.
 func (p *hookEngine) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	if p.fresh && p.level(id) != wire.All { // a device may have seen what only the silo has that is down
 		p.unsure.Store(true)
@@ -268,6 +273,7 @@ func WithEarlier(ctx context.Context, deltas map[wire.ID][][]byte) context.Conte
 	return context.WithValue(ctx, earlierKey{}, deltas)
 }
 
+// read reads a replica, and joins the earlier changes of a device's group to a copy: see WithEarlier.
 func (p *hookEngine) read(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	earlier, _ := p.asked.Value(earlierKey{}).(map[wire.ID][][]byte)
 	if len(earlier[id]) == 0 {
@@ -284,6 +290,9 @@ func (p *hookEngine) read(ctx context.Context, id wire.ID, fresh bool, use func(
 	return err
 }
 
+// readReplica makes a fresh read at all replicas, or at a majority if one is down, and asks for the ledger's changes up to
+// pos. If that fails, it marks the decision as unsure, and reads the nearest replica, as it does without fresh. So during an
+// outage a request may still be allowed, and is not refused for good.
 func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, use func(wire.Object)) error {
 	p.asked.Doubt.Store(true)
 	if fresh {

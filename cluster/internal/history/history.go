@@ -160,6 +160,8 @@ func (h History) Judge(own string, position uint64, cluster string, m Mark) Verd
 		}
 		return Verdict{Relation: Stranger}
 	}
+	// The ledger has the mark if it knows the mark's era, and that era reaches the mark's position here. An era ends where
+	// the next begins, and the last at the present position. The zero Verdict is Same.
 	next := slices.IndexFunc(h.Eras, func(e Era) bool { return e.ID > m.Era })
 	if next == 0 && h.Dropped {
 		return Verdict{}

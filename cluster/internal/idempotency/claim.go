@@ -14,9 +14,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file has the life of one key. Store.Claim reads the key's record and writes a claim by compare-and-swap, or returns
-// the kept answer, or waits while another try runs. The caller then makes its try, and ends the claim. Each try has a random
+// This file has the life of one key. Store.Claim reads the key's record and writes a claim by compare-and-swap, or returns the
+// kept answer, or waits while another try runs. The caller then makes its try, and ends the claim. Each try has a random
 // number, so one that was taken over can no longer change the entry.
+//
+// An entry (entry.go) has a hash of its request, and counts until it expires. While it is not answered, it has the block id
+// that all tries share (client, seq), and the last try: its number, its silo, and the time until which it may bring an answer.
+// bucket.expire drops the entries whose times are both over. That includes a zero entry, which is how Release removes one.
 
 // ErrReused says that the principal has used the key for another request.
 var ErrReused = errors.New("the idempotency key belongs to another request. Use a new key for each request")
@@ -73,6 +77,7 @@ type Claim struct {
 // err, it is not known whether one has.
 func (s *Store) Claim(ctx context.Context, r Request) (c *Claim, refusal, err error) {
 	name, try := hash(r.Principal, r.Key), rand.Uint64()|1
+	// current says that the replica has caught up during this call. Only then is a refusal final.
 	for pause, current := 2*time.Millisecond, false; ; pause = backoff.Next(pause, 200*time.Millisecond) {
 		record := s.read(keyOf(recordOf(name)))
 		err = s.change(ctx, &record, func(b *bucket) bool {

@@ -18,4 +18,6 @@
 //   - An entry is what is known of one key. Its name is a hash of the principal and the key, and its owner a hash of the principal.
 //   - A bucket is the entries of one record of the ledger.
 //   - A try is one execution of a request. A claim is the right to make the next one.
+//   - The ledger of a [Store] is a host.Directory. It reads at this silo's replica of ledger 0, which may lag until CatchUp. It
+//     writes by compare-and-swap, which fails with host.ErrStale if the record has changed.
 package idempotency

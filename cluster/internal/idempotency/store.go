@@ -36,9 +36,9 @@ type Store struct {
 	running  sync.WaitGroup
 	sweeping wire.Failing
 
-	newsMu   sync.Mutex // the ledger takes it while it is locked
-	news     map[int]struct{}
-	restored bool
+	newsMu   sync.Mutex       // the ledger takes it while it is locked
+	news     map[int]struct{} // the records that were written since the last lock
+	restored bool             // all records must be read again: at the start, and after a snapshot
 
 	mu     sync.Mutex
 	values map[int][]byte   // of the records that have entries

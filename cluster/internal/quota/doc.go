@@ -14,6 +14,10 @@
 //   - Work is measured in bytes that travel. A request counts as one [Unit].
 //   - A [Turn] tells when some work may go on. It is not the turn of a grain.
 //   - A [Place] is a permit to run one request, of which a paced principal has a limited number (limiter.go).
+//   - A limit (Account.limits) is positive if it is strict, zero if the principal has its share, and negative if there is none.
+//   - A spent resource, such as Rate, is a [Bucket] that refills in the resource's period.
+//   - A queue (work.go) counts the work that was charged and the work that is done. An account has one for what its principal
+//     asks (asked), and one for what the silo sends unasked (sent). charge adds work to a queue, and returns its Turn.
 //
 // # Pacing
 //

@@ -104,6 +104,8 @@ func (l *limiter) note(took float64, now time.Time) {
 		return
 	}
 	mean, factor := l.sum/float64(l.ended), 1+l.boost
+	// Without a boost, the mean is taken as the usual time, and the boost begins if a request has waited for a place. With
+	// one, the factor is halved if requests take a quarter longer than usual, and otherwise grows while requests wait.
 	switch growth := math.Exp(mean - l.usual); {
 	case l.boost == 0:
 		if l.usual = mean; l.needed {

@@ -36,6 +36,7 @@ type pace struct {
 
 // competes says whether the principal is paced now.
 func (a *Account) competes(now time.Time) bool {
+	// count adds the principal's own requests to seen, so the difference is the requests of others.
 	if others := a.book.requests - a.seen; others > 0 {
 		a.contested = prolonged(a.contested, a.looked, others, now)
 	}
@@ -86,6 +87,7 @@ func (a *Account) Begin(r Resource, bytes int64, now time.Time) (*Place, *wire.O
 	if r == Readers {
 		p.Time = readerTime
 	}
+	// There are enough places to reach the principal's Rate even if each request keeps its place for all of placeTime.
 	p.limiter.places = int(max(min(a.limits[Rate]/int64(time.Second/placeTime), 1<<20), a.book.Places, 1))
 	p.limiter.enter(p)
 	return p, nil
@@ -105,6 +107,7 @@ func (a *Account) Notified(work int64, now time.Time) Turn {
 	defer a.book.mu.Unlock()
 	a.count(now)
 	turn := a.charge(&a.asked, work, now)
+	// Under a strict Rate the request overdraws that bucket, spent[0], and its turn waits until the debt has refilled.
 	if limit, period := a.limits[Rate], rules[Rate].wait; limit > 0 {
 		mostDebt := time.Duration(max(a.used[Sessions], 1)) * sessionDebt
 		if pause := a.spent[0].overdraw(timeOf(1, limit, period), period, mostDebt, now); pause > 0 {

@@ -15,7 +15,11 @@ import (
 // (Spend). Book.mu guards all accounts. An account that holds nothing is kept while it has debts, so that a new session does
 // not clear them.
 
-// Resource is something that principals take.
+// Resource is something that principals take. Calls and Blocks are requests that wait or run, and Bytes is their size.
+// Readers are watches, observers, ranges and followed views. Memory is the bytes of messages, and Held the variables that
+// devices hold. Devices are those that the ledger remembers, and Stored is the bytes that it keeps for them and for
+// idempotency keys. Rate counts requests, Entries those that append to the ledger for ids and outcomes, and Written the
+// bytes of changes and events.
 type Resource uint8
 
 // The resources.
@@ -84,10 +88,10 @@ type Book struct {
 
 	mu        sync.Mutex
 	accounts  map[key]*Account
-	idle      list.List // of accounts, the longest first
-	borrowed  [Devices]int64
+	idle      list.List      // of accounts, the longest first
+	borrowed  [Devices]int64 // by all accounts, of each resource before Devices: those that are given back
 	refused   [Resources]uint64
-	requests  uint64
+	requests  uint64    // of all principals so far
 	contested time.Time // for a new account
 	load      load
 }
@@ -125,6 +129,7 @@ func (b *Book) Open(principal string, limits Amounts, now time.Time) (*Account, 
 	}
 	a.limits = limits
 	over := a.take(Sessions, 1)
+	// Drop the accounts that have held nothing for longest, until one still has debts. With too many, drop those too.
 	for b.idle.Len() > 0 {
 		oldest := b.idle.Front().Value.(*Account)
 		if b.idle.Len() < maxIdle && oldest.owes(now) {
@@ -174,8 +179,9 @@ func (a *Account) Take(r Resource, n int64) *wire.OverQuota {
 
 func (a *Account) take(r Resource, n int64) *wire.OverQuota {
 	b, want := a.book, a.used[r]+n
+	// more is what the principal would borrow in addition. A strict limit refuses, and so does a spare that is used up.
 	switch more := a.beyond(r, want) - a.borrowed[r]; {
-	case a.used[r] == 0:
+	case a.used[r] == 0: // see Take
 	case a.limits[r] > 0 && want > a.limits[r], more > 0 && b.borrowed[r]+more > b.Spare(r):
 		return a.refuse(r, rules[r].wait)
 	}
@@ -262,6 +268,7 @@ func (a *Account) affords(r Resource, n int64, now time.Time) *wire.OverQuota {
 		return nil
 	}
 	wait := trial.Take(cost, rules[r].wait, now)
+	// Without a strict limit, a principal that has spent its share borrows while there is a spare.
 	if wait == 0 || a.limits[r] == 0 && a.book.Spare(r) > 0 {
 		return nil
 	}

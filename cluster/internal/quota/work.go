@@ -4,9 +4,11 @@ import "time"
 
 // Nobody knows what a request will cost, or how much the machine has to spare. So a principal's speed follows the silo: it
 // grows while the processors keep up, and is halved while they do not. It never falls below twice the mean of the other
-// principals, so that an honest crowd is not slowed. The queues here hold no requests, only two sums: the work that was
-// charged, and the work that the speed has allowed so far. A Turn has come when the second sum reaches what the first was at
-// its charge.
+// principals, so that an honest crowd is not slowed, nor below Book.Pace requests a second.
+//
+// The queues here hold no requests, only two sums: the work that was charged (given), and the work that the speed has allowed
+// so far (done). A Turn has come when done reaches what given was at its charge. No timer runs: each charge and each Wait
+// brings the sums, the round and the speed up to date, under Book.mu.
 
 const (
 	// Unit is the work of one request, in bytes that travel.
@@ -115,7 +117,10 @@ func (b *Book) roll(now time.Time) *load {
 	return l
 }
 
-// adapt sets the limit for the round that has begun.
+// adapt sets the limit for the round that has begun, from the round before. used is the principal's own work a second in
+// that round. While the principal is not paced, the limit follows used, so pacing begins at its present speed. On a busy
+// silo the limit is halved, unless the principal has used little and has not waited. Otherwise it grows if the principal has
+// waited.
 func (s *speed) adapt(l *load, a *Account, paced bool, now time.Time) {
 	others, least := l.last, float64(max(a.book.Pace, a.limits[Rate]))*Unit
 	var used float64

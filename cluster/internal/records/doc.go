@@ -11,6 +11,13 @@
 //   - A [Feed] gives a reader a copy of the states of grains and sagas, and then their changes. Its trail is the recent
 //     entries that a replica keeps in memory for it.
 //   - A cut is a consistent cut: a point in each ledger, such that each atomic block is wholly before it or wholly after it.
+//   - A point (commit.Point) is a position in a ledger's log, with a hash of the log up to there.
+//   - A ledger stores bytes under a commit.StateKey: a grain and a number. The number is that of a state, of a segment of a
+//     journal, or wire.ReminderState for all reminders and durable calls of the grain. One such value may give several Records.
+//   - A part has a type for each version, and each migration adds a version. A stored value may have layers for several
+//     versions, so that an older build can read it. wire.VersionOf returns the newest, and wire.UpTo drops the later layers.
+//   - A transcode.Type converts between an encoding and JSON. Through returns a variable's type that first passes each value to
+//     a function, Recode. It does so only if the type has a version above 1, or if Floats is set.
 //
 // # Reading and putting
 //

@@ -124,6 +124,8 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 	switch {
 	case len(f.writes) > 0:
 		fresh, err = f.readAgain(ctx)
+	// Pages are copied for copyTime, and then a cut comes between them. While the reader has yet to be told to drop its rows
+	// (why), the cut comes first.
 	case f.why == "" && len(f.pages) > 0 && (f.copyFor.IsZero() || time.Now().Before(f.copyFor)):
 		err = f.copyPage(ctx)
 	default:
@@ -148,6 +150,8 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		}
 		b.Changes, room = append(b.Changes, c), room-w.Size()
 	}
+	// The reader gets a position only when it has exactly the states of a cut: nothing waits, and no page has followed the
+	// cut.
 	if len(f.writes)+len(f.pages) == 0 && !f.asOf.IsZero() {
 		b.Position, b.AsOf = f.position(), f.asOf
 	}
@@ -189,7 +193,10 @@ func (f *Feed) position() string {
 	return string(text)
 }
 
-// advance takes the next cut.
+// advance takes the next cut, and puts its writes into f.writes. A backlog (feed_cut.go) has the entries of one ledger from
+// the end of the last cut (passedOn) up to read. The first reading gives the least that the cut includes. With several
+// ledgers a second one follows, which waits until all prepared blocks have ended (Settled). So it has all steps of the
+// blocks in the first.
 func (f *Feed) advance(ctx context.Context) error {
 	began := time.Now()
 	for i, b := range f.backlogs {

@@ -6,15 +6,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file finds a consistent cut of several ledgers for Feed.advance. A block that spans ledgers has a prepare in each of
-// them, then a commit record (StageConcluded), and then a finish for each prepare.
+// This file finds a consistent cut of several ledgers for Feed.advance. An Entry of a ledger has steps. A block within one
+// ledger is one step (StageAlone). A block that spans ledgers has a prepare in each of them, then a commit record
+// (StageConcluded), and then a finish for each prepare. Its steps have the same Block.
 //
-// Ledgers share no order, and are read at different times. So a feed reads all of them twice. The first round says how far
-// the cut reaches at least. The second has all causes of that, and the end of every prepare among them. The cut then grows
-// until it has the causes of all that it has: the commit record of each finish, and the prepares of each commit record.
+// Ledgers share no order, and are read at different times. So a feed reads all of them twice. The first round says how far the
+// cut reaches at least. The second has all causes of that, and the end of every prepare among them. The cut then grows until it
+// has the causes of all that it has: the commit record of each finish, and the prepares of each commit record.
 //
 // A block belongs to the cut that has its commit record. Its finishes may lie beyond. They are taken early, which keeps the
-// order of each state, because nothing else writes a state between a prepare and its finish.
+// order of each state, because nothing else writes a state between a prepare and its finish. A later cut reads such a finish
+// again, and skips it, because that cut lacks the commit record.
 
 // backlog is what a feed has read of one ledger, and not passed on.
 type backlog struct {

@@ -76,7 +76,9 @@ type Correction struct {
 // Writes says whether the variable is to be changed.
 func (c Correction) Writes() bool { return c.body != nil }
 
-// Judge compares a record with the state of its variable.
+// Judge compares a record with the state of its variable. It reads both as contents (variable.go) in the present version,
+// and lets the rule (put.go) decide by their tags. If the record is to be stored, the correction has the write that makes
+// the difference.
 func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err error) {
 	e, err := h.Encode(r)
 	if err != nil {

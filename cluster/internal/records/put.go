@@ -109,6 +109,7 @@ func (r Rule) Judge(e Encoded, read string, stored []byte, found bool) (Outcome,
 
 // judge is Judge for a stored value that has the tag now. same says that it equals the record's value.
 func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
+	// named says that the record's tag is that of the stored value. A record without a tag names an absent value.
 	named := read == now || now == Absent && read == ""
 	switch {
 	case same && (named || !r.Strict):

@@ -129,6 +129,7 @@ type getting struct {
 	ended bool
 }
 
+// loadJournal loads the segments of a journal in their order, and stops after the first request in which one is missing.
 func (g *getting) loadJournal(ctx context.Context, journal uint32) {
 	var some []uint32
 	for segment := range wire.SegmentsOf(journal) {

@@ -24,6 +24,8 @@ const RunState = 1
 // Show returns what a record of the ledger holds. That may be nothing, or several events or reminders.
 func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 	r, k := Record{Kind: key.Grain.Kind(), Key: key.Grain.Key()}, c.kinds[key.Grain.Kind()]
+	// The silos' own records are not shown. They are under kinds of the framework, or under kinds that are neither grains
+	// nor sagas.
 	isOfSilos := k == nil && strings.HasPrefix(r.Kind, "martinelli.") || k != nil && k.Schema.Is != wire.IsGrain && k.Schema.Is != wire.IsSaga
 	switch {
 	case isOfSilos || !commit.StoredAs(key).Export:
@@ -47,6 +49,8 @@ func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
 		return unknown(r, fmt.Sprint("#", key.State), stored)
 	}
 	r.Is, r.State = string(p.Is), p.Name
+	// The value of a grains.State or a journal is wrapped in the ledger, and held is false if it was cleared. A txn.State is
+	// stored as it is.
 	value, held := blocks.Held(stored)
 	switch {
 	case p.Is == wire.IsTxnState:

@@ -39,6 +39,8 @@ func (c *Catalog) ShowVariable(id wire.ID, states ...[]byte) []Record {
 // ShowVariable is that of the catalog, but has a silo convert the values if they need it.
 func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) ([]Record, error) {
 	all, p := d.Catalog.ShowVariable(id, states...), d.Catalog.partOf(id.Kind(), isValue)
+	// A record with both a value and a problem has values of an earlier version. A silo can convert those if its build has
+	// the kind.
 	if len(all) == 0 || all[0].Value == nil || all[0].Problem == "" || !d.Catalog.kinds[id.Kind()].running {
 		return all, nil
 	}
@@ -50,6 +52,8 @@ func (d Reader) ShowVariable(ctx context.Context, id wire.ID, states ...[]byte) 
 
 func isValue(p *Part) bool { return p.Is == wire.IsValue }
 
+// showVariable shows all values in the oldest of their versions. It tries the present version, notes the version of each
+// value meanwhile, and tries again if one is older.
 func (p *Part) showVariable(states [][]byte) (shown []byte, version uint32, err error) {
 	if p == nil {
 		return nil, 0, errNoSchema

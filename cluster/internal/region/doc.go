@@ -10,6 +10,22 @@
 //   - A transfer sends the states of all global variables, in pieces, to a region that the sender's log cannot serve any more.
 //     The receiver's ledger stages the pieces (commit.Region.Stage) until it has all.
 //   - A refusal is a commit.LinkError. It becomes the pause of the link: the reason why nothing arrives.
+//   - An origin is a region between two restores. It numbers its entries from 1. A vector has the last number of each origin.
+//   - A batch (commit.Import) is the content of a frame, and also the command that the receiver proposes. It has entries or one
+//     piece. Has is the sender's vector. After has the entries that the batch builds on: the ledger refuses it without them.
+//   - The log is the entries that a ledger keeps for other regions. It is trimmed when all have them, or when it is too large.
+//   - A tag is a hash of a variable's name. A transfer goes in the order of tags. commit.Transfer has the tag that it has come
+//     to (Done), the vector that all its states include (Start), and the era of the sender's ledger. A ledger that has gone
+//     back in time is in another era.
+//   - An erasure asks each region to remove deleted data from its files. Purged has the erasures that a region has carried out.
+//
+// commit.Region is what ledger 0 knows: its own vector (Has), and what each other region has last reported (Others). Its Stage
+// is the one transfer that the ledger receives. Stage.Sender is "" if there is none. Stage.Whole says that all pieces are
+// there, and the ledger is joining them. Until that is over, Serves is false, and no stream is opened.
+//
+// These causes of refusals steer a link. LinkGap: something was lost, so the link asks again soon. LinkTrimmed: the sender's
+// log lacks entries that the receiver needs. LinkUnreachable: no answer, or no leader. LinkLacks: this region's build cannot
+// keep a change. LinkStranger: the other end is not the expected region.
 //
 // # The two ends
 //

@@ -75,6 +75,7 @@ func (l *link) advance() {
 	if l.pause == nil {
 		l.workedAt = m.now
 	}
+	// breaks counts only while this link's transfer stands still. Status.Stuck goes by it.
 	if stage := &m.region.Stage; stage.Sender != l.name || stage.Whole || stage.Transfer.Done != l.brokeAt {
 		l.breaks, l.brokeAt = 0, stage.Transfer.Done
 	}
@@ -126,7 +127,7 @@ func (l *link) stop(why *commit.LinkError) {
 	wait := pauseTime
 	switch why.Cause {
 	case commit.LinkGap:
-		wait, why = gapTime, l.pause
+		wait, why = gapTime, l.pause // A gap is no new reason for a pause, and does not end an old one.
 	case commit.LinkUnreachable, commit.LinkTrimmed:
 		wait = retryTime
 	}
@@ -152,7 +153,8 @@ func (l *link) receive(b []byte) {
 	switch {
 	case err != nil:
 		l.stop(commit.LinkInvalid.Errorf("a frame of region %q cannot be read: %v. Run the same release in all regions", l.name, err))
-	case f.announces > 0:
+	case f.announces > 0: // advance allows more time for the next frame
+	// LinkTrimmed goes on to enqueue: it comes with a batch, which has the sender's vector.
 	case f.refusal != nil && f.refusal.Cause != commit.LinkTrimmed:
 		l.stop(f.refusal)
 	case f.batch.From.Name != l.name:
@@ -176,9 +178,11 @@ func (l *link) enqueue(f frame, size int) {
 	case lacks != nil:
 		l.stop(lacks)
 	case f.refusal != nil:
+		// The sender's log is trimmed. States are needed if that was so at the last try too, and no fewer entries are
+		// missing.
 		l.needsStates, l.missing = l.missing != 0 && f.missing >= l.missing, f.missing
 		l.stop(f.refusal)
-	case f.batch.Piece == nil:
+	case f.batch.Piece == nil: // the sender's log serves this region, so no states are needed
 		l.states, l.needsStates, l.missing = false, false, 0
 	case f.batch.Piece.Last:
 		l.close()
@@ -230,6 +234,8 @@ func (l *link) propose() {
 		l.queued -= f.size
 		if batch := l.withoutKnown(f.Import); l.hasNews(batch) {
 			commands, size = append(commands, batch), size+f.size
+			// A frame of a closed stream does not show that the link works. Nor does piece 0, which only says where a
+			// transfer begins.
 			l.proves = l.stream != 0 && (batch.Piece == nil || batch.Piece.Number > 0)
 		}
 	}
@@ -250,6 +256,7 @@ func (l *link) withoutKnown(batch commit.Import) commit.Import {
 		had = append(had, e.Serial)
 		return true
 	})
+	// The entries that stay build on those that were taken out.
 	batch.After = batch.After.With(had...)
 	hide := func(changes []commit.GlobalChange) {
 		for i, c := range changes {
@@ -272,8 +279,11 @@ func (l *link) hasNews(batch commit.Import) bool {
 	m := l.links
 	known := m.region.Other(l.name)
 	switch {
+	// It has changes, is from a cluster that the ledger does not know as this region, or builds on entries that the ledger
+	// lacks.
 	case len(batch.Entries) > 0, batch.Piece != nil, batch.From != known.ID, !m.region.Has().Covers(batch.After):
 		return true
+	// Only an applied proposal ends a pause. A family that the sender has dropped is news too.
 	case l.pause != nil && l.stream != 0, slices.ContainsFunc(batch.Dropped, func(kind string) bool { return !m.region.IsDropped(kind) }):
 		return true
 	}

@@ -128,6 +128,8 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	for _, l := range m.all {
 		l.advance()
 	}
+	// A Tidy has the ledger do a bounded part of its pending work. Pressed says that some of that is urgent, such as joining
+	// a transfer or bounding the log. The region is not Founded between a restore and the command that sets it up again.
 	if m.tidying == 0 && now >= m.tidyAt && m.region.Founded && (m.region.Pressed() || m.isTimeToTrim(in)) {
 		m.tidying = m.propose(commit.Tidy{})
 	}
@@ -202,7 +204,9 @@ func refusalOf(a Applied) *commit.LinkError {
 	return nil
 }
 
-// mayGetStates says whether a link may ask for states now. The ledger stores those of one region at a time.
+// mayGetStates says whether a link may ask for states now. The ledger stores those of one region at a time. So no other link
+// may be getting any, and the unfinished transfer of another region is replaced only when it has stood still for
+// statesSilence.
 func (m *Links) mayGetStates(l *link) bool {
 	if m.find(func(other *link) bool { return other.states && !other.isIdle() }) != nil {
 		return false

@@ -10,9 +10,14 @@ import (
 )
 
 // This file is the sending end of a link. Any silo runs Serve for one request of another region. It checks the names of both
-// ends, and then sends the entries that the request's vector lacks, for as long as the stream lasts. If those entries have
-// left the log, it refuses, or sends a transfer if the request allows one: the states of all variables in pages, and then
-// the changes since the transfer began.
+// ends, and then sends the entries that the request's vector lacks, for as long as the stream lasts. If those entries have left
+// the log, it refuses, or sends a transfer if the request allows one (its stream is not 0):
+//
+//  1. An empty piece says where the transfer begins: where the receiver has come to (request.staged), or at the start.
+//  2. Pieces carry the states of all variables, in the order of their tags. Writes go on meanwhile, so the states are of
+//     different moments. Each includes at least the entries of Transfer.Start.
+//  3. Further pieces carry the changes of all entries after Start. Joining a change twice does no harm. So with the last piece,
+//     the receiver has the states of exactly one vector.
 
 const (
 	// heartbeat is the longest time between two frames of entries.
@@ -97,6 +102,8 @@ func (a *answer) serve(b []byte) (err error) {
 		a.last = frame{batch: batch, missing: has.Lacks(region.Trimmed())}
 		return err
 	}
+	// has is the vector that the receiver will have once it has taken all that was sent. Export returns the next batch after
+	// it.
 	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
 		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
 			region := a.Ledger.Region()

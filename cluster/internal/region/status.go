@@ -68,7 +68,8 @@ func newLag(now time.Duration, has commit.Vector) lag {
 
 func (g *lag) hear(now time.Duration, has commit.Vector) { g.newest = report{now, has} }
 
-// note takes the vector of this region.
+// note takes the vector of this region. A busy region may never have all of the newest report. So one report is awaited at a
+// time: when this region has all of it, its time becomes caughtUpAt, and the newest is awaited next.
 func (g *lag) note(has commit.Vector) {
 	if has.Covers(g.newest.has) { // the awaited report may be of a cluster that was restored since
 		g.awaited = g.newest

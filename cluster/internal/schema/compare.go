@@ -9,9 +9,20 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file compares two schemas of one kind. Compare matches parts and fields by their numbers, checks that their names are
-// the same or were renamed, and then compares the types of each version. Each finding is a Difference with a sentence for
-// the developer.
+// This file compares two schemas of one kind, for package builds, which decides whether a build may start. Compare matches
+// parts and fields by their numbers, checks that their names are the same or were renamed, and then compares the types of each
+// version. Each finding is a Difference with a sentence for the developer.
+//
+// A part (wire.PartSchema) is what a kind stores under one name or number: a state, the arguments of a stored call, the value
+// of a variable. Its Types has the name of a type for each version from 1 on, and "" for a version that the build no longer
+// reads. OldestRead and Version bound what the build reads. OldestWritten is the oldest version that can read what it writes.
+//
+// Stored bytes have numbers, and no names. So a number with an unrelated name is an error, and so is a name that has moved to
+// another number. Was has the earlier names of a part or a field, and Retired the numbers of dropped ones with its name.
+//
+// Kind.Types describes the types that are made of others, such as structs. A name that it lacks is a basic type. Kind.Lineage
+// is not 0 if the grain's interface is of another package. Its methods then have no Was, and their numbers mean the same while
+// the lineage stays.
 
 // Class says what a difference does to stored values.
 type Class int
@@ -135,6 +146,7 @@ func (c *comparison) where() string {
 }
 
 func (c *comparison) parts(stored wire.PartSchema) {
+	// Nothing is stored of a plain method. Those whose calls are stored are wire.IsCall.
 	if stored.Is == wire.IsMethod {
 		return
 	}

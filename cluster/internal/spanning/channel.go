@@ -190,7 +190,9 @@ func (c *channel) send(now uint64, emit func(frame []byte, entries int)) {
 	}
 }
 
-// take reads a frame of the peer's current epoch, and returns the records that it completes. None is empty.
+// take reads a frame of the peer's current epoch, and returns the records that it completes. None is empty. Segments before
+// received are repetitions, and those after it wait in early. Each segment is acknowledged, a repeated one too, because the
+// last acknowledgement may have been lost.
 func (c *channel) take(f frame, now uint64) (records [][]byte, err error) {
 	if f.to != c.mine { // the next frame tells the peer of this epoch
 		c.owed = true

@@ -10,5 +10,9 @@
 //     one segment with acknowledgements (channel.go).
 //   - An epoch names one end of a channel. A node begins a new epoch to reset a link at both ends.
 //   - A position is a node's root and depth, as it tells them to a neighbour (tree.go).
+//   - Each frame names the epochs of both ends. A frame from an earlier epoch is dropped. One from a later epoch resets the
+//     link.
+//   - A [Link] has the position that this node has last told the neighbour (told), and the neighbour's own (heard).
+//   - A batch and a digest are records of the users: changes of state, and a summary by which two nodes compare their states.
 //   - A toll is extra hops that a node adds to its depth, so that fewer nodes choose it as their parent.
 package spanning

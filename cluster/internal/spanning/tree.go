@@ -66,6 +66,8 @@ type lostRoot struct {
 	floor, until uint64
 }
 
+// feasible says whether the neighbour at p may be the parent. It must have told its position, must not be this node's child,
+// and must be no deeper than the floor under its root. The floor of a lost root still counts for holdTicks.
 func (t *tree) feasible(p position) bool {
 	if p.root == 0 || p.child || p.depth >= maxDepth || p.root == t.root && p.depth > t.floor {
 		return false
@@ -127,6 +129,7 @@ func (n *Net[S]) chooseParent() {
 	root, parent, depth := n.Name, machine.NodeID(0), uint64(0)
 	for _, l := range n.links {
 		p := l.heard
+		// Of equally near neighbours, the present parent stays.
 		nearer := p.depth+1 < depth || p.depth+1 == depth && l.Peer == t.parent
 		if (p.root < root || p.root == root && nearer) && t.feasible(p) {
 			root, parent, depth = p.root, l.Peer, p.depth+1
@@ -135,6 +138,7 @@ func (n *Net[S]) chooseParent() {
 	if parent != 0 && n.Toll != nil && n.Toll(root) > 0 {
 		depth = min(((depth+tollStep-1)/tollStep)*tollStep+n.Toll(root), maxDepth)
 	}
+	// The least root wins, so a greater one means that the old root is lost.
 	if t.root != 0 && root > t.root {
 		t.lost = append(t.lost[max(0, len(t.lost)-maxLost+1):], lostRoot{t.root, t.floor, n.ticks + holdTicks})
 	}
