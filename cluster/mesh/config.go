@@ -116,8 +116,10 @@ type build struct {
 	variables map[string]spread.Kind
 }
 
+// counterLattice is the Go type of the lattice of a GCounter. The machine sends such counters in a packed form.
 var counterLattice = reflect.TypeOf(variable.GCounterKind(variable.GCounter("counter")).Variable().Lattice)
 
+// newBuild indexes the kinds by name, and refuses those that a mesh cannot keep.
 func newBuild(kinds []grains.Kind) (build, error) {
 	b := build{map[string]wire.Kind{}, map[string]spread.Kind{}}
 	for _, k := range kinds {

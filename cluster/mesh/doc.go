@@ -105,6 +105,19 @@ package mesh
 // the machine, and applies the machine's effects: frames go to the overlay, and changes go to the journal, the trails, the
 // views and the scheduler. Inputs are the reads and writes of handles (engine.go), the overlay's events, and a tick each period.
 //
+// # The way of a delivery
+//
+// The sender's machine keeps the variable in memory. The receiver's machine joins it, and asks for a receipt. The receiving
+// node puts that into journal.receipts, and flush confirms it only after the store has the changes. The sender's machine then
+// reports the variable as delivered, and the journal records that, so that the next Open does not deliver it again.
+// Machine.HandOver begins to deliver what the node has forwarded. Machine.Leave does so for what it has written or confirmed.
+//
+// # Processes
+//
+// A wire.ProcessKind describes each. Of is the family for each of whose keys it runs, or "" if it runs once. Round is the least
+// time between two runs because of views. Stays says that a run goes on until it fails or the node closes, and watches its
+// inputs itself, as that of dataflow.Bind does.
+//
 // # Terms
 //
 //   - A period is Config.Period, and a tick is the call that the node gets once a period.
@@ -121,3 +134,6 @@ package mesh
 //     the run is given.
 //   - A crossing is an invariant reaching its threshold. The node stores an opaque record of it for each invariant and key.
 //   - A trouble is an error that lasts, which Status reports.
+//   - A build is the kinds that a node was given. A schema describes the type of a kind, so that builds can be compared.
+//   - A node holds a kind wholly if its interest covers all keys of the kind.
+//   - A level asks silos for more replicas than the local one. A mesh has only the default, wire.One.

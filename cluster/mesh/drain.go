@@ -8,7 +8,9 @@ import (
 )
 
 // This file lets a node leave without losing writes: Drain for any node, and leave for a node without a store, which Close
-// calls. Both have the machine deliver its variables (see package spread), and wait for the receipts.
+// calls. A write may exist only here if this node has made it, forwarded it, or confirmed a delivery of it. So both
+// functions have the machine deliver such variables, and wait for the receipts. Drain does it by dropping the whole
+// interest, and leave by Machine.Leave. HandOver adds the forwarded variables.
 
 // Drain prepares the node to leave for good. It drops the whole interest. Then it waits until nodes that want them have stored
 // all variables that this one has held or forwarded so far. A node without a store confirms from memory.
@@ -42,6 +44,7 @@ func (n *Node) undrained() error {
 	if len(n.machine.Interest()) > 0 {
 		return errors.New("mesh: SetInterest has interrupted Drain: call Drain again")
 	}
+	// The machine cannot deliver a stored variable whose kind this build lacks, and does not count it.
 	for id := range n.journal.logs {
 		if _, known := n.variables[id.Kind()]; !known && !n.journal.delivered[id] {
 			return fmt.Errorf("%w: this build lacks the stored variable %.200v: drain with a build that has it, or give it up with Prune", ErrUndelivered, id)

@@ -50,7 +50,9 @@ func (e engine) admit(ctx context.Context, kind string) error {
 	return nil
 }
 
-// Read implements wire.Engine.
+// Read implements wire.Engine. Without a wire.Tail in ctx it calls use with the state. A watch passes a Tail, its position
+// in the variable's trail. If the trail has that position, Read waits for novelties after it, and returns them in the Tail
+// instead of calling use.
 func (e engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	n, tail := e.n, wire.ConsistencyOf(ctx).Tail
 	err := e.admit(ctx, id.Kind())
@@ -83,7 +85,8 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	}
 	var stored *commit
 	err := n.step(func() error {
-		// A write that may be repeated is made at its first try only. A later try just waits for the store.
+		// A write that may be repeated has a wire.Once, and is made at its first try only. That try leaves the id of this
+		// incarnation in once.Silo. A later try finds the id, and just waits for the store.
 		if once == nil || once.Silo == "" {
 			if err := e.write(id, op); err != nil {
 				return err
@@ -110,6 +113,7 @@ func (e engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 func (engine) MaxChange() int { return MaxChange }
 
 func (e engine) admitWrite(ctx context.Context, id wire.ID, op []byte) error {
+	// A lending lattice gives rights to replica ids, as a bounded counter does.
 	_, lends := e.n.variables[id.Kind()].Lattice.(wire.LendingLattice)
 	switch {
 	case ctx.Err() != nil:
@@ -219,12 +223,15 @@ func (b build) lacking(view string) error {
 // sources is the node as its views see it. It is a derive.Families.
 type sources Node
 
+// Whole returns 0 unless all of a kind is held. The number differs after each time that this was not so, by which a view
+// notices that it may have missed changes.
 func (s *sources) Whole(kind string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.whole[kind]
 }
 
+// Held returns the keys of a kind that the node holds. A single variable has the key "", even before its first write.
 func (s *sources) Held(kind string) (keys []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -237,6 +244,8 @@ func (s *sources) Held(kind string) (keys []string) {
 	return keys
 }
 
+// Pull puts the novelties since the position at into at. If the trail lacks that position, Pull returns the whole state
+// instead.
 func (s *sources) Pull(id wire.ID, at *wire.Tail) (state []byte, held bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

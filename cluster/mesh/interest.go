@@ -104,6 +104,7 @@ func (n *Node) setScope(ctx context.Context, scope spread.Scope) error {
 // scope, and otherwise to deliver. The caller holds mu.
 func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err error) {
 	err = n.machine.SetInterest(scope)
+	// A variable that is held again may get new writes, so its earlier delivery no longer counts.
 	for id := range n.journal.delivered {
 		if scope.Has(id) {
 			n.journal.setDelivered(id, false)
@@ -116,6 +117,7 @@ func (n *Node) applyInterest(scope spread.Scope, stored []storedVariable) (err e
 			n.machine.Deliver(v.id, v.state)
 		}
 	}
+	// A kind keeps its number in whole for as long as it is held wholly. Views start anew when the number changes.
 	n.interests++
 	for kind := range n.variables {
 		if !scope.Covers(spread.Region{Kind: kind}) {

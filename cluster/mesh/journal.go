@@ -107,7 +107,7 @@ func (j *journal) add(id wire.ID, state wire.Object, novelty []byte) {
 		j.rewrite(id, state)
 	case u == nil:
 		j.dirty[id] = &unstored{state, [][]byte{novelty}}
-	case u.deltas != nil:
+	case u.deltas != nil: // deltas wait already
 		u.deltas = append(u.deltas, novelty)
 	default: // a rewrite is due already, but its state may be an older, stranded copy
 		u.state = state
@@ -168,7 +168,9 @@ func (j *journal) lacks() bool {
 	return len(j.dirty) > 0 || len(j.records) > 0 || len(j.receipts) > 0 || j.next != nil
 }
 
-// take returns what the store lacks, with each key once. So the batch does not grow while writes fail.
+// take empties the buffer, and returns it as a batch. A rewrite puts the state into record 0 and deletes the later records.
+// Deltas get the next numbers. Of several records with one key only the last stays, so the batch does not grow while writes
+// fail. logs counts the records at once, because flush keeps a batch that has failed for the next try.
 func (j *journal) take() []store.Record {
 	for id, u := range j.dirty {
 		e := j.logs[id]

@@ -20,6 +20,7 @@ import (
 // the machine's frames, and passes its changes to the journal, the trails, the views and the scheduler. The store is
 // written, and processes run, outside mu.
 
+// place is embedded in Node, and makes it a variable.Place. The alias keeps the field unexported.
 type place = wire.AtPlace
 
 // Node is one node of a mesh. It is a variable.Place. Its methods may be called from any goroutine.
@@ -89,6 +90,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 func OpenIn(ctx context.Context, c Config, w seam.World) (_ *Node, err error) {
 	n := &Node{config: c.withDefaults(), world: w, storing: make(chan struct{}, 1), whole: map[string]uint64{}, ticked: w.Now()}
 	n.place, n.incarnationID, n.close = wire.NewPlace(engine{n: n}), fmt.Sprint(w.Random()), sync.OnceValue(n.shutDown)
+	// Trails are named by counting from a random number, which is halved so that the count cannot overflow.
 	n.trails.last, n.stats.LastNews = w.Random()>>1, map[string]time.Time{}
 	if err := n.config.check(); err != nil {
 		return nil, err
@@ -166,6 +168,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 		n.views.VariableChanged(c.ID)
 		n.scheduler.changed(c.ID)
 	}
+	// The sender drops its copy when it gets the receipt. So with a store, the receipt waits for the next flush.
 	for _, r := range e.Receipts {
 		if j := &n.journal; j.store == nil {
 			n.machine.Confirm(r)
@@ -173,6 +176,7 @@ func (n *Node) applyEffects(e spread.Effects) {
 			j.receipts = append(j.receipts, r)
 		}
 	}
+	// A stranded variable is stored as dormant and undelivered, so that the next Open delivers it.
 	for _, s := range e.Stranded {
 		n.journal.rewrite(s.ID, s.State)
 		n.journal.setDelivered(s.ID, false)
@@ -189,6 +193,8 @@ func (n *Node) applyEffects(e spread.Effects) {
 	}
 }
 
+// handle takes an event of the overlay. Two nodes may be linked in several overlay groups, and the machine has one link for
+// all of them. So it is told Down only when the last one ends. A repeated Up does nothing.
 func (n *Node) handle(e overlay.Event) {
 	_ = n.locked(func() error {
 		switch e := e.(type) {
@@ -241,6 +247,7 @@ func (n *Node) joinWidthGroup() {
 	n.mu.Lock()
 	width, narrower := n.machine.Width()
 	n.mu.Unlock()
+	// The group's number is the width. widthGroup is Everybody, which is 0, while the node is in no such group.
 	if group := overlay.Group(width); group != n.widthGroup && (narrower || n.widthGroup != overlay.Everybody) {
 		// Neither has an effect on Everybody, and both fail only after Close.
 		_, _ = n.overlay.Unsubscribe(n.widthGroup), n.overlay.Subscribe(group)
@@ -284,6 +291,7 @@ func (n *Node) alone() bool { return len(n.links) == 0 }
 func (n *Node) sync(ctx context.Context, needless func() bool) error {
 	var barrier uint64
 	err := n.locked(func() error {
+		// Hurry sends without waiting for a tick. A simulated node sends only in handle and tick.
 		if barrier = n.machine.Barrier(); !n.world.Simulated() {
 			n.machine.Hurry()
 		}

@@ -165,7 +165,8 @@ func (s *scheduler) changed(id wire.ID) {
 	delete(s.readers, onKind(id.Kind())) // they will run, so further changes need not visit them
 }
 
-// want asks for a run, not before a time.
+// want asks for a run, not before a time. A job that runs or is queued only notes the wish, and finish looks at it.
+// Otherwise the job goes into its process's queue if it may run now, or into delayed, which each tick looks through.
 func (s *scheduler) want(j *job, at time.Duration) {
 	if !j.wanted || at < j.due {
 		j.wanted, j.due = true, at
@@ -191,6 +192,7 @@ func (s *scheduler) tick() {
 		}
 	}
 	for _, p := range s.processes {
+		// Runs that go on from earlier ticks no longer count, so that slow keys do not hold up the others.
 		p.workers = 0
 	}
 	for _, j := range s.delayed.sorted() {
@@ -205,6 +207,7 @@ func (s *scheduler) catchUp() {
 	}
 }
 
+// depend has a change of d run the job again. Each run begins without dependencies.
 func (s *scheduler) depend(j *job, d dependency) {
 	if s.readers[d] == nil {
 		s.readers[d] = jobs{}
@@ -257,6 +260,7 @@ func (s *scheduler) startWorker(p *process) (t *turn) {
 func (s *scheduler) begin(p *process) *turn {
 	for len(p.queue) > 0 && !s.n.closed && !s.n.machine.Leaving() && s.n.passed >= s.barrier {
 		j := p.queue[0]
+		// Skip a job that dropUnwanted has ended while it was queued.
 		if p.queue[0], p.queue = nil, p.queue[1:]; p.jobs[j.key] != j {
 			continue
 		}
@@ -281,6 +285,7 @@ func (s *scheduler) finish(t *turn, err error) *turn {
 	s.n.mu.Lock()
 	defer s.n.mu.Unlock()
 	j, p := t.job, t.job.p
+	// A run that began before the last tick is no longer counted in workers.
 	if t.ended, j.err = true, err; j.began == s.now {
 		p.workers--
 	}
@@ -289,7 +294,7 @@ func (s *scheduler) finish(t *turn, err error) *turn {
 	switch {
 	case err == nil:
 		j.failures = 0
-	case errors.Is(err, ErrNoInterest):
+	case errors.Is(err, ErrNoInterest): // no failure, and no retry: interestChanged asks for another run
 		p.lacking[j] = struct{}{}
 	default:
 		j.retry = s.now + backoff.Doubled(s.n.config.Period, j.failures, longestPause)

@@ -35,7 +35,8 @@ type contents struct {
 	variables []storedVariable // the same, in the order of the store
 }
 
-// load reads the store, and decodes the variables that are wanted.
+// load reads the store, and decodes the variables that are wanted. It relies on the order of the keys: the head comes first,
+// the schemas and the marks of delivery come before all deltas, and the deltas of a variable come by their numbers, from 0.
 func (n *Node) load(ctx context.Context, wanted func(id wire.ID, delivered bool) bool) (*contents, error) {
 	c := &contents{
 		schemas: map[string][]byte{}, fitting: map[string]bool{}, crossings: map[wire.ID][]byte{},
@@ -150,6 +151,7 @@ func (n *Node) loadDormant(ctx context.Context, scope spread.Scope) ([]storedVar
 	if !slices.ContainsFunc(dormant, scope.Has) {
 		return nil, nil
 	}
+	// The last changes of a dormant variable may still be in the journal's buffer.
 	if err := n.flush(); err != nil {
 		return nil, err
 	}
@@ -199,6 +201,7 @@ func (n *Node) flush() (err error) {
 	j.next, j.receipts, j.began = nil, nil, n.ticked
 	n.mu.Unlock()
 	if len(batch) > 0 {
+		// true: wait until the batch is on the disk.
 		err = j.store.Write(context.Background(), batch, true)
 	}
 	n.mu.Lock()
@@ -234,6 +237,7 @@ func (n *Node) storeSoon() {
 		for again := true; again; {
 			_ = n.withStore(n.life, func() error { return nil }) // the journal keeps the error
 			n.mu.Lock()
+			// Go on only if somebody waits for a commit. Other changes wait for the next tick.
 			again = j.next != nil && !n.closed
 			j.busy = again
 			n.mu.Unlock()

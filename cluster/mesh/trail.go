@@ -72,7 +72,8 @@ func (t *trail) dropFirst() {
 	t.novelties[0], t.novelties, t.first = nil, t.novelties[1:], t.first+1
 }
 
-// expire drops old novelties, and trails without readers.
+// expire sweeps once in trailTime. It drops the novelties that were there at the sweep before, and the trails that nobody
+// has pulled since then.
 func (ts *trails) expire(now time.Time) {
 	if now.Sub(ts.swept) < trailTime {
 		return

@@ -105,7 +105,8 @@ func (s *scheduler) sourcesOf(view string) []string {
 
 func (t *turn) id() wire.ID { return wire.NewID(t.job.p.name, t.job.key) }
 
-// Load implements wire.Fenced. The record is this node's own.
+// Load implements wire.Fenced, by which an invariant remembers its crossings for one key. On silos that record is shared and
+// fenced. Here each node has its own, in its store.
 func (t *turn) Load(context.Context) (record []byte, err error) {
 	err = t.locked(func(*scheduler) { record = t.n.journal.crossings[t.id()] })
 	return record, err
@@ -127,7 +128,7 @@ func (t *turn) Save(ctx context.Context, record []byte) error {
 // Finish implements wire.Fenced.
 func (t *turn) Finish(ctx context.Context, record []byte) error { return t.Save(ctx, record) }
 
-// Caller implements wire.Fenced.
+// Caller implements wire.Fenced. It returns the engine for an invariant's action, whose reads record no dependency.
 func (t *turn) Caller() wire.Engine { return t.engine }
 
 // CrossingSuffix makes the ID of a crossing unique. Each node numbers the crossings of a threshold by itself, so one number
@@ -151,8 +152,10 @@ func (s *scheduler) outdated(v *shared) bool {
 	return false
 }
 
-// Shared implements wire.Sharer. An outdated value is computed again only when it is as old as the process's Round. A job
-// that gets an outdated value is run again at that time.
+// Shared implements wire.Sharer: the runs of a process, one for each key, compute the value of a name once for all. Each run
+// that uses the value then depends on the kinds that it was computed from. An outdated value is computed again only when it
+// is as old as the process's Round. A job that gets an outdated value is run again at that time. A failed computation is not
+// kept.
 func (t *turn) Shared(ctx context.Context, name string, compute func(context.Context, wire.Engine) (any, error)) (value any, err error) {
 	p := t.job.p
 	var v *shared

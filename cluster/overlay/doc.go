@@ -76,6 +76,15 @@ package overlay
 // (link.go) to the nodes that its membership chooses (hyparview.go, mesh.go). It pushes broadcasts over these links
 // (plumtree.go), keeps them for a while (log.go), and fetches those that it has missed (repair.go).
 //
+// All times are durations on the host's clock, and Machine.now is that of the present step. Node id 0 stands for nobody.
+//
+// # State of a broadcast
+//
+// For each sender, a group has a stream (plumtree.go). Its parent is the neighbour that pushes that sender's payloads to this
+// node, its children are those that this node pushes to, seen has the numbers that have arrived, and wants those that were only
+// announced. The group's log has the recent payloads of all senders, in the order of arrival. Each link has two positions in
+// that log: the entries before told were announced to the neighbour, and those before acked need no further announcement.
+//
 // # Terms
 //
 //   - A peer is any other node, a neighbour is one with a link, and a contact is one that the application told the node to join.
@@ -90,3 +99,6 @@ package overlay
 //   - A hint is an announcement that is sent at once and not acknowledged. A want is a range of announced broadcasts that have
 //     not arrived.
 //   - Sender.Run is the incarnation of a sender.
+//   - A component is a set of nodes that reach each other over links.
+//   - An advert is a broadcast to Everybody that names the leader of one component of a group.
+//   - A client is a node with Config.Client. Its links do not count towards Config.Active.

@@ -17,10 +17,10 @@ type group struct {
 	subscribed bool // false at a server that carries it for clients
 
 	membership          membership
-	links               []*link    // by id
-	pending             []pending  // by time
-	lost                []lostPeer // failed neighbours, which retryLost asks again
-	retries             int
+	links               []*link       // by id
+	pending             []pending     // by time
+	lost                []lostPeer    // failed neighbours, which retryLost asks again
+	retries             int           // counts the tries, so that the lost neighbours take turns
 	retryIn, retryPause int           // heartbeats
 	heard               time.Duration // when a link was last known to work; 0: never
 
@@ -85,6 +85,7 @@ func (m *Machine) relay(from Peer, msg *Message) *group {
 	return nil
 }
 
+// dropIfUnused leaves a group that neither this node nor one of its clients subscribes to.
 func (m *Machine) dropIfUnused(g *group) {
 	if g.subscribed || slices.ContainsFunc(g.links, func(l *link) bool { return l.client }) {
 		return
@@ -158,13 +159,14 @@ func (m *Machine) onAdvert(payload []byte, age time.Duration) {
 	}
 	h, ok := g.membership.(*hyParView)
 	switch {
+	// Clients, and nodes that are not leaders, do not answer.
 	case !ok || h.leader != m.self.ID:
 	case len(g.peers(0)) == 0:
 		if m.now >= h.advertAnswer {
 			h.advertAnswer, h.advertIn = m.now+m.cfg.Heartbeat/4, 2
 			h.join(advert.Peer)
 		}
-	case advert.Force:
+	case advert.Force: // the advertiser is alone
 		h.admit(advert.Peer)
 	case m.now >= h.advertAnswer:
 		h.advertAnswer = m.now + m.cfg.Heartbeat

@@ -48,6 +48,9 @@ type hyParView struct {
 	window          time.Duration // when the present count of joins ends
 	admitted, quota int           // the newcomers admitted in this window, and their limit
 
+	// The leader, and the two ways to find other components: probes to the contacts in Everybody, and adverts in other
+	// groups. The fields that end in In count down the heartbeats to the next one, and those that end in Pause are the
+	// present interval.
 	leader       machine.NodeID
 	leaderHeard  time.Duration // when the leader said so
 	leaderSince  time.Duration
@@ -96,6 +99,7 @@ func (h *hyParView) admits(from Peer, request *Message) bool {
 
 func (h *hyParView) introduce(Peer, *Message) []Peer { return nil }
 
+// learn keeps peers as spares. Those in a disconnect are meant to replace the lost link, so they are asked at once.
 func (h *hyParView) learn(peers []Peer, by Kind) {
 	for _, p := range peers {
 		if h.spare(p); by == KindDisconnect && h.free() > 0 {
@@ -129,6 +133,7 @@ func (h *hyParView) linked(l *link) {
 	}
 }
 
+// unlinked forgets a node that has failed or left. Any other is alive, and becomes a spare unless it is a client.
 func (h *hyParView) unlinked(p Peer, why Reason) {
 	if why == Failed || why == Left {
 		h.passive, h.hurryUntil = without(h.passive, p.ID), h.beats+fillBeats
@@ -161,7 +166,8 @@ func (h *hyParView) beat() Message {
 	return Message{Kind: KindHeartbeat, Peer: Peer{ID: h.leader}, Age: m.now - h.leaderHeard}
 }
 
-// fill asks spares for the links that are lacking.
+// fill asks spares for the links that are lacking. It forces a link only while two or more are lacking, because that may
+// bring two. The last one is asked for without force, and only every fillBeats unless a link was lost lately.
 func (h *hyParView) fill() {
 	if h.lacking() <= 0 {
 		return
@@ -219,6 +225,7 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 	case KindHeartbeat:
 		// Each hop adds to the age, so that news of a dead leader cannot circle for ever.
 		heard := m.now - msg.Age - m.cfg.Heartbeat/8
+		// Take a lower leader, or fresher news of the present one, unless that news is too old.
 		if id := msg.Peer.ID; id != 0 && m.now-heard < m.inBeats(leaderBeats) && (id < h.leader || id == h.leader && heard > h.leaderHeard) {
 			h.follow(id, heard)
 		}
@@ -229,6 +236,7 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 			h.offer(msg.Peer)
 		}
 	case KindOffer:
+		// The first offer after a join is taken even without room: the node may have links, but in another component.
 		if joining := h.joining.ID != 0; h.lacking() > 0 || joining {
 			g.request(from, joining || h.lacking() > 1)
 		}
@@ -244,13 +252,17 @@ func (h *hyParView) handle(from Peer, msg *Message) {
 		h.spare(from)
 		h.learn(msg.Peers, msg.Kind)
 	case KindProbe:
+		// Another leader means another component. Right after a change of leader, it may only be news that is still
+		// spreading.
 		if msg.Peer.ID != h.leader && h.settled() {
 			g.request(from, true)
 		}
 	}
 }
 
-// admit starts the walks that find neighbours for a newcomer.
+// admit starts the walks that find neighbours for a newcomer. There are half as many walks as Config.Active, because each
+// forced link may bring a second. A newcomer beyond the quota of the present quarter of a heartbeat gets no answer, and asks
+// again.
 func (h *hyParView) admit(newcomer Peer) {
 	g, m := h.g, h.g.m
 	if span := m.cfg.Heartbeat / 4; m.now >= h.window || h.quota == 0 {

@@ -102,7 +102,8 @@ func (g *group) answered(id machine.NodeID) bool {
 	return len(g.pending) < n
 }
 
-// request asks a node for a link, unless there is one or a request is under way.
+// request asks a node for a link, unless there is one or a request is under way. With force, the node grants it even without
+// room.
 func (g *group) request(p Peer, force bool) {
 	if p.ID == 0 || p.ID == g.m.self.ID || g.link(p.ID) != nil || g.asked(p.ID) || len(g.links)+len(g.pending) >= MaxLinks {
 		return
@@ -118,10 +119,12 @@ func (g *group) add(p Peer, incarnation machine.Incarnation, client bool) *link 
 	return l
 }
 
+// mayLink says whether a request or an accept may make a new link. Two clients never link.
 func (g *group) mayLink(from Peer, msg *Message) bool {
 	return len(g.links) < MaxLinks && !(msg.Client && g.m.cfg.Client) && g.membership.admits(from, msg)
 }
 
+// onRequest answers a request for a link. Here and in the other on… methods, l is the present link to the sender, or nil.
 func (g *group) onRequest(from Peer, incarnation machine.Incarnation, l *link, msg *Message) {
 	if l == nil && !g.mayLink(from, msg) {
 		g.send(from, Message{Kind: KindDisconnect, Peers: g.membership.introduce(from, msg)})
@@ -184,6 +187,8 @@ func (g *group) forgetLost(id machine.NodeID) {
 	g.lost = slices.DeleteFunc(g.lost, func(p lostPeer) bool { return p.ID == id })
 }
 
+// onDisconnect takes the end of a link, or the refusal of a request. Force says that the sender has left, so it is not tried
+// again. The message may name other nodes to link to.
 func (g *group) onDisconnect(from Peer, l *link, msg *Message) {
 	asked := g.answered(from.ID)
 	why := Replaced

@@ -36,7 +36,9 @@ const entryOverhead = 64
 
 func (l *log) end() uint64 { return l.first + uint64(len(l.entries)) }
 
-// add appends an entry, chains it to the last one of its stream, and drops the oldest entries beyond limit bytes.
+// add appends an entry, and drops the oldest entries beyond limit bytes. The entries of one stream form a chain from the
+// newest backwards, so that find need not look at others: stream.after is the position after the newest, and back leads to
+// the one before.
 func (l *log) add(e entry, limit int) {
 	if after := e.stream.after; after > l.first {
 		e.back = uint32(l.end() + 1 - after)

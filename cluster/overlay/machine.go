@@ -168,6 +168,7 @@ func (m *Machine) leave() {
 		g.leave()
 	}
 	for _, p := range m.monitors {
+		// Force has the monitor forget this node, instead of finding it Silent.
 		m.send(p, Message{Kind: KindReport, Force: true})
 	}
 	m.contacts, m.left = nil, true
@@ -274,6 +275,8 @@ func (m *Machine) handle(from Peer, incarnation machine.Incarnation, msg *Messag
 		}
 	}
 	l := g.link(from.ID)
+	// A link belongs to one incarnation of the peer. Late messages of an earlier one are dropped, and a later one ends the
+	// link.
 	if l != nil && incarnation < l.incarnation {
 		return
 	}
@@ -303,6 +306,7 @@ func (m *Machine) handle(from Peer, incarnation machine.Incarnation, msg *Messag
 			m.monitor.onReport(from, msg)
 		}
 	case KindRepair:
+		// Only a monitor that this node reports to may order a link.
 		if index(m.monitors, from.ID) >= 0 {
 			m.base.request(msg.Peer, true)
 		}

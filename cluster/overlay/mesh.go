@@ -34,6 +34,7 @@ const (
 
 func (s mesh) named(to Peer) []Peer { return s.g.m.sample(s.g.peers(to.ID), maxNamed) }
 
+// introduce names this node's neighbours to a node that joins. Requests to a contact are forced, and those of learn are not.
 func (s mesh) introduce(to Peer, request *Message) []Peer {
 	if !request.Force { // the node was named by a neighbour, which has named the others too
 		return nil
@@ -63,7 +64,8 @@ func (s mesh) handle(from Peer, msg *Message) {
 	s.learn(msg.Peers, msg.Kind)
 }
 
-// viaServer is how a client takes part in a group: it links to one of its servers.
+// viaServer is how a client takes part in a group: it links to one of its servers. Any server will do, so it clears the
+// group's list of lost neighbours, which would be asked again.
 type viaServer struct{ static }
 
 func (s viaServer) admits(from Peer, _ *Message) bool {

@@ -67,6 +67,7 @@ func (m *Machine) report() {
 	}
 }
 
+// onReport replaces a node's report. One with Force says that the node leaves.
 func (o *monitor) onReport(from Peer, msg *Message) {
 	o.forget(from.ID)
 	if msg.Force || o.size+1+len(msg.Peers) > maxWatched {
@@ -110,7 +111,8 @@ func (o *monitor) round() {
 	o.keep(now)
 }
 
-// alert raises and ends alerts, and returns the problems that have lasted.
+// alert raises and ends alerts, and returns the problems that have lasted. A problem is the same from round to round even if
+// its Size changes. The first loop removes the present problems from rounds, so those that remain there have ended.
 func (o *monitor) alert(problems []Problem) (lasting []Problem) {
 	key := func(p Problem) Problem { p.Size = 0; return p }
 	rounds := make(map[Problem]int, len(o.open))
@@ -153,8 +155,10 @@ func (o *monitor) repair(problems []Problem, components [][]Report) {
 	for _, i := range m.rand.Perm(len(problems))[:min(len(problems), maxRepairs)] {
 		switch p := problems[i]; p.Trouble {
 		case OneWay:
+			// Other does not hear Node, so Other lacks the link and has to ask.
 			o.order(p.Other, p.Node)
 		case Isolated, Split:
+			// The problem names the first node of its component, and components[0] is the largest.
 			c := components[slices.IndexFunc(components, func(c []Report) bool { return c[0].ID == p.Node.ID })]
 			a, b := o.choose(c), o.choose(components[0])
 			if b.Client { // a client may have no address, so it has to ask

@@ -55,7 +55,9 @@ func (g *group) stream(sender Sender) *stream {
 	return s
 }
 
-// build has the next broadcasts of a stream hinted, because neighbours may have no parent in its tree.
+// build has the next broadcasts of a stream hinted, because neighbours may have no parent in its tree. Links begin lazy, and
+// a neighbour without a parent grafts as soon as it gets a hint. So the tree grows without waiting for Config.Announce at
+// each hop.
 func (g *group) build(s *stream) {
 	if g.m.now >= s.building {
 		s.hints = maxHints
@@ -128,6 +130,7 @@ func (g *group) originate(kind Kind, payload []byte) {
 		m.numbers = map[Group]uint64{}
 	}
 	s := g.stream(Sender{m.self.ID, m.incarnation})
+	// Skip numbers that have arrived from elsewhere under this node's name: seen.add takes only new ones.
 	for m.numbers[g.id]++; s.seen.has(m.numbers[g.id]); {
 		m.numbers[g.id]++
 	}
@@ -137,6 +140,8 @@ func (g *group) originate(kind Kind, payload []byte) {
 	g.spread(entry{stream: s, number: m.numbers[g.id], born: m.now, payload: bytes.Clone(payload), kind: kind})
 }
 
+// onGossip takes a pushed payload. l is nil if its sender has no link here; the payload counts all the same. A stream
+// without a linked parent takes the first neighbour that brings something new. Any other neighbour that pushes is pruned.
 func (g *group) onGossip(l *link, msg *Message) {
 	m := g.m
 	if msg.Age > 2*m.cfg.Retain { // its stream may be forgotten, and then it would be delivered twice
@@ -209,7 +214,8 @@ func (g *group) push(l *link, e *entry) {
 	g.send(l.Peer, Message{Kind: e.kind, Span: e.span(), Age: g.m.now - e.born, Payload: e.payload})
 }
 
-// handOver pushes this node's last broadcasts before it leaves, because then nobody can graft them.
+// handOver pushes this node's last broadcasts before it leaves, because then nobody can graft them. Its own entries have 0
+// hops. It leaves out those whose announcement the neighbour has acknowledged.
 func (g *group) handOver(l *link) {
 	for i := max(l.acked, g.log.first); i < g.log.end(); i++ {
 		if e := &g.log.entries[i-g.log.first]; e.hops == 0 && e.kind == KindGossip {
@@ -240,6 +246,7 @@ func (g *group) onTree(l *link, msg *Message) {
 	case KindAnnounce:
 		g.onAnnounce(l, msg)
 	case KindAck:
+		// An acknowledgement counts only if it leaves no gap after acked, so that a lost announcement is repeated.
 		if msg.From <= max(l.acked, g.log.first) && l.acked < msg.To && msg.To <= g.log.end() {
 			l.acked, l.told, l.toldAt = msg.To, max(l.told, msg.To), g.m.now
 		}
@@ -252,6 +259,7 @@ func (g *group) onTree(l *link, msg *Message) {
 	}
 }
 
+// onGraft makes a neighbour a child. With Force it also pushes the payloads of the span that the log still has.
 func (g *group) onGraft(l *link, msg *Message) {
 	s := g.streams[msg.Span.Sender]
 	if s == nil {

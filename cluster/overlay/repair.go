@@ -59,7 +59,9 @@ func (g *group) announceAll() {
 	}
 }
 
-// announce tells a link what it has not been told, and says whether there was anything.
+// announce tells a link about the entries of the log from l.told on, and says whether it has sent anything. If acked has
+// made no progress for retellBeats, it goes back to acked. It leaves out entries that have expired, or that the neighbour
+// has because they came from it. A range with nothing to tell counts as acknowledged, but only if all before it is.
 func (g *group) announce(l *link) bool {
 	m := g.m
 	l.acked = max(l.acked, g.log.first)
@@ -118,6 +120,9 @@ func (g *group) acknowledge(l *link) {
 	}
 }
 
+// onAnnounce notes the spans of an announcement, and then owes an acknowledgement of its positions. A link owes one range,
+// which goes out with the next heartbeat or announcement. If the new range does not touch that one, the old one is
+// acknowledged now.
 func (g *group) onAnnounce(l *link, msg *Message) {
 	for _, span := range msg.Spans {
 		if !g.announced(l, span, false) {
@@ -144,6 +149,7 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 		g.shorten(s, route{l.ID, span.Last, span.Hops})
 		return true
 	}
+	// Cover each gap with wants, from its beginning: use a want that is there, and add one for each stretch between them.
 	for _, gap := range gaps {
 		for i := s.wantFrom(gap.first); gap.first <= gap.last; i++ {
 			if i == len(s.wants) || s.wants[i].first > gap.first {
@@ -158,6 +164,7 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 			}
 			w := &s.wants[i]
 			w.addHolder(l.ID)
+			// A span has the hops only of its last broadcast. supplied uses the shortest route for shorten.
 			if w.last == span.Last && (w.shortest.number != w.last || span.Hops < w.shortest.hops) {
 				w.shortest = route{l.ID, span.Last, span.Hops}
 			}
@@ -172,7 +179,8 @@ func (g *group) announced(l *link, span Span, hint bool) bool {
 	return true
 }
 
-// shorten is the paper's optimisation of trees: a lazy link that is a shorter way becomes the eager one.
+// shorten is the paper's optimisation of trees: a lazy link that is a shorter way becomes the eager one. Only the latest
+// broadcast can show that, because s.hops is of that one. The graft fetches nothing.
 func (g *group) shorten(s *stream, w route) {
 	if w.number != s.latest() || w.hops+1 >= int(s.hops) || w.neighbour == s.parent {
 		return
@@ -203,6 +211,7 @@ func (g *group) supplied(s *stream, n uint64) {
 		return
 	}
 	w := &s.wants[i]
+	// Payloads arrive, so the rest of the want gets quick tries again.
 	w.tries = min(w.tries, 1)
 	g.shorten(s, w.shortest)
 	switch {

@@ -94,6 +94,8 @@ func appendPeer(b []byte, p Peer) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(p.Addr))), p.Addr...)
 }
 
+// appendSpan writes the sender as its difference from before, then First, then twice Hops. That number is odd if Last −
+// First follows.
 func appendSpan(b []byte, s Span, before Sender) []byte {
 	b = binary.AppendUvarint(b, uint64(s.Node-before.Node))
 	b = binary.AppendVarint(b, int64(s.Run-before.Run))
@@ -180,7 +182,7 @@ func (r *reader) span(before Sender) Span {
 	var s Span
 	s.Node = before.Node + machine.NodeID(r.number(math.MaxUint64))
 	zigzag := r.number(math.MaxUint64)
-	s.Run = before.Run + machine.Incarnation(zigzag>>1^-(zigzag&1))
+	s.Run = before.Run + machine.Incarnation(zigzag>>1^-(zigzag&1)) // undoes binary.AppendVarint
 	s.First = r.number(maxNumber)
 	hops := r.number(maxHops<<1 | 1)
 	s.Hops, s.Last = int(hops>>1), s.First

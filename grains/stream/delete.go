@@ -98,6 +98,8 @@ func WithoutDeleted(note wire.ID, value []byte, topic wire.ID, upTo uint64) []by
 	if !strings.HasSuffix(note.Key(), fmt.Sprintf("/%s/%d%s", topic.Kind(), Part(topic.Key()), behindSuffix)) || takeProgressRecord(value, &r) != nil {
 		return value
 	}
+	// second is the position of the key's last undelivered event. The key stays if it has a later one than the deletion has
+	// taken.
 	at := slices.IndexFunc(r.behind, func(r row) bool { return string(r.key) == topic.Key() && r.second <= upTo })
 	if at < 0 {
 		return value

@@ -64,7 +64,7 @@ func deliveryMethod(handlers []Handler) *wire.Method[brought, bool] {
 	}
 }
 
-// fetch reads the data of one event.
+// fetch reads the data of one event. If the first element after at-1 is a mark or a later event, the event is gone.
 func fetch(ctx context.Context, log wire.EventLog, topic wire.ID, at uint64) ([]byte, error) {
 	ctx, cancel := bounded(ctx)
 	defer cancel()
@@ -125,6 +125,8 @@ func deliver(h wire.EventHost, kind string, m *wire.Method[brought, bool], handl
 	return func(ctx context.Context) {
 		unwatch()
 		leave()
+		// leave has ended the reading. The calls under way run under life, which ends only when ctx does, or when all have
+		// returned.
 		cut := context.AfterFunc(ctx, end)
 		if !wire.RunOrAbandon(ctx, running.Wait) {
 			d.Logger.Warn("the silo stops while a subscribed method ignores the end of its context", slog.String("kind", d.kind))

@@ -85,6 +85,19 @@ package stream
 //     the ledger.
 //   - Subscribe. One goroutine reads one key, and runs each event in a turn of the grain (subscribe.go, tries.go).
 //
+// At least once
+//
+// The progress in the ledger only ever names events that have succeeded, have become dead letters, were deleted or have
+// expired. It is written later than that happens, and the part's next silo starts from it. So a crash or a move repeats events,
+// and skips none.
+//
+// Marks
+//
+// Mark is 0 in an event. MarkPassed says that the query has no further event up to the mark's position. MarkExpired says that
+// the events up to there have expired while the reader was behind, and MarkExpiredBefore that they had expired before it began.
+// MarkTooLarge stands for an event that does not fit a message to a client. A query after wire.NoEvent reads from now on, and
+// first gets a MarkPassed with the last position.
+//
 // Terms
 //
 //   - topic: the events of one key of a stream.
@@ -101,4 +114,10 @@ package stream
 //   - had: positions that were delivered although an earlier one was not.
 //   - note: a small record in the ledger, replaced by compare-and-swap (wire.EventNotes). To note is to write one.
 //   - trouble: a lasting failure that siloctl status shows.
+//   - slot: a set of grain IDs that one silo serves at a time. Its fencing token grows when it gets another silo.
+//   - turn: one execution of a method or a timer in a grain.
+//   - block: an atomic block. A durable call is one that the block stores, and that is made after the commit.
+//   - fate: whether a failed call has had an effect. wire.ErrNotExecuted says no, and wire.ErrUnknown perhaps.
+//   - origin: who has begun the request that published an event. The receiving method runs with that origin.
+//   - wire.Failing: remembers since when some work fails, for a trouble. Note(nil) ends the failure.
 //   - 2d1121a, 811117a: earlier releases.

@@ -82,6 +82,8 @@ func (d *deliverer) examine(found *wire.Findings) {
 			f.noting.Report(found, named(notNoted))
 			f.jammed.Report(found, named(tooMany))
 			f.eachQueue(func(q *keyQueue) {
+				// q.waiting may be too low for a queue that an earlier silo has left behind. Each queue has at least one
+				// event.
 				if waiting += max(q.waiting, len(q.loaded), 1); len(q.loaded) > 0 {
 					lag = max(lag, time.Since(q.loaded[0].Time))
 				}

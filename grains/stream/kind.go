@@ -33,8 +33,9 @@ func kindOf[E any](name string, codec wire.Codec[E], problem error) wire.Kind {
 	return wire.NewEventKind(publisher, wire.EventKind{Codec: codec, Memory: NewMemory, Renamed: renamed, Problem: problem})
 }
 
-// renamed returns the encoded arguments of a publishing call, with rename applied to the event's name. It leaves other calls
-// as they are. A name that is too long stays too, so that the method refuses it.
+// renamed returns the encoded arguments of a publishing call, with rename applied to the event's name. That is how the name
+// that a session gives counts for its principal alone. renamed leaves other calls as they are. A name that is too long stays
+// too, so that the method refuses it.
 func renamed(method uint32, args []byte, rename func(string) string) []byte {
 	if method != publish.Number && method != publishLater.Number {
 		return args
@@ -94,7 +95,7 @@ var publish = wire.Method[event, uint64]{
 			defer cancel()
 		}
 		at, err := impl.(*publisher).publish(storing, e)
-		if err != nil && storing.Err() != nil && !errors.Is(err, wire.ErrUnknown) { // this call may be a repetition
+		if err != nil && storing.Err() != nil && !errors.Is(err, wire.ErrUnknown) { // an earlier copy of this call may have stored it
 			err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), errLate{})
 		}
 		return at, err
@@ -197,6 +198,7 @@ func (p *publisher) read(ctx context.Context, after uint64, marks bool) iter.Seq
 		defer cancel()
 		go func() {
 			defer close(items)
+			// A read from now on needs its first MarkPassed, which tells the client its position.
 			now := after == wire.NoEvent
 			for e, err := range log.Read(reading, wire.EventQuery{Stream: id.Kind(), Key: id.Key(), After: after, Marks: marks}) {
 				if e.Mark == wire.MarkPassed && !now { // the events of other keys cause no traffic

@@ -178,6 +178,7 @@ func (m *memory) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Eve
 			switch {
 			case after == wire.NoEvent:
 				goesOn = mark(wire.MarkPassed, last)
+			// A read from the start begins at the oldest event that is kept, and has missed nothing.
 			case after == 0 && first:
 				after = expired
 			case after < expired && first:

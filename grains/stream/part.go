@@ -69,6 +69,7 @@ func (f *partDelivery) run(ctx context.Context) {
 	})()
 	f.mu.Lock()
 	f.tracker = t
+	// These are the keys that the stored progress names as behind.
 	for _, q := range f.tracker.queues {
 		f.calls.Go(func() { f.deliverKey(ctx, q) })
 	}
@@ -99,6 +100,7 @@ func (f *partDelivery) retry(ctx context.Context, failing *wire.Failing, try fun
 			n = 0
 		}
 		failing.NoteRun(err, ran, pauseAfter(n))
+		// Log after 2, 4, 8, … failures.
 		if n&(n+1) == 0 && n > 0 {
 			f.Logger.Warn("the events of a stream cannot be read, which is tried again", slog.String("stream", f.stream), slog.Int("part", f.number), slog.Any("error", err))
 		}
@@ -158,6 +160,7 @@ func (f *partDelivery) begin(ctx context.Context, e wire.Event, timer *time.Time
 			return true
 		}
 		f.mu.Unlock()
+		// A negative wait says that too many keys are behind. Then only a change of the tracker can make room.
 		if timer.Stop(); wait > 0 {
 			timer.Reset(wait)
 		} else {
@@ -211,6 +214,7 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 	f.mu.Lock()
 	upTo, last := max(q.from, q.deleted), q.last
 	f.mu.Unlock()
+	// Nothing is left to read, for example because the rest was deleted.
 	if upTo >= last {
 		f.change(func() { more = f.tracker.refill(q, nil, last) })
 		return more, nil
@@ -252,7 +256,7 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 		}
 		last, known, err := f.try(to, q, e)
 		e = last
-		switch tries := q.tries; { // only this goroutine changes l.tries
+		switch tries := q.tries; { // only this goroutine changes q.tries
 		case err == nil && known:
 			f.delivered.Add(1)
 			f.mu.Lock()
@@ -261,6 +265,8 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 			return true
 		case f.life.Err() != nil:
 			return false
+		// The method has surely not run: the grain's build lacks it, or the call was not executed. That counts as no try,
+		// unless the grain has failed to activate or the event is too large.
 		case err == nil || wire.Untaken(err) && !wire.Unactivated(err) && !errors.Is(err, wire.ErrUnknown) && !errors.Is(err, wire.ErrTooLarge):
 			if err == nil {
 				err = errors.New("the build of its silo lacks the method")
@@ -347,7 +353,8 @@ func (f *partDelivery) giveUp(ctx context.Context, q *keyQueue, e wire.Event, tr
 	})
 }
 
-// storeDeadLetter stores the dead letter of an event, and calls failed whenever that fails. It returns false if ctx ends before.
+// storeDeadLetter stores the dead letter of an event, and calls failed whenever that fails. It returns false if ctx ends
+// before. The silo calls deleted to learn whether the event was deleted meanwhile, so that no letter outlasts a deletion.
 func storeDeadLetter(ctx context.Context, events wire.EventService, letter wire.Letter, stream string, e wire.Event, tries int, cause error, deleted func() bool, failed func(error)) bool {
 	letter.Source, letter.Name = wire.FromStream, fmt.Sprintf("%s/%d/%d", stream, e.Position, e.Time.UnixNano())
 	letter.Stream, letter.Position, letter.Due, letter.Tries, letter.Error = stream, e.Position, e.Time, tries, fmt.Sprint(cause)
@@ -369,14 +376,15 @@ type note struct {
 	replace func(context.Context, []byte) error // nil if the record has to be opened again
 }
 
-// flush writes the progress to the plain and the full record, until ctx ends and once more then. It stops early if another
-// silo has taken over.
+// flush writes the progress to the plain and the full record, notes[0] and notes[1], until ctx ends and once more then. It
+// stops early if another silo has taken over. upTo is how far the part was read at the last write.
 func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 	ticks := time.NewTicker(flushEvery)
 	defer ticks.Stop()
 	var wrote time.Time
 	var err error
 	for over := false; !over; {
+		// Idle waits while a test lets time pass.
 		if f.Idle != nil {
 			f.Idle(ctx.Done())
 		}
@@ -395,7 +403,7 @@ func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 		f.changed, upTo, wrote = false, f.tracker.readUpTo, time.Now()
 		f.mu.Unlock()
 		plain, full := p.encode()
-		if err = f.write(&notes[0], plain); err == nil { // first: the full one may be removed
+		if err = f.write(&notes[0], plain); err == nil { // first, because the next write may remove the full one
 			err = f.write(&notes[1], full)
 		}
 		if err == errSuccessor {

@@ -71,6 +71,7 @@ func (p progress) encode() (plain, full []byte) {
 	for _, at := range slices.Sorted(maps.Keys(p.tries)) {
 		r.tries = append(r.tries, row{nil, at, uint64(p.tries[at])})
 	}
+	// The plain record names no keys, so it must go back to before the oldest event of those that are behind.
 	if least < p.upTo {
 		plain = putProgressRecord(nil, new(p.record(least)))
 	}
@@ -86,6 +87,7 @@ func decodeProgress(plain, full []byte) (progress, error) {
 	}
 	most, err := p.add(full)
 	p.upTo = max(all, most)
+	// All events up to the plain record's position were delivered, whatever their key. That may shorten or end a span.
 	for key, s := range p.behind {
 		s.after = max(s.after, all)
 		if p.behind[key] = s; s.after >= s.last {

@@ -27,6 +27,9 @@ func (f *partDelivery) try(to wire.Ref, q *keyQueue, e wire.Event) (_ wire.Event
 		return e, known, err
 	}
 	passed := int(series.Passed.Load())
+	// Adapt the length if the grain has stopped early, or has taken a series of the full length. A shorter one that was
+	// taken whole says nothing. series.Args lacks the first event, and passed lacks the last that ran, so they are equal if
+	// all have run.
 	if passed < len(series.Args) || passed == q.series {
 		q.series = min(2*passed+1, longestSeries)
 	}
@@ -50,6 +53,7 @@ func (f *partDelivery) try(to wire.Ref, q *keyQueue, e wire.Event) (_ wire.Event
 func (f *partDelivery) seriesOf(q *keyQueue) (_ *wire.Series, last uint64) {
 	f.mu.Lock()
 	loaded := q.loaded // only this goroutine changes these elements
+	// After a failure, events travel alone, so that each try counts for the right one.
 	alone := len(loaded) == 1 || q.tries > 0 || q.trouble != nil || loaded[0].Position <= q.aloneUpTo
 	f.mu.Unlock()
 	if alone || f.mostTries() == 1 || tuning.Get().SeriesTime == 0 {

@@ -139,6 +139,8 @@ func (t Topic[E]) send(ctx context.Context, e event) error {
 		if err == nil {
 			return nil
 		}
+		// Go on only if this call has run out of its own time, and ctx has enough left for another. Once any call may have
+		// stored the event, the error must say ErrUnknown, whatever the last call says.
 		if end, _ := ctx.Deadline(); ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) || time.Until(end) < 2*replyTime {
 			if unknown != nil && !errors.Is(err, wire.ErrUnknown) {
 				return fmt.Errorf("%w; the last try: %s", unknown, wire.WithoutFate(err.Error()))
@@ -205,6 +207,7 @@ func (t Topic[E]) Events(ctx context.Context, after Position) iter.Seq2[Event[E]
 				if fromNow && at != Now {
 					now = at
 				}
+			// The remaining marks say that events have expired.
 			case t.expired != nil:
 				err, at = (*t.expired)(ctx, at), now
 			case t.reportsExpiry(e.Mark) && e.OrDeleted:

@@ -74,6 +74,8 @@ func Subscribe[E any](g grains.Implementation, t Topic[E], after Position, on fu
 	}
 	s := &subscriber[E]{Topic: t, grain: g, life: life, codec: codec, on: on, function: nameOf(on), silo: wire.EventServiceOf(g)}
 	if s.silo != nil {
+		// Register the subscription, so that the retry of a dead letter finds it. Add and WatchDeletions return what undoes
+		// them.
 		context.AfterFunc(life, s.silo.Subscriptions().Add(g, t.String(), s.function, s.again))
 		id := t.ref.GrainID()
 		s.wake = make(chan struct{}, 1)
@@ -162,6 +164,7 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 			}
 			return s.on(wire.WithOrigin(ctx, e.Origin), value, at)
 		})
+	// Nothing to do for this mark. The remaining ones say that events have expired.
 	case e.Mark == wire.MarkPassed:
 	case s.expired != nil:
 		for try := 0; s.life.Err() == nil; try++ {
@@ -178,7 +181,9 @@ func (s *subscriber[E]) take(e wire.Event) bool {
 	return true
 }
 
-// tryUntilDone tries an event until it has succeeded or is a dead letter. It returns false if the subscription is over before.
+// tryUntilDone tries an event until it has succeeded or is a dead letter. It returns false if the subscription is over
+// before. The stored count reaches mostTries only after the letter is stored, because later activations take that count as
+// proof of the letter, and skip the event.
 func (s *subscriber[E]) tryUntilDone(e wire.Event, f func(context.Context) error) bool {
 	for at := e.Position; !s.tries.skips(at); {
 		before := s.tries.of(at)
@@ -250,7 +255,9 @@ func (s *subscriber[E]) report(err error) {
 // turnName has no key, because the names of timers are labels of metrics.
 func (s *subscriber[E]) turnName() string { return s.ref.GrainID().Kind() }
 
-// inTurn calls f in a turn of the grain. An error counts as a try unless f has not run, or the silo has cut the turn off.
+// inTurn calls f in a turn of the grain, and waits for it. An error counts as a try unless f has not run, or the silo has
+// cut the turn off. The turn and the end of the subscription race for taken: either f never runs, or inTurn waits for its
+// result.
 func (s *subscriber[E]) inTurn(f func(context.Context) error) (counts bool, _ error) {
 	var taken atomic.Bool // by the turn, or by the end of the subscription
 	done := make(chan error, 1)

@@ -122,6 +122,7 @@ func (t *tracker) makeRoom(now time.Time) time.Duration {
 	for len(t.window) >= windowEvents || t.inside.bytes >= windowBytes {
 		oldest := t.window[0]
 		q := oldest.queue
+		// The window is full, but most of its events are delivered: only a few keys hold it up.
 		straggles := len(t.window) >= windowEvents && t.inside.events < windowEvents/2
 		if wait := windowWait - now.Sub(oldest.read); wait > 0 && q.trouble == nil && !straggles {
 			return wait
@@ -147,7 +148,8 @@ func (t *tracker) fallBehind(q *keyQueue) {
 	t.trimWindow()
 }
 
-// push adds an event to a queue, or leaves it in the log.
+// push adds an event to a queue, or leaves it in the log. Once a queue has spilled, all later events stay there too, so that
+// the order is kept.
 func (t *tracker) push(q *keyQueue, e wire.Event) {
 	switch {
 	case q.spilled:
@@ -248,7 +250,12 @@ func (t *tracker) hasMore(q *keyQueue) bool {
 	return false
 }
 
-// progress says what was delivered.
+// progress says what was delivered. Each event that was read is in the window or has left it. upTo is right before the
+// window, and had lists the delivered events inside it. An event that has left was delivered, unless its queue is behind:
+// then the span from the queue's first undelivered event up to left says so. The next silo reads the part after upTo, and
+// those spans by their keys.
+//
+// progress also drops the entries of had, deleted and tries that the reading has passed.
 func (t *tracker) progress() progress {
 	p := progress{upTo: t.readUpTo, newest: t.newest, had: map[uint64]bool{}, behind: map[string]span{}, tries: map[uint64]int{}}
 	if len(t.window) > 0 {

@@ -72,7 +72,8 @@ func (t *tries) of(at uint64) failures {
 
 // skips says whether an event is skipped because it is a dead letter already. The grain may have stored no position past it:
 // the failure has ended its activation, or no later event has come. If this subscription has passed earlier events, the
-// grain may have gone back on purpose, so the event gets one more try.
+// grain may have gone back on purpose, so the event gets one more try. If that fails too, its count exceeds mostTries, and
+// it is skipped in any case.
 func (t *tries) skips(at uint64) bool {
 	n := t.of(at).count
 	return n > mostTries || n == mostTries && t.passed == 0
@@ -150,6 +151,7 @@ func (t *tries) write(ctx context.Context) error {
 	}
 	if !bytes.Equal(value, t.value) {
 		if err := t.replace(ctx, value); err != nil {
+			// The write may have had its effect all the same. The next one opens the record again.
 			t.replace, t.noted = nil, true
 			return err
 		}

@@ -10,6 +10,16 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 )
 
+// This file decides which batches cross which link. A spanning.Net owns the links and the tree. It delivers records once and
+// in order, and calls ask and serve for each link at each tick. The two directions of a link are independent.
+//
+// The receiver sends recordWant with its digest. The sender answers with recordFirst, which has what the digest lacks and
+// begins a new coder. Each later tick sends the novelties as a recordBatch. recordStop ends that, and the sender confirms
+// with recordEnd: the receiver keeps its decoder until then, for the batches that are under way.
+//
+// Novelties are dropped after each tick. A neighbour that was not served gets them with its next first batch. If a link
+// fails, both ends forget its State, and so begin again with digests.
+
 const (
 	// MaxRecord is the most bytes that a batch or a digest may have.
 	MaxRecord = spanning.MaxRecord

@@ -74,6 +74,7 @@ func (n *Node) transmit(to overlay.Peer, packet []byte) {
 		n.routes[to.ID] = c
 		n.running.Go(func() { n.connect(c) })
 	}
+	// room is in quarters of the limits.
 	room := 4
 	if len(packet) <= smallPacket {
 		room = 5
@@ -155,6 +156,7 @@ func (n *Node) adopt(socket net.Conn, other hello) {
 		socket.Close()
 		return
 	}
+	// The peer has restarted, so the old connection leads nowhere. A route to the same incarnation stays in use.
 	if old := n.routes[c.peer.ID]; old != nil && old.socket != nil && old.incarnation != other.incarnation {
 		n.finish(old)
 	}
@@ -207,6 +209,8 @@ func (n *Node) read(c *conn, socket net.Conn) {
 	}
 }
 
+// receive steps the machine with a packet. It waits while OnEvent is behind, and so stops reading. If both ends have
+// dialled, the peer sends over its own connection, so the packet also keeps this node's route from counting as silent.
 func (n *Node) receive(c *conn, packet []byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -120,7 +120,7 @@ func (n *Node) Joined(ctx context.Context) error {
 	defer n.mu.Unlock()
 	for ; len(n.machine.Neighbours(overlay.Everybody)) == 0; n.changed.Wait() {
 		var errs []error
-		hope := false
+		hope := false // some contact has not refused this node, and may still let it in
 		for _, addr := range slices.Sorted(maps.Keys(n.contacts)) {
 			if err := n.contacts[addr].err; !errors.Is(err, errSelf) {
 				errs, hope = append(errs, err), hope || !isForeign(err)

@@ -37,6 +37,8 @@ func (h hello) encode() []byte {
 }
 
 func readHello(r io.Reader, addr string) (hello, error) {
+	// After the magic: the membership (1 byte), the id (8), the incarnation (8), and the lengths of name (1) and address
+	// (1).
 	var head [len(magic) + 19]byte
 	if _, err := io.ReadFull(r, head[:len(magic)]); err != nil {
 		return hello{}, err
@@ -70,7 +72,7 @@ func (n *Node) dial(ctx context.Context, addr string) (net.Conn, hello, error) {
 	return n.greet(ctx, socket, addr, tls.Client)
 }
 
-// greet exchanges hellos, and returns what to use in place of raw. It closes raw on errors.
+// greet exchanges hellos, and returns what to use in place of raw. It closes raw on errors. end is tls.Client or tls.Server.
 func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, end func(net.Conn, *tls.Config) *tls.Conn) (socket net.Conn, other hello, err error) {
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
 	defer func() {
@@ -92,7 +94,8 @@ func (n *Node) greet(ctx context.Context, raw net.Conn, addr string, end func(ne
 	return socket, other, n.hello.meet(other, addr)
 }
 
-// explain tells a refusal from a connection that broke.
+// explain tells a refusal from a connection that broke. Package tls reports the peer's alert as a net.OpError whose Op is
+// "remote error", so that counts as a refusal, and other OpErrors do not.
 func explain(err error, addr string) error {
 	op, _ := errors.AsType[*net.OpError](err)
 	switch {

@@ -99,6 +99,7 @@ func (n *Node) open() (err error) {
 			return wrong("TLS", "cannot be used: %v", err)
 		}
 	}
+	// A client without an address has a random id, which must not be 0.
 	self := overlay.Peer{ID: machine.NodeID(rand.Uint64() | 1)}
 	if cfg.Listen != "" {
 		if n.listener, err = net.Listen("tcp", cfg.Listen); errors.Is(err, syscall.EADDRINUSE) {

@@ -79,6 +79,7 @@ type field struct {
 	number uint32
 }
 
+// slot is a set of grains of one kind that all have the same fencing token.
 type slot struct {
 	kind   string
 	number int
@@ -357,6 +358,8 @@ func (s *Store) enqueue(by state.Owner, f state.Field, r state.Record) (made sav
 	if err := made.in.add(key(make([]byte, 0, 128), by, f), made.version, r.Value); err != nil {
 		return made, fmt.Errorf("local: %w", err)
 	}
+	// When recent is full, drop the saves that are on the disk. The others must stay: pebble may not show their versions
+	// yet.
 	if *last = made; !known {
 		if s.recent[name] = last; len(s.recent)%mostRecent == 0 {
 			maps.DeleteFunc(s.recent, func(_ field, last *saved) bool { return last.in.written })

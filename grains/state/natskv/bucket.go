@@ -103,6 +103,7 @@ func (b *bucket) Load(ctx context.Context, by state.Owner, fields []state.Field)
 // Save implements state.Provider.
 func (b *bucket) Save(ctx context.Context, by state.Owner, f state.Field, r state.Record) (version string, err error) {
 	err = b.use(ctx, func(p *provider) (err error) {
+		// Only a first save makes a new key.
 		if r.Version == "" {
 			err = p.fits(ctx, by.Grain, b.MaxControlLine)
 		}
@@ -148,6 +149,7 @@ const (
 // connection that sends too long a line. line is only the configured limit, so a grain that has records already is accepted
 // in any case.
 func (p provider) fits(ctx context.Context, grain wire.ID, line int) error {
+	// Names are in base64 there, which takes four bytes for three.
 	room := (line-lineOverhead-2*len(p.kv.Bucket()))/4*3 - len(grain.Kind())
 	if len(grain.Key()) <= room {
 		return nil
@@ -157,6 +159,7 @@ func (p provider) fits(ctx context.Context, grain wire.ID, line int) error {
 	if err == nil {
 		defer stop(w)
 		select {
+		// A watcher sends nil after the entries that exist. So nil first means that the grain has no record.
 		case e, open := <-w.Updates():
 			if e != nil {
 				return nil

@@ -37,4 +37,9 @@ package natskv
 //   - marker: what NATS keeps of a purged key, until the bucket's LimitMarkerTTL has passed.
 //   - mark: a key that a list writes, to learn the bucket's last revision.
 //   - first save: a save of a field that has no value yet.
+//   - field: one stored value of a grain. It has one key in the bucket.
+//   - slot: a set of grains of one kind that all have the same token. It has a record of its own (slots.go).
+//   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
+//   - forget: to purge an empty record. state.Owner.Forget allows it once no silo's release needs those records.
+//   - unsure: said of an operation of which a write has got no answer, and may still take effect (requests.go).
 //   - 2d1121a: an earlier release.

@@ -41,6 +41,7 @@ type record struct {
 	early bool
 }
 
+// encode writes the token as a varint with a needless last byte of 0 (see early), then 0 for no value, or 1 and the value.
 func (r record) encode() []byte {
 	b := binary.AppendUvarint(nil, r.token)
 	if len(b) < binary.MaxVarintLen64 {
@@ -119,7 +120,9 @@ func hasOtherRevision(err error) bool {
 	return ok && (api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence || api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant)
 }
 
-// load is state.Provider.Load.
+// load is state.Provider.Load. It reads each record, and writes it back with the owner's token, until that compare-and-swap
+// succeeds. It writes even if the token is the same, so that a save that has failed before and is still on its way is
+// refused.
 func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field) ([]state.Record, error) {
 	q, end := newRequests(ctx)
 	defer end()
@@ -134,6 +137,7 @@ func (p provider) load(ctx context.Context, by state.Owner, fields []state.Field
 			if r.token > by.Token {
 				return nil, fenced(r, by)
 			}
+			// That release relies on empty records, so the slot must purge none from now on.
 			if r.early {
 				if err := p.keep(*q, by); err != nil {
 					return nil, err
@@ -189,7 +193,7 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 		return version(revision, by), nil
 	}
 	for tries := 0; ; tries++ {
-		ok := true
+		ok := true // known is a revision to write at
 		if known == 0 || tries > 0 {
 			now, revision, err := p.get(q, at)
 			if err == nil && revision == 0 && r.Version != "" && by.Forget { // a later owner may have purged it
@@ -204,13 +208,16 @@ func (p provider) save(ctx context.Context, by state.Owner, f state.Field, r sta
 				return "", fenced(now, by)
 			case q.unsure && revision > known && bytes.Equal(now.encode(), record{token: by.Token, value: r.Value}.encode()):
 				return saved(revision) // only the answer was lost
+			// A first save, and still no value: find or make the empty record that it replaces.
 			case r.Version == "" && now.value == nil:
 				if known, ok, err = p.reserve(*q, by, at, revision); err != nil {
 					return "", err
 				}
+			// The save may have had its effect before that other write, so ErrChanged, which promises none, would be wrong.
 			case q.unsure && revision > known:
 				return "", errOverwritten
 			case q.unsure: // the replica is behind, or the first request is still on its way
+			// Somebody else has written, or the known revision does not come back. If no case applies, the read was old.
 			case r.Version == "" || revision > known || tries > staleReads:
 				return "", state.ErrChanged
 			}

@@ -82,8 +82,8 @@ func (p provider) claim(q requests, by state.Owner, after uint64) (keeps bool, _
 	return r.value != nil, err
 }
 
-// reserve makes the first two steps of a first save. Empty is the revision of the record, 0 if there is none. It returns the
-// revision to replace, and false if somebody else has made the record.
+// reserve makes the first two steps of a first save. empty is the revision of the empty record at the key at, 0 if there is
+// none. It returns the revision to replace, and false if somebody else has made the record.
 func (p provider) reserve(q requests, by state.Owner, at string, empty uint64) (_ uint64, ok bool, _ error) {
 	// With Forget another silo may purge, even if this one has opened the bucket before its markers expired.
 	ttl, err := p.markerTTL(&q)
@@ -103,7 +103,9 @@ func (p provider) reserve(q requests, by state.Owner, at string, empty uint64) (
 	return empty, true, err
 }
 
-// forget purges a record without a value, if it still has that revision. It does so too if it finds that the owner is fenced.
+// forget purges a record without a value, if it still has that revision. It first puts the owner's token into the slot,
+// which fences in place of the record. It purges nothing if markers never expire, or if the slot keeps its records. An owner
+// that turns out to be fenced purges too, and gets that error afterwards.
 func (p provider) forget(q *requests, by state.Owner, at string, revision uint64) error {
 	if !by.Forget {
 		return nil

@@ -46,6 +46,8 @@ func (p provider) locate(ctx context.Context, kind, key []byte, field int64) (_,
 	if hashed {
 		return longKind, hash, err
 	}
+	// Only the server knows whether the key fits after compression. So try to insert an empty row, and use the hash if that
+	// fails.
 	if err == nil && !plain {
 		err = p.transact(ctx, func(b *pgx.Batch) { b.Queue(reserve, kind, key, field, nil) })
 	}

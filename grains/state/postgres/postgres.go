@@ -58,8 +58,10 @@ FROM to_regclass('martinelli_state') t, to_regclass('martinelli_version') s`
 	own = `
 INSERT INTO martinelli_state AS s (kind, key, field, token) VALUES ($1, $2, $3, $4::numeric)
 ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.token < excluded.token`
+	// read returns whether the row has a later owner, the epoch of its token, its version and its value.
 	read = `
 SELECT floor(token) > $4::numeric, (token % 1 * 1e18)::bigint, version, value FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3`
+	// save writes the value $6 if the row still has the version $5 and no greater token. Otherwise it returns no row.
 	save = `
 UPDATE martinelli_state SET token = $4::numeric, value = $6, version = CASE WHEN $6::bytea IS NULL THEN 0 ELSE nextval('martinelli_version') END
 WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = $5
@@ -222,7 +224,9 @@ func (p provider) at(ctx context.Context, by state.Owner, f state.Field, token s
 	return address{kind, key, int64(f.Number), token}, err
 }
 
-// Load implements state.Provider.
+// Load implements state.Provider. It fences earlier owners, and then reads, in one transaction. Without Forget, each field
+// gets a row with the owner's token (own). With Forget, the slot's row gets the token, rows that exist are raised to it, and
+// empty ones are removed. keep and makeKept exempt the grains that 2d1121a has written: see slots.go.
 func (p provider) Load(ctx context.Context, by state.Owner, fields []state.Field) (_ []state.Record, err error) {
 	if len(fields) == 0 {
 		return nil, nil
@@ -315,6 +319,7 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 		return "", err
 	case row.fenced || claimed.fenced:
 		return "", state.ErrFenced
+	// Only the epoch was in the way: the row or its slot has this token with a later one. Save again in that epoch.
 	case row.version == known && newest > epoch:
 		p.reach(newest)
 		return p.Save(ctx, by, f, r)
@@ -322,7 +327,8 @@ func (p provider) Save(ctx context.Context, by state.Owner, f state.Field, r sta
 	return "", state.ErrChanged
 }
 
-// queueSave adds the statements of a save, and returns the one that gives the new version.
+// queueSave adds the statements of a save, and returns the one that gives the new version. known is the version that the
+// grain knows, 0 for a first save. The slot's row is needed where the field has no row before, or will have none afterwards.
 func queueSave(b *pgx.Batch, by state.Owner, at, slot address, known int64, value []byte) (q *pgx.QueuedQuery) {
 	forgets := by.Forget && value == nil
 	if known == 0 || forgets {

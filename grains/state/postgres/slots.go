@@ -34,6 +34,8 @@ ON CONFLICT (kind, key, field) DO UPDATE SET token = excluded.token WHERE s.toke
 UPDATE martinelli_state SET token = $4::numeric WHERE kind = $1 AND key = $2 AND field = $3 AND token < $4::numeric`
 	// holdsSlot is a condition. $5 and $6 name the slot.
 	holdsSlot = `EXISTS (SELECT FROM martinelli_state WHERE kind = $5 AND key = $6 AND field = 0 AND token <= $4::numeric FOR SHARE)`
+	// saveFirst stores the value $7 if the slot has no later owner, and the field has no row, or an empty one of no later
+	// owner.
 	saveFirst = `
 INSERT INTO martinelli_state AS s (kind, key, field, token, value, version)
 SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric, $7::bytea, CASE WHEN $7::bytea IS NULL THEN 0 ELSE nextval('martinelli_version') END
@@ -45,14 +47,18 @@ RETURNING version`
 	keep = `
 INSERT INTO martinelli_state (kind, key, field, token) SELECT kind, key, -2, 0 FROM martinelli_state
 WHERE kind = $1 AND key = $2 AND field = $3 AND token > 0 AND scale(token) = 0 ON CONFLICT DO NOTHING`
-	isKept   = `EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = -2)`
+	// isKept is the condition that a grain has that mark.
+	isKept = `EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = -2)`
+	// makeKept gives a field of a marked grain an empty row, if it has none.
 	makeKept = `
 INSERT INTO martinelli_state (kind, key, field, token) SELECT $1::bytea, $2::bytea, $3::bigint, $4::numeric
 WHERE ` + isKept + ` ON CONFLICT DO NOTHING`
+	// forget removes an empty row, unless it has a later owner or its grain is marked.
 	forget = `
 DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND token <= $4::numeric AND version = 0 AND NOT ` + isKept
 	// shareSlot takes the lock that forgetName needs.
-	shareSlot  = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
+	shareSlot = `SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 FOR SHARE`
+	// forgetName removes the row with a long key (long.go), if no field of the grain has a row any more.
 	forgetName = `
 DELETE FROM martinelli_state WHERE kind = $1 AND key = $2 AND field = $3 AND ` + holdsSlot + `
 AND NOT EXISTS (SELECT FROM martinelli_state WHERE kind = $1 AND key = $2 AND field >= 0)`

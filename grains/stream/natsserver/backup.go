@@ -84,6 +84,8 @@ func (s *node) Prepare(ctx context.Context) (capture func(context.Context) (writ
 		return nil, fmt.Errorf("natsserver: copy the states: %w", s.explain(err))
 	}
 	return func(held context.Context) (func(io.Writer) error, error) {
+		// Deletions wait while captures is above 0 (BeforeDelete), so that the events of this moment stay until they are
+		// copied.
 		s.captures.Add(1)
 		release := sync.OnceFunc(func() { s.captures.Add(-1) })
 		context.AfterFunc(ctx, release)
@@ -144,6 +146,8 @@ func (b *backup) copyStates(ctx context.Context) error {
 		if gap, err = b.states.copy(ctx, info.State.LastSeq); err != nil {
 			return err
 		}
+		// If a key is deleted after it was copied, only its marker tells the copy. So the copy must end before markers
+		// expire.
 		if ttl := info.Config.SubjectDeleteMarkerTTL; ttl > 0 && time.Since(b.began) > ttl*5/6 { // the rest is for clocks that differ
 			return fmt.Errorf("it has taken over %v, and may have missed a deletion. Back up when fewer states are saved, or keep them at another provider", ttl*5/6)
 		}

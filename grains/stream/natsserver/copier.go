@@ -87,6 +87,7 @@ func (t *copier) copyEvents(ctx context.Context, upTo uint64) error {
 	if err != nil {
 		return err
 	}
+	// Events were missing, but no hole was ever seen. So they were missing before the first one that was copied.
 	if gap && t.hole == 0 && t.holesChecked.IsZero() {
 		t.logger.Warn("the oldest events of a stream have expired before the backup got them", slog.String("stream", t.stream))
 	}
@@ -131,6 +132,7 @@ func (t *copier) next(ctx context.Context) (*entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The consumer numbers its own deliveries without gaps. That tells a lost message from one that the stream lacks.
 	if t.delivered++; about.Sequence.Consumer != t.delivered {
 		return nil, errors.New("a message of the server was lost")
 	}

@@ -84,6 +84,20 @@ package natsserver
 // removes servers and places copies (maintain.go, zones.go). Once the server is ready, the node passes appends and reads to
 // package natsstream, and states to package natskv (states.go), both over connections inside the process.
 //
+// The server set
+//
+// A serverSet (servers.go), called g in the code, is changed only by compare-and-swap, with a function replace. Servers lists
+// the store ids. Three further fields name a silo while a change is under way:
+//
+//   - From has the events in its directory of the epoch before, and copies them to the new servers. Nobody publishes until it
+//     has cleared From, and has set Moved so that all may remove the old directories.
+//   - Joining has added itself to Servers, and may have no data yet. The leader clears the field when that server has caught
+//     up, is gone, or has taken too long.
+//   - Leaving was taken out of Servers to become a spare, but still has a vote. The leader removes the vote and clears the field.
+//
+// node.at is what the silo tells about itself and the cluster (wire.EventSite). node.local is the running server, with what the
+// node's goroutine remembers. node.serving is the same server while publishing may use it, and nil otherwise.
+//
 // Terms
 //
 //   - server: the embedded NATS server of one silo. Its name is the silo's store id.
@@ -98,4 +112,10 @@ package natsserver
 //   - copy: a replica of a stream on one server.
 //   - route: a connection between two servers.
 //   - bucket: the key-value bucket with the states of grains. NATS keeps it as a stream.
+//   - zone: a set of silos that may fail together.
+//   - sequence: the number that NATS gives to a message of a stream. A consumer reads messages in that order.
+//   - marker: the message that NATS keeps for a purged key of the bucket, until markerTTL has passed.
+//   - block: a file N.blk with messages of a stream. Later messages are in blocks with greater numbers.
+//   - Jsz: a server's report on JetStream. Its Meta describes the Raft group of all servers.
+//   - trouble: a lasting failure that siloctl status shows.
 //   - 811117a: an earlier release.

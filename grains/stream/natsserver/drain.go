@@ -20,6 +20,7 @@ func (s *node) KeepsAlone(store string) (bool, error) {
 		return false, err
 	}
 	members := s.at.Members()
+	// The further checks are only for this silo itself, and only if it stores events.
 	if alone := g.dependsOn(store, members); alone || store != s.at.Store || !slices.Contains(g.Servers, store) {
 		return alone, nil
 	}

@@ -197,6 +197,7 @@ func (s *node) checkFiles(dir string, alone bool) error {
 	var listed, missing, unfit []string
 	if list, err := os.Stat(listOf(dir)); err == nil {
 		written := list.ModTime()
+		// A clean stop removes the links. So the server has probably crashed, and its files may be younger than the list.
 		if exists(linksOf(dir)) {
 			written = written.Add(listLag)
 		}
@@ -209,6 +210,8 @@ func (s *node) checkFiles(dir string, alone bool) error {
 		if err == nil {
 			continue
 		}
+		// The file is lost if its link is gone too. If its whole directory is gone, only another server could supply the
+		// stream.
 		if !exists(linkTo(dir, name)) || alone && !exists(filepath.Join(dir, path.Dir(name))) {
 			return fmt.Errorf("a file of the streams is missing: %w. Put it back, restore a backup, or replace this silo if others have the events. To go on without what the file had, remove the list %s", err, listOf(dir))
 		}
@@ -261,6 +264,8 @@ func belongs(dir, name string, listed []string, alone bool) bool {
 		return false
 	}
 	number, isBlock := blockNumber(path.Base(name))
+	// blocks: the directory has a block. old: one of them is in the list, so the stream was not begun anew. later: one has a
+	// greater number than the missing file, which so was not the newest.
 	blocks, old, later := false, false, false
 	for _, e := range all {
 		if n, ok := blockNumber(e.Name()); ok {

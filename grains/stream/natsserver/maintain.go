@@ -17,7 +17,12 @@ import (
 
 // maintain removes the servers of removed silos, and has each stream stored on the right number of servers, in different
 // zones. Only the leader's silo calls it. settled says that nothing is left to do.
+//
+// A server that is gone leaves the set in the ledger last, after NATS has dropped it and has adapted the numbers of copies.
+// So after a failure or a change of leader, the ledger still shows what is to be done. maintain returns when it has changed
+// a number of copies or the set, and the next step goes on.
 func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[string]string, gone []string) (settled bool, err error) {
+	// to is what the set becomes: without the servers that are gone, and with the leaving of a spare completed.
 	to := g
 	to.Servers, to.Leaving = slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) }), ""
 	if len(gone) > 0 || g.Leaving != "" {
@@ -53,6 +58,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 		if !l.whole || l.moving() { // it could not open a stream that still counts on others
 			return false, nil
 		}
+		// The events move to a new epoch, whose server runs without a NATS cluster.
 		to.Epoch, to.From = g.Epoch+1, to.Servers[0]
 	}
 	if len(gone) > 0 || to.Joining != g.Joining || g.Leaving != "" {
@@ -67,7 +73,7 @@ func (s *node) maintain(g serverSet, replace func(serverSet) error, members map[
 		return false, err
 	}
 	led, err := s.preferLeaders(c, l, leaders)
-	caughtUp := len(zones) == 0 || len(s.local.lagging) == 0 // or else what is exposed will change
+	caughtUp := len(zones) == 0 || len(s.local.lagging) == 0 // or else zoneRisks will change with time, so step must run again
 	return l.whole && spread && led && caughtUp && g.complete(members, zones), err
 }
 

@@ -21,10 +21,13 @@ import (
 // answerWithin is how long a server may take for an answer. One without a leader gives none.
 const answerWithin = 10 * time.Second
 
-// move copies the events that this silo's server of the epoch before has to the servers of g. Nobody publishes meanwhile.
+// move copies the events that this silo's server of the epoch before has to the servers of g. Nobody publishes meanwhile. It
+// can be repeated after a crash: it first removes each stream from the new servers, and the old directory stays until step
+// has noted the move in the ledger.
 func (s *node) move(g serverSet) error {
 	dir := s.dirOf(g.Epoch - 1)
 	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+		// Nothing to move, unless the list of files says that the directory is lost.
 		return s.checkFiles(dir, true)
 	}
 	s.setReason("events move to the servers of %d silos", len(g.Servers))
@@ -117,6 +120,8 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 		if err != nil {
 			return fmt.Errorf("back up: %w", err)
 		}
+		// An empty chunk ends both the snapshot and the restore. The snapshot's has a Status other than 204 if it has
+		// failed.
 		end := len(chunk.Data) == 0
 		if status := chunk.Header.Get("Status"); end && status != "" && status != "204" {
 			return fmt.Errorf("back up: %s %s", status, chunk.Header.Get("Description"))
@@ -141,6 +146,7 @@ func (s *node) copyStream(from, to *nats.Conn, name string, replicas int, long t
 		if end {
 			return nil
 		}
+		// The answer lets the snapshot send more. Not each chunk asks for one.
 		if err := chunk.Respond(nil); err != nil && chunk.Reply != "" {
 			return err
 		}

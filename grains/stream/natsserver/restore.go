@@ -172,6 +172,7 @@ func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
 		written := make(chan error, 1)
 		go func() {
 			var err error
+			// This sets e to the next heading, or nil. The loop reads e only after it has received from written.
 			e, err = s.snapshot(to, h, r)
 			to.CloseWithError(err)
 			written <- err
@@ -187,7 +188,8 @@ func (s *node) loadAll(up *server.Server, r *bufio.Reader) error {
 	return err
 }
 
-// snapshot writes the messages of one stream as a snapshot of NATS has them, and returns the entry that follows.
+// snapshot writes the messages of one stream as a snapshot of NATS has them: the stream's state, the messages, and an empty
+// entry at the end. It returns the entry that follows in r, which is the next heading (sequence 0), or nil.
 func (s *node) snapshot(to io.Writer, h heading, r *bufio.Reader) (next *entry, err error) {
 	compressed := s2.NewWriter(to, s2.WriterUncompressed(), s2.WriterConcurrency(1))
 	w := archive.NewWriter(compressed)

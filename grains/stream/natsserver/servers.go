@@ -79,10 +79,13 @@ func (g serverSet) next(self string, members map[string]string, gone []string, s
 		return g, false
 	case slices.Contains(gone, g.From): // what it had is gone with it
 		to.From = ""
+	// Nothing else changes while events move.
 	case g.From != "":
 		return g, false
+	// A single server becomes a NATS cluster of all members, in a new epoch.
 	case len(g.Servers) == 1 && len(all) > 1:
 		to.Epoch, to.Servers, to.From = g.Epoch+1, all, g.Servers[0]
+	// This silo joins, if no other change is under way and a majority of the set remains.
 	case !slices.Contains(g.Servers, self) && !spare && g.Joining == "" && g.Leaving == "" && 2*staying > len(g.Servers):
 		to.Servers, to.Joining = append(slices.Clone(g.Servers), self), self
 	default:
@@ -224,8 +227,10 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, fmt.Errorf("read the list of servers: %w", err)
 	}
 	gone := s.removed(g.Servers, members)
+	// In two cases no member has the events of the set, and next must found a new one. The set has come from a backup, and
+	// names the silos of the original cluster. Or this silo was joining, has got nothing yet, and all the others are gone.
 	restored := s.at.Restoring && s.events == nil && !slices.Contains(g.Servers, s.at.Store)
-	if restored || g.Joining == s.at.Store && len(gone) == len(g.Servers)-1 && s.hasNothing(g) { // no member has the events
+	if restored || g.Joining == s.at.Store && len(gone) == len(g.Servers)-1 && s.hasNothing(g) {
 		gone = g.Servers
 	}
 	zones, _ := s.zones(members)
@@ -235,6 +240,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		if err := replace(next); err != nil {
 			return false, err
 		}
+		// The events are lost with all servers, or with the one that they were moving from, and no backup replaces them.
 		if len(gone) > 0 && s.archive == nil && (len(gone) == len(g.Servers) || slices.Contains(gone, g.From)) {
 			s.beginEmpty(gone)
 		}
@@ -245,7 +251,8 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 		return false, nil
 	}
 	s.servers.Store(&g.Servers)
-	// NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
+	// Restart the server for a new epoch, when it becomes or ceases to be a spare, or if its JetStream does not fit that
+	// role. NATS turns JetStream off in a server that was a spare, if it meets its own removal in the log.
 	if s.local != nil && (s.local.Epoch != g.Epoch || s.local.spare != spare || len(g.Servers) > 1 && s.local.JetStreamEnabled() == spare) {
 		s.stop()
 	}
@@ -277,6 +284,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	if err := s.serve(s.local.Server); err != nil {
 		return false, err
 	}
+	// A spare that has no vote any more needs no directory, not even that of the present epoch.
 	if spare && g.Leaving != s.at.Store {
 		s.forget(g.Epoch)
 	} else {
@@ -304,11 +312,14 @@ func (s *node) seekLeader(g serverSet, replace func(serverSet) error, gone []str
 		voters++
 	}
 	left := slices.DeleteFunc(slices.Clone(g.Servers), func(id string) bool { return slices.Contains(gone, id) })
+	// stranded: the servers that are left are no majority, so they can never elect a leader by themselves.
 	stranded := len(gone) > 0 && 2*len(left) <= voters
 	// The vote of a new server is needed if it has raised the majority, or if the majority is all that are left.
 	needsNew := g.Joining != "" && voters%2 == 0 || len(gone) > 0 && len(left) == voters/2+1
+	// Servers add themselves at the end of the list.
 	newest := len(left) > 1 && left[len(left)-1] == self
 	switch {
+	// This server came last and has no data, and half of the others or more are gone.
 	case newest && 2*len(gone) >= len(g.Servers)-1 && (g.Joining == self || waited > joinWithin) && s.hasNothing(g):
 		// NATS may never have let this one in, so the others wait for its vote in vain. It joins again when they have a leader.
 		s.stop()

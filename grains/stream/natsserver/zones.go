@@ -64,7 +64,8 @@ func (z zones) crowded() (zone string, most int) {
 	return "", 0
 }
 
-// isSpare says whether a silo stays out of the server set.
+// isSpare says whether a silo stays out of the server set: it is just leaving the set, or its zone is crowded and has as
+// many servers as it may.
 func (g serverSet) isSpare(id string, z zones) bool {
 	zone, most := z.crowded()
 	return !slices.Contains(g.Servers, id) && (id == g.Leaving || zone != "" && z[id] == zone && len(z.in(zone, g.Servers)) >= most)
@@ -174,7 +175,8 @@ func (l layout) moving() bool {
 	return slices.ContainsFunc(l.streams, func(p peers) bool { return p.moving })
 }
 
-// mayLeave says that a server is to become a spare, and that nobody needs it any more.
+// mayLeave says that a server is to become a spare, and that nobody needs it any more: all voters and all copies are ready,
+// and the server has no copy.
 func (l layout) mayLeave() bool {
 	return l.leaving != "" && l.whole && l.voters.steady() && len(l.voters.all) == len(l.servers) &&
 		!slices.ContainsFunc(l.streams, func(p peers) bool { return !p.steady() || slices.Contains(p.all, l.leaving) })
@@ -268,6 +270,7 @@ func (s *node) spread(l layout) (done bool, err error) {
 	}
 	done = true
 	for _, p := range l.streams {
+		// A better server anywhere in the set means that work is left. The move itself waits until such a server is ready.
 		if from, _ := l.better(p, l.servers); from == "" {
 			continue
 		}
@@ -300,6 +303,7 @@ func (s *node) moveCopy(stream, from, to string) error {
 func (s *node) preferLeaders(c *nats.Conn, l layout, zone string) (done bool, err error) {
 	done = true
 	for _, p := range l.streams {
+		// Skip a stream without a copy in the zone, or whose leader, the last of all, is there already.
 		if len(l.zones.in(zone, p.all)) == 0 || len(p.ready) > 0 && l.zones[p.all[len(p.all)-1]] == zone {
 			continue
 		}

@@ -54,6 +54,8 @@ func (l *log) Check(to string, e wire.Event) error {
 	if e.Origin.Client {
 		largest -= int64(len(originHeader) + len(": \r\n") + len(originText(e.Origin)))
 	}
+	// First a cheap bound: encoding at most triples a text, and the headers have the ID twice and the key once. Only an
+	// event near the limit is measured exactly.
 	if room := largest - int64(headerBytes+6*len(e.ID)+3*len(e.Key)); int64(len(e.Data)) > room {
 		if room = largest - int64(headerBytes+len(plainName(e))+len(keyedName(e))); int64(len(e.Data)) > room {
 			return fmt.Errorf("the event has %d bytes, and NATS takes %d. Publish less at a time, or raise its max_payload: %w", len(e.Data), room, wire.ErrTooLarge)
@@ -71,6 +73,7 @@ func (l *log) Append(ctx context.Context, to string, e wire.Event) (uint64, erro
 		return 0, fmt.Errorf("%d events wait for NATS already: %w: %w", pending, ctx.Err(), wire.ErrNotExecuted)
 	}
 	a := appending{log: l, to: to, Event: e}
+	// An earlier Append, perhaps on another silo, may have stored the event up to Age ago.
 	if e.Age != 0 {
 		a.since = time.Now().Add(-e.Age.Abs())
 	}
@@ -127,6 +130,7 @@ func (a *appending) try(ctx context.Context) (uint64, error) {
 			return at, err
 		}
 	}
+	// The framework has made the ID, and no other event has it. So the name needs no key.
 	if a.Unique {
 		return a.publish(ctx, plainHeader(a.Event))
 	}
@@ -147,7 +151,7 @@ func (a *appending) tryNamed(ctx context.Context, window time.Duration) (uint64,
 	return a.publish(ctx, nats.Header{nats.MsgIdHdr: {keyedName(a.Event)}})
 }
 
-// publish sends the event once.
+// publish sends the event once, and returns its sequence.
 func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64, err error) {
 	if err := ctx.Err(); err != nil {
 		return 0, err
@@ -176,6 +180,8 @@ func (a *appending) publish(ctx context.Context, h nats.Header) (position uint64
 	switch code := codeOf(err); {
 	case code == codeTooLarge:
 		return 0, fmt.Errorf("%w: %w", err, wire.ErrTooLarge)
+	// The event may be stored: the server is still storing one of this name, or has not answered. With any other code the
+	// server has refused it, and with ErrNoStreamResponse no stream has got it.
 	case code == codeNameInProcess, code == 0 && !errors.Is(err, jetstream.ErrNoStreamResponse):
 		if a.unsure = true; a.since.IsZero() {
 			a.since = sent

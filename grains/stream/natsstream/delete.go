@@ -62,6 +62,7 @@ func (l *log) purge(ctx context.Context, from, key string, sent *uint64, listed 
 		}
 		upTo = max(upTo, announced)
 	}
+	// Count the key's events first. If the answer to the purge is lost, the next try purges none, and reports this count.
 	var counted struct {
 		State jetstream.StreamState `json:"state"`
 	}

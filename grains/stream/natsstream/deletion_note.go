@@ -30,7 +30,8 @@ type deletionNote struct {
 // covers says whether deletions explain that a stream begins at the sequence first.
 func (h deletionNote) covers(first uint64) bool { return h.From <= first && first <= h.To }
 
-// expired returns the sequence up to which events may have expired.
+// expired returns the sequence up to which events may have expired. That is the one before the stream's first, less the
+// deleted events that lie right before the first: those from From on, and then a hole.
 func (h deletionNote) expired(s jetstream.StreamState) uint64 {
 	if h.covers(s.FirstSeq) {
 		s.FirstSeq = h.From
@@ -55,8 +56,9 @@ func (r *reader) expired(ctx context.Context, s jetstream.StreamState) (uint64, 
 type doomed map[string]uint64
 
 // announce records in the ledger that the events of a subject are about to be deleted, and returns the sequence of the last,
-// or 0 if there is none. It fails with errOvertaken if the timeline has left turn, or another deletion has changed the note
-// meanwhile.
+// or 0 if there is none. It lists those events as holes, computes the next note from the present one and from the stream,
+// and writes it by compare-and-swap. It fails with errOvertaken if the timeline has left turn, or another deletion has
+// changed the note meanwhile.
 func (l *log) announce(ctx context.Context, stream, subject string, turn int, listed *listing) (uint64, error) {
 	last, err := l.get(ctx, stream, request{LastFor: subject})
 	if last == nil {
@@ -103,8 +105,11 @@ func (l *log) announce(ctx context.Context, stream, subject string, turn int, li
 
 var errOvertaken = errors.New("other silos delete events of the stream too")
 
-// nextDeletionNote returns the note that follows h when the events in all are deleted too, without its holes. It adds to all
-// the pending deletions of h whose events still exist.
+// nextDeletionNote returns the note that follows h when the events in all are deleted too, without its holes. To is the
+// first event that will be kept, and From follows the last one that may have expired.
+//
+// Other deletions may be announced and not purged yet, and together they move the first sequence further than each alone. So
+// it adds to all the pending deletions of h whose events still exist.
 func (l *log) nextDeletionNote(ctx context.Context, stream string, h deletionNote, all doomed) (next deletionNote, _ error) {
 	for _, seq := range h.Pending {
 		if m, err := l.get(ctx, stream, request{Seq: seq}); err != nil {
@@ -175,6 +180,7 @@ func (l *log) eachEvent(ctx context.Context, stream, subject string, at uint64, 
 		return
 	}
 	defer l.remove(stream, name)
+	// A batch that is not full is the last.
 	for asked, got := uint64(0), uint64(0); got == asked && ctx.Err() == nil; asked += pullEvents {
 		batch, err := c.FetchNoWait(pullEvents)
 		if err != nil {

@@ -60,6 +60,10 @@ package natsstream
 // (read.go, behind.go) and deletes (delete.go, deletion_note.go, holes.go). What NATS cannot tell about a stream is kept in
 // one record of the ledger, the stream's timeline (timeline.go).
 //
+// Three functions ask the server. ask returns the state of a stream, and makes the stream if it is missing. get asks the
+// stream's leader for one message. reconcile is ask, and also compares the answer with the timeline, which it corrects if the
+// stream has gone back.
+//
 // Terms
 //
 //   - sequence: the number that NATS gives to a message of a stream.
@@ -70,6 +74,12 @@ package natsstream
 //   - name of an event: its Nats-Msg-Id, by which NATS drops duplicates.
 //   - window: the time for which NATS remembers names.
 //   - hole: deleted sequences that follow an event that is kept.
-//   - mark: an element of a read that is no event. See wire.EventMark.
+//   - mark: an element of a read that is no event. MarkPassed says that the query has no further event up to a position.
+//     MarkExpired says that the events up to there have expired while the reader was behind, and MarkExpiredBefore that they
+//     had expired before it began.
+//   - deletion note: the part of a timeline that says which missing events were deleted, and so have not expired.
+//   - consumer: a cursor on the server, through which a reader gets messages.
+//   - plain name, keyed name: an event's ID alone, and its ID with its key (once.go).
+//   - trouble: a lasting failure that siloctl status shows. A wire.Failing remembers since when some work fails.
 //   - part: one of the 16 sets into which a hash divides the keys of a stream.
 //   - 2d1121a, 811117a: earlier releases.

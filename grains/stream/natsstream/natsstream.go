@@ -276,11 +276,13 @@ func (l *log) ask(ctx context.Context, stream string) (*jetstream.StreamInfo, er
 	defer cancel()
 	s, err := l.js().Stream(ctx, wanted.Name)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		// The id of this cluster lets silos notice a stream that another cluster has made: see isOfOtherCluster.
 		wanted.Replicas, wanted.Metadata = l.Count(), map[string]string{makerKey: l.site.Cluster}
 		if s, err = l.js().CreateStream(ctx, wanted); codeOf(err) == codeTooManyConsumers { // the account's own limit is lower, and counts then
 			wanted.MaxConsumers = -1
 			s, err = l.js().CreateStream(ctx, wanted)
 		}
+		// Another silo has made it meanwhile.
 		if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 			s, err = l.js().Stream(ctx, wanted.Name)
 		} else if isPermanent(err) {

@@ -60,7 +60,9 @@ func plainHeader(e wire.Event) nats.Header {
 // nameIn returns the most exact name that a stored event has.
 func nameIn(h nats.Header) string { return cmp.Or(h.Get(keyedHeader), h.Get(nats.MsgIdHdr)) }
 
-// plainUntil returns the time after which no silo has stored an application's event under its plain name.
+// plainUntil returns the time after which no silo has stored an application's event under its plain name. A silo serves only
+// once no silo of the cluster has a release that does so. So that time is switchWithin after this silo was first seen to
+// serve, and it keeps moving until then.
 func (l *log) plainUntil() time.Time {
 	serves := true
 	if l.site.Upgraded != nil {
@@ -97,14 +99,14 @@ type scan struct {
 
 	begun    time.Time // it begins anew now and then, so that old names leave
 	from, to time.Time // it has all that was stored between these, by this silo's clock
-	upTo     uint64    // the last position that was read
+	upTo     uint64    // the last sequence that was read
 	names    map[string]named
 	ahead    *time.Duration // how far the server's clock is ahead of this silo's; nil before it was needed
 }
 
 // named is the last event of a name.
 type named struct {
-	position uint64
+	position uint64    // its sequence
 	stored   time.Time // by this silo's clock
 }
 
@@ -127,10 +129,12 @@ func (l *log) find(ctx context.Context, to string, e wire.Event, from, until tim
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
+	// Begin the scan anew if it does not reach back to from, or has grown old.
 	if s.names == nil || from.Before(s.from) || time.Since(s.begun) > 2*rememberFor {
 		s.begun = time.Now()
 		s.from, s.to, s.upTo, s.names, s.ahead = from.Add(-time.Minute), time.Time{}, 0, map[string]named{}, nil
 	}
+	// Extend the scan until it reaches until, and ends so recently that the server still remembers the names after it.
 	for fresh := window / 4; s.to.Before(until) || time.Since(s.to) > fresh; fresh = max(fresh, ackTimeout) { // again if it took long
 		if err := l.extend(ctx, s, to, e.Key); err != nil {
 			return 0, fmt.Errorf("look for an earlier copy of the event: %w", err)
@@ -167,6 +171,7 @@ func (l *log) readNames(ctx context.Context, s *scan, to, key string, last *stor
 		s.ahead = new(time.Until(info.TimeStamp))
 	}
 	from := s.from.Add(*s.ahead)
+	// All events of the key are older than the scan's beginning.
 	if last.Time.Before(from) {
 		s.upTo = last.Seq
 		return nil

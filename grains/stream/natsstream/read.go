@@ -83,6 +83,7 @@ func (r *reader) run(ctx context.Context) error {
 			return err
 		}
 		r.note(r.explain(err))
+		// Log after 8, 16, 32, … failures.
 		if r.fails >= 8 && r.fails&(r.fails-1) == 0 {
 			r.logger.Warn("a reader waits for the server of streams", slog.String("stream", r.Stream), slog.Any("error", err))
 		}
@@ -106,7 +107,8 @@ func (r *reader) note(err error) {
 	delete(r.waiting, r)
 }
 
-// mark advances the reader to the sequence upTo without an event, and yields the mark m if the query asks for marks.
+// mark advances the reader to the sequence upTo without an event, and yields the mark m if the query asks for marks. Up to
+// deleted.Unlisted the deletion note may lack holes, so there an expiry may really be a deletion (OrDeleted).
 func (r *reader) mark(m wire.EventMark, upTo uint64) error {
 	e := wire.Event{Position: r.shifts.position(upTo), Mark: m, OrDeleted: m != wire.MarkPassed && r.After < r.deleted.Unlisted}
 	if r.After = upTo; r.Marks && !r.yield(e, nil) {
@@ -124,7 +126,7 @@ func (r *reader) locate(ctx context.Context) (*jetstream.StreamInfo, error) {
 	if r.After != wire.NoEvent {
 		after = r.shifts.position(r.After)
 	}
-	if r.Part != 0 { // other readers may be given any position
+	if r.Part != 0 { // a part's position comes from the stream, which must still have it. Other readers may be given any
 		delivered = after
 	}
 	c, err := r.reconcile(ctx, r.Stream, reached{r.Newest, r.NewestTime}, reached{Seq: delivered})
@@ -154,11 +156,13 @@ func (r *reader) open(ctx context.Context) (string, error) {
 	expired, err := r.expired(ctx, info.State)
 	switch {
 	case err != nil:
+	// From now on: begin after the stream's last sequence.
 	case r.After == wire.NoEvent:
 		r.begun = true
 		err = r.mark(wire.MarkPassed, info.State.LastSeq)
 	case r.After == 0 && config.HeadersOnly:
 		config.DeliverPolicy, config.OptStartTime = jetstream.DeliverByStartTimePolicy, &r.namesSince
+	// From the start: begin at the oldest event that is kept, without a mark.
 	case r.After == 0:
 		r.After = expired
 	case r.After < expired && r.begun:
@@ -228,7 +232,9 @@ func (r *reader) follow(ctx context.Context) error {
 	}
 }
 
-// pull asks for events once, and yields them as they come.
+// pull asks for events once, and yields them as they come. Events can expire unread only while they wait on the server: if
+// the last pull has left some there, or the loop's body was slow. That sets c.behind, and the next pull then checks for an
+// expiry before it yields its first answer. Events have a Reply subject, and the server's status messages have none.
 func (c *consumer) pull(ctx context.Context) error {
 	c.pulls++
 	reply := c.inbox + strconv.Itoa(c.pulls)
@@ -326,7 +332,8 @@ func (c *consumer) decode(m *nats.Msg) (e wire.Event, more bool, err error) {
 	return e, about.NumPending > 0, nil
 }
 
-// status returns how far the server has looked, if the message is a heartbeat.
+// status returns how far the server has looked, if the message is a heartbeat (code 100). 408 says that the pull has timed
+// out. A heartbeat also counts the consumer's deliveries, which shows if the last ones were lost.
 func (c *consumer) status(h nats.Header) (upTo uint64, err error) {
 	switch code, text := h.Get("Status"), h.Get("Description"); {
 	case code == "408":
@@ -354,6 +361,7 @@ func (c *consumer) expiredBefore(ctx context.Context, e wire.Event) error {
 	if err != nil {
 		return err
 	}
+	// The reader has got e, so an expiry of e or later events is no loss yet.
 	info.State.FirstSeq = min(info.State.FirstSeq, skipped+1)
 	expired, err := c.expired(ctx, info.State)
 	if expired > c.After {

@@ -199,6 +199,11 @@ type compared struct {
 
 // reconcile asks the server about a stream, and shifts its positions if it has gone back. had lists further positions that
 // the caller knows the stream to have had, those with a time first.
+//
+// It collects what the stream is known to have reached: by this silo's readers, by the ledger, and by had. It does so before
+// it asks the server. So if the stream lacks any of that, it has really gone back, or the answer is from a server that is
+// behind. To rule that out for a replicated stream, reconcile asks again for deposedFor. It then writes the new timeline by
+// compare-and-swap, and starts over if another silo was faster.
 func (l *log) reconcile(ctx context.Context, stream string, had ...reached) (c compared, err error) {
 	var doubted time.Time // since when a leader lacks a sequence
 	waited := false
@@ -293,6 +298,7 @@ func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamIn
 		switch has := info.State; {
 		case r.Seq > has.LastSeq:
 			return r, nil
+		// Nothing to compare: the time is unknown, the event is gone, or it is the last one and has that time.
 		case r.Time.IsZero(), r.Seq < has.FirstSeq, r.Seq == has.LastSeq && r.Time.Equal(has.LastTime):
 		default:
 			if m, err := l.get(ctx, stream, request{Seq: r.Seq}); err != nil || m != nil && m.Time.After(r.Time) {
@@ -305,10 +311,14 @@ func (l *log) lacks(ctx context.Context, stream string, info *jetstream.StreamIn
 
 // nextTimeline returns what a stream's timeline has to become. That has a new Turn if the stream lacks a sequence, was made
 // anew, belongs to a restored cluster, or turns out to be shared. Otherwise the Turn stays, and nothing needs to be written.
+//
+// A new shift begins at from, the first sequence that may name another event than before. It replaces the shifts from there
+// on, and lifts from above every position that can have been given out.
 func (l *log) nextTimeline(ctx context.Context, stream string, c compared, lacks reached) (next timeline, err error) {
 	next, from := c.timeline, c.State.LastSeq+1
 	// The original of a restored cluster has gone on after the backup, and others may remember its positions.
 	restored := next.Cluster != l.site.Cluster && (next.Cluster != "" || c.Config.Metadata[restoredKey] != "")
+	// The stream was made anew. Its first sequence is the time of its making (see ask), so it needs no shift.
 	lost := c.Reached.Seq != 0 && c.Config.FirstSeq > c.Reached.Seq+1
 	if maker := c.Config.Metadata[makerKey]; next.Cluster != l.site.Cluster {
 		if next.Maker = maker; !restored && maker != "" && maker != l.site.Cluster {
@@ -342,6 +352,7 @@ func (l *log) nextTimeline(ctx context.Context, stream string, c compared, lacks
 		next.Shifts = append(earlier, shift{from, top + shiftSlack - from})
 	}
 	if lacks.Seq != 0 || lost {
+		// The note names sequences of events that the stream no longer has.
 		next.Deleted = deletionNote{}
 	}
 	next.Cluster, next.Turn, next.Reached = l.site.Cluster, next.Turn+1, reached{from - 1, c.TimeStamp}
@@ -374,6 +385,8 @@ func (l *log) keepNotes(life context.Context) {
 	}
 }
 
+// keepNote raises Reached to the stream's last sequence, unless that has not grown or was noted a moment ago. It also drops
+// the holes that the stream's beginning has passed.
 func (l *log) keepNote(ctx context.Context, stream string) error {
 	c, err := l.reconcile(ctx, stream)
 	if err != nil || c.State.LastSeq <= c.Reached.Seq || c.TimeStamp.Sub(c.Reached.Time) < noteEvery/2 {

@@ -64,8 +64,8 @@ func (m *Machine) offer(l *link, s Scope, sums []byte) error {
 	ours, offers := sumsOf(variables, len(sums)/sumSize), batch{link: l, kind: recordOffers}
 	for _, v := range variables {
 		switch bucket := bucketOf(v.id, len(ours)); binary.LittleEndian.Uint64(sums[bucket*sumSize:]) {
-		case ours[bucket]:
-		case 0: // the neighbour has nothing there
+		case ours[bucket]: // the bucket is equal at both ends
+		case 0: // the neighbour has nothing there, so it gets the whole state without an offer
 			l.State.owed = append(l.State.owed, owedAnswer{id: v.id})
 		default:
 			offers.add(item{ID: v.id, Hash: v.state.Hash()})
@@ -80,6 +80,7 @@ func (m *Machine) ask(l *link, offers []item) {
 	digests := batch{link: l, kind: recordDigests}
 	for _, o := range offers {
 		switch v := m.find(o.ID); {
+		// Nothing to ask for: the variable has left the scope meanwhile, or is equal.
 		case !l.State.scope.Has(o.ID) || v != nil && v.state.Hash() == o.Hash:
 		case v == nil || m.cfg.Kinds[o.ID.Kind()].Counter: // all rows, packed, are shorter than a digest
 			digests.add(item{ID: o.ID})
@@ -118,6 +119,8 @@ func (m *Machine) sendOwed(l *link) {
 	}
 }
 
+// itemOf wraps a delta for a link. Packing a counter changes the table of the link's packer, so the item must then be
+// written.
 func (m *Machine) itemOf(n *neighbour, id wire.ID, delta []byte) item {
 	if m.cfg.Kinds[id.Kind()].Counter && m.cfg.Mode != deltasync.State {
 		return item{ID: id, Packed: n.packer.Pack(nil, spanning.RowsOf(delta, 0))}

@@ -49,7 +49,10 @@ func (m *Machine) Deliver(id wire.ID, state wire.Object) {
 }
 
 // handOver begins to deliver a forwarded variable, because its writers may have left. It says whether the variable may be
-// dropped.
+// dropped. One that has not grown outside the interest since its last hand-over (relayed) needs no delivery.
+//
+// An earlier delivery of the variable is replaced, so its state is joined into this one first. If that fails, the variable
+// stays.
 func (m *Machine) handOver(v *variable) bool {
 	if !v.relayed || m.cfg.noHandingOver.On() {
 		return true
@@ -197,6 +200,8 @@ func (m *Machine) routePart(d delivery, room int) bool {
 	return true
 }
 
+// sendParts strands the forwarded variables that have waited too long, and sends the present part of each delivery that is
+// due. A repeated part keeps its ticket, so the receipt for any of its copies counts.
 func (m *Machine) sendParts() {
 	for _, p := range m.waiting() {
 		if p.strandAt != 0 && p.strandAt <= m.ticks {
@@ -224,12 +229,13 @@ func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 	switch d, err := decodeDelivery(body); {
 	case err != nil:
 		return fmt.Errorf("%w: %w", spanning.ErrMalformed, err)
+	// Dropped: one of the two builds cannot read the kind.
 	case !l.State.common.Has(d.ID):
 	case kind == recordPart && m.interest.Has(d.ID) && !m.leaving:
 		m.takePart(l, d)
-	case kind == recordPart:
+	case kind == recordPart: // for another node
 		m.routePart(d, relayRoom)
-	case len(d.Path) > 0:
+	case len(d.Path) > 0: // a receipt for another node
 		m.Confirm(Receipt{d})
 	default:
 		m.takeReceipt(l, d)
@@ -237,6 +243,8 @@ func (m *Machine) takeDelivery(l *link, kind byte, body []byte) error {
 	return nil
 }
 
+// takePart joins a part that is meant for this node, which answers for those writes from now on (entrusted). The host sends
+// the receipt when it has stored them.
 func (m *Machine) takePart(l *link, d delivery) {
 	v := m.open(d.ID)
 	// The nodes on its way have not joined the piece, so it is news for that link too.
@@ -261,10 +269,12 @@ func (m *Machine) Confirm(r Receipt) {
 	}
 }
 
-// takeReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last piece.
+// takeReceipt advances a delivery of this node. Equal hashes end it, and so does the receipt for the last piece. If the
+// receipt for the first, empty part has another hash, the state is cut into pieces, which sendParts sends one at a time.
 func (m *Machine) takeReceipt(l *link, d delivery) {
 	p := m.undelivered[d.ID]
 	switch {
+	// The receipt is for a part that is no longer under way.
 	case p == nil || p.ticket == 0 || p.ticket != d.Ticket:
 		return
 	case d.Hash == p.state.Hash():
@@ -282,6 +292,7 @@ func (m *Machine) takeReceipt(l *link, d delivery) {
 	if len(p.pieces) > 0 {
 		return
 	}
+	// While strandAt is set, the host has not stored this state, and has nothing to record.
 	if delete(m.undelivered, p.id); p.strandAt == 0 {
 		m.out.Delivered = append(m.out.Delivered, p.id)
 	}

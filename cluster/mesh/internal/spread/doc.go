@@ -44,6 +44,21 @@
 // Each incarnation writes under a new replica id. A node cannot know whether its store is an old copy, and a dot or a row used
 // twice loses data.
 //
+// # Links
+//
+// Machine.net, a spanning.Net, owns the links and the tree. Records on a link arrive once and in order. If a link fails, or its
+// peer restarts, it begins anew: both ends forget its State, and all records that were under way. The State is a neighbour
+// (machine.go), which fills in these steps:
+//
+//  1. agreed: the ends have compared their builds. common is the kinds that both can read, and nothing else crosses the link.
+//  2. used: this node wants changes to cross the link, and told is what it has said that its side wants. serving and heard are
+//     the same of the peer.
+//  3. scope is the intersection of told and heard. Only its deltas are sent and accepted.
+//
+// Answers that may be large wait in owed until the link has room. Backlog is the bytes that the peer has not acknowledged.
+//
+// Config.Mode is deltasync.Tree, unless all links are to be used: Flood sends novelties over them, and State whole states.
+//
 // # Terms
 //
 //   - A kind is a declared variable or family. A node's width is the number of kinds that it holds wholly.
@@ -55,3 +70,7 @@
 //   - A piece is a bounded share of a state, as a delta. A part is a record of a delivery, with at most one piece.
 //   - A barrier is a request to catch up with the neighbours. An echo is the record that goes to and fro for it (route.go).
 package spread
+//   - A bucket is the variables whose ids hash to one index. Its sum adds up a hash of the id and the state of each.
+//   - A replica id (crdt.Actor) names a writer. A dot is that id and a count, and names one write.
+//   - A forwarded variable is one that the node keeps only because it lies between nodes that want it.
+//   - A faults.Switch is on only in tests, which show that a mechanism is needed.

@@ -202,6 +202,7 @@ func (m *Machine) push(l *link) {
 	m.net.Flush(l)
 }
 
+// greet tells a neighbour this node's width whenever that changes, and the hash of its build once.
 func (m *Machine) greet(l *link) {
 	if l.State.toldWidth != m.width { // first, so that a peer which has agreed knows it
 		l.State.toldWidth = m.width
@@ -236,7 +237,7 @@ func (m *Machine) take(l *link, kind byte, body []byte) error {
 	if kind == recordPart || kind == recordReceipt {
 		return m.takeDelivery(l, kind, body)
 	}
-	if kind > recordLoad {
+	if kind > recordLoad { // a kind of a later release
 		return nil
 	}
 	msg, err := decodeMessage(body)

@@ -58,6 +58,7 @@ func (m *Machine) toll(root machine.NodeID) uint64 {
 	return leastToll + (mostToll-leastToll)*(most-own)/most
 }
 
+// ended is called when a link ends or begins anew. What was wanted behind it must no longer be told to the other links.
 func (m *Machine) ended(l *link) { m.stale = m.stale || l.State.used }
 
 // needed says whether a link is to carry changes.
@@ -101,6 +102,7 @@ func (m *Machine) wantedBehind(l *link, used []*link) Scope {
 		own = nil
 	}
 	wanted := [][]Region{own}
+	// A node that wants everything itself has nothing to add for others.
 	if !slices.Equal(own, m.known) && !m.cfg.noForwarding.On() {
 		for _, other := range used {
 			if other != l {
@@ -121,7 +123,8 @@ func (m *Machine) rescope(l *link) {
 	}
 }
 
-// echoes is how often a barrier is returned. It follows the four steps of comparing, in both directions.
+// echoes is how often a barrier is returned. It follows the four steps of comparing, in both directions. The number is odd,
+// so the last echo, with Left 0, arrives at the node that has asked.
 const echoes = 5
 
 // Barrier returns a number that [Machine.Passed] reaches when the node has neighbours in the tree, has compared its variables with
@@ -134,6 +137,7 @@ func (m *Machine) Barrier() uint64 {
 // Passed returns the last barrier that is passed.
 func (m *Machine) Passed() uint64 { return m.passed }
 
+// sendEchoes begins the echo of the newest barrier on each link that both ends use.
 func (m *Machine) sendEchoes() {
 	if m.updatePassed(); m.passed == m.barrier {
 		return
@@ -146,6 +150,7 @@ func (m *Machine) sendEchoes() {
 	}
 }
 
+// takeEcho returns an echo behind the answers that are owed. The last echo confirms the barrier for its link.
 func (m *Machine) takeEcho(l *link, echo message) {
 	if echo.Left == echoes { // the neighbour waits for all that is here, also for what gathers for the next tick
 		m.sendNews()

@@ -26,7 +26,7 @@ type variable struct {
 	entrusted bool      // this node has written to it, or has taken over a delivery of it
 
 	actor  crdt.Actor // the replica id of this node's writes; 0 before the first
-	own    []byte     // what actor keeps; see wire.Lattice
+	own    []byte     // the private record of actor for this variable, such as its count of dots
 	writes int
 }
 
@@ -35,13 +35,16 @@ type novelty struct {
 	from  machine.NodeID // 0: this node
 }
 
-// gapWrites is after how many writes the gaps of this node's dots are closed; see crdt.CloseGaps.
+// gapWrites is after how many writes the gaps of this node's dots are closed. The parts of a composed type share one count
+// of dots, so each part sees gaps in it, which take room in the state. See crdt.CloseGaps.
 const gapWrites = 256
 
 type gapped interface {
 	CloseGaps(actor crdt.Actor, own []byte) ([]byte, error)
 }
 
+// newActor draws a replica id for the variables that are first written from now on. 0 is none, and the ids from
+// crdt.FirstOverlay on are reserved for devices.
 func (m *Machine) newActor() { m.actor = crdt.Actor(m.cfg.Random())%(crdt.FirstOverlay-1) + 1 }
 
 func (m *Machine) find(id wire.ID) *variable { return m.variables[id.Kind()][id.Key()] }
@@ -168,7 +171,9 @@ func (m *Machine) closeGaps(v *variable) {
 	}
 }
 
-// Adopt takes over a state from the node's store.
+// Adopt takes over a state from the node's store, or from a delivery that is taken back. Without links there is nobody to
+// send novelties to, so a variable that the machine lacks is installed as it is. Otherwise the state is joined like a local
+// write.
 func (m *Machine) Adopt(id wire.ID, state wire.Object) error {
 	if m.find(id) == nil && len(m.net.Links()) == 0 {
 		m.variables[id.Kind()][id.Key()] = &variable{id: id, state: state}
