@@ -70,6 +70,7 @@
 //   - A piece is a bounded share of a state, as a delta. A part is a record of a delivery, with at most one piece.
 //   - A barrier is a request to catch up with the neighbours. An echo is the record that goes to and fro for it (route.go).
 package spread
+
 //   - A bucket is the variables whose ids hash to one index. Its sum adds up a hash of the id and the state of each.
 //   - A replica id (crdt.Actor) names a writer. A dot is that id and a count, and names one write.
 //   - A forwarded variable is one that the node keeps only because it lies between nodes that want it.
