@@ -69,9 +69,8 @@
 //   - A toll is the extra hops that a narrow node adds to the ways through it. Its load is the number of its children.
 //   - A piece is a bounded share of a state, as a delta. A part is a record of a delivery, with at most one piece.
 //   - A barrier is a request to catch up with the neighbours. An echo is the record that goes to and fro for it (route.go).
-package spread
-
 //   - A bucket is the variables whose ids hash to one index. Its sum adds up a hash of the id and the state of each.
 //   - A replica id (crdt.Actor) names a writer. A dot is that id and a count, and names one write.
 //   - A forwarded variable is one that the node keeps only because it lies between nodes that want it.
 //   - A faults.Switch is on only in tests, which show that a mechanism is needed.
+package spread
