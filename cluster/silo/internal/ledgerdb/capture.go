@@ -66,6 +66,8 @@ func (c *captured) collect() {
 	c.of.mu.Unlock()
 	c.detach()
 	take()
+	// For a key that has changed since the capture, the copy may be too new. replaced has the right entry. That is the zero
+	// entry for a key that was added later, and changes skips it because it is not dirty.
 	newest = slices.DeleteFunc(newest, func(e change) bool { _, changed := c.replaced[e.key]; return changed })
 	c.unwritten = [][]change{(&generation{entries: c.replaced}).changes(newest, c.within)}
 	for _, g := range all[1:] {

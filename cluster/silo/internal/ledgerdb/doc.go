@@ -45,4 +45,13 @@
 //   - A capture is a read-only view of a store as of one moment. A checkpoint is a directory with pebble's files as of one
 //     moment.
 //   - A scratch store belongs to a temporary ledger, such as those in which a backup merges the ledgers.
+//   - A state is one stored field of a grain. Its commit.StateKey is the grain's kind and key, and a number.
+//   - The cache of a store (store.cache) has the newest generation at index 0. Only that one takes changes. The next
+//     store.unwritten generations are sealed, and pebble may lack their changes. Any later ones serve only reads.
+//   - An entry is a state in a generation. It is dirty if it was changed there, and not only read. It is absent if it stands
+//     for a state that is removed or does not exist. Such an entry, or row, hides older values.
+//   - A goroutine calls enter before it uses pebble, and leave afterwards. The store does not close pebble in between. The
+//     first failure (store.fail) ends the store for good, and enter refuses from then on.
+//   - A region is a cluster that is linked with others. A region's log is the rows with the writes that those may still
+//     lack.
 package ledgerdb

@@ -164,6 +164,8 @@ func (s *store) write(g *generation) error {
 			return err
 		}
 	}
+	// then is the checkpoint that waits for this generation. Pebble has no log here, so only a flush puts the changes into
+	// files.
 	if g.then == nil {
 		return nil
 	}
@@ -180,7 +182,8 @@ type checkpoint struct {
 	taken chan struct{} // closed when dir is whole, or the store has failed
 }
 
-// Checkpoint implements commit.Store.
+// Checkpoint implements commit.Store. It seals the newest generation, and returns at once. write takes the checkpoint after
+// that generation, and before any later one. The store stays open until Release.
 func (s *store) Checkpoint() commit.Checkpoint {
 	c := &checkpoint{of: s, dir: s.of.newDir(s.on), taken: make(chan struct{})}
 	s.mu.Lock()

@@ -14,7 +14,9 @@ import (
 )
 
 // A deleted state stays in pebble's files until they are merged. For an erasure, this file has those files rewritten.
-// pebblefs.Purge does the work, on two sorts of key ranges: in gone all keys were deleted, and in mixed some live on.
+// pebblefs.Purge does the work, on three sorts of key ranges. In Gone all keys were deleted: these are the reminders and
+// states of the erased grains. In Mixed some keys live on. In Replaced a deletion has overwritten a value, which leaves no
+// tombstone to find: these are the rows with the keys of global variables.
 
 // Purge removes what was deleted of some grains from the files of all stores. Later checkpoints have nothing of it either.
 // It does the same for all deleted states of some kinds, whose other grains live on.
@@ -22,7 +24,8 @@ func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) e
 	s.mu.Lock()
 	open := slices.Collect(maps.Keys(s.open))
 	s.mu.Unlock()
-	mixed := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}} // a table before these may name a grain anywhere
+	// The table of rows sorts before that of reminders. A row may name a grain anywhere, so all rows count.
+	mixed := []pebble.KeyRange{{Start: []byte{0}, End: []byte{reminderTable}}}
 	for _, kind := range kinds {
 		mixed = append(mixed, spanOf(appendText([]byte{stateTable}, kind)))
 	}
@@ -40,7 +43,7 @@ func (s *Stores) Purge(ctx context.Context, grains []wire.ID, kinds ...string) e
 	return nil
 }
 
-// spanOf returns all keys with a prefix that ends with a text.
+// spanOf returns all keys with a prefix. The prefix ends with textEnd, so its last byte can be raised.
 func spanOf(prefix []byte) pebble.KeyRange {
 	end := bytes.Clone(prefix)
 	end[len(end)-1]++
@@ -51,6 +54,7 @@ func (s *store) purge(ctx context.Context, mixed, gone []pebble.KeyRange) error 
 	if !s.HasFiles() {
 		return nil
 	}
+	// Its copy may have the erased states, and goes only when its user has finished.
 	if s.scratch {
 		return pebblefs.ErrInUse
 	}

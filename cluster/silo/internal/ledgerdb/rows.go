@@ -57,6 +57,7 @@ func (s *store) Row(key string) (value string, ok bool) {
 	return value, err == nil
 }
 
+// cachedRow looks a row up in the generations. known is false if pebble has to be asked.
 func (s *store) cachedRow(key string) (_ row, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +73,7 @@ func (s *store) cachedRow(key string) (_ row, known bool) {
 func (s *store) PutRow(key, value string) { s.changeRow(row{key: key, value: value}) }
 
 // AddRow implements commit.Rows. The row is known to be new, so removing it in the same generation leaves no tombstone. Most
-// ticks leave their list at once, and each later scan would pass their tombstones.
+// rows of due reminders leave their list at once, and each later scan would pass their tombstones.
 func (s *store) AddRow(key, value string) { s.changeRow(row{key: key, value: value, fresh: true}) }
 
 // RemoveRow implements commit.Rows.
@@ -90,7 +91,7 @@ func (s *store) changeRow(r row) {
 	}
 	if _, old, had := newest.rows.Get(r.key); had {
 		newest.count(r.key, -old.cost())
-		r.fresh = old.fresh
+		r.fresh = old.fresh // only the first change in a generation knows what came before it
 	}
 	if r.absent && (r.fresh || !s.HasFiles()) { // there is nothing older to hide
 		newest.rows.Delete(r.key)
@@ -124,7 +125,7 @@ type capturedRows struct {
 	unwritten []*rowTree // the newest first
 }
 
-// CaptureRows implements commit.Rows.
+// CaptureRows implements commit.Rows. Only the newest tree still changes, so only that one is cloned.
 func (s *store) CaptureRows() commit.CapturedRows {
 	s.mu.Lock()
 	defer s.mu.Unlock()

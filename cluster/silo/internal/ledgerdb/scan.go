@@ -106,6 +106,7 @@ func (c *captured) records(it *pebble.Iterator, table byte) source[change] {
 			}
 			switch kind := next.key.Grain.Kind(); {
 			case c.within.Kinds != nil && !c.within.Kinds(kind):
+				// kind+zero is the least name after kind, so this skips the whole kind.
 				it.SeekGE(appendGrain(nil, table, kind+zero, ""))
 				continue
 			case next.key.Grain.Key() < c.within.From:

@@ -134,6 +134,7 @@ func (s *store) remember(k commit.StateKey, e entry) {
 	}
 }
 
+// isFull says whether the newest generation has used its share of the cache. s.mu is held.
 func (s *store) isFull() bool { return s.cache[0].bytes > s.of.share.Load() }
 
 // Put implements commit.Store.
@@ -167,7 +168,8 @@ func (s *store) change(k commit.StateKey, e entry) {
 	}
 }
 
-// seal begins a new generation, and has the last one written. s.mu is held.
+// seal begins a new generation, and has the last one written. It drops the oldest, but never one that is unwritten. s.mu is
+// held.
 func (s *store) seal() {
 	s.cache = slices.Insert(s.cache, 0, newGeneration())
 	s.noteSealed()

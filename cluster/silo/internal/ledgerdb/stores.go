@@ -59,7 +59,7 @@ func (s *Stores) Clear() error {
 	if s.Dir == "" {
 		return nil
 	}
-	if _, err := s.FS.Stat(s.Dir); err != nil { // most runs never make it, and a disk that fails is found by others
+	if _, err := s.FS.Stat(s.Dir); err != nil { // most incarnations never make it, and a disk that fails is found by others
 		return nil
 	}
 	return s.FS.RemoveAll(s.Dir)

@@ -31,8 +31,10 @@ func (s *Keeper) ConfirmLogged() {
 		case <-tick.C:
 			backoff.Align(tick, tuning.Get().ConfirmTime)
 		}
-		// Not the ledger's own position: what it has applied may still be on its way to the replicas.
+		// Not the ledger's own position: what it has applied may still be on its way to the variables here.
 		at := s.Ledgers.FSM.Drained()
+		// Silos lists the stores that the ledger keeps changes for. Such a store sends nothing if the ledger keeps no change
+		// after its last confirmation. So an idle cluster appends no entries.
 		if known := slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)); at == 0 || known && (at == confirmed || !s.Ledgers.Ledger.Owes(confirmed)) {
 			failing.Note(nil)
 			continue

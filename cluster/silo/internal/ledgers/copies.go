@@ -9,8 +9,9 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Package indexes keeps a copy in the ledgers of each indexed state that a provider has. This file has the encoding of a
-// copy, and the two lists in which a ledger keeps them: all copies, and those in doubt.
+// A grain's state may be stored at a provider outside of the ledgers, where an index cannot follow it. So package indexes
+// keeps a copy of each such indexed state in the ledgers, under the number commit.CopyOf(field). This file has the encoding
+// of a copy, and the two lists in which a ledger keeps them: all copies, and those in doubt.
 
 // Copy is what a ledger has of an indexed field at a provider. It is saved as a byte of flags, and the value.
 type Copy struct {
@@ -50,6 +51,7 @@ func DecodeCopy(b []byte) (c Copy) {
 	return c
 }
 
+// marksOfCopy says on which lists a stored copy is: see Lister. blocks.Held takes the copy out of its record.
 func marksOfCopy(record []byte) []commit.Mark {
 	if saved, _ := blocks.Held(record); DecodeCopy(saved).InDoubt {
 		return []commit.Mark{{List: AllCopies}, {List: CopiesInDoubt}}

@@ -13,6 +13,23 @@
 //	keeper.go, govern.go    open, close and move replicas, with visit.go
 //	confirm.go, forget.go   let ledger 0 drop what it need not keep
 //
+// # Shared state
+//
+// The Set has ledger 0 in three fields: LedgerLog is its Raft group, Ledger its states, and FSM what connects the two. A
+// [Replica] has the same three for a ledger from 1, as Group, Ledger and FSM. Layout.Count is the number of those ledgers,
+// and 0 if ledger 0 is alone. Blocks is this silo's coordinator of atomic blocks, and Blocks.Leader or Leaders.Link sends a
+// request to the leader of a ledger.
+//
+// The status of a link.LeaderReply tells the asker what has happened:
+//
+//	LeaderOK          done
+//	LeaderElsewhere   not executed: ask the leader, whom the reply names if it is known
+//	LeaderRefused     not executed
+//	LeaderDenied      not executed: the request is not allowed, or malformed
+//	LeaderTooLarge    not executed, and never will be
+//	LeaderInDoubt     the entry may or may not be in the log
+//	LeaderHeld        the entry waits for another: ask with the ticket
+//
 // # Terms
 //
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
@@ -43,4 +60,11 @@
 //     leader.
 //   - Tallies are a ledger's counts of the blocks that it shares with each other ledger.
 //   - An era is a stretch of the history of ledger 0: see package eras.
+//   - A position is the number of an entry in a ledger's log.
+//   - A state is one stored field of a grain. Its commit.StateKey is the grain and a number. The version of a state names
+//     the attempt of a block that wrote it last, and is zero if the state is absent.
+//   - A kind is the declared name of a type of grains, or of a variable.
+//   - The members of a group are its replicas. Their version (consensus.Members.Version) grows with each change of them.
+//   - The placement is the silos that should have each ledger, with the one that should lead first. Each silo computes it
+//     from its view.
 package ledgers

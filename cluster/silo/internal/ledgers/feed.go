@@ -17,6 +17,13 @@ import (
 // other side. The first request for a field makes its feed, from a scan of the ledger and a watch of its writes. A follower
 // polls with a cursor, and a request waits for followWait if nothing is new. Feeds are only in memory, so a new leader tells
 // everything again.
+//
+// The follower sends back the link.Cursor of the last reply:
+//
+//	Feed       the id of the feed; with another id the follower begins again, and is told all states
+//	Seq        the last change that the follower has
+//	Began      the feed's seq when the follower began; it needs no deletion from before that
+//	Position   of the ledger; a leader that is behind it refuses, so the follower never goes back in time
 
 // field names one txn.State of all grains of a kind.
 type field struct {
@@ -58,7 +65,8 @@ type feedEntry struct {
 	link.Change
 }
 
-// of returns the feed of a field, filled.
+// of returns the feed of a field, filled. The watch begins before the scan, so no write falls between the two. The scan
+// leaves out the keys that the watch has brought, because those values are at least as new.
 func (fs *feeds) of(ledger *commit.Ledger, of field) *feed {
 	has := func(w commit.Write) bool { return w.Key.State == of.number && w.Key.Grain.Kind() == of.kind }
 	fs.mu.Lock()
@@ -144,7 +152,7 @@ func (f *feed) written(writes []commit.Write, has func(commit.Write) bool) {
 	}
 }
 
-// put is called under mu.
+// put appends a change, and drops the superseded entries when they are most of the log. It is called under mu.
 func (f *feed) put(c link.Change) {
 	f.seq++
 	f.log, f.newest[c.Key] = append(f.log, feedEntry{f.seq, c}), f.seq
@@ -178,6 +186,7 @@ func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan stru
 	if f.stale {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the replica begins anew"}, nil
 	}
+	// A cursor of another feed begins again, and so does one that may have missed a deletion that is now forgotten.
 	if f.forget(); after.Feed != f.id || max(after.Seq, after.Began) < f.forgotten {
 		after = link.Cursor{Feed: f.id, Began: f.seq}
 	}
@@ -193,7 +202,8 @@ func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan stru
 		}
 		reply.Changes, reply.Next.Seq = append(reply.Changes, e.Change), e.seq
 	}
-	if reply.More && after.Seq < after.Began { // or else a follower that needs long for all states would never finish
+	// Keep the deletions while a follower still reads all states. Otherwise a slow one would begin again for ever.
+	if reply.More && after.Seq < after.Began {
 		f.due = time.Now().Add(deletionLife)
 	}
 	if len(reply.Changes) > 0 {
@@ -223,7 +233,7 @@ func (s *Leaders) follow(ctx context.Context, r *Replica, q *link.LeaderRequest)
 	}
 	f, room := r.feeds.of(r.Ledger, field{q.Key.Grain.Kind(), q.Key.State}), min(s.MaxMessage, 256<<10)
 	reply, changed := f.page(q.Follow, room)
-	if changed != nil && q.Follow.Feed == f.id { // who begins learns at once that there is nothing
+	if changed != nil && q.Follow.Feed == f.id { // a new follower does not wait: it learns at once that there is no state
 		t := time.NewTimer(followWait)
 		defer t.Stop()
 		select {

@@ -28,7 +28,7 @@ type FSM struct {
 	failed  func(error)
 	stores  *ledgerdb.Stores
 	own     *consensus.Store // knows the cluster's format
-	// Only ledger 0 has these five.
+	// Only ledger 0 has these five, and apply. No other ledger changes variables.
 	variables *variables.Host // is told of deletions
 	fits      func() error    // says why this build must not apply what follows
 	halt      func(error)     // is told that
@@ -111,6 +111,8 @@ func (f *FSM) drain() {
 	var unnamed []commit.Tag
 	var err error
 	f.ledger.Drain(func(d commit.Delta) {
+		// A delta without bytes says that its variable is deleted. If another region has deleted it, the ledger may know
+		// only the tag, which is a hash of the name.
 		if tag, ok := commit.UnnamedTag(d.Variable); ok && len(d.Bytes) == 0 {
 			unnamed = append(unnamed, tag)
 			return
@@ -130,6 +132,7 @@ func (f *FSM) drain() {
 	}
 	pos := f.ledger.Pos()
 	if len(deltas) > 0 {
+		// The variables note the entry that they depend on, before they get its changes.
 		if f.eras != nil {
 			f.variables.SeeEntry(f.eras.History().Mark(pos).Era, pos)
 		}
@@ -155,8 +158,9 @@ func (f *FSM) Snapshot() (consensus.Capture, error) {
 	return f.ledger.Snapshot(), nil
 }
 
-// Checkpoints implements consensus.Checkpointer. It is false while a silo may go back to an earlier release, which reads
-// only flat snapshots.
+// Checkpoints implements consensus.Checkpointer. A checkpoint is a snapshot that links the files of the ledger's database.
+// Checkpoints is false while a silo may go back to an earlier release, which reads only flat snapshots: one sequence of all
+// states.
 func (f *FSM) Checkpoints() bool {
 	return f.ledger.HasFiles() && f.own.Form() >= versions.FormatOfCheckpoints
 }
@@ -184,6 +188,8 @@ func (f *FSM) RestoreCheckpoint(r io.Reader, on disk.FS, dir string) error {
 // Restore implements consensus.FSM.
 func (f *FSM) Restore(r io.Reader) error { return f.afterRestore(f.ledger.Restore(r)) }
 
+// afterRestore brings the variables here up to a snapshot that has replaced the ledger. Drain does not tell the deletions in
+// a snapshot, so all deleted variables are dropped first. Drain then gives the deltas that the snapshot still keeps.
 func (f *FSM) afterRestore(err error) error {
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)

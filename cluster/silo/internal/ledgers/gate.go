@@ -10,7 +10,12 @@ import (
 // reaches the variables of the others, so none may be ahead of the capture. Its zero value is open.
 //
 // FSM.Apply calls pass and passed around each entry, and package backups calls the exported methods. Blocks wait while the
-// gate is held, so it opens by itself after a while.
+// gate is held, so it opens by itself after a while. A backup takes these steps on each silo:
+//
+//  1. Hold stops the ledger, and returns the position that it has reached.
+//  2. Advance lets the ledger go on to the position that the backup has chosen for all silos.
+//  3. The silo captures its data there, and asks Holds whether the gate has stayed closed meanwhile.
+//  4. Open lets the ledger go on.
 type Gate struct {
 	begun atomic.Uint64 // the last position that has begun to be applied
 	held  atomic.Bool
@@ -74,7 +79,8 @@ func (g *Gate) Hold(holder uint64, d time.Duration) (pos uint64, ok bool) {
 	return g.upTo, true
 }
 
-// Advance lets the ledger go on to a position.
+// Advance lets the ledger go on to a position. It returns false if that backup does not hold the gate, or if the gate has
+// already allowed a later position.
 func (g *Gate) Advance(holder, pos uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -15,9 +15,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Here the leader of each of several ledgers moves its replicas, and the lead, to where view.Ledgers.PlaceIn wants them.
-// governLedger runs for each open replica, and asks a view.Roster for one change at a time. It waits until the placement is
-// steady, and for a while if a whole zone is down. HandOver is the side of a silo that leaves, and waits to be replaced.
+// Here the leader of each of several ledgers moves its replicas, and the lead, to the placement. governLedger runs for each
+// open replica, and asks a view.Roster for one change at a time. A replica is replaced in four changes: the new one is added
+// without a vote, and promoted when it has caught up. The old one is then demoted, and removed. So the voters that answer
+// stay a majority. The leader waits until the placement is steady. If a whole zone is down, it waits for
+// membership.ZoneTime, so that a short outage copies no ledger. HandOver is the side of a silo that leaves, and waits to be
+// replaced.
 
 // steadyTime is how long a leader waits after the placement has changed. Silos often come and go together.
 const steadyTime = 400 * time.Millisecond
@@ -43,6 +46,7 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 			continue
 		}
 		s.recallSilent(r)
+		// A view that may be old never counts as steady.
 		if now := s.wanted(r.Number); !s.knowsMembers() || !slices.Equal(now, wanted) {
 			wanted, since = now, time.Now()
 		}
@@ -50,6 +54,7 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 			continue
 		}
 		members, _ := r.Group.Members()
+		// awaits: a voter is in a lost zone, and no other voter has to move.
 		awaits := s.roster(members, wanted).AwaitsZone()
 		if !awaits || whole.IsZero() {
 			whole = time.Now()
@@ -88,7 +93,8 @@ func (s *Keeper) knowsMembers() bool {
 	}
 }
 
-// recallSilent has the silos open their replicas that have not answered lately.
+// recallSilent recalls each living member that has not answered lately. A member that was just added is silent until its
+// silo opens the replica, and only a recall makes the silo do that.
 func (s *Keeper) recallSilent(r *Replica) {
 	members, _ := r.Group.Members()
 	for _, m := range members.List {
@@ -122,7 +128,8 @@ func (s *Keeper) roster(members consensus.Members, wanted []view.SiloID) view.Ro
 	return r
 }
 
-// changeReplicas makes the next change, and says whether it has made one.
+// changeReplicas makes the next change, and says whether it has made one. First it frees an address that a dead or moved
+// store still has in the group, if a living silo has that address now.
 func (s *Keeper) changeReplicas(ctx context.Context, r *Replica, wanted []view.SiloID) bool {
 	members, _ := r.Group.Members()
 	if s.Membership.VacateForMembers(ctx, r.Group, members) {
@@ -177,7 +184,9 @@ func (s *Keeper) awaitReplacement(ctx context.Context, r *Replica) error {
 	return nil
 }
 
-// replaced says that a ledger gains nothing if this silo, which has left, stays.
+// replaced says that a ledger gains nothing if this silo, which has left, stays. That is so if this silo has no vote, or no
+// silo could take the ledger. It is also so if all wanted silos vote, another one leads, and this silo's vote is none too
+// many.
 func (s *Keeper) replaced(r *Replica) bool {
 	members, _ := r.Group.Members()
 	wanted := s.wanted(r.Number)

@@ -20,9 +20,15 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file feeds the dataflow's indexes when there are several ledgers, and no silo has all states. For each index that
-// runs here, one goroutine for each ledger polls that ledger's leader (feed.go). It keeps the states in memory, and tells
-// the watchers what has changed.
+// This file feeds the dataflow's indexes when there are several ledgers, and no silo has all states. An index (wire.Index)
+// shows one field of all grains of a kind. For each index that runs here, one goroutine for each ledger polls that ledger's
+// leader (feed.go). It keeps the states in memory, and tells the watchers what has changed.
+//
+// The dataflow calls Watch, then Await, and then Snapshot. Await returns when each ledger has told all its states once.
+// Watchers hear of no change before that, because the Snapshot has those changes.
+//
+// An index is Durable if its field is a grains.State, and not a txn.State. Older clusters keep those in ledger 0, which this
+// silo has itself. The record of such a state wraps its value, and blocks.Held unwraps it.
 
 // Indexes is what feeds the indexes of this silo.
 func (s *Leaders) Indexes() dataflow.Indexes {
@@ -161,12 +167,15 @@ func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c
 	key := commit.StateKey{Grain: wire.NewID(x.Grain, ""), State: x.State}
 	var at link.Cursor
 	news := map[string][]byte{}
+	// news collects the pages until one has no More. all says that they have every state of the ledger, and not only
+	// changes.
 	for all := true; ctx.Err() == nil; {
 		pause := tuning.Get().FollowPause
 		reply, err := g.ask(ctx, ledger, &link.LeaderRequest{Op: link.OpFollow, Key: key, Follow: at})
 		if c.failing[ledger-1].Note(err); err != nil {
 			pause = time.Second
 		} else {
+			// The leader has begun again, and tells all states. What was collected before does not count.
 			if reply.Next.Feed != at.Feed || reply.Next.Began != at.Began {
 				news, all = map[string][]byte{}, true
 			}

@@ -23,7 +23,12 @@ import (
 )
 
 // The Keeper has one goroutine for each ledger from 1 (hostLedger). That waits for a recall from the ledger's leader, opens
-// the replica, tends it until the leader removes it, and closes it again. govern.go has the leader's side.
+// the replica, tends it until the leader removes it, and closes it again. govern.go has the leader's side. The files of a
+// closed replica stay, and the store may be added again. So a recall has a version of the members that includes this store,
+// and the replica ignores the removals before that version.
+//
+// The Keeper also runs Blocks.Tend for each ledger. On a leader, that finishes the blocks over several ledgers whose
+// router, the silo that drives their two phases, has died.
 
 // KeeperConfig is what [Keeper] depends on.
 type KeeperConfig struct {
@@ -71,7 +76,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 			if s.tend(ctx, r); ctx.Err() != nil {
 				return nil
 			}
-			s.Ledgers.arrivals.Add(r.Group.Restores())
+			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals counts only the restores of open replicas itself
 			at.open.Store(nil)
 			if err := r.Group.Close(); err != nil {
 				return err

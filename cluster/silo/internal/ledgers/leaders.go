@@ -16,6 +16,19 @@ import (
 
 // All requests to the leader of a ledger end in Lead: those of other nodes through package requests, and this silo's own
 // through Link. A silo that does not lead the ledger answers link.LeaderElsewhere, with the leader if it knows one.
+//
+//	OpPropose      appends one entry, and answers with its result (propose.go)
+//	OpProposeAll   the same for several entries; with a ticket, it asks for outcomes that were left out
+//	OpForgo        says that an attempt will have no decision, so the entries that wait for it may go on
+//	OpLoad         reads one state
+//	OpValidate     says whether what a block has read is still current, or begins a snapshot read (Cut)
+//	OpTally        returns the tallies (tallies.go); it alone is answered before this silo has compared them
+//	OpRead         reads in bulk (read.go)
+//	OpFollow       returns the changes of an indexed field (feed.go)
+//	OpList         returns a page of some lists (lists.go)
+//
+// A deposed leader may not know that it is one. So OpValidate, OpTally and OpList first confirm the leadership. The other
+// reads may be stale. OpRead and OpFollow name a position instead, which the replica must have reached.
 
 // LeadersConfig is what [Leaders] depends on.
 type LeadersConfig struct {
@@ -54,6 +67,7 @@ func NewLeaders(c LeadersConfig) *Leaders {
 
 // Lead does what is asked of the leader of a ledger, if that is this silo.
 func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+	// one is nil for ledger 0.
 	group, ledger, order, one := s.Ledgers.LedgerLog, s.Ledgers.Ledger, &s.decisions, s.Ledgers.Replica(r.Ledger)
 	if one != nil {
 		group, ledger, order = one.Group, one.Ledger, &one.decisions
@@ -78,6 +92,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if o.Status == link.LeaderElsewhere {
 			return elsewhere()
 		}
+		// TakesAll tells the asker that this silo knows OpProposeAll.
 		reply.Status, reply.Result, reply.Detail, reply.Outcomes, reply.TakesAll = o.Status, o.Result, o.Detail, nil, true
 		if group == s.Ledgers.LedgerLog && o.Status == link.LeaderOK {
 			s.Ledgers.Eras.TellOfEra(r.Entry, reply)
@@ -95,13 +110,15 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		order.Forgo(r.Forgone)
 		return &link.LeaderReply{Status: link.LeaderOK}
 	case link.OpLoad:
-		// No leadership is confirmed: a stale answer makes a block fail that is tried again, no more.
+		// No leadership is confirmed. A stale answer only makes a block fail its commit, and the block is tried again.
 		if !group.IsLeader() {
 			return elsewhere()
 		}
+		// A snapshot read gets the value that OpValidate has kept for it.
 		if reply := s.cuts.Load(ledger, r); reply != nil {
 			return reply
 		}
+		// A prepare that writes the state may have committed in another ledger already.
 		if err := ledger.Await(ctx, r.Key); err != nil {
 			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
@@ -133,11 +150,14 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if r.Cut != (commit.ID{}) {
 			return s.withAbsence(ledger, r, s.cuts.Take(ledger, r, s.MaxMessage/2))
 		}
-		// Checks that hold now also held when the reads were validated.
+		// Reads are of states, and Checks of variables. A check holds if no entry has changed its variable since it was read.
+		// So checks that hold now also held when the reads were validated. With a room of 0, Since returns no deltas.
 		reply := &link.LeaderReply{Status: link.LeaderOK, Stale: ledger.Validate(r.Reads)}
 		if len(r.Checks) > 0 {
 			reply.Since = ledger.Since(r.Checks, 0)
 		}
+		// A check has failed. Send the deltas that the asker's copies of variables lack, unless the ledger has forgotten
+		// them.
 		if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
 			reply.Since = ledger.Since(r.Copies, s.MaxMessage/2)
 			reply.Since.Changed = true
@@ -175,7 +195,8 @@ func (s *Leaders) askLedger(ctx context.Context, number int, r *link.LeaderReque
 	return s.Link.Do(ctx, r)
 }
 
-// CatchUp waits until this silo has ledger 0 as it is now. It appends an entry to learn the position.
+// CatchUp waits until this silo has ledger 0 as it is now. To learn the position it appends a commit.Logged of position 0,
+// which confirms nothing.
 func (s *Leaders) CatchUp(ctx context.Context) error {
 	reply, err := s.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: string(s.Self.ID)})})
 	if err != nil {
@@ -206,7 +227,8 @@ func (s *Leaders) CatchUpWithMembers(ctx context.Context) error {
 }
 
 // withAbsence adds commit.Ledger.Absence to the answer to a link.OpValidate, if there are several ledgers. The caller then
-// asks each ledger twice, and compares.
+// asks each ledger twice, and compares. A state that is absent both times may have been written and deleted in between.
+// Absence says up to which position that may have happened.
 func (s *Leaders) withAbsence(ledger *commit.Ledger, r *link.LeaderRequest, reply *link.LeaderReply) *link.LeaderReply {
 	if s.Ledgers.Layout.Count > 0 {
 		reply.Absence = ledger.Absence(r.Reads)

@@ -16,8 +16,9 @@ import (
 )
 
 // Each ledger keeps some states in sorted lists, so that they can be read in pages without a scan. Lister says which state
-// is on which list. The rest of this file reads a page from the leaders of all ledgers, and answers such a request on a
-// leader.
+// is on which list: for a key, it returns the function that finds the marks in the state's value, or nil. A mark has the
+// name of a list, the order within it, and a brief text that pages show. The rest of this file reads a page from the leaders
+// of all ledgers, and answers such a request on a leader. A page also has the names and lengths of all lists.
 
 // Lister lists reminders, copies and the runs of sagas. It does not depend on the application's build. Raise its version when
 // any mark changes. Stored pages are then made anew too.
@@ -46,6 +47,7 @@ func (s *Leaders) List(ctx context.Context, q commit.ListQuery, wanted func(list
 	asking, ctx := errgroup.WithContext(ctx)
 	for i := range parts {
 		asking.Go(func() (err error) {
+			// The states are in the ledgers from 1, or in ledger 0 if that is alone.
 			parts[i], err = s.listWanted(ctx, min(i+1, s.Ledgers.Layout.Count), q, wanted)
 			return err
 		})
@@ -82,6 +84,7 @@ func (s *Leaders) listWanted(ctx context.Context, ledger int, q commit.ListQuery
 	}
 }
 
+// listAt reads a page of one ledger: ledger 0 from this silo's replica, and any other at its leader.
 func (s *Leaders) listAt(ctx context.Context, ledger int, q commit.ListQuery) (commit.ListPage, error) {
 	if ledger == 0 {
 		return s.Ledgers.Ledger.List(q)

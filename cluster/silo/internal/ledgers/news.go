@@ -14,7 +14,8 @@ import (
 
 // With several ledgers, a silo learns of new reminders and durable calls by polling the leaders (link.OpRead with News).
 // This file keeps the answers. The ledger calls note for each write of reminders, and the FSM calls applied after each
-// entry. Only the last writes are kept, and a reader that has missed some is told so.
+// entry. Only the last writes are kept, and a reader that has missed some is told so (Lost). The news names only the grains.
+// A grain's reminders and durable calls are one state, which the reader then loads.
 
 // newsBytes bounds the news of a replica: about ten thousand writes.
 const newsBytes = 1 << 20
@@ -26,7 +27,7 @@ type news struct {
 	log      []written
 	open     int // how many at the end of log are of the entry that is being applied
 	bytes    int
-	restored bool
+	restored bool          // a snapshot has replaced the ledger, so applied drops the log
 	from, to uint64        // the log has all writes after from, and up to to
 	changed  chan struct{} // closed by the next write; nil while nobody waits
 }
@@ -40,7 +41,7 @@ func (w written) state() link.Stored {
 	return link.Stored{Key: commit.StateKey{Grain: w.grain, State: wire.ReminderState}}
 }
 
-// note is the function of commit.Ledger.Watch.
+// note is the function of commit.Ledger.Watch. The zero grain says that the ledger was restored from a snapshot.
 func (n *news) note(grain wire.ID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -97,6 +98,7 @@ func (n *news) page(since uint64, room int) (link.ReadReply, <-chan struct{}) {
 	log := n.log[:len(n.log)-n.open]
 	log = log[sort.Search(len(log), func(i int) bool { return log[i].pos > since }):]
 	for i, w := range log {
+		// End only between two entries, because the reader goes on after Position.
 		if room < 0 && w.pos > log[i-1].pos {
 			reply.Position = log[i-1].pos
 			break

@@ -16,9 +16,15 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// Here the leader of a ledger appends the entries of a request, and answers with the outcome of each. The entries pass a
-// decisionOrder, which may hold some back until others are in the log. The reply does not wait for those. It has a ticket,
-// with which the proposer asks for their outcomes later.
+// Here the leader of a ledger appends the entries of a request, and answers with the outcome of each.
+//
+// A block releases its locks before its decision has reached the leader. So the decision of the next block, which builds on
+// it, may arrive first, and the ledger would refuse that one. The entries therefore pass a decisionOrder, which holds such
+// an entry back until the other is queued. Safety does not depend on that order. The reply does not wait for entries that
+// are held back. It has a ticket, with which the proposer asks for their outcomes later.
+//
+// A consensus.Bundle collects the outcomes of one request. Each entry is either refused there, or added and later queued for
+// the log. Bundle.Wait returns true when all outcomes are known, and false when the others are all held back.
 
 // decisionOrder is what the entries of a ledger pass on their way into its log.
 type decisionOrder = blocks.Order[*consensus.Pending]
@@ -43,11 +49,13 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 	if len(all) == 0 {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: "the request has no entry"}
 	}
+	// This incarnation must begin its era before it appends to ledger 0. If that fails, all entries are refused.
 	var notNow error
 	if group == s.Ledgers.LedgerLog {
 		notNow = s.Ledgers.Eras.Begin(ctx, s.Ledgers.LedgerLog)
 	}
-	exact := group == s.Ledgers.LedgerLog && s.Format() >= commit.ExactFormat // only ledger 0 changes variables
+	// In an exact entry, an amount for a counter counts in full or is refused. Only ledger 0 changes variables.
+	exact := group == s.Ledgers.LedgerLog && s.Format() >= commit.ExactFormat
 	bundle, leads := group.Bundle(len(all)), group.IsLeader()
 	taken, entries := make([]link.Proposed, 0, len(all)), make([]*consensus.Pending, 0, len(all))
 	for i, p := range all {
@@ -75,7 +83,7 @@ func (s *Leaders) proposeAll(ctx context.Context, group *consensus.Group, ledger
 	if leads {
 		order.Submit(group, ledger, taken, entries)
 	} else {
-		group.Queue(entries)
+		group.Queue(entries) // a follower has nothing to order: the group answers that it does not lead
 	}
 	owed := &proposals{bundle: bundle, ledger: ledger, left: make([]int, len(all))}
 	for i := range owed.left {
@@ -170,6 +178,7 @@ func outcomeOf(result []byte, err error) link.Outcome {
 	o := link.Outcome{Status: link.LeaderRefused, Detail: err.Error()}
 	switch denied := (notAdmitted{}); {
 	case errors.As(err, &denied):
+		// With ErrNotExecuted the entry is only refused, and not denied.
 		if !errors.Is(denied.error, wire.ErrNotExecuted) {
 			o.Status = link.LeaderDenied
 		}

@@ -33,6 +33,7 @@ func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.L
 		err = errors.New("silo " + s.Self.Addr + " is behind another replica")
 	case q.News:
 		reply = r.news.await(ctx, q.Since, room)
+	// No other read here waits for a prepare.
 	case q.Await:
 		bounded, cancel := context.WithTimeout(ctx, followWait) // or the asker takes this silo for one that stands still
 		defer cancel()
@@ -47,6 +48,7 @@ func (s *Leaders) read(ctx context.Context, r *Replica, question []byte) *link.L
 	if err = errors.Join(err, r.Ledger.Halted()); err != nil {
 		return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 	}
+	// Nothing in the reply is newer than its Position. The news has set its own: it is complete up to there.
 	if !q.News {
 		reply.Position = r.Ledger.Pos()
 	}
@@ -78,20 +80,22 @@ func listPage(l *commit.Ledger, query []byte, room int) ([]byte, error) {
 	return page.Append(nil), err
 }
 
-// isOfField says whether link.Scan.Field asks for a record.
+// isOfField says whether link.Scan.Field asks for the state with the number record. Field 0 asks for all but the reminders.
+// A journal keeps its events in further states, its segments, which count as part of its field.
 func isOfField(record, field uint32) bool {
 	journal, isSegment := wire.JournalOf(record)
 	return record != wire.ReminderState && (field == 0 || record == field || isSegment && journal == field)
 }
 
-// scanPage returns the next states of one kind that are in some slots. page.Next is where the next page begins.
+// scanPage returns the next states of one kind whose grains are in some slots. page.Next is where the next page begins, and
+// zero at the end. A page may be empty before the end, because it looks at scannedAtOnce states at most.
 func scanPage(l *commit.Ledger, q *link.Scan, room int) (page link.ReadReply, _ error) {
 	var slots view.SlotSet
 	copy(slots[:], q.Slots)
 	within, looked := commit.OfKind(q.From.Grain.Kind()), 0
 	within.From, within.Sorted = q.From.Grain.Key(), true
 	err := l.Scan(within, func(w commit.Write) bool {
-		if w.Key.Compare(q.From) < 0 {
+		if w.Key.Compare(q.From) < 0 { // the scan begins at a grain, and the page at one of its states
 			return true
 		}
 		s := link.Stored{Key: w.Key, Value: w.Value}

@@ -34,7 +34,9 @@ func (s *Set) Report() (all []link.ReportLedger) {
 const askTime = time.Second
 
 // Needs says why the ledgers cannot do without a store for good, nil if they can. A majority of the silos says nothing about
-// the majority of each ledger, and a store that was removed can never bring its replicas back.
+// the majority of each ledger, and a store that was removed can never bring its replicas back. So in each ledger, the other
+// voters that answer and are up to date (Current) must be a majority. The store's own vote stays in the total, because the
+// ledger has yet to commit its removal.
 func (s *Set) Needs(ctx context.Context, store view.SiloID) error {
 	if s.Layout.Count == 0 {
 		return nil
@@ -83,6 +85,7 @@ func (s *Set) askLeaders(ctx context.Context) map[int]link.ReportLedger {
 	asks.Wait()
 	led := map[int]link.ReportLedger{}
 	for _, l := range slices.Concat(told...) {
+		// A deposed leader may still report that it leads. The newest term wins.
 		if l.Leads && l.Term >= led[l.Number].Term {
 			led[l.Number] = l
 		}

@@ -20,8 +20,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Here a silo hosts its replicas of ledgers 1 and up. It opens one when it founds the ledger, or when the
-// ledger's leader has added it, and closes it when it has been removed. The files stay: see consensus.Store.Recall.
+// Here a silo hosts its replicas of ledgers 1 and up. It opens one when it founds the ledger, or when the ledger's leader
+// has added it, and closes it when it has been removed (keeper.go). The files stay: a replica that had forgotten its log
+// could vote for a second leader when it is added again.
+//
+// The founders are the silos that founded the cluster. Each computes the same placement among them, so they found each
+// ledger without a message. Self.Store is the identity of the data directory. It keeps one part for each ledger that this
+// silo has ever had.
 
 // The numbers that name the Raft groups on their shared port: that of the membership log, and that of ledger 0. They are two
 // groups, so that the work of one does not keep the other waiting. The ledgers from 1 have the numbers after them.
@@ -161,6 +166,7 @@ func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seed
 			first := slices.DeleteFunc(slices.Clone(founders), func(f consensus.Server) bool { return !slices.Contains(placed, view.SiloID(f.ID)) })
 			_, _, err = s.Self.Store.FoundPart(PartOf(number), first)
 		}
+		// A part that has no group yet, or was removed from its group, waits for a recall.
 		if err == nil && part.Cluster() != "" && !part.Removed() {
 			err = s.openReplica(ctx, number, part, seeds[number])
 		}
@@ -171,11 +177,13 @@ func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seed
 	return nil
 }
 
+// openReplica opens the replica of a ledger, and puts it into its holder. seed is nil except after a restore.
 func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
 	r.FSM = &FSM{ledger: r.Ledger, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
 	r.Ledger.Watch(wire.ReminderState, r.news.note)
 	c := s.Common
+	// Returns says that a store which was removed may be added again.
 	c.ClusterID, c.Identity, c.Returns, c.Seed, c.Founders = part.Cluster(), part, true, seed, nil
 	c.Dir, c.Store, c.Segment = s.Dir.Below(PartOf(number)), s.InMemory(number), 4<<20
 	c.FSM, c.Form = r.FSM, commit.Form

@@ -20,15 +20,20 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Several ledgers may have started from copies of different ages. So a silo that has run before answers for a ledger only after
-// it has compared that ledger's tallies with those of all others that have a leader. A ledger that gets its leader later is
-// compared by that leader.
+// Several ledgers may have started from copies of different ages, for example when data directories were put back from
+// snapshots of disks. A block over two ledgers may then be committed in one and missing in the other. Tallies show that: one
+// ledger counts the blocks that it has committed, and the other counts those that it has finished or still has prepared.
+//
+// So a silo that has run before answers for a ledger only after it has compared that ledger's tallies with those of all
+// others that have a leader. A ledger that gets its leader later is compared by that leader. Blocks go on meanwhile, so no
+// one reading is of a single moment. commit.FindGap allows for that if it gets two readings, the second begun after the
+// first has ended.
 
 // comparison is how far an incarnation has come with that.
 type comparison struct {
 	// needed is false for a directory that is new, or from before the ledgers counted. Other silos have compared then.
 	needed bool
-	fits   [1 + view.MaxLedgers]atomic.Bool
+	fits   [1 + view.MaxLedgers]atomic.Bool // by the ledger's number: it has been compared, and may be answered for
 	round  singleflight.Group
 }
 

@@ -56,7 +56,7 @@ func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 		for again := len(kept) > 0; again; again = backoff.Sleep(ctx, visitTime/6) {
 			for _, m := range s.Self.Views.Current().Living() { // any may come to lead
 				for i := 0; i < len(kept) && m.ID != s.Self.ID; i++ {
-					s.recall(m.ID, kept[i], 0)
+					s.recall(m.ID, kept[i], 0) // version 0 asks to be a visitor
 				}
 			}
 		}
@@ -75,7 +75,8 @@ func (s *Set) Visit(ctx context.Context) ([]*Replica, error) {
 	}
 }
 
-// Arrivals grows whenever this incarnation opens a replica, or one gets a snapshot.
+// Arrivals grows whenever this incarnation opens a replica, or one gets a snapshot. Either may bring erased bytes back, so
+// an erasure checks that the number has not changed.
 func (s *Set) Arrivals() (n uint64) {
 	for _, r := range s.All() {
 		n += r.Group.Restores()
@@ -83,7 +84,9 @@ func (s *Set) Arrivals() (n uint64) {
 	return n + s.arrivals.Load()
 }
 
-// nextWith is r.Next for a ledger that has visitors. They get no vote, and hold up no other change.
+// nextWith is r.Next for a ledger that has visitors. They get no vote, and hold up no other change. r.Next would remove a
+// replica that the placement does not want, so the visitors without a vote are hidden from it. A missing visitor is added
+// only when r.Next has nothing to do.
 func nextWith(r view.Roster, visitors []view.SiloID) (view.VoterChange, bool) {
 	all := r.Servers
 	visitors = slices.DeleteFunc(visitors, func(id view.SiloID) bool { return slices.Contains(r.Wanted, id) })

@@ -99,7 +99,8 @@ func (s *Life) Opened(close func(context.Context) error) {
 	s.closers = append(s.closers, close)
 }
 
-// Close ends the loops, and then closes the parts. Left says whether the silo has left its cluster in order.
+// Close ends the loops, and then closes the parts, the last opened first. The function left says whether the silo has left
+// its cluster in order. Only then do parts get time beyond the deadline: see closePart.
 func (s *Life) Close(ctx context.Context, left func() bool) error {
 	s.End()
 	s.loops.Wait()
@@ -124,6 +125,8 @@ const (
 // idle part would report that its work was cut off.
 func (s *Life) closePart(ctx context.Context, part func(context.Context) error, grace time.Duration, left bool) (time.Duration, error) {
 	deadline, ok := ctx.Deadline()
+	// No grace is needed if there is time enough. None is given if the caller has cancelled, or the silo has not left in
+	// order.
 	if !ok || time.Until(deadline) > grace || errors.Is(ctx.Err(), context.Canceled) || !left {
 		return 0, part(ctx)
 	}

@@ -6,6 +6,16 @@
 // step returns effects, which wait in a queue for the Driver's goroutine. Package silo makes all three types, and calls Join
 // and Leave.
 //
+// # Life of an incarnation
+//
+// A member is Joining, then Active, then Leaving if it stops in order, and at last Dead. A member is alive, or living, in
+// all states but Dead. A silo serves only while it has a lease, which it renews through the membership log. Without proof
+// that its process has ended, the leader removes a member only when the last renewal is older than view.Times.Wait, which is
+// 1.1 leases. So the member has stopped serving before others get its slots.
+//
+// There are three lists of members, and they may differ for a while. The view lists incarnations. The membership log and
+// ledger 0 are Raft groups, and each lists the stores that have a replica of it (consensus.Members).
+//
 // # Terms
 //
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
@@ -28,4 +38,7 @@
 //   - A group is a Raft group. To govern it is to add, promote, demote and remove its members, and to hand its lead over.
 //   - A store is gone when it will not come back: an administrator has expelled it, or it was silent for silo.Config.Forget.
 //   - To vacate an address is to take it from a dead or moved store in a group, so that another store can have it.
+//   - The leaders' zone is silo.Config.LeaderZone: where the leaders of the groups should be.
+//   - A probe is the detector's message to another silo. A vote, in Voted and view.Verdict, is the detector's report to the
+//     lead. It is no vote of Raft.
 package membership

@@ -75,6 +75,8 @@ func (d *Driver) Run(ctx context.Context) {
 	}
 }
 
+// carryOut does what one machine has asked for. Ask, Seal, Serving and Ended come from the keeper, Verdict and SendProbe
+// from the detector, and Propose and Reject from the lead.
 func (d *Driver) carryOut(e view.Effect) {
 	m := d.Membership
 	switch e := e.(type) {
@@ -83,6 +85,7 @@ func (d *Driver) carryOut(e view.Effect) {
 	case view.Verdict:
 		d.toLeader(link.ServiceVote, e.Vote.Append(nil), e.Vote)
 	case view.SendProbe:
+		// A probe begins with the number of this silo's view, from which the receiver learns if it is behind.
 		b := protowire.AppendVarint(nil, m.views.Current().Number)
 		_ = m.node.Notify(e.Addr, link.ServiceProbe, e.Probe.Append(b)) // a probe may be lost
 	case view.Propose:
@@ -135,6 +138,7 @@ func (d *Driver) leading(ctx context.Context) {
 		case !state.Self:
 			m.lead = nil
 		case m.lead == nil || m.term != state.Term:
+			// Each term begins with a new lead, and times the silence of stores anew (added).
 			m.lead, m.term, m.added = view.NewLead(m.leadConfig(), m.now(), m.registry.Current()), state.Term, nil
 			m.leads = time.Now()
 		}

@@ -15,6 +15,10 @@ import (
 // Here the leader of the membership log, and that of ledger 0, each change the members of their Raft group to fit the view.
 // govern runs on every silo, and acts only where the silo leads. A view.Electorate decides each change, one at a time. A
 // store that is gone leaves the membership log first, and ledger 0 follows.
+//
+// A removal is for good, so each group has a guard against a wrong one: keepNeeded for the membership log, and
+// goneFromLedger for ledger 0. Each change names the version of the members that it was decided from, and fails if they have
+// changed since.
 
 // gone says of each store whether it will not come back: it was expelled, or has been silent for Config.Forget. The silence
 // counts from when this leader first saw the store, so a new store has time to be heard.
@@ -90,6 +94,7 @@ func (m *Membership) goneFromLedger(data consensus.Members, views func() consens
 	members := views() // after the standing, so that they are at least as new
 	absent, gone := map[string]time.Duration{}, map[view.SiloID]bool{}
 	for _, s := range data.List {
+		// Version 0 says that this replica knows no members yet.
 		if _, member := members.Find(s.ID); member || members.Version == 0 {
 			continue
 		}
@@ -98,6 +103,7 @@ func (m *Membership) goneFromLedger(data consensus.Members, views func() consens
 			since = now
 		}
 		absent[s.ID] = since
+		// A lease counts from when it was asked for. So one that lasts beyond since+Lease was asked for after since.
 		gone[view.SiloID(s.ID)] = standing.Leased(since + m.times.Lease)
 	}
 	m.absent = absent
@@ -150,6 +156,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 			return at
 		},
 	}
+	// A ledger that is alone should be led by the silo that has the grains.
 	if group == d.LedgerLog {
 		e.Wanted = e.Table.WantedLeader()
 	}
@@ -194,11 +201,12 @@ func (m *Membership) Change(ctx context.Context, group *consensus.Group, c view.
 func (d *Driver) keepNeeded(ctx context.Context, gone map[view.SiloID]bool) map[view.SiloID]bool {
 	m := d.Membership
 	for id, is := range gone {
+		// Only a store that is gone by silence, and is not alive in the view, can be kept.
 		if known, ok := m.views.Current().Member(id); is && !(ok && known.Alive()) && !m.isExpelled(id) {
 			if d.Needed(ctx, id) != nil {
 				gone[id] = false
 				m.mu.Lock()
-				delete(m.added, string(id))
+				delete(m.added, string(id)) // gone then counts its silence from now
 				m.mu.Unlock()
 			}
 		}

@@ -15,7 +15,10 @@ import (
 )
 
 // Package silo calls Leave when the silo stops or is drained. The machines do the work: they hand each slot over, and then
-// leave the view. Leave only waits for that, and recognises the cases in which it cannot happen.
+// leave the view. Leave only waits for that, and recognises the two cases in which it cannot happen:
+//
+//  - No other silo is active, so nobody can take the slots. Leave returns when the others know that, or after togetherTime.
+//  - The silo has had no lease for longer than Times.Wait. It is cut off, and the others may remove it anyway.
 
 // Leave gives everything away, and returns when the silo has left the view, when there is nobody who could
 // take anything, when the silo is cut off, or with ctx.
@@ -24,6 +27,7 @@ func (m *Membership) Leave(ctx context.Context) {
 	tick := time.NewTicker(m.tickEvery())
 	defer tick.Stop()
 	var together time.Time // since when no other silo has been active
+	// cutOff counts the ticks in a row without a lease.
 	for cutOff := 0; ; {
 		switch {
 		case m.SomebodyElse():
@@ -64,6 +68,7 @@ func (m *Membership) allKnow(ctx context.Context) bool {
 	if len(others) == 0 {
 		return true
 	}
+	// First this silo's own view must show that it leaves. Then each other silo must have a view that is at least as new.
 	if own, ok := t.Has(m.self); ok && own.State != view.Leaving {
 		return false
 	}

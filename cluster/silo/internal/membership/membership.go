@@ -188,7 +188,8 @@ func (m *Membership) queueEffects(out []view.Effect) {
 	}
 }
 
-// tickEvery is a third of the time for which a leader may stand still.
+// tickEvery is the time between two ticks: a third of Times.Stall. After a longer gap than Stall, the lead concludes that it
+// has stood still itself, and does not count the gap as silence of the others.
 func (m *Membership) tickEvery() time.Duration {
 	if m.times.Stall > 0 {
 		return m.times.Stall / 3
@@ -202,7 +203,8 @@ func (m *Membership) leadConfig() view.LeadConfig {
 
 func (m *Membership) formatOf(t *view.Table) int { return t.FormatOf(m.HasCopy) }
 
-// Asked is the handler of link.ServiceAsk.
+// Asked is the handler of link.ServiceAsk, by which the keeper of another silo sends a command to the leader. A silo may
+// speak only for itself. So the command's incarnation must be the one at the other end of the connection.
 func (m *Membership) Asked(from actor.Peer, payload []byte) {
 	commands, err := view.DecodeCommands(payload)
 	if err != nil || len(commands) != 1 || !from.Silo {
@@ -256,7 +258,8 @@ func (m *Membership) Voted(from actor.Peer, payload []byte) {
 	m.step(v)
 }
 
-// Probed is the handler of link.ServiceProbe.
+// Probed is the handler of link.ServiceProbe. A probe begins with the number of its sender's view. The keeper is told
+// (view.Heard) if that is newer than this silo's.
 func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	number, n := protowire.ConsumeVarint(payload)
 	if n < 0 {
@@ -274,7 +277,7 @@ func (m *Membership) Probed(from actor.Peer, payload []byte) {
 	m.stepAll(view.Probed{Probe: p})
 }
 
-// is says whether a message came from that incarnation.
+// is says whether a message came from that incarnation. from.Store is compared only if the connection has named one.
 func (m *Membership) is(from actor.Peer, run view.Run) bool {
 	member, ok := m.views.Current().Has(run)
 	return ok && from.Silo && member.Addr == from.Addr && run.Incarnation == from.Incarnation && (from.Store == "" || from.Store == string(run.ID))

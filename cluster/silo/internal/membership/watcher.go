@@ -35,6 +35,7 @@ func NewWatcher(c WatcherConfig) *Watcher {
 
 // Moved takes a new view, on one goroutine.
 func (s *Watcher) Moved(t *view.Table) {
+	// A new view ends an idle period.
 	s.Self.Views.Lull.Stir(idle.AfterChange)
 	link.FailRemoved(s.Self.Node, s.Self.Views, s.seen, t, s.Self.ID)
 	s.tellOfMembers(s.seen, t)
@@ -55,6 +56,7 @@ func (s *Watcher) tellOfMembers(before, now *view.Table) {
 		m := &now.Members[i]
 		was, known := then[m.Run]
 		earlier := m.ID == s.Self.ID && m.Run != s.Self.Run()
+		// Skip what has not changed, other silos in the first view, and earlier incarnations of this store.
 		if known && was == m.State || before == nil && m.Run != s.Self.Run() || earlier {
 			continue
 		}
@@ -66,6 +68,7 @@ func (s *Watcher) tellOfMembers(before, now *view.Table) {
 			}
 		}
 		if !known && before != nil {
+			// Outlived says that the new incarnation has proof that the last one has ended.
 			if last, ok := before.Member(m.ID); ok && last.Alive() && m.Outlived(last.Run) {
 				says = "has crashed and restarts: its grains do not wait for its lease"
 				if len(before.Living()) == 1 { // a silo that is alone stays a member when it stops in order, too

@@ -8,19 +8,22 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file has two timers of the goroutine that governs the logs. One lets a lost zone come back before its voters are
-// replaced. The other keeps the lead from being handed over too eagerly.
+// This file has two timers of the goroutine that governs the logs (govern.go). One lets a lost zone come back before its
+// voters are replaced: the view.Electorate, which decides the changes of a group, asks awaited about each dead voter. The
+// other keeps the lead from being handed over too eagerly, because blocks wait during each hand-over.
 
 // HandOverAgain is how long a leader waits after it has failed to hand the lead over. Blocks wait while it tries.
 const HandOverAgain = 5 * time.Second
 
-// ZoneTime is how long a ledger waits for a lost zone before it replaces its replicas there. The ledgers take turns, so that the
-// other zones do not have to copy all of them at once. There are twelve turns: a ledger of three that waits survives no further crash.
+// ZoneTime is how long a ledger waits for a lost zone before it replaces its replicas there. The ledgers wait for different
+// times, so that the other zones do not have to copy all of them at once. There are only twelve different times, because a
+// ledger of three replicas survives no further crash while it waits.
 func ZoneTime(ledger int) time.Duration {
 	return 30*time.Second + time.Duration(ledger%12)*5*time.Second
 }
 
-// noteDeaths remembers since when each member is dead, as far as this silo has seen.
+// noteDeaths remembers since when each member is dead, as far as this silo has seen. It keeps nothing in a cluster without
+// zones.
 func (d *Driver) noteDeaths() {
 	var died map[view.SiloID]time.Time
 	if t := d.Membership.views.Current(); t.Zoned() {
@@ -34,8 +37,8 @@ func (d *Driver) noteDeaths() {
 	d.died = died
 }
 
-// awaited is view.Electorate.Awaited: whether a dead store is still waited for. The logs that all silos have take the first
-// turn.
+// awaited is view.Electorate.Awaited: whether a dead store is still waited for. A death that noteDeaths has not seen yet is
+// new. The logs that all silos have wait for the shortest ZoneTime.
 func (d *Driver) awaited(id view.SiloID) bool {
 	since, seen := d.died[id]
 	return !seen || time.Since(since) < ZoneTime(0)
@@ -48,8 +51,9 @@ type successor struct {
 	tried       time.Time // when this silo last handed the lead to anybody
 }
 
-// handLead hands the lead of a group to the silo that has its grains, or to the leaders' zone. A voter in that zone must have been
-// fit for a while: a silo that has just given the lead away, to stop, does not get it back. A silo that stops has no grains.
+// handLead hands the lead of a group to e.Successor. That is e.Wanted, the silo on which the ledger's grains are placed, or
+// else a voter in the leaders' zone. Such a voter must have been the choice for HandOverAgain. So a silo that has just given
+// the lead away, to stop, does not get it back. e.Wanted need not wait, because a silo that stops has no grains.
 func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
 	h, now := d.successors[group], time.Now()
@@ -57,6 +61,7 @@ func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e v
 		d.successors[group] = successor{tried: h.tried}
 		return
 	}
+	// The wait begins anew for another choice, or after a gap in which handLead was not called.
 	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
 		h.id, h.since = id, now
 	}

@@ -28,6 +28,11 @@ import (
 
 // This file drains and removes silos. Orders.Serve calls it when it has checked the sender. Each order is refused if it
 // would lose data or a majority. A reply with link.AdminLater tells siloctl to ask again.
+//
+// A drain makes a running silo give its slots away and stop. A removal takes a store out for good, and is refused:
+//
+//  - while its silo lives, or has the only copy of the events of streams, unless the order has Force;
+//  - if the membership log, ledger 0 or another ledger would have no majority that answers. Force does not change that.
 
 // Config is what [Admin] depends on.
 type Config struct {
@@ -117,6 +122,7 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	data, _ := s.Ledgers.LedgerLog.Members()
 	inLedger, _ := data.Find(string(r.Silo))
 	if store.Voter || inLedger.Voter {
+		// A voter counts as missing if it has not answered for half a lease.
 		since := time.Now().Add(-s.Lease / 2)
 		if missing, few := minority(string(s.Self.ID), string(r.Silo), since, members, data); few {
 			return s.tooFew(missing, s.Membership.LedAt(since))
@@ -125,6 +131,7 @@ func (s *Admin) removeStore(ctx context.Context, from actor.Peer, r *link.AdminR
 	if err := s.Ledgers.Needs(ctx, r.Silo); err != nil { // it may be an election, so the administrator asks again for a while
 		return access.Refused(link.AdminLater, "%v. Start the silos that are down, and wait until siloctl status shows the ledger healthy", err)
 	}
+	// A leader does not remove itself. It steps down, and siloctl asks again.
 	if r.Silo == s.Self.ID {
 		if err := s.Ledgers.MembershipLog.StepDown(); err != nil {
 			return access.Refused(link.AdminLater, "silo %s leads the membership log, and cannot hand that over: %v", s.Self.Addr, err)
@@ -183,7 +190,8 @@ func orNone(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// passOn has the leader of the log do what is asked for.
+// passOn has the leader of the membership log do what is asked for. Passed marks the request, so that it is passed on only
+// once.
 func (s *Admin) passOn(ctx context.Context, r *link.AdminRequest) *link.AdminReply {
 	leader, ok := s.Ledgers.MembershipLog.Leader()
 	switch {

@@ -40,4 +40,15 @@
 //   - A durable state is a grains.State or a journal. It is outside if a provider other than the ledger has it.
 //   - A process has retired for a deleted key when it has deleted its own record of that key.
 //   - A letter is a dead letter.
+//   - A kind is the declared name of a type of grains, or of a variable. A state is one stored field of a grain, and has a
+//     number. The state with the number wire.ReminderState has the grain's reminders and durable calls.
+//   - A journal is stored as one record under its number, and further records with its events: the segments.
+//   - Silos keep records of their own in the ledgers, such as dead letters and the claims of slots.
+//   - A process is a function of the dataflow that runs for each key of a variable. Its records are variables of the kind
+//     record.Name, in which it notes what it has assigned.
+//   - A region is a cluster that is linked with others. A global variable is one that all regions share. Ledger 0 keeps a
+//     log of their writes for the other regions. To scrub that log is to remove what it has of deleted variables.
+//   - To catch up (the CatchUp methods) is to wait until this silo has all that was committed before the call.
+//   - The backfill converts stored values to a new version in the background. Its Service also knows each kind's provider
+//     (Backfill.States).
 package operations

@@ -21,10 +21,17 @@ import (
 	blocks "github.com/martinelli-go/martinelli/txn/host"
 )
 
-// This file dispatches the steps of an erasure (see doc.go), and has the step that deletes what a grain has stored. That
-// step runs on the holder of the grain's slot, inside Grains.Erase. It refuses a grain that still owes durable calls, or an
-// unfinished run of a saga. The files erase_*.go have the other steps, and the deletion of events, variables and stored
-// files.
+// This file dispatches the steps of an erasure (see doc.go), and has the step that deletes what a grain has stored. The
+// files erase_*.go have the other steps, and the deletion of events, variables and stored files. Each step can be repeated.
+//
+// A grain is deleted on the holder of its slot, inside Grains.Erase. That takes a turn of the grain and ends its activation,
+// so the grain saves nothing meanwhile. The state.Owner that it passes names the grain and its slot, for providers. In that
+// turn, delete:
+//
+//  1. refuses a grain that still owes durable calls, unless the order has DropCalls, or an unfinished run of a saga;
+//  2. deletes each grains.State and journal that any schema of the kind has had, at its provider;
+//  3. deletes in ledger 0 what the step find has found there (order.Found), if there are several ledgers;
+//  4. deletes the txn.State fields, the reminders and the other found states, in one block.
 
 // erasing is one step of an erasure. Erased collects its reply.
 type erasing struct {
@@ -95,6 +102,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 		return e.deleteFile(ctx, id, onlyCheck)
 	}
 	k, err := e.kindOf(ctx, id)
+	// Nothing is deleted for a stateless worker.
 	if err != nil || e.Hosts.Kinds[id.Kind()].Grain().Workers > 0 {
 		return err
 	}
@@ -112,6 +120,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 			return err
 		}
 	}
+	// numbers collects the states that deleteTransactional deletes.
 	numbers := []uint32{wire.ReminderState}
 	if k.Schema.Is == wire.IsSaga {
 		numbers = []uint32{records.RunState, wire.ReminderState}
@@ -139,6 +148,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 		var saved []uint32
 		for _, f := range e.order.Found { // with fields that were dropped before there were schemas
 			switch {
+			// numbers has the reminders already, and the records of silos are not deleted here.
 			case f.Number == wire.ReminderState || !commit.OfApplication(f.Number):
 			case f.Ledger == 0 && e.Ledgers.Layout.Count > 0:
 				saved = append(saved, f.Number)
@@ -176,7 +186,8 @@ func (e *erasing) kindOf(ctx context.Context, id wire.ID) (*records.Kind, error)
 	return k, nil
 }
 
-// checkSettled refuses a grain that has work left. It reads the letters last, because a call becomes one before its record goes.
+// checkSettled refuses a grain that has work left. It reads the dead letters last. A failed call becomes a letter before it
+// leaves the grain's reminders, so in this order the call shows in one of the two.
 func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID, numbers []uint32) error {
 	if _, err := e.read(ctx, k, id, numbers); err != nil || e.order.DropCalls {
 		return err
@@ -190,8 +201,9 @@ func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID,
 	return nil
 }
 
-// owes says whether the reminders of a grain may have a durable call that is still to be made. The calls of a saga's run to
-// itself only drive it, and do not count.
+// owes says whether the reminders of a grain may have a durable call that is still to be made. Such a call is a reminder
+// with Post, and its To is zero if the grain calls itself. The calls of a saga's run to itself only drive it, and do not
+// count.
 func (e *erasing) owes(k *records.Kind, id wire.ID, reminders []byte) bool {
 	all, err := wire.ReminderCodec.Decode(reminders)
 	return err != nil || slices.ContainsFunc(all, func(r wire.Reminder) bool {
@@ -199,8 +211,8 @@ func (e *erasing) owes(k *records.Kind, id wire.ID, reminders []byte) bool {
 	})
 }
 
-// deleteSaved deletes records of ledger 0 in one block. That reads the claim of the slot, as a save does, or it would go to
-// the grain's own ledger.
+// deleteSaved deletes states of a grain that are in ledger 0, in one block. The block also reads the record by which this
+// silo has claimed the grain's slot, as a save does. Without that read, the block would be routed to the grain's own ledger.
 func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uint32) error {
 	var reads []commit.Read
 	var writes []commit.Write
@@ -226,7 +238,9 @@ func (e *erasing) deleteSaved(ctx context.Context, by state.Owner, numbers []uin
 	return err
 }
 
-// deleteDurable deletes a grains.State or a journal. It marks a journal first, as wire.DeleteJournal does, so a failure leaves no part.
+// deleteDurable deletes a grains.State or a journal. To save nil is to delete. A journal with segments is first marked as
+// deleted, as wire.DeleteJournal does, so a failure leaves no part that would pass for the whole. The segments then go from
+// the last to the first, because a search for them ends at the first that is missing. The mark goes last.
 func (e *erasing) deleteDurable(ctx context.Context, by state.Owner, p *records.Part) (err error) {
 	at, versions := e.Hosts.Grains.States, map[uint32]string{}
 	load := func(number uint32) (stored bool) {

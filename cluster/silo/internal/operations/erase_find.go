@@ -9,6 +9,9 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file has the step find of an erasure. Schemas may lack fields that a grain has stored long ago, so a replica of each
+// ledger is scanned for the keys. siloctl passes what was found on to the step delete.
+
 // find lists the records of the grains in one ledger.
 func (e *erasing) find(ctx context.Context) error {
 	ledger, err := e.current(ctx, e.order.Ledger)
@@ -36,6 +39,8 @@ func storedOf(scan func(commit.Range, func(commit.Write) bool) error, grains []w
 	}
 	for kind, keys := range byKind {
 		slices.Sort(keys)
+		// gap counts the unwanted states since the last wanted key. Only a scan that longestGap has ended is followed by
+		// another.
 		for gap := longestGap; gap == longestGap; {
 			r := commit.OfKind(kind)
 			r.From, r.Sorted, gap = keys[0], true, 0

@@ -15,9 +15,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file has the steps survey and purge of an erasure, which each silo makes for itself. purge first checks that nothing
-// has been stored for the keys since their deletion. It then rewrites the files of the variables and of the ledgers'
-// databases, and replaces each ledger's log and snapshots.
+// This file has the steps survey and purge of an erasure, which each silo makes for itself. A deletion leaves the old bytes
+// in logs, snapshots and database files. purge replaces those files:
+//
+//  1. It gets a replica of each ledger of which the silo has files, also old ones (Visit).
+//  2. It waits until no write of a dead letter can still arrive: of this silo (Settle), or of a removed one (Fence).
+//  3. It checks that nothing has been stored for the keys since their deletion.
+//  4. It rewrites the files of the variables.
+//  5. It waits until the stored pages of indexes have no deleted state, and rewrites the ledgers' databases.
+//  6. It replaces each ledger's log and snapshots. Those must come last, because a snapshot has the database's files.
+//  7. It checks again, because a grain may have been called meanwhile.
+//
+// The stamp is taken before step 5. siloctl compares it with that of a later survey, and has the purge repeated if they
+// differ.
 
 // survey names all stores of the cluster.
 func (e *erasing) survey(ctx context.Context) error {
@@ -81,11 +91,13 @@ func (e *erasing) purge(ctx context.Context) error {
 		return err
 	}
 	e.checkDeclared(all)
+	// The backfill keeps its failures in memory, with their keys.
 	e.Backfill.Forget(e.grains)
 	if err := e.purgeVariables(ctx); err != nil {
 		return err
 	}
 	e.Stamp = e.stamp()
+	// The stamp holds only for the replicas that are purged. So none may have been opened or closed since Visit.
 	if now := e.Ledgers.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
 		return errors.New("its ledgers are moving")
 	}
@@ -111,7 +123,8 @@ func (e *erasing) noteSetAside() {
 	}
 }
 
-// checkAbsent brings replicas up to date, and fails if one has something of the grains.
+// checkAbsent brings replicas up to date, and fails if one has something of the grains: a state, a request with an
+// idempotency key, a dead letter, or a record of reminders that names one.
 func (e *erasing) checkAbsent(ctx context.Context, all []*ledgers.Replica) error {
 	for _, r := range all {
 		if err := e.advance(ctx, r); err != nil {

@@ -22,8 +22,16 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The deletion of a global variable reaches other regions through their links, without its key. An erasure adds an entry that asks
-// them to replace their files. There the leader of ledger 0 does what siloctl does here, and the links bring its confirmation back.
+// The deletion of a global variable reaches other regions through their links, without its key. But their files still have
+// its bytes. So an erasure goes on like this:
+//
+//  1. In the step sweep, askRegions appends a commit.Purge with Ask. Each region applies that after the deletions.
+//  2. In each other region, the leader of ledger 0 finds it due (confirmErasures), and does what siloctl does here: it
+//     sweeps, has each silo purge (eraseForRegion), and checks the stamps. It knows no keys, so it purges whole families.
+//  3. That leader appends a commit.Purge with Done. The links bring this back, and describeRegions tells siloctl.
+//
+// Erasures are counted by vectors, which have the number of an entry for each region. Region.Erasures has the last entries
+// that ask, and Region.Purged those that are carried out here. Nothing is due while Purged covers Erasures.
 
 const (
 	// erasuresEvery is how often the leader looks for erasures of other regions.
@@ -39,6 +47,7 @@ func (e *erasing) askRegions(ctx context.Context) error {
 	if err := e.describeRegions(ctx); err != nil || e.Regions == nil || !e.Regions.Global {
 		return err
 	}
+	// The siloctl of an earlier release does not wait for confirmations.
 	if len(e.Regions.Linked) > 0 && !e.order.AwaitsRegions {
 		e.Remains = append(e.Remains, "other regions have not confirmed: use the siloctl of the silos' release")
 	}
@@ -136,6 +145,8 @@ func (s *Admin) FollowErasures() {
 func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 	r := s.Ledgers.Ledger.Region()
 	due := r.Erasures()
+	// Founded is false in a restored cluster that is no region yet. A purge during scrubbing would leave deleted deltas
+	// behind.
 	if !s.Ledgers.LedgerLog.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
 		return false, nil
 	}

@@ -51,6 +51,8 @@ func (e *erasing) sweep(ctx context.Context) error {
 	return nil
 }
 
+// sweepLetters drops the dead letters of the grains' ticks and events. Those of durable calls may be owed to others, and go
+// only with DropCalls.
 func (e *erasing) sweepLetters(ctx context.Context) error {
 	calls, letters := e.Letters.Of(e.grains)
 	if e.order.DropCalls { // otherwise they are new, and the purge reports them
@@ -61,6 +63,8 @@ func (e *erasing) sweepLetters(ctx context.Context) error {
 	return err
 }
 
+// sweepSlots moves the record of the slot that was chosen for each grain under a hash of its name. If the record were
+// deleted, a silo that is behind could serve the grain beside another.
 func (e *erasing) sweepSlots(ctx context.Context) error {
 	for _, id := range e.grains {
 		if _, err := e.propose(ctx, 0, commit.Erase{Grain: id}); err != nil {
@@ -70,6 +74,7 @@ func (e *erasing) sweepSlots(ctx context.Context) error {
 	return nil
 }
 
+// sweepReplies drops all replies that the ledgers keep for repeated calls, because nobody knows whose data they have.
 func (e *erasing) sweepReplies(ctx context.Context) error {
 	for ledger := range 1 + e.Ledgers.Layout.Count {
 		if _, err := e.propose(ctx, ledger, commit.Erase{Replies: true}); err != nil {
@@ -79,6 +84,8 @@ func (e *erasing) sweepReplies(ctx context.Context) error {
 	return nil
 }
 
+// sweepReceipts takes the texts out of the receipts of denied changes, because nobody knows whom they name. One entry does
+// some receipts. Its reply, if it has one, says where the next goes on.
 func (e *erasing) sweepReceipts(ctx context.Context) error {
 	if e.Membership.Format() < commit.ReasonsFormat {
 		e.Remains = append(e.Remains, "the reasons of changes that were denied may name the person: finish the upgrade, and erase again")
@@ -98,7 +105,8 @@ func (e *erasing) sweepReceipts(ctx context.Context) error {
 	return nil
 }
 
-// checkDeclared reports the records that this build cannot sweep.
+// checkDeclared reports the records of silos that commit.AllStored does not list. This build cannot sweep those. The step
+// purge calls it.
 func (e *erasing) checkDeclared(all []*ledgers.Replica) {
 	for _, r := range all {
 		r.Ledger.Records(func(w commit.Write) {

@@ -26,6 +26,7 @@ func (e *erasing) deleteVariable(ctx context.Context, id wire.ID, onlyCheck bool
 	if onlyCheck {
 		return nil
 	}
+	// The read only serves the count of what was deleted. An empty variable has the hash 0.
 	_ = e.Hosts.Variables.Read(ctx, id, func(o wire.Object) { // it is deleted even if no replica is up
 		if o.Hash() != 0 {
 			e.Deleted++
@@ -51,7 +52,8 @@ func (e *erasing) awaitRetired(ctx context.Context, records []wire.ID) []wire.ID
 	}
 }
 
-// purgeVariables replaces the files of this silo's variables. It adds the processes of their keys to the grains.
+// purgeVariables replaces the files of this silo's variables. The processes of an erased key have stored states under that
+// key too. So it adds their ids to e.grains, which the purge of the ledgers takes next.
 func (e *erasing) purgeVariables(ctx context.Context) error {
 	var all []wire.ID
 	for _, id := range e.grains {
@@ -63,11 +65,13 @@ func (e *erasing) purgeVariables(ctx context.Context) error {
 	if len(all) > 0 {
 		e.awaitWriters(ctx, all)
 	}
+	// The keys of these families are not known, so all their deleted variables are purged.
 	families := slices.Concat(e.families, e.Ledgers.Ledger.Region().Dropped)
 	return e.Hosts.Variables.Purge(ctx, all, record.Name, families...) // nothing says which records have named the variables once
 }
 
-// awaitWriters waits until no record on this silo has elements of some variables. It reports the processes that keep them.
+// awaitWriters waits until no record on this silo has elements of some variables. Any process may have assigned to them,
+// also one of another key. It reports the processes that still keep elements after retireTime.
 func (e *erasing) awaitWriters(ctx context.Context, erased []wire.ID) {
 	var left []wire.ID
 	e.Hosts.Variables.Names(record.Name, func(id wire.ID) { left = append(left, id) })

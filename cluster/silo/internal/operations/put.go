@@ -23,9 +23,10 @@ import (
 )
 
 // This file replaces stored states for an administrator (records.Put). Each value passes through the application's own codec
-// first. The request's rule then decides, against the stored value, whether it is written. A txn.State is written like a
-// block, on any silo. A grains.State is replaced on the silo that holds its grain. put_variable.go does the same for
-// variables.
+// first. A record has the tag of the value that the administrator has read. The request's rule (Rule.Judge) compares that
+// with the stored value, so a put overwrites no later change unless the rule allows it. The outcomes Created and Replaced
+// write. Unchanged (the value is stored already) and Kept (another value stays) do not. A txn.State is written like a block,
+// on any silo. A grains.State is replaced on the silo that holds its grain. put_variable.go does the same for variables.
 
 // putsAtOnce is how many records of a request are under way together. A database has few connections, which calls need too.
 const putsAtOnce = 32
@@ -62,6 +63,8 @@ func (s *Admin) putAll(ctx context.Context, from actor.Peer, order records.Put) 
 		to := targets[r.Kind]
 		running.Go(func() (err error) {
 			if all[i], err = p.put(ctx, to, r); err != nil {
+				// decide sets these outcomes before the write. After an error the value may be stored, unless the error says
+				// it is not.
 				tried := all[i].Outcome == records.Created || all[i].Outcome == records.Replaced
 				all[i] = failure(err)
 				all[i].Unknown = tried && !slices.ContainsFunc(notStored, func(sure error) bool { return errors.Is(err, sure) })
@@ -137,7 +140,8 @@ func (t *target) storeOf(p *records.Part) wire.Store {
 	return t.stores[slices.IndexFunc(t.stores, func(s wire.Store) bool { return s.Number == p.Number })]
 }
 
-// withExpiry returns a value as it is to be stored. A new one gets the whole time of its field, and another keeps what it has left.
+// withExpiry returns a value as it is to be stored. If its field expires, a new state gets the whole time of the field, and
+// a replaced one keeps the time that it has left. A grains.State has its end appended to the value.
 func (p putting) withExpiry(ctx context.Context, id wire.ID, s wire.Store, value, stored []byte, found bool) (_ []byte, err error) {
 	_, end := wire.CutExpiry(stored)
 	if !found && s.Expires > 0 {
@@ -150,7 +154,8 @@ func (p putting) withExpiry(ctx context.Context, id wire.ID, s wire.Store, value
 	return value, err
 }
 
-// encode passes a value through the application's own codec. So it gets the present version, and a way back if that has one.
+// encode passes a value through the application's own codec. So the value is stored as this build would store it: in the
+// present version, and with what older builds need if its migration has a way back.
 func (p putting) encode(ctx context.Context, to *target, id wire.ID, r records.Record) (e records.Encoded, err error) {
 	if err := grainhost.CheckKey(id, p.Hosts.Grains.MaxKey); err != nil {
 		return e, err

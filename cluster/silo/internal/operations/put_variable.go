@@ -11,7 +11,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file shows and corrects variables and views with the code of this silo's build.
+// This file shows and corrects variables and views with the code of this silo's build. A records.Hosted is one such variable
+// or view, and converts between its values and JSON. A CRDT cannot be overwritten. So a put reads the variable at a majority
+// of its replicas, and writes the difference (Correct) as a client would. What others write to other elements is not
+// touched.
 
 // show answers with the rows of a view, a query of a variable, or the readable form of a variable's states.
 func (s *Admin) show(ctx context.Context, r records.Show) (reply records.Reply, err error) {
@@ -50,6 +53,7 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 	}
 	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a variable", "variable", id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
 	if err := h.Correct(atMajority(ctx), r.Key, c); err != nil {
+		// The write has surely not happened, and another try would not help.
 		if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
 			err = refusal{err}
 		}

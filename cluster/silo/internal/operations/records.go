@@ -41,6 +41,7 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 			return nil, err
 		}
 	}
+	// Any silo may send Events and ForRegion. The request is then cut down to that field, so it can order nothing else.
 	if r.Events != nil { // applications delete events, also in a cluster that has no administrators
 		r = records.Request{Events: r.Events}
 	} else if r.ForRegion != "" && from.Silo {
@@ -98,6 +99,7 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Region != nil:
 		reply.Ordered, err = true, s.orderRegion(ctx, from, *r.Region)
 	default:
+		// A request without a field asks for the schemas, and so does a feed's FeedSchemas.
 		reply.Ledgers = s.Ledgers.Layout.Count
 		if reply.Known, reply.Outside, err = s.schemas(ctx); err == nil && r.Feed != nil {
 			reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
@@ -160,7 +162,8 @@ func (s *Admin) lacksProvider(kind string) bool {
 	return !own || len(s.Backfill.States.DurableFields(kind)) == 0
 }
 
-// outside is providers for a kind that this silo hosts, and that has or had durable states.
+// outside is providers for a kind that this silo hosts, and that has or had durable states. While the states move from one
+// provider to another (blocks.Move), both count.
 func (s *Admin) outside(ctx context.Context, kind string) ([]state.Provider, error) {
 	at, err := s.Backfill.States.Of(ctx, kind)
 	found := []state.Provider{at}
@@ -177,6 +180,7 @@ type page struct {
 	full bool // no key after the last of keys counts
 }
 
+// add takes keys in any order. It collects up to twice Limit of them, and then sorts and cuts.
 func (p *page) add(key string) {
 	beyond := p.full && key >= p.keys[p.Limit-1]
 	if beyond || key < string(p.From) || !strings.HasPrefix(key, string(p.Prefix)) {
@@ -195,6 +199,8 @@ func (p *page) sort() {
 	}
 }
 
+// list returns the least keys of a kind from l.From on. The asker sends one request for each ledger. The one for ledger 0
+// also gets the keys at providers.
 func (s *Admin) list(ctx context.Context, l records.List) (keys [][]byte, err error) {
 	l.Limit = min(max(l.Limit, 1), records.MostKeys+1)
 	p := &page{List: l}
@@ -244,6 +250,7 @@ func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	r := commit.OfKind(p.Kind)
 	r.From, r.Sorted = max(string(p.From), string(p.Prefix)), true
 	return ledger.Scan(r, func(w commit.Write) bool {
+		// An empty record is a zero value in a txn.State, and no value in other states.
 		if len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State) {
 			p.add(w.Key.Grain.Key())
 		}
@@ -298,6 +305,8 @@ func (s *Admin) load(ctx context.Context, l records.Load) (values [][]byte, err 
 	values = make([][]byte, len(l.Numbers))
 	for i := 0; i < len(values) && err == nil; i++ {
 		key, ledger := commit.StateKey{Grain: id, State: l.Numbers[i]}, 0
+		// A txn.State is in the ledger of its grain's slot. Durable states and reminders are there only if the layout is
+		// Whole, and else in ledger 0.
 		if s.Ledgers.Layout.Whole && commit.OfApplication(key.State) || !l.Durable && key.State < wire.ReminderState {
 			ledger = s.Ledgers.Layout.OfSlot(view.SlotIn(id, l.Group))
 		}
@@ -319,7 +328,8 @@ func (s *Admin) loadAtLeader(ctx context.Context, ledger int, key commit.StateKe
 	return append([]byte{}, reply.Value...), nil
 }
 
-// loadOutside takes a turn of the grain, because a load at a provider fences.
+// loadOutside reads a state at a provider. A load there fences the earlier owner of the state, so it must not run beside the
+// grain. Rewrite takes a turn of the grain, and saves nothing because the function returns nil.
 func (s *Admin) loadOutside(ctx context.Context, key commit.StateKey) (stored []byte, err error) {
 	err = cmp.Or(s.holds(key.Grain), ctx.Err())
 	if err == nil {

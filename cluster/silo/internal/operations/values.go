@@ -94,7 +94,8 @@ func asBadQuery(err error) error {
 	return live.BadQuery{Cause: err}
 }
 
-// askSilos is a records.Ask that tries this silo, and then each of the others.
+// askSilos is a records.Ask that tries this silo, and then each of the others. If this silo names the one that has the
+// grain, that one comes first. A refusal ends the search, because each silo would return it.
 func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request) (records.Reply, error) {
 	reply, err := s.answerRecords(ctx, actor.Peer{}, r)
 	if err == nil || failure(err).Refusal != "" {

@@ -12,6 +12,18 @@
 // Package hosts calls [Open], and package silo calls [Regions.Start] when the silo serves. The host of variables calls
 // Regions, as a variables.Region, for each use of a global variable.
 //
+// # What the ledger knows
+//
+// Ledger 0 keeps a commit.Region. The files here read these parts of it:
+//
+//	ID         the name of the region, and the id of its present cluster
+//	Founded    this cluster is a region; false after a restore, until configure has run
+//	Families   the kinds of the global variables; a dropped kind stays among them
+//	Others     the other regions, each with what it has last said that it has; Removed by an administrator
+//	Stage      the transfer that is arriving; its Sender is empty if there is none
+//	Has        the vector of the writes that this region has applied
+//	Serves     Founded, and the ledger is not joining the states of a finished transfer
+//
 // # Terms
 //
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
@@ -33,4 +45,7 @@
 //   - A region catches up by states, in a transfer, when the sender's log no longer has the writes that it lacks.
 //   - A stamp, in a session token, names the writes of one region up to a number. A vector has such a number for each
 //     region.
+//   - An origin names the writes that one region makes between two restores. They are numbered from 1. A vector covers
+//     another if it has all of that one's writes.
+//   - A kind is the declared name of a variable. A position is the number of an entry in ledger 0.
 package regions

@@ -18,8 +18,15 @@ import (
 )
 
 // The leader of ledger 0 fetches the writes of the other regions. region.Links is the state machine for that, and does no
-// I/O. A puller steps it on one goroutine, and carries out its effects: it opens HTTP streams, reads their frames, and
-// proposes entries.
+// I/O. A puller steps it on one goroutine, and carries out its effects:
+//
+//	Open      begins an HTTP stream to a region; its end comes back as the input Closed
+//	Read      asks a stream for one frame, which comes back as Received
+//	Close     ends a stream
+//	Propose   appends an entry to ledger 0; its outcome comes back as Applied
+//
+// A stream is read only on request, so a slow ledger holds the sender back. Two silos may both believe that they lead. That
+// does no harm: each frame says what it builds on, and the ledger checks that. secret.go has the greeting and the frames.
 
 // pullWhileLeading runs a new puller whenever this silo begins to lead ledger 0, until the incarnation ends.
 func (s *Regions) pullWhileLeading() {
@@ -76,7 +83,8 @@ func (p *puller) run() {
 	}
 }
 
-// checkDelta is region.Config.Check. Replicas would leave out such a delta without a word.
+// checkDelta is region.Config.Check. It refuses a delta that is malformed, or that the build of some silo cannot apply.
+// Replicas would leave out such a delta silently.
 func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
 	if err := s.Variables.CheckDelta(variable, delta); err != nil {
 		return err

@@ -90,6 +90,7 @@ func Open(c Config) *Regions {
 	s.Settings = cmp.Or(c.Settings, &Settings{})
 	s.state.Store(&state{replaced: make(chan struct{})})
 	c.Variables.SetRegion(s)
+	// At the close, wait until the answers to other regions have stopped using the ledger.
 	c.Life.Opened(func(context.Context) error {
 		s.serving.Lock()
 		defer s.serving.Unlock()
@@ -144,6 +145,7 @@ func (s *Regions) configure() error {
 			c.Families = append(c.Families, kind)
 		}
 	}
+	// A cluster becomes a region only with its first global variable.
 	if len(r.Families)+len(c.Families) == 0 {
 		return nil
 	}
@@ -153,7 +155,7 @@ func (s *Regions) configure() error {
 		}
 	}
 	differs := !r.Founded || len(c.Families)+len(c.Others) > 0
-	if c.Name != "" {
+	if c.Name != "" { // only a silo with settings has a name, and only that one sets the bound
 		c.LogLimit = uint64(cmp.Or(s.Settings.LogBytes, commit.DefaultLogLimit))
 		differs = differs || c.Name != r.ID.Name || c.LogLimit != r.LogLimit
 	}

@@ -14,6 +14,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// This file turns the state of the links into a report for siloctl, and into troubles. The puller (pull.go) publishes a
+// region.Status for each link at each tick. In it, Pause says why nothing arrives, and is nil while the link works. Two
+// causes of a pause may pass by themselves. LinkUnreachable: the other region does not answer. LinkTrimmed: its log does not
+// go back far enough, so a transfer follows. States says that a transfer is under way, and Stuck that several streams in a
+// row have ended at the same point of it. Silence is the time since the last frame.
+
 // logNearlyFull is the share of its bound from which the log is a trouble.
 const logNearlyFull = 0.8
 
@@ -109,6 +115,7 @@ func (s *Regions) examine(f *wire.Findings) {
 		f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next, Since: since})
 	}
 	for _, c := range s.conditions(r) {
+		// With a zero time, a trouble counts from when it was first found.
 		switch c.state {
 		case trouble.LinkConnecting, trouble.LinkCatchingUp:
 			report(c.Region, c.what, c.next, time.Time{})

@@ -16,6 +16,10 @@ import (
 
 // This file is the sender's side of a link. Any silo can answer, from its own replica of ledger 0. ServeHTTP checks the
 // secret (secret.go), and then lets region.Serve write frames until the request, the HTTP server or the incarnation ends.
+// region.Serve does no I/O itself, and calls an answer for that.
+//
+// An answer holds Regions.serving for reading while it may use the ledger, and the close of the incarnation waits for that
+// lock. write releases the lock while it sends. So after each send the answer must check that its context has not ended.
 
 const (
 	binaryType = "application/octet-stream"
@@ -45,6 +49,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the silo does not serve", http.StatusServiceUnavailable)
 		return
 	}
+	// Whoever has recorded a request could send it again. This allows one stream for it at a time on this silo.
 	if _, repeated := s.streams.LoadOrStore(g.nonce, nil); repeated {
 		http.Error(w, "the request is being answered already", http.StatusConflict)
 		return
@@ -137,7 +142,7 @@ func (a *answer) write(frame []byte) error {
 	return err
 }
 
-// Await implements region.Host.
+// Await implements region.Host. It returns when the ledger's region has changed since the last return, or after d.
 func (a *answer) Await(d time.Duration) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()
@@ -156,7 +161,8 @@ func (a *answer) CatchUp() error {
 	return err
 }
 
-// States implements region.Host.
+// States implements region.Host. It reads the variables for a transfer. Its errors go to the other region, so they name no
+// key.
 func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
 	for _, id := range variables {
 		ctx, cancel := context.WithTimeout(a.ctx, sendTime)

@@ -53,6 +53,7 @@ func (s *Regions) followLedger() {
 		old := s.state.Load()
 		next := &state{Region: s.Ledgers.Ledger.Region(), opened: old.opened, replaced: make(chan struct{})}
 		next.pos, next.waitUntil = s.Ledgers.Ledger.Pos(), p.note(&next.Region)
+		// opened follows the position while the region does not serve or catches up, and stands still afterwards.
 		if !old.Serves() || !old.waitUntil.IsZero() {
 			next.opened = next.pos
 		}
@@ -79,7 +80,8 @@ type progress struct {
 	met int
 }
 
-// note returns until when global variables wait, or zero.
+// note returns until when global variables wait, or zero. They wait during a transfer, and in a new region that has yet to
+// get the others' writes. They would otherwise look old or empty. But they wait only for patience after the last progress.
 func (p *progress) note(r *commit.Region) time.Time {
 	now := progress{at: time.Now(), sender: r.Stage.Sender, done: r.Stage.Transfer.Done, pieces: r.Stage.Received()}
 	if now.sender == "" {
@@ -89,6 +91,7 @@ func (p *progress) note(r *commit.Region) time.Time {
 			return time.Time{}
 		}
 	}
+	// A transfer sends the variables in the order of their tags, which are hashes. done is the last whole one.
 	order := bytes.Compare(now.done[:], p.done[:])
 	if p.at.IsZero() || now.sender != p.sender || now.met > p.met || order > 0 || order == 0 && now.pieces > p.pieces {
 		*p = now
@@ -101,6 +104,7 @@ func (p *progress) note(r *commit.Region) time.Time {
 func newcomer(r *commit.Region) (met int, is bool) {
 	linked, ahead := false, false
 	for _, other := range r.Others {
+		// The cluster of another region is known from the first contact on.
 		if linked = linked || !other.Removed; other.ID.Cluster != "" {
 			met, ahead = met+1, ahead || len(other.Has) > 0
 		}
@@ -108,7 +112,9 @@ func newcomer(r *commit.Region) (met int, is bool) {
 	return met, linked && (met == 0 || ahead) && len(r.Has()) == 0
 }
 
-// Await implements variables.Region. The empty kind stands for no particular variable.
+// Await implements variables.Region. The empty kind stands for no particular variable. The caller's replica must have
+// applied ledger 0 up to pos before it answers. For a caller with stamps, that is a position that has their writes. For
+// others it is where the region began to serve, so that they see all of a transfer.
 func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (pos uint64, _ error) {
 	wanted := vectorOf(seen)
 	var late <-chan time.Time
@@ -142,6 +148,7 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 	}
 }
 
+// vectorOf returns the stamps that are of regions. Such a stamp has the origin in its field Silo, and the era in View.
 func vectorOf(seen []wire.Stamp) (v commit.Vector) {
 	for _, stamp := range seen {
 		if stamp.OfRegion() {
@@ -192,6 +199,7 @@ func longestWait(ctx context.Context) time.Duration {
 // obstacle says why a use of a global variable has to wait, or can never be served.
 func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 	switch {
+	// Contradicts: the ledger has other writes under the same numbers, because a ledger has gone back in time.
 	case len(wanted) > 0 && (st.Contradicts(wanted) != nil || st.neverGets(wanted)):
 		return wire.ErrSessionLost
 	case len(wanted) > 0 && !st.Has().Covers(wanted):

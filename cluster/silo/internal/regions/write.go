@@ -35,7 +35,10 @@ const (
 
 var errManyIDs = fmt.Errorf("too many writes with a Once were made in the last hour. Try again with a new one: %w", wire.ErrOverloaded)
 
-// Write implements variables.Region.
+// Write implements variables.Region. It commits the operation, and the id once if there is one, in one entry. The record of
+// ids is read from this silo's replica, which may lag, but the entry commits only if that version is current. Otherwise the
+// error is ErrStale, and nothing has happened. Write then catches up, looks for the id again, and prepares the operation
+// anew.
 func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit.Operation, error)) (pos uint64, _ error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()

@@ -15,15 +15,17 @@ import (
 // ClocksEvery is how often a silo compares its clock, and clocksAsked with how many others.
 const ClocksEvery, clocksAsked = 15 * time.Second, 6
 
-// pollClocks compares the silo's clock with those of some others.
+// pollClocks has package health compare the silo's clock with those of some others, each ClocksEvery. WatchHealth calls it
+// once. The measure is the distance from the median of all clocks that were read, with this silo's own.
 func (s *Reporter) pollClocks() {
+	// Simulated silos run in one process. Their clocks differ only if a test has set Config.Ahead.
 	if s.Simulated && s.Ahead == nil {
-		return // the silos of one process have one clock
+		return
 	}
 	t := wire.Trouble{Area: wire.AreaSilo, Name: trouble.ClockName, What: "the clocks cannot be compared", Next: "See whether the silos reach each other"}
 	s.Health.Poll(ClocksEvery, t, func(ctx context.Context, f *wire.Findings) error {
 		own, compared := trouble.CompareClocks(s.readClocks(ctx))[s.Self.Addr]
-		if !compared {
+		if !compared { // no other silo has told its time
 			return nil
 		}
 		f.Figure("martinelli_clock_ahead_seconds", "How far the silo's clock is ahead of the middle one of the silos around it.", own.Ahead.Seconds())
@@ -47,6 +49,7 @@ func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 	var mu sync.Mutex
 	var asks sync.WaitGroup
 	all := map[string]trouble.Clock{s.Self.Addr: {}}
+	// The silos that follow this one in the order of ids.
 	others := neighbours(s.Self.Views.Current(), s.Self.ID)
 	for _, m := range others[:min(len(others), clocksAsked)] {
 		asks.Go(func() {
@@ -60,6 +63,7 @@ func (s *Reporter) readClocks(ctx context.Context) map[string]trouble.Clock {
 			if err != nil {
 				return
 			}
+			// ReadClock allows for the round trip. A silo of an earlier release tells no time.
 			if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
 				mu.Lock()
 				defer mu.Unlock()

@@ -22,4 +22,10 @@
 //   - A survey is a look at all grains, or all stations, of this silo.
 //   - A probe is a request that the live page has one silo send to another, to see whether they reach each other.
 //   - Undeclared data is stored for a kind that the build does not have.
+//   - A kind is the declared name of a type of grains, or of a variable.
+//   - An output is what one dataflow operator produces. Surveys name it by its Node.
+//   - A member is living unless the view has it as dead. The keepers are the members that variables are kept on: those that
+//     serve or leave, and those whose stores still vote.
+//   - A log is a Raft group: the membership log or a ledger. Only its leader knows which replicas answer and are up to date.
+//   - The level Majority makes a read or a write of a variable wait for most of that variable's replicas.
 package reports

@@ -20,7 +20,7 @@ func (s *Reporter) WatchHealth() {
 	s.pollClocks()
 }
 
-// Unready says why the incarnation does not serve grains.
+// Unready says why the incarnation does not serve grains, and is nil if it does.
 func (s *Reporter) Unready() error {
 	own, member := s.Self.Views.Current().Has(s.Self.Run())
 	switch {
@@ -66,6 +66,7 @@ func (s *Reporter) examineDisks(f *wire.Findings) {
 		}
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", notice.from.Addr),
+			// A trouble shows only when it has lasted for TroubleAfter. This one is dated back, so that it shows at once.
 			Next: "Mend the disk, and start that silo again with the same DataDir", Cause: notice.cause, Since: notice.at.Add(-health.TroubleAfter),
 		})
 	}

@@ -42,12 +42,13 @@ func (s *Reporter) reportLive(ctx context.Context, from actor.Peer, q link.Repor
 }
 
 const (
-	hotTold = 10
+	hotTold = 10 // how many of the busiest grains the page gets
 	// surveyedUpTo is the number of grains up to which a live page has the silo look at each of them, once a second.
 	surveyedUpTo = 50_000
 )
 
-// LiveFigures are those of the metrics that the live page shows. Asking for them has the silo probe the others.
+// LiveFigures are those of the metrics that the live page shows. Asking for them has the silo probe the others. Unless keys
+// is set, the keys of grains are hidden, because they may be personal data.
 func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 	load, blocks, now := s.Hosts.Grains.Stats(), s.Record.BlockCounts(), s.Membership.Now()
 	members, ledger := s.Ledgers.MembershipLog.Stats().Leadership, s.Ledgers.LedgerLog.Stats().Leadership
@@ -107,6 +108,7 @@ func (s *Reporter) outputs() []live.Output {
 	}
 	for _, x := range survey.Stations {
 		change(x.Node, func(o *live.Output) {
+			// An output may have several stations. One of the kind "gather" names it only if there is no other.
 			if o.Operator == "" || x.Kind != "gather" {
 				o.Operator = x.Kind
 			}

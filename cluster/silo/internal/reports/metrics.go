@@ -226,6 +226,7 @@ func (s *Reporter) measureHealth(out Sink) {
 	out.Gauge("martinelli_troubles", "Troubles here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
 	told := map[[2]string]bool{}
 	for _, t := range all {
+		// Prometheus takes one value for each set of labels, so only the first trouble of an area and name is told.
 		if of := [2]string{t.Area, t.Name}; !told[of] {
 			told[of] = true
 			out.Gauge("martinelli_trouble_seconds", "How long the oldest trouble of this area and name has lasted here.", t.Seconds, "area", t.Area, "name", t.Name)
@@ -235,6 +236,7 @@ func (s *Reporter) measureHealth(out Sink) {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.Labels, b.Labels))
 	}
 	slices.SortFunc(figures, order)
+	// Several sources may tell a figure with the same name and labels. Those are added up, and told once.
 	for i, f := range figures {
 		switch {
 		case i+1 < len(figures) && order(f, figures[i+1]) == 0:

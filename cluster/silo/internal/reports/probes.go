@@ -44,6 +44,7 @@ func (p *probes) round(ctx context.Context, s *identity.Self) map[string]live.Pe
 	defer p.mu.Unlock()
 	now, before := time.Now(), p.peers
 	due := now.Sub(p.last) >= probeEvery
+	// Findings are dropped if no page has asked for long, or if an earlier incarnation has made them.
 	if now.Sub(p.last) > live.Unwatched || p.own != s.Incarnation {
 		before = nil
 	}
@@ -72,6 +73,7 @@ func (p *probes) round(ctx context.Context, s *identity.Self) map[string]live.Pe
 	return found
 }
 
+// begin notes that a probe is sent. messages is how many have arrived from the peer so far.
 func (x *probed) begin(now time.Time, messages uint64) {
 	if x.quiet++; messages != x.messages && messages > 0 {
 		x.quiet = 0
@@ -94,7 +96,8 @@ func (p *probes) probe(ctx context.Context, s *identity.Self, to view.SiloID, x 
 	x.unanswered, x.roundTrip = time.Time{}, max(time.Since(began), time.Microsecond)
 }
 
-// neighbours returns the living members that a silo probes. They probe it too.
+// neighbours returns the living members that a silo probes. They probe it too. The members form a ring in the order of their
+// ids, and the result begins after self.
 func neighbours(t *view.Table, self view.SiloID) []view.Member {
 	ring := slices.DeleteFunc(slices.Clone(t.Members), func(m view.Member) bool { return !m.Alive() && m.ID != self })
 	at := slices.IndexFunc(ring, func(m view.Member) bool { return m.ID == self })

@@ -65,7 +65,9 @@ func New(c Config) *Reporter {
 	return &Reporter{Config: c}
 }
 
-// Serve is the handler of link.ServiceReport.
+// Serve is the handler of link.ServiceReport. A request with Live or Clock gets only that. Any other gets this silo's
+// account of the cluster, and Grains, Schema and Flow each add a section. Those who are no administrators get a report too,
+// without the keys of grains and the causes of failures.
 func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) ([]byte, error) {
 	q, err := link.DecodeReportRequest(payload)
 	if err != nil {
@@ -100,6 +102,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held, Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
 		})
 	}
+	// Add the stores that have a replica of a log, but are not in the view.
 	for _, store := range slices.Concat(stores.List, ledger.List) {
 		id := view.SiloID(store.ID)
 		if slices.ContainsFunc(r.Members, func(m link.ReportMember) bool { return m.ID == id }) {

@@ -41,6 +41,8 @@ type undeclaredCount struct {
 
 // reportSchema returns the encoding of a link.ReportSchema.
 func (s *Reporter) reportSchema(ctx context.Context) []byte {
+	// k is this silo's copy of the cluster's record: the schemas that have run of each kind, and the last build of each
+	// store.
 	k, _ := s.Judge.Kept()
 	t := s.Self.Views.Current()
 	var r link.ReportSchema
@@ -57,6 +59,7 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 		r.Kinds = append(r.Kinds, kind)
 	}
 	counts, counting := s.undeclared(ctx, t)
+	// The counts are of the kinds that this build lacks. Those that another living silo may declare are left out.
 	for _, u := range counts {
 		is := wire.IsGrain
 		if u.Variables > 0 {
@@ -71,7 +74,8 @@ func (s *Reporter) reportSchema(ctx context.Context) []byte {
 	return b
 }
 
-// declaring returns the addresses of the living members that may declare a kind, by the IDs of their schemas.
+// declaring returns the addresses of the living members that may declare a kind, by the IDs of their schemas. The empty ID
+// has those whose builds may have the kind, but have no schema of it.
 func declaring(k builds.Known, t *view.Table, name string, is wire.Sort) map[string][]string {
 	all := map[string][]string{}
 	for _, m := range t.Living() {
@@ -154,7 +158,7 @@ func (s *Reporter) countUndeclared(t *view.Table) (all []link.ReportUndeclared) 
 func (s *Reporter) countVariables(t *view.Table, counts map[string]link.ReportUndeclared) {
 	var last wire.ID
 	_ = s.Variables.Undeclared(func(id wire.ID, _ []byte) error { // it fails only if the silo stops
-		if id == last {
+		if id == last { // Undeclared yields each piece of a variable
 			return nil
 		}
 		last = id

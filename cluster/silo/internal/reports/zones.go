@@ -50,6 +50,7 @@ func (s *Reporter) examineZones(f *wire.Findings) {
 			}
 		}
 		if s.Ledgers.MembershipLog.IsLeader() {
+			// Variables have no leader, so only this one silo counts them.
 			if n := s.kindsLosingMajority(t, silos); n > 0 {
 				report("reads and writes of variables with the level Majority", n)
 			}
@@ -85,7 +86,8 @@ func (s *Reporter) kindsLosingMajority(t *view.Table, silos []view.SiloID) (kind
 			lost = append(lost, m.ID)
 		}
 	}
-	most := map[int]int{} // by the number of replicas
+	// For each number of replicas, the most that any one variable can have on the lost silos.
+	most := map[int]int{}
 	for _, k := range s.Kinds {
 		if k.Variable() == nil || cmp.Or(k.Variable().Replicas, view.DefaultReplicas) < 3 {
 			continue
@@ -107,7 +109,7 @@ func examineZoneSettings(f *wire.Findings, t *view.Table, living map[string][]vi
 		f.Trouble(wire.Trouble{Area: areaZone, Name: name, What: what, Next: next, Count: count})
 	}
 	switch unnamed, leaders := len(living[""]), t.LeaderZones(); {
-	case unnamed == len(t.Living()):
+	case unnamed == len(t.Living()): // the cluster uses no zones
 	case !t.Zoned():
 		report("Config.Zone", "nothing is spread over zones while a silo has an older build", "Upgrade that silo, or remove it", 0)
 	case unnamed > 0:
@@ -117,6 +119,7 @@ func examineZoneSettings(f *wire.Findings, t *view.Table, living map[string][]vi
 	case len(leaders) == 1 && len(living[leaders[0]]) == 0:
 		report("Config.LeaderZone", "no silo is up in that zone, so the leaders are in others", "Start its silos, or name another zone", 0)
 	}
+	// near counts the silos without Config.DistantZones.
 	near := 0
 	for _, m := range t.Living() {
 		if m.DistantLease() == 0 {

@@ -21,4 +21,8 @@
 //   - A cut is a snapshot read: the values of one moment, which a leader keeps for a read-only block.
 //   - An attempt is one try of a block, and a notice is a message about it. A wound is the notice that aborts it for an
 //     older block.
+//   - A principal is the authenticated name of a client. The Policy asks silo.Config.Authorize what a principal may do, and
+//     knows which principal owns each client number.
+//   - The coordinator of a block is the node that runs it and proposes its decision. That may be a client.
+//   - The form of an entry is the lowest format that can read it.
 package requests

@@ -87,7 +87,9 @@ func (s *Server) serveCall(ctx context.Context, from actor.Peer, b []byte) ([]by
 	return s.Hosts.Grains.ServeClient(ctx, grainhost.Client{Addr: from.Addr, Principal: from.Principal}, b)
 }
 
-// serveVariables is the handler of link.ServiceVariables.
+// serveVariables is the handler of link.ServiceVariables. variables.Written names the variable that a request writes, and is
+// zero for a read. No write is taken before the silo serves, because its directory may yet turn out to be an old copy. A
+// client's writes and reads must pass the Policy.
 func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 	if !s.Membership.IsServing() && !variables.Written(b).IsZero() {
 		return nil, identity.ErrStarting
@@ -105,7 +107,8 @@ func (s *Server) serveVariables(ctx context.Context, from actor.Peer, b []byte) 
 	return s.Variables.ServeRequest(ctx, s.Self.SiloAt(from), b)
 }
 
-// serveSnapshots is the handler of link.ServiceSnapshots.
+// serveSnapshots is the handler of link.ServiceSnapshots, which reads the views of the dataflow. A client must be allowed to
+// read the view, or the rows of the one key that it asks for.
 func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
 	if view := dataflow.Asked(b); view != "" && !from.Silo {
 		if err := s.Policy.GroupUnreadable(ctx, from, wire.Reading{View: view}, dataflow.AskedGroup(b)); err != nil {
@@ -120,6 +123,7 @@ func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) 
 func (s *Server) serveView(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	t := s.Self.Views.Current()
 	known, n := protowire.ConsumeVarint(payload)
+	// With ViewIfLeased after the number, the asker wants no answer from a silo that may be cut off.
 	if n > 0 && len(payload) > n && payload[n] == link.ViewIfLeased && !s.Membership.Standing().Leased(s.Membership.Now()) {
 		return nil, actor.Refuse("this silo has no lease: others may have a newer membership")
 	}

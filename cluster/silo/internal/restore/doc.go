@@ -20,4 +20,6 @@
 //   - A backup is pending while the data directory has it. The restore is active from Seeds until End.
 //   - A seed is the first snapshot of a Raft log.
 //   - The history is the record in ledger 0 of its restores and eras: see package eras.
+//   - An era is a stretch of the history of ledger 0. A restore begins a new one.
+//   - A grain belongs to a slot, and with several ledgers the slot decides which ledger has the grain's states.
 package restore

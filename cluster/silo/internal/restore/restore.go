@@ -116,7 +116,8 @@ func (s *Restore) Seeds(cluster string) (map[int]*consensus.Seed, error) {
 // out, and up to spreadClients more, so that clusters from one backup do not share any.
 const SkippedClients, spreadClients = 1 << 40, 1 << 44
 
-// restoredLedger returns the ledger of the backup, with one more entry that says where it is from.
+// restoredLedger returns the ledger of the backup, with one more entry. That begins a new era, and adds this restore to the
+// history. By the history, the new cluster can tell that a device or a session has seen more than the backup has.
 func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	dir := backup.Pending(s.Dir.Path)
 	m, err := backup.Verify(dir)
@@ -141,9 +142,10 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%spreadClients)
 	pos, now := max(m.Position, ledger.Pos()), time.Now()
 	h = h.Begin(pos, now, rand.Uint64())
-	h.Resumed = true
+	h.Resumed = true // the ledger may have gone back in time
 	h.Origins = append(h.Origins, history.Restore{From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number})
 	ledger.Apply(pos+1, h.Entry(version, ledger.NextClient()))
+	// The entry writes the history like a block. An unchanged version shows that the ledger has refused it.
 	if written, _, _ := ledger.Get(history.Key); written == version {
 		return nil, errors.New("its ledger does not take the record of the restore")
 	}
@@ -151,8 +153,9 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 }
 
 // SeedViews is the membership that the new cluster begins with: nobody, and a number. The old cluster may have gone on after
-// the backup, and may have kept states of grains elsewhere (Config.States). So views are counted from the time on, in
-// milliseconds: no cluster makes a thousand a second.
+// the backup, and may have kept states of grains elsewhere (Config.States). The new cluster's views must have greater
+// numbers than all of the old one's. So they are counted from the time on, in milliseconds: no cluster makes a thousand
+// views a second.
 func (s *Restore) SeedViews() *consensus.Seed {
 	m, err := backup.Read(backup.Pending(s.Dir.Path))
 	if s.Dir.Path == "" || err != nil {

@@ -19,4 +19,8 @@
 //   - The successor of a store that is gone is the store that gets its rights. The ledger's record calls it the heir.
 //   - The rights of a removed store are held back while its silo may still run and take. Otherwise they are free.
 //   - An incarnation has rested when it takes nothing any more, and has brought all its writes to other replicas.
+//   - To take is to lower a bounded counter, which uses up rights.
+//   - The ledger lets a store go when it stops keeping changes of variables for it. Until then commit.Ledger.Silos lists the
+//     store.
+//   - An era is a stretch of the history of ledger 0. An incarnation that leads begins one before it appends anything.
 package rights

@@ -124,7 +124,9 @@ func (s *Rights) memberOf(a crdt.Actor) (view.Member, bool) {
 	return view.Member{}, false
 }
 
-// held says why the rights of a store that is no member must not return. It is nil if they may.
+// held says why the rights of a store that is no member must not return. It is nil if they may. They may if the record says
+// Free, or if the store's last incarnation has rested. If the membership has forgotten the store, the record's Hold decides:
+// a store that this cluster has removed is held back. In a restored cluster any other is of the backup, and is free.
 func (s *Rights) held(of crdt.Actor) error {
 	e, err := s.record(of)
 	if err != nil || e.Free {
@@ -184,7 +186,8 @@ func (s *Rights) listHeld(ctx context.Context, of crdt.Actor) error {
 	return err
 }
 
-// anyHeld returns the error of held for a store, or for any other that is gone. It notes that store for Examine.
+// anyHeld returns the error of held for a store, or for any other that is gone. It notes the store that is held back, for
+// Examine.
 func (s *Rights) anyHeld(of crdt.Actor) error {
 	_, list, _ := s.Ledger.Get(heldKey)
 	gone, err := s.gone(list)
@@ -247,6 +250,7 @@ func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, er
 	if err := cmp.Or(s.Leaders.CatchUp(ctx), s.Leaders.CatchUpWithMembers(ctx)); err != nil {
 		return 0, fmt.Errorf("returning them requires a majority of the silos: %w", err)
 	}
+	// A store that the ledger does not list cannot become a successor.
 	if s.keepsVariables(of) || !s.keepsVariables(ActorOf(s.Self.ID)) {
 		return 0, nil
 	}
@@ -254,6 +258,7 @@ func (s *Rights) SuccessorOf(ctx context.Context, of crdt.Actor) (crdt.Actor, er
 		return 0, err
 	}
 	e, err := s.record(of)
+	// The write commits only if the record is unchanged, and keeps an earlier Heir. So all silos get the same successor.
 	for err == nil && e.Heir == 0 {
 		e, err = s.changeRecord(ctx, of, func(e *record) { e.Free, e.Heir = true, cmp.Or(e.Heir, ActorOf(s.Self.ID)) })
 		if errors.Is(err, blocks.ErrStale) { // another write has asked at the same time, and may have named the successor
@@ -324,7 +329,9 @@ func (s *Rights) Departed() (stores []string) {
 // departureTime bounds one try of RecordDeparture.
 const departureTime = 30 * time.Second
 
-// RecordDeparture records whether a store that has gone may still take. The membership will forget it.
+// RecordDeparture records whether a store that has gone may still take. Only the membership knows the store's last
+// incarnation, and will forget it. So the record gets Free now if that incarnation has rested. Hold and the list at heldKey
+// keep the store's name. Departed returns the store only after that has succeeded.
 func (s *Rights) RecordDeparture(store view.SiloID) {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), departureTime)
 	defer cancel()
@@ -357,6 +364,7 @@ func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID)
 		return access.Refused(link.AdminLater, "%v", err)
 	}
 	of := ActorOf(store)
+	// A store whose id nobody remembers is named by the number of its actor: see held.
 	if n, err := strconv.ParseUint(string(store), 10, 64); err == nil && crdt.Actor(n)&StoreActors != 0 {
 		of = crdt.Actor(n)
 	} else if e, _ := s.record(of); e == (record{}) {

@@ -25,4 +25,14 @@
 //     what it writes.
 //   - The backfill converts stored values to a new version in the background. A migration may be removed only when that has
 //     finished.
+//   - A kind is the declared name of a type of grains, or of a variable. A part is what a kind stores under one name, such
+//     as a state. A part has a version, and a migration converts the values of an older one.
+//   - A difference is one way in which a build departs from a schema that has run. Three classes get advice of their own.
+//     TooNew: values are written in a version that the build lacks. Unconverted: the build has removed a migration, which is
+//     safe only once the backfill has finished. Regroups: the build would look for a grain on another silo, because
+//     //grain:group has changed.
+//   - To notice a silo of an earlier release is to enter it in the record on its behalf.
+//   - A setback is the start of a build that may write an older version than an earlier build did. A backfill from before
+//     the last setback of a kind proves nothing.
+//   - An accepted kind is one in silo.Config.AcceptSchemas. Its differences refuse no build.
 package schemas

@@ -105,6 +105,8 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 			}
 			mu.Lock()
 			defer mu.Unlock()
+			// Take the newest copy, and of equal ones that of a silo that serves. Only such a copy is current: it knows how
+			// far the backfills have come. An answer without a page has the same copy as this silo.
 			if answers[i] = a; a.Serial > k.Serial || a.Serial == k.Serial && a.Serves != "" {
 				if current = a.Serves != ""; len(a.Page) > 0 {
 					k = theirs
@@ -122,6 +124,7 @@ func (s *Exchange) JudgeByOthers(ctx context.Context, addrs []string) error {
 			serving = append(serving, a.Serves)
 		}
 	}
+	// This silo has no view yet, so the table is empty.
 	return s.Judge.judgeBeside(s.Self.Store, k, &view.Table{}, serving)
 }
 

@@ -111,6 +111,7 @@ func (s *Judge) Ran(kind string) []schema.Kind {
 func (s *Judge) judge(k builds.Known, current bool) error {
 	s.judged.Store(max(s.judged.Load(), k.Serial))
 	refused := k.Judge(s.Build, s.AcceptSchemas).Refused
+	// others are the differences that no backfill can mend. They refuse the build even if k is not current.
 	others := slices.DeleteFunc(slices.Clone(refused), func(d schema.Difference) bool { return d.Class == schema.Unconverted })
 	switch {
 	case slices.ContainsFunc(others, func(d schema.Difference) bool { return d.Class == schema.Regroups }):
@@ -186,7 +187,9 @@ func (s *Judge) keepCopy(k builds.Known) error {
 	return nil
 }
 
-// NoteWrites hears of each decision of ledger 0, and of a restore by nil. The ledger is locked meanwhile.
+// NoteWrites hears of each decision of ledger 0, and of a restore by nil. The ledger is locked meanwhile, so it only sets
+// signals: written for ByLedger, and changed for Record.Tend. Any record of silos sets changed, because the copy also has
+// the progress of the backfills.
 func (s *Judge) NoteWrites(writes []commit.Write) {
 	for i := range writes {
 		if key := &writes[i].Key; ledgers.IsOwnRecord(*key) {

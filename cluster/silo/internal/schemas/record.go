@@ -73,6 +73,7 @@ func (s *Record) Enter(ctx context.Context) error {
 			s.writes = s.Blocks.Counts()
 			s.Judge.entered.Store(true)
 			return nil
+		// A misfit with the data is final. One with another silo's build is final only after the wait.
 		case refused && (wrong.Advice != adviceBeside || late), errors.As(err, new(*copyFailed)):
 			return err
 		case refused:
@@ -124,6 +125,7 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 		return err
 	}
 	version, k, err := s.known()
+	// The view must be current only if the judgement may depend on which silos run.
 	if err == nil && (k.MayClash(s.Judge.Build) || s.Judge.Build.HasGroups()) {
 		err = s.Leaders.CatchUpWithMembers(ctx)
 	}
@@ -134,15 +136,18 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 	if all := s.Judge.Build.Regroups(t); len(all) > 0 {
 		return wrongBuild(all, adviceRegroup)
 	}
-	if next, noticed := k.Notice(t, stores); noticed { // by itself, so that it stays if this build is refused
+	// Silos of earlier releases are noticed in a write of their own, which stays if this build is refused. ErrStale then makes
+	// Enter try again at once.
+	if next, noticed := k.Notice(t, stores); noticed {
 		return cmp.Or(s.writeKnown(ctx, version, next), blocks.ErrStale)
 	}
 	var running []view.SiloID
 	for _, id := range slices.Sorted(maps.Keys(k.Stores)) {
 		m, _ := t.Member(id)
 		entered := k.Stores[id].Incarnation
-		// An incarnation that has joined and not entered does not count. It serves nothing yet, and this build is in the record by
-		// which it will be judged.
+		// entered is the store's incarnation in the record, and m its incarnation in the view. If the record is ahead, that
+		// silo is about to join. An incarnation that has joined and not entered does not count. It serves nothing yet, and
+		// this build is in the record by which it will be judged.
 		joins, serves := m.Incarnation < entered && !late, m.Incarnation == entered && m.Alive()
 		if id != s.Self.ID && slices.Contains(stores, string(id)) && (joins || serves) {
 			running = append(running, id)
@@ -178,6 +183,7 @@ func withConverted(k builds.Known, ledger *commit.Ledger) builds.Known {
 				if p.Version() == 1 || p.Number != 0 && !schema.IsState(p) { // stored calls have no backfill
 					continue
 				}
+				// Round is the number of setbacks for which that backfill ran.
 				if reached := backfill.Converted(ledger, kind, p); reached.Version > 0 && reached.Round == h.Setbacks {
 					if k.Converted[kind] == nil {
 						k.Converted[kind] = map[string]uint32{}
@@ -227,6 +233,7 @@ func (s *Record) writeKnown(ctx context.Context, version commit.Attempt, k build
 // Tend keeps the copy up to date, and enters the incarnations of earlier releases, until the incarnation ends.
 func (s *Record) Tend() {
 	defer s.Self.Views.Subscribe(func(t *view.Table) {
+		// A member without builds.Shown is of an earlier release.
 		if slices.ContainsFunc(t.Members, func(m view.Member) bool { return m.Alive() && !slices.Contains(m.Versions, builds.Shown) }) {
 			lifetime.Signal(s.Judge.changed)
 		}
@@ -248,6 +255,8 @@ func (s *Record) Tend() {
 	}
 }
 
+// followRecord stores the newest record as the copy. It halts the silo if another build writes a version that this one
+// cannot read. It also notices silos of earlier releases.
 func (s *Record) followRecord() error {
 	version, k, err := s.known()
 	if kept, _ := s.Judge.Kept(); err != nil || k.Serial < kept.Serial {

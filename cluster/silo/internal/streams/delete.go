@@ -163,7 +163,9 @@ func (d *Deletions) ask(ctx context.Context, silo view.SiloID, order records.Del
 	return reply.Awaited, err
 }
 
-// Answer does this silo's part of a deletion.
+// Answer does this silo's part of a deletion. Without order.Done, it waits for the ledgers that it leads, and returns their
+// numbers. With Done, the log has deleted the key's events up to the position order.UpTo. The silo then tells its
+// subscribers, and waits until no dead letter of theirs is still being written.
 func (d *Deletions) Answer(ctx context.Context, order records.DeleteEvents) (awaited []int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin-time.Second) // so that the asker learns why
 	defer cancel()
@@ -201,9 +203,11 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 		err = r.Group.WaitApplied(ctx, pos)
 	}
 	if err == nil {
+		// A block over several ledgers may have committed in another, and be only prepared here.
 		err = r.Ledger.AwaitPrepared(ctx)
 	}
 	if err == nil && r.Number != 0 {
+		// The list of kinds below is in ledger 0.
 		err = d.leaders.CatchUp(ctx)
 	}
 	if err != nil {
@@ -213,6 +217,7 @@ func (d *Deletions) awaitBlocks(ctx context.Context, r *ledgers.Replica, topic w
 	if err != nil {
 		return err
 	}
+	// A grain of any kind may have published the events.
 	kinds := map[string]bool{}
 	for kind := range known.Kinds { // their silos may be away
 		kinds[kind] = true
@@ -265,7 +270,9 @@ func (d *Deletions) tell(topic wire.ID, upTo uint64) {
 	}
 }
 
-// GiveUp keeps the letter of an event that was not deleted.
+// GiveUp keeps the letter of an event that was not deleted. It checks and writes under the lock keeping, which Answer takes
+// after it has told the subscribers. So either deleted sees the deletion, or the letter is stored before Delete drops the
+// letters.
 func (d *Deletions) GiveUp(ctx context.Context, l wire.Letter, deleted func() bool) error {
 	return d.alone(ctx, func() error {
 		if deleted() {

@@ -21,4 +21,7 @@
 //   - A topic is a stream with one key. A part is one of the partitions among which a stream's keys are divided.
 //   - Notes are small records in the ledger, in which providers and subscriptions keep their progress.
 //   - A letter is a dead letter: here, an event whose delivery was given up.
+//   - A position is the number of an event in its stream. A mark is an element of a read that is no event: wire.MarkPassed
+//     says that the query has no more events up to its position.
+//   - A series is several events of one key that travel to a grain in one call.
 package streams

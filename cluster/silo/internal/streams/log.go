@@ -48,6 +48,7 @@ type answer struct {
 // shows only in publishes that time out. It is over when none has timed out for a while, and the stream grows.
 func (p *publishing) recovered(now answer) bool {
 	now.at, now.failed = time.Now(), p.noted.Load()
+	// If the stream has begun or ceased to answer, or another publish has failed, the comparison begins anew.
 	before := p.asked
 	if before == nil || before.given != now.given || before.failed != now.failed {
 		p.asked = &now
@@ -89,7 +90,8 @@ func (s *eventService) Check(stream string, e wire.Event) error {
 
 // Append implements wire.EventLog.
 func (s *eventService) Append(ctx context.Context, stream string, e wire.Event) (position uint64, err error) {
-	// Only the stream's own grain publishes in a client's place.
+	// The origin says who has begun the request. It stays Direct only if the stream's own grain publishes, which does so in a
+	// client's place.
 	e.Origin = wire.OriginOf(ctx)
 	e.Origin.Direct = e.Origin.Direct && wire.TurnOf(ctx).Kind() == stream
 	if err = s.Check(stream, e); err != nil {
@@ -146,6 +148,7 @@ func (s *eventService) watch(ctx context.Context) {
 	}
 }
 
+// askLast asks a stream for its last position. A read after wire.NoEvent, with marks, yields that as its first element.
 func (s *eventService) askLast(ctx context.Context, stream string) answer {
 	ctx, cancel := context.WithTimeout(ctx, askFailingEvery)
 	defer cancel()
@@ -158,7 +161,8 @@ func (s *eventService) askLast(ctx context.Context, stream string) answer {
 	return answer{}
 }
 
-// Read implements wire.EventLog.
+// Read implements wire.EventLog. A provider supports marks if it is a wire.EventChecker. For any other, Read makes up the
+// first mark that a read after wire.NoEvent expects.
 func (s *eventService) Read(ctx context.Context, q wire.EventQuery) iter.Seq2[wire.Event, error] {
 	if _, marks := s.EventLog.(wire.EventChecker); marks || !q.Marks || q.After != wire.NoEvent {
 		return s.EventLog.Read(ctx, q)

@@ -56,7 +56,8 @@ func Open(c Config, notes Notes) (*Streams, error) {
 	return s, s.openEvents()
 }
 
-// upgraded is wire.EventSite.Upgraded.
+// upgraded is wire.EventSite.Upgraded: whether no silo runs a release with the older layout of events. That is unknown
+// during the start, and true once the silo serves.
 func (s *Streams) upgraded() (yes, known bool) {
 	serving := s.Membership.IsServing()
 	return serving, serving
@@ -97,6 +98,7 @@ func (s *Streams) Deliver(log wire.EventLog, by wire.Engine) {
 	}
 	host := wire.EventHost{
 		Log: log, Examine: s.Health.Watch, Caller: wire.NewCaller(by), Notes: s.notes, Logger: s.Self.Log, Idle: s.Self.Views.Lull.Await,
+		// Whether this silo holds the slot of an id, and with which fencing token.
 		Holds: func(id wire.ID) (uint64, bool) {
 			g, ok := s.Membership.Standing().Holds(id)
 			return g.Token, ok
@@ -158,7 +160,8 @@ func (s *Streams) zonesOfStores() (of map[string]string, leaders string) {
 // Notes are records in the ledger.
 type Notes struct{ Blocks *blocks.Coordinator }
 
-// Open implements wire.EventNotes.
+// Open implements wire.EventNotes. It returns a note, and a function that replaces it. Replacing fails if somebody else has
+// written the note meanwhile.
 func (n Notes) Open(ctx context.Context, id wire.ID) ([]byte, func(context.Context, []byte) error, error) {
 	key := commit.StateKey{Grain: id, State: wire.EventState}
 	version, value, err := n.Blocks.Load(ctx, key)

@@ -22,4 +22,5 @@
 //   - The keepers are the silos that keep variables.
 //   - To offer pieces is to send their hashes. The receiver answers which pieces it wants.
 //   - The ledger owes a change of a variable until all silos have confirmed that they have stored it.
+//   - A variable is undeclared on a silo whose build lacks its kind, which is its declared name.
 package undeclared

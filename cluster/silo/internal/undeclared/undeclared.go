@@ -105,6 +105,7 @@ func (s *Offers) offerAll(ctx context.Context) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.Self.Views.Current()
+	// With other keepers a variable may have other replicas, so each silo is offered everything again.
 	if s.keepers == nil || !t.SameKeepers(s.keepers) {
 		s.keepers, s.done = t, map[view.Run]bool{}
 	}
@@ -173,7 +174,8 @@ func (s *Offers) offer(ctx context.Context, to view.SiloID, batch []backup.Recor
 	return err
 }
 
-// Serve is the handler of link.ServiceUndeclared.
+// Serve is the handler of link.ServiceUndeclared. Variables.Load stores a piece, and Loaded waits until all are durable. The
+// pieces of one variable are adjacent in an offer, so the hashes of those that are here are read once for each variable.
 func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err error) {
 	if len(request) == 0 || request[0] != offerPieces && request[0] != keepPieces {
 		return nil, errors.New("this silo does not know that request about undeclared variables")
@@ -207,7 +209,8 @@ func (s *Offers) Serve(ctx context.Context, request []byte) (wanted []byte, err 
 	}
 }
 
-// KeepOwed stores what a snapshot of the ledger still owes to undeclared variables. The ledger forgets it soon.
+// KeepOwed stores what a snapshot of the ledger still owes to undeclared variables. The ledger forgets it soon. The FSM of
+// ledger 0 calls it after it has restored a snapshot.
 func (s *Offers) KeepOwed() error {
 	kept := false
 	for _, d := range s.Ledger.Outbox(0) {

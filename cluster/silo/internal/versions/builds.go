@@ -92,7 +92,8 @@ func (s *Builds) check(t *view.Table, kind string) error {
 	return &wire.NotEverywhere{Variable: kind, Silos: silos}
 }
 
-// has says whether the build of a member surely has a variable.
+// has says whether the build of a member surely has a variable. The member's list of hashes decides. A member without a list
+// is judged by guess, and failing that by whether blocks have changed the variable before.
 func (s *Builds) has(m *view.Member, kind string) bool {
 	hash, listed := view.ShortHash(kind), false
 	for _, p := range m.Versions {

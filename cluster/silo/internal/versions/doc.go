@@ -20,4 +20,8 @@
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
 //     names such a field by its numbers.
 //   - The form of an entry is the lowest format that can read it.
+//   - A kind is the declared name of a type of grains, a variable, a view or a process.
+//   - A member counts in comparisons while it lives or its store votes. A dead voter is expected back, with the build that
+//     it had.
+//   - A global variable is one that several linked clusters, the regions, share. Ledger 0 lists which kinds are global.
 package versions

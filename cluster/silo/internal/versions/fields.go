@@ -80,6 +80,7 @@ func fieldsDiffer(t *view.Table) bool {
 	var first fieldList
 	for i := range t.Members {
 		switch l := fieldsOf(&t.Members[i]); {
+		// Skip the members that list no fields, and those that do not count.
 		case l == fieldList{} || !t.Members[i].Alive() && !t.Members[i].Voter:
 		case first == fieldList{}:
 			first = l
@@ -125,6 +126,7 @@ func (s *Builds) MayApply(variable wire.ID, op []byte) error {
 	// folded: a member has too many fields to list them, and shows only one hash of all.
 	folded := slices.ContainsFunc(t.Members, func(m view.Member) bool { return fieldsOf(&m).all != "" })
 	for _, path := range changed {
+		// A member that shows only one hash counts as lacking the field. So while members differ, no field may change.
 		if had, lacking := withField(t, variable.Kind(), path); (had || folded) && len(lacking) > 0 {
 			return &wire.NotEverywhere{Variable: fieldName(variable, path), Silos: lacking}
 		}

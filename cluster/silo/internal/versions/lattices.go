@@ -15,6 +15,16 @@ import (
 // Package commit does not know the types of variables. LedgerConfig gives it functions that apply an operation with this
 // build's lattices. The ledger calls them as it applies its log. A variable or a field that the build lacks yields a
 // *commit.Unknown, which halts the ledger.
+//
+// An effect turns an operation into a delta. It must be deterministic, because each replica of the ledger computes it. own is
+// what the ledger remembers of the variable, and newOwn replaces that. The functions are:
+//
+//	Effect        for an operation of a block
+//	EffectAfter   the same, where the operation also observes past: what other blocks have changed since it was prepared
+//	EffectAs      for the change of a device
+//	Exact         returns a lattice that replaces those three, and counts an amount in full or refuses it; nil if there is none
+//	CanJoin       says whether this build can keep a delta of another region
+//	Object        returns an empty state
 
 // LatticesConfig is what [Lattices] depends on.
 type LatticesConfig struct {
@@ -37,7 +47,8 @@ func NewLattices(c LatticesConfig) *Lattices {
 // Used says that the ledger has applied an operation on a variable in this incarnation.
 func (s *Lattices) Used() bool { return s.changedVariables.Load() }
 
-// ledgerActor mints the dots of what atomic blocks do to variables.
+// ledgerActor is the ledger's name as a replica of CRDTs. The dots of what atomic blocks do to variables have it. A dot is
+// the unique id of one change.
 const ledgerActor = commit.Actor
 
 // lattice returns the CRDT type of a variable. If this build lacks the variable, other builds may have it, so the ledger
@@ -53,7 +64,7 @@ func (s *Lattices) lattice(variable wire.ID) (wire.Lattice, error) {
 	return k.Lattice, nil
 }
 
-// latticeFor is lattice for an operation of the ledger.
+// latticeFor is lattice, and also fails if the operation changes a field that this build lacks and another has had.
 func (s *Lattices) latticeFor(variable wire.ID, op []byte) (wire.Lattice, error) {
 	if l, ok := buildLattice(s.Kinds[variable.Kind()]); ok {
 		if err := lackedField(s.Views.Current(), s.Ran, variable, l.Fields(), l.Changes(op)); err != nil {

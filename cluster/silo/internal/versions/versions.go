@@ -28,7 +28,7 @@ func Setting(m view.Member, name string) string {
 	return ""
 }
 
-// FormatOfOwners is the view.Format from which on the ledger knows whose ids are.
+// FormatOfOwners is the view.Format from which the ledger knows which principal owns each client number.
 const FormatOfOwners = 3
 
 // FormatOfDevices is the format from which the ledger takes changes of devices.
@@ -43,7 +43,7 @@ const FormatOfGroups = 6
 // FormatOfCheckpoints is the format from which the snapshots of ledgers may have files.
 const FormatOfCheckpoints = 6
 
-// FormatOfTrials is that of the builds that note on what their variables depend.
+// FormatOfTrials is that of the builds that note on what their variables depend: see eras/trial.go.
 const FormatOfTrials = 7
 
 // FormatOfRests is that of the builds that let slots rest before they move by load.
