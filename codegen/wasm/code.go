@@ -86,7 +86,9 @@ func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 		from, i := r.rest, instruction{op: r.rest[0]}
 		r.skip(1)
 		switch op := i.op; {
+		// unreachable, nop, end, return, drop, select, and the numeric instructions.
 		case op <= 0x01, op == end, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4: // no immediates
+		// One immediate. 0x10 is call, 0x23 and 0x24 access globals, and 0x3f and 0x40 are memory.size and memory.grow.
 		case op >= block && op <= ifThen, op == br, op == brIf, op == 0x10, op >= localGet && op <= 0x24, op == 0x3f, op == 0x40:
 			i.arg = r.number()
 		case op == 0x11, op >= firstLoad && op <= lastStore: // the first is call_indirect

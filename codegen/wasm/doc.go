@@ -18,6 +18,7 @@ package wasm
 //   - module: a binary of WebAssembly, except in "Go's cache of modules" and "main module".
 //   - part: a stretch of a function that a jump or a resuming goroutine can enter. Local 0 chooses it: see jumps.go.
 //   - immediate: an operand that is encoded in the instruction itself.
+//   - rule: a rules.Rule is a permission. A dataflow.Rule declares a process, a trigger or an invariant.
 //   - overlay: files that the go command reads in place of those on the disk (go build -overlay).
 //   - worker, offline node: the edge node that the TypeScript client runs in a web worker.
 //   - friends: other users' browsers, with which such a node exchanges changes directly.

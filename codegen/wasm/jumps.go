@@ -45,6 +45,7 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 	if !ok {
 		return nil, false
 	}
+	// parts counts the blocks between the loop and "local.get 0". The end of each begins one part.
 	partOf, parts := code[tableAt].labels(), tableAt-loopAt-2
 	if slices.Max(partOf) >= parts {
 		return nil, false
@@ -52,7 +53,10 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 	loopByte := len(out) + len(appendCode(nil, code[:loopAt]))
 	out = appendCode(out, code[:tableAt+1])
 
-	part, nested, loops := -1, 0, false // nested counts the open blocks of the part
+	// A label counts the open blocks between a branch and its target. Inside of a part, those are first the part's own
+	// (nested), then one for each later part, and then comes the loop. part is -1 until the first block has ended. loops
+	// says that a backward jump was seen.
+	part, nested, loops := -1, 0, false
 	for at := tableAt + 1; at < len(code); at++ {
 		i, toLoop := code[at], nested+parts-1-part // toLoop is the label of the loop, seen from here
 		// A jump is "i32.const n; local.set 0; br toLoop". partOf maps n to the part that it goes to.
@@ -83,6 +87,7 @@ func shorten(out []byte, code []instruction) (_ []byte, ok bool) {
 		}
 		out = append(out, i.bytes...)
 	}
+	// A goroutine that resumes enters the function from the top, so it needs only the switch.
 	if !loops {
 		out[loopByte] = block // a loop costs a check of the stack
 	}

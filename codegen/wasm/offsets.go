@@ -36,7 +36,9 @@ func cutSum(code []instruction) (offset uint64, rest []instruction) {
 	return code[1].unsignedValue(), code[4:]
 }
 
-// addToAccess raises the offset of the load or store whose address is on top of the stack. It says whether it has found one.
+// addToAccess raises the offset of the load or store whose address is on top of the stack when code begins. It says whether
+// it has found one. The address of a store lies below its value, so the search follows the stack through the few
+// instructions that usually compute that value. It gives up at any other, and at one that would consume the address.
 func addToAccess(code []instruction, offset uint64) bool {
 	above := 0 // how many values lie on the address
 	for at, i := range code {
@@ -44,12 +46,13 @@ func addToAccess(code []instruction, offset uint64) bool {
 		switch {
 		case loads && above == 0, stores && above == 1:
 			r := reader{rest: i.bytes[1:]}
+			// The immediates are the alignment and the offset.
 			aligned := binary.AppendUvarint([]byte{i.op}, r.wide())
 			code[at].bytes = binary.AppendUvarint(aligned, r.wide()+offset)
 			return true
 		case i.op == localGet, i.op == i32Const, i.op == i64Const:
 			above++
-		case above > 0 && (loads || i.op == extend || i.op == wrap):
+		case above > 0 && (loads || i.op == extend || i.op == wrap): // takes one value, and leaves one
 		case above > 1 && i.op == i64Add:
 			above--
 		default:

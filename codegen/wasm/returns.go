@@ -43,6 +43,7 @@ func makeReturnsRelative(section []byte, isGo []bool) ([]byte, error) {
 		if f.index >= len(isGo) || !isGo[f.index] || !slices.ContainsFunc(f.code, returns) {
 			return nil, false
 		}
+		// A new first group declares one local of type i64. The code begins by setting it.
 		out := append(binary.AppendUvarint(nil, uint64(f.groups+1)), 1, i64)
 		out = append(out, f.locals...)
 		out = append(appendSigned(append(out, i64Const), own), localSet, 1)

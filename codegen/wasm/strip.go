@@ -58,6 +58,7 @@ func (p compiledPackage) mayDeclare() bool {
 	if p.Module.Replace != nil {
 		version = p.Module.Replace.Version
 	}
+	// A module with a version lies in the cache, unless it is vendored.
 	if vendored := p.Module.Dir == ""; version != "" && !vendored {
 		return false
 	}
@@ -193,6 +194,7 @@ func (s *stripper) rewrite(f *file) []byte {
 		}
 		return aliases[p.Path()]
 	}
+	// New imports go behind the package clause, on its line. done is how much of the text is in the result so far.
 	head := offset(f.Name.End())
 	done := head
 	for _, x := range dead {
@@ -219,7 +221,7 @@ func (s *stripper) silosOnly(f *file, name string, initializer ast.Expr) (dead [
 		switch {
 		case isOrSliceOf(t, rulesPath, "Rule"):
 			dead = append(dead, call)
-		case !isOrSliceOf(t, dataflowPath, "Rule") || o == nil || o.Pkg().Path() != dataflowPath:
+		case !isOrSliceOf(t, dataflowPath, "Rule") || o == nil || o.Pkg().Path() != dataflowPath: // no declaration of package dataflow
 		case !wanted || slices.Contains([]string{"Trigger", "TriggerEach", "Invariant"}, o.Name()):
 			for _, arg := range call.Args {
 				t := f.info.TypeOf(arg)

@@ -5,6 +5,10 @@
 //
 // Each block of a history adds its own number to some sets, and an amount to one counter. Each read returns all sets and the counter
 // atomically. So a read says which blocks it shows.
+//
+// A region is a cluster, and a block is a transaction that commits in one region and reaches the others later. A history passes
+// if each read shows whole blocks with all their causes, no region loses what it has shown, and all regions end equal, with
+// all that has committed. A block in doubt may be there or not, but in the end all regions must agree on it.
 package causal
 
 import (

@@ -27,3 +27,13 @@
 // A message is named by its link, its type and its number among those: n1>n2/batch/3. A seed and a set of names
 // determine a run. [Check] prints the command that repeats a failing run, with SIM_SEED and OMIT.
 package omit
+
+// For maintainers: Scenario.play makes one Run, which loses the messages of Run.set (run.go). Run.history is the simulator's
+// record of it. Events and messages are named by their indexes there, and sim.None is no index.
+//
+//   - An event has its Node, the event that was its Cause, and the Message that arrived. That is None for a timer or a write.
+//   - A message has the event By that sent it, and Past, the number of events that had begun by then.
+//   - An outcome is a fact at a node. Run.reached has the event that brought it about, and past, which counts as Past does.
+//     Run.order lists the outcomes as they were reached.
+//   - Run.exposed says of each message whether it was sent while the run was lossy. Only such a message can be omitted.
+//   - A hypothesis is a set to omit, with the outcomes that it is meant to prevent.

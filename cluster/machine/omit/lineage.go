@@ -24,9 +24,11 @@ func (r *Run[M]) lineage(o outcome) Set {
 			}
 			found[arrived] = true
 			m := h.Messages[arrived]
+			// The sender had the fact before it sent the message, so the way by which it got the fact counts too.
 			if had, ok := r.reached[outcome{m.From, o.fact}]; ok && had.past <= m.Past {
 				follow(had.event)
 			}
+			// A timer or a write sent the message. What its sender had last heard from the receiver may have prompted it.
 			if m.By != sim.None && h.Events[m.By].Message == sim.None {
 				if prompt := r.lastHeard(m.From, m.To, m.By); prompt != sim.None {
 					found[prompt] = true
@@ -57,6 +59,8 @@ func (r *Run[M]) causalPast() Set {
 	for o, at := range r.reached {
 		past[o.node] = max(past[o.node], at.past)
 	}
+	// An arrival that counts makes the sender's events before the sending count too. Those are earlier, so one pass
+	// suffices.
 	for i, e := range slices.Backward(h.Events) {
 		if e.Message != sim.None && i < past[e.Node] {
 			m := h.Messages[e.Message]

@@ -56,6 +56,8 @@ func (r *Run[M]) Reached(node machine.NodeID, fact string) {
 // cluster forms, or to give a protocol time for its repairs.
 func (r *Run[M]) Lossy(on bool) { r.safe = !on }
 
+// omit says whether to lose a message. The simulator calls it once for each message that it adds to the history, so
+// r.exposed has the same indexes.
 func (r *Run[M]) omit(m sim.Sent[M]) bool {
 	r.exposed = append(r.exposed, !r.safe)
 	if r.safe || !slices.Contains(r.set, nameOf(m)) {

@@ -27,3 +27,14 @@
 // A run that fails prints its seed and its last events. SIM_SEED=n runs that seed alone; SIM_SEEDS=n sets
 // how many seeds each Run tries.
 package sim
+
+// For maintainers: all that happens is an event in Sim.events, a heap that is ordered by time and then by insertion (queue.go).
+// Sim.schedule adds an event. Sim.Step takes the first, moves Sim.now to its time, and runs it (sim.go). An event is one of:
+//
+//   - a message (event.message). It is for a node, and reaches whichever incarnation is up when it arrives;
+//   - a timer or a completed write. It is for one incarnation of a node, and is dropped if that has ended;
+//   - a function of the test, which has no node.
+//
+// The events of a paused node wait in node.held. Sim.order lists the nodes as they were added. Code that draws random numbers
+// or schedules events iterates over that list, and not over a map. Sim.history is nil unless the run is recorded (history.go).
+// Sim.counts and Sim.trace only observe (count.go).

@@ -22,6 +22,8 @@ type Faults struct {
 	MayWipe func(machine.NodeID) bool
 }
 
+// disturbance is the state of one call of Disturb. Calm sets stopped. down has the nodes that it has crashed or wiped, until
+// their restart is due.
 type disturbance struct {
 	stopped bool
 	down    map[machine.NodeID]bool
@@ -39,6 +41,7 @@ func (s *Sim[M]) Disturb(d time.Duration, f Faults) {
 	dist := &disturbance{down: map[machine.NodeID]bool{}}
 	s.faults = dist
 	end := s.now + d
+	// repeat causes a fault again and again, after pauses that are exponentially distributed around mean.
 	repeat := func(mean time.Duration, fault func()) {
 		if mean == 0 {
 			return

@@ -15,6 +15,8 @@ type Quality struct {
 	Loss, Duplicate    float64
 }
 
+// linkState is how a link differs from the default. Cuts (byCut) and the partition (byPart) are kept apart, because a new
+// partition replaces the old one and leaves the cuts.
 type linkState struct {
 	byCut   bool
 	byPart  bool
@@ -90,11 +92,14 @@ func (s *Sim[M]) cut(l Link) bool {
 	return st != nil && (st.byCut || st.byPart)
 }
 
+// send schedules the arrival of a message, unless it is omitted, cut or lost. Sim.run checks for a cut again when it
+// arrives. A duplicate may take up to three times the longest delay.
 func (s *Sim[M]) send(from, to machine.NodeID, m M) {
 	l := Link{from, to}
 	n := s.node(to)
 	typ := s.cfg.Type(m)
 	s.counts.sent(l, typ, s.cfg.Size(m))
+	// way decides the message's loss, delay and duplication. In a recorded run it is a source of this message alone.
 	way, index := s.rand, None
 	if s.history != nil {
 		var omitted bool

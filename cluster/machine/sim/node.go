@@ -102,6 +102,7 @@ func (e *Env[M]) Append(record any, done func()) {
 	}
 	s, d := e.sim, e.node.disk
 	d.pending = append(d.pending, appending{record, done})
+	// An append completes after its own delay, but not before an earlier one.
 	d.busyUntil = max(d.busyUntil, s.now) // one append need not wait for the last: syncs are grouped
 	d.busyUntil = max(d.busyUntil, s.now+between(e.Rand(), s.cfg.MinSync, s.cfg.MaxSync))
 	s.schedule(event[M]{at: d.busyUntil, node: e.node, incarnation: e.incarnation, fn: func() {
@@ -174,6 +175,7 @@ func (s *Sim[M]) Crash(id machine.NodeID) {
 	for _, p := range n.disk.pending[:kept] {
 		records = append(records, p.record)
 	}
+	// The new Disk has no pending appends. Their completions belong to the old incarnation, and are dropped.
 	n.disk = &Disk{records: records}
 	s.trace.add(traced[M]{at: s.now, what: "crash", to: id})
 }

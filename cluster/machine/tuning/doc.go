@@ -25,10 +25,16 @@
 // The fields use the words of the packages that read them, mostly txn/host, txn/commit and grains/host.
 //
 //   - attempt: one try of an atomic block. To wound an attempt is to abort it in favour of an older one.
+//   - version: the value of a state that one attempt has written. Others may read it before that attempt is decided. The
+//     ledger commits an attempt only if all versions that it has read are current. That check is called validation.
+//   - coordinator: the silo or client that runs a block. A participant is a grain that an attempt has called.
+//   - ledger: a Raft log with the states that it decides. Ledger 0 also has the variables, and gives out the ids of clients.
 //   - plan: the grains that a block names in advance. A planned attempt first takes a position in the queue of each.
 //   - pass: an early lock release, before the attempt's outcome is known.
 //   - lane: serial execution of blocks that keep colliding.
 //   - cut: a snapshot read.
 //   - decision: a commit record. A prepare is the entry that reserves states for a block that spans ledgers.
+//   - ticket: a number in the leader's reply, with which the sender asks later for the outcomes of decisions that were held.
+//   - delta: a change of a variable. To join it is to merge it into a replica. A dot identifies one addition to a set.
 //   - tray: a queue of one-way calls to a grain that one goroutine works off.
 package tuning

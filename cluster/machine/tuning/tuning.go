@@ -12,49 +12,57 @@ const Variable = "MARTINELLI_TUNINGS"
 type Values struct {
 	// Locks, plans and reads.
 
-	// PassStreak is after how many smooth attempts a busy grain releases its lock early. If an attempt fails, those that
-	// read its version fail too.
+	// PassStreak is how many attempts in a row must go well at a busy grain before attempts release its lock early, so that
+	// the next need not wait. If an attempt fails, those that read its version fail too.
 	PassStreak uint32 `try:"0 1 1000"`
-	// WorthStreak is how many early releases make up for a failure, and shorten that streak again. It only picks when to
-	// release.
+	// WorthStreak is how many early releases make up for a failure. A failure after fewer doubles the streak that a grain
+	// requires, and one after more halves it again. It only picks when to release.
 	WorthStreak uint32 `try:"1 100000"`
 	// MaxPassed bounds the attempts that have released one lock early and are not submitted. Further ones keep the lock.
 	MaxPassed int `try:"1 100000"`
-	// WaryVersions is which version after a failure is the first that is read undecided, so that blocks do not carry a failure
-	// around for ever. The ledger validates either read.
+	// WaryVersions is for how many new versions of a state, after one has failed, readers wait for outcomes instead of
+	// reading an undecided version. That keeps one failure from spreading for ever. The ledger validates either read.
 	WaryVersions uint8 `try:"2 200"`
-	// OutcomeTime bounds that wait for outcomes, since a notice may be lost. What is read afterwards is validated.
+	// OutcomeTime bounds a reader's wait for such outcomes, since the notice of one may be lost. What is read afterwards is
+	// validated.
 	OutcomeTime time.Duration `try:"1ms 2s"`
-	// PlannedTries is how many attempts follow a block's plan, which saves aborts. Later ones keep their age, and cannot starve.
+	// PlannedTries is how many attempts follow a block's plan, which saves aborts. Later ones run without it and keep their
+	// age, so they cannot starve.
 	PlannedTries int `try:"0 1 20"`
 	// EnterTries is how often an attempt asks for positions in the grains' queues. It then runs without, under the same locks.
 	EnterTries int `try:"1 20"`
 	// EnterTime is how long a silo may take to give those positions. The attempt then runs without, too.
 	EnterTime time.Duration `try:"100us 3s"`
-	// WoundAfter is how long an attempt without such a position spares younger planned ones. A wound only aborts an attempt.
+	// WoundAfter is how long an attempt without such a position waits for the outcome of a planned attempt's version. It
+	// then wounds the younger attempts that have released the lock early. A wound only aborts an attempt.
 	WoundAfter time.Duration `try:"1us 500ms"`
-	// GiveWayAfter is how long that attempt then keeps locks which the planned ones may need; each attempt doubles that. It then aborts.
+	// GiveWayAfter is how much longer that attempt waits, with locks that the planned ones may need. Then it aborts itself.
+	// For a block without a plan, the time doubles with each attempt, up to OutcomeTime.
 	GiveWayAfter time.Duration `try:"100us 500ms"`
 	// RetryPause is by how much the random pause between attempts grows, to let others finish. The block keeps its age.
 	RetryPause time.Duration `try:"20us 10ms"`
 	// LaneTime is how long one attempt may keep the lane, in which blocks that collide run one after another. Locks work as ever.
 	LaneTime time.Duration `try:"0 20us 200ms"`
-	// LaneBlocks is after how many attempts a silo tries to do without the lane, or with it again. It only picks who waits.
+	// LaneBlocks is after how many attempts a silo switches the lane off, to see whether it is still needed. It also scales
+	// the pause after a lane that did not pay. It only picks who waits.
 	LaneBlocks int `try:"8 1000000"`
 	// EarlyTurn ends the turn of a method that is one block at its submission. Whoever reads its states fails if it fails.
 	EarlyTurn bool
-	// AskReads spares a block that only reads its entry. A confirmed leader validates the reads as the ledger would.
+	// AskReads spares a block that only reads an entry in the log. The leader confirms that it still leads, and validates
+	// the reads as the ledger would.
 	AskReads bool
 	// LightReads lets such a block unlock each grain when the call returns, so writers go on. Its reads are still validated.
 	LightReads bool
-	// CutTries is after how many vain attempts a reader of busy states gives up on cuts, and locks. Both show one moment.
+	// CutTries is after how many failed attempts a block that only reads gives up on cuts, and takes locks. Both ways show
+	// the states of one moment.
 	CutTries uint8 `try:"0 2 50"`
 	// Patches makes large states travel as differences. The ledger applies one only to the version that was read.
 	Patches bool
 
 	// The way of a decision to the leader, and of its outcome back.
 
-	// RegisterTime is how long a call waits for an id, and later ones go without. A call without one is not repeated in doubt.
+	// RegisterTime is how long a call from outside waits for the ledger to give it an id. If none comes, calls go without
+	// for as long again. A call without an id is not repeated when its outcome is in doubt.
 	RegisterTime time.Duration `try:"500ms 5s"`
 	// LeaderTime is how long a silo that may lead has for its answer, before another is asked. Silence counts as doubt.
 	LeaderTime time.Duration `try:"1s 4s"`
@@ -62,9 +70,11 @@ type Values struct {
 	ShunTime time.Duration `try:"1ms 3s"`
 	// AskPause is by how much the pause between vain requests grows, to spare the silos. It only picks when to ask.
 	AskPause time.Duration `try:"500us 50ms"`
-	// GatherTime is how long entries wait for an unanswered request, to share the next. Each has its own outcome.
+	// GatherTime is how long entries wait while a request to the leader is unanswered, so that they travel together in the
+	// next. Each has its own outcome.
 	GatherTime time.Duration `try:"0 1us 50ms"`
-	// OrderTime is how long the leader holds a decision for one whose version it has read. If it overtakes, it is refused.
+	// OrderTime is how long the leader holds a decision back until another arrives, whose version the first has read. A
+	// decision that overtakes that other one is refused.
 	OrderTime time.Duration `try:"0 100us 600ms"`
 	// RingTime is how often the leader frees decisions that wait for each other. The ledger refuses those too.
 	RingTime time.Duration `try:"500us 300ms"`
@@ -76,11 +86,13 @@ type Values struct {
 	PlanSlack bool
 	// BatchSaves lets saves share a decision. It checks the version of each, and after a conflict each is tried alone.
 	BatchSaves bool
-	// MostTold bounds how many silos hear of an abort with unknown participants, and free locks at once. The others ask.
+	// MostTold is the largest cluster in which all silos hear of an abort whose participants are not all known, and free its
+	// locks at once. In a larger one, those participants ask.
 	MostTold int `try:"1 1000"`
 	// AskAfter is how long a participant waits for news before it asks. It never decides an outcome itself.
 	AskAfter time.Duration `try:"50ms 2s"`
-	// VouchTime is how long silos have to say that a block still runs, which spares it an abort when a client asks. A commit stays.
+	// VouchTime is how long silos have to say that a block is theirs and still runs. Otherwise a client's question about its
+	// outcome aborts it. A commit stays.
 	VouchTime time.Duration `try:"10ms 2s"`
 	// OverFor is how long a silo refuses the late calls of an aborted attempt. A later one holds a lock until the silo asks.
 	OverFor time.Duration `try:"50ms 1m"`
@@ -93,7 +105,8 @@ type Values struct {
 	PeekTime time.Duration `try:"10ms 2s"`
 	// KeepLocksTime is how long a submitted block that spans ledgers keeps its locks, which saves aborts. Prepares guard its states.
 	KeepLocksTime time.Duration `try:"0 1us 3s"`
-	// MaxHeld is how often a decision is sent while prepares are in its way. Then the attempt aborts.
+	// MaxHeld is how often a decision or a prepare is sent while other blocks' prepares reserve its states. Then the attempt
+	// aborts.
 	MaxHeld int `try:"1 20"`
 	// TendTime is the time between rounds of recovery, which frees the states of abandoned prepares. The coordinating ledger decides.
 	TendTime time.Duration `try:"10ms 2s"`
@@ -114,20 +127,23 @@ type Values struct {
 	CommitLag time.Duration `try:"5ms 200ms"`
 	// LedgerLag is the same for the ledgers beside ledger 0, whose followers no block reads.
 	LedgerLag time.Duration `try:"5ms 500ms"`
-	// TellCommits spares the followers of ledger 0 and of the membership their CommitLag. The leader sends the same request, only sooner.
+	// TellCommits tells the followers of ledger 0 and of the membership log of a commit at once, and not after CommitLag.
+	// The leader sends the same request, only sooner.
 	TellCommits bool
 
 	// What blocks do to variables.
 
-	// ConfirmTime is how often a silo syncs these deltas and reports that, so that the ledger can drop them. It keeps them until then.
+	// ConfirmTime is how often a silo syncs the deltas of blocks and reports that, so that the ledger can drop them. The
+	// ledger keeps them until then.
 	ConfirmTime time.Duration `try:"20ms 5s"`
 	// UnloggedBytes is how much of them a replica leaves unwritten, to merge them. It writes them before every sync.
 	UnloggedBytes int `try:"0 200 100000000"`
 	// UnloggedTime bounds their age, and with it the work after a crash. The ledger still has them.
 	UnloggedTime time.Duration `try:"1us 1m"`
-	// BesideWriters is how many variables stay unwritten where other writes would wait for them. It only writes them sooner.
+	// BesideWriters is how many variables may have unwritten deltas on a silo that also has writes outside of blocks. Such a
+	// write must wait until those deltas are written. The limit only writes them sooner.
 	BesideWriters int `try:"1 100000"`
-	// WritersTime is how long that holds after such a write. It too only picks when to write.
+	// WritersTime is how long that limit holds after a write outside of blocks. It too only picks when to write.
 	WritersTime time.Duration `try:"1us 1h"`
 	// JoinLate joins a variable's unwatched deltas all at once. Whoever looks at the variable joins them first.
 	JoinLate bool
@@ -152,7 +168,8 @@ type Values struct {
 
 	// Messages and memory.
 
-	// SeriesTime is how long a silo goes on with the events that came in one call, which saves calls. The sender keeps the rest.
+	// SeriesTime is how long a grain goes on with the events of a stream that came in one call, which saves calls. The
+	// sender keeps those that have not run.
 	SeriesTime time.Duration `try:"0 20us 1s"`
 	// KeepWorkers serves requests on goroutines whose stacks have grown. No request waits for another's handler.
 	KeepWorkers bool
@@ -160,7 +177,8 @@ type Values struct {
 	TrayTime time.Duration `try:"0 10us 200ms"`
 	// DeepStacks grows the stack of a short task once, at its start. Go would grow it later.
 	DeepStacks bool
-	// UntoldBytes is the most that a busy process copies to or from a socket without waking Go's monitor. Such calls never block.
+	// UntoldBytes is the most that a busy process copies to or from a socket by a raw system call, which does not tell Go's
+	// scheduler. Such calls never block.
 	UntoldBytes int `try:"0 100 10000000"`
 	// StateCache is the default of silo.Config.StateCache, which saves reads of the disk. The disk has the same states.
 	StateCache int `try:"4000 400000"`

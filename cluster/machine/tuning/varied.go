@@ -41,6 +41,8 @@ func Set(choice string) error {
 	return nil
 }
 
+// apply applies one word of a choice. For "random", each field draws one of its extremes, or the index after them, which
+// leaves the field as it is.
 func apply(values reflect.Value, word string) (err error) {
 	name, text, _ := strings.Cut(word, "=")
 	if field := values.FieldByName(name); field.IsValid() {
@@ -52,6 +54,7 @@ func apply(values reflect.Value, word string) (err error) {
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	for about, field := range values.Fields() {
+		// A bool has no tag, and its only extreme is 0, which is false.
 		extremes := strings.Fields(cmp.Or(about.Tag.Get("try"), "0"))
 		if word == "off" && extremes[0] == "0" {
 			field.SetZero()

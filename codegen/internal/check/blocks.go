@@ -52,6 +52,7 @@ func (c *checker) isOneBlock(body *ast.BlockStmt, ctx *types.Var) bool {
 		case *ast.ReturnStmt:
 			if call := c.returnedBlock(n, ctx); call != nil {
 				blocks++
+				// The first argument is the one allowed use of ctx. The other two must not use it.
 				ast.Inspect(call.Args[1], visit)
 				ast.Inspect(call.Args[2], visit)
 				return false

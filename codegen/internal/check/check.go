@@ -66,6 +66,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	for _, t := range load.TypeNames(program.Fset, p.Types) {
 		c.impl(t)
 	}
+	// Errors need numbers only if grains or sagas can return them. Sagas are known after variables.
 	if len(c.m.Interfaces) > 0 {
 		c.errors()
 	}
@@ -84,6 +85,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.contexts()
 	c.readOnly()
 	c.directives.unused(c)
+	// The type errors of a package that has nothing to generate are left to the compiler.
 	if !c.m.Empty() || len(c.problems) > 0 {
 		for _, e := range p.TypeErrors {
 			if !c.isReported(e) {
@@ -258,6 +260,7 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 		c.report(pos, "method %s must take a context first: %s(ctx context.Context, …)", full, f.Name())
 	}
 	element := c.iteratorElement(pos, full, results)
+	// An iterator of a wrong form has been reported. It counts as a stream, so that its results get no second report.
 	if element != nil || len(c.problems) > before && returnsIterator(results) {
 		traits.Stream = true
 	} else if results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {

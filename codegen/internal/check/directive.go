@@ -350,7 +350,7 @@ func (d *directives) has(name token.Pos, prefix, text string) bool {
 func (d *directives) unused(c *checker) {
 	for _, one := range d.all {
 		switch w := one.spec; {
-		case one.used || d.reported[one.pos]:
+		case one.used || d.reported[one.pos]: // in order, or reported as misspelt
 		case w == nil:
 			c.report(one.pos, "%s%s is not known: %s", one.prefix, one.text, nearest(one.prefix, one.text))
 		case w.arg == "" && one.arg != "":

@@ -14,6 +14,30 @@
 //
 // Many files hold one feature, with its methods of checker, of numberer and of describer together.
 //
+// # What the files share
+//
+// The checker, c, reads the package c.p into the model c.m. c.program.Source has the packages of the main module by path.
+// Other modules have no syntax trees, so a search that reaches one ends there. c.inits has the initializers of the
+// package-level variables of c.p. c.directives finds a directive by the position of the name below it, and has, argument and was
+// mark it as used. Check reports those that stay unused. report adds an error, which prevents generation, and warn does not.
+//
+// A *[Type] says how one Go type is encoded. Its parts are Key, Elem and Fields, and reach returns all of them at any depth.
+// Each Go type has one *Type, so pointers are compared. The checker gets one from typeOf (arguments and results),
+// storedType (no references to grains), value (also encoded alike by all builds) or element (comparable by ==). Each of
+// these returns nil after a report.
+//
+// The numberer, n, changes the lock file n.f in memory. An entry of a section is a number, a name and a shape, with notes
+// such as the widths of its integers (Bits). Removals are found by marks:
+//
+//   - n.f.Section returns a section, makes it if necessary, and marks it as declared. Has and Peek only look, but they also
+//     see what Section has just made. Unused lists the sections without a mark.
+//   - Section.Take marks an entry as declared, and gives a new name a new number. It fails if the shape has changed. Missing
+//     lists the entries without a mark. The file keeps them as retired, so that no number is given twice.
+//   - A feature describes each declaration as a numbered, and passes those to assignNumbers. That calls Take. It also
+//     applies renames and migrations, and reports changes. Its argument what only begins the names in reports.
+//
+// A file of format 1 (n.f.Format < lock.Format) has no kinds, widths, earlier names, variables, streams or subscriptions.
+//
 // # Terms
 //
 //   - directive: a comment such as //grain:readonly. Those of a method give it its traits.
@@ -21,6 +45,10 @@
 //   - implementation (Impl): a struct that embeds grains.Implements. A state is a field of it that silos store.
 //   - declared name: the string in the declaration of a variable, a stream or a saga, as opposed to the name of its Go
 //     variable.
+//   - handle: the type through which code reads and writes a variable, such as variable.SetHandle. It says which CRDT that is.
+//   - ledger: a Raft log with the states that it decides. A slot is a share of a kind's keys, which one silo hosts at a time.
+//   - journal: a state that is stored as events. Its method Fold computes the value from them.
+//   - build: one version of the application. Several run at once during an upgrade, and devices may keep an old one.
 //   - node: a flow.Node, which is an operator of a dataflow graph and its view.
 //   - Rule: a dataflow.Rule, which is a process, an invariant, a trigger, a bind or a move. It is no rule of permissions.
 //   - lattice: a CRDT type. A dot store is what an ORMap holds under each key.
@@ -32,6 +60,7 @@
 //   - shape: the text by which the lock file describes the encoding of a type, such as "map[string]Order".
 //   - to lock: to record in the lock file, so that an incompatible change is refused later. A section of that file has the
 //     entries of one thing, under a title such as "struct Order".
+//   - derived: of a type, that it is neither stored nor sent in calls, like most elements of views. Its shape may change.
 //   - stored call: a call of a durable or a reminder method. It waits in storage, so a later build must be able to read it.
 //   - migration: a function that converts a stored value to its next version. Its way back is the opposite function.
 //   - fingerprint: a hash of an interface (fingerprint.go), of the source text of a node's functions (source.go), or of a

@@ -57,7 +57,7 @@ func (n *numberer) reportRemoved(pos token.Pos, s *lock.Section, what, of string
 	for _, e := range s.Entries {
 		name := what + " " + of + e.Name
 		switch {
-		case e.Retired:
+		case e.Retired: // an earlier build has removed it
 		case !slices.Contains(missing, e):
 			n.refuseStaleDrop(name)
 		case (stores == nil || stores(e)) && !n.isDropped(name) && !n.failedAt(e):
@@ -91,6 +91,7 @@ func (n *numberer) reportOrphans() {
 	for _, s := range n.f.Unused("view ") {
 		n.f.Remove(s) // a view can be computed again
 	}
+	// Each of these has one section, whose title is also its name in //grain:dropped.
 	for _, what := range []string{"variable", "stream", "process", "saga", "signal", "files"} {
 		unused := n.f.Unused(what + " ")
 		for _, title := range n.f.Titles(what + " ") {
@@ -111,6 +112,8 @@ func (n *numberer) reportOrphans() {
 	for _, i := range n.m.Impls {
 		n.refuseStaleDrop("kind " + i.ClusterKind)
 	}
+	// A kind of grains has up to five sections, and one "//grain:dropped kind" covers them all. n.lost keeps it to one
+	// report for each kind.
 	for _, prefix := range []string{"interface ", "state ", "subscriptions ", "place ", "group "} {
 		for _, s := range n.f.Unused(prefix) {
 			kind := strings.TrimPrefix(s.Title, prefix)
@@ -118,10 +121,10 @@ func (n *numberer) reportOrphans() {
 				kind = s.Kind
 			}
 			switch {
-			case s.Dropped || !stores(s) || slices.Contains(n.lost, kind):
+			case s.Dropped || !stores(s) || slices.Contains(n.lost, kind): // dropped before, nothing to lose, or reported
 			case n.isDropped("kind " + kind):
 				s.Dropped = true
-			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.ClusterKind == kind }): // reported as a placement
+			case (prefix == "place " || prefix == "group ") && slices.ContainsFunc(n.m.Impls, func(i *Impl) bool { return i.ClusterKind == kind }): // the kind is still there: numberer.place or group has reported the change
 			default:
 				n.lost = append(n.lost, kind)
 				n.report(token.NoPos, "kind %s is gone, so what its grains have stored would not be found: if its interface or its package has a new name, write //grain:kind %[1]s above the interface; if it is not needed any more, or has moved to another package with its lines of %s, write //grain:dropped kind %[1]s", kind, lock.Name)
@@ -200,7 +203,8 @@ func (n *numberer) upgrade(previous string) {
 	}
 }
 
-// guessKind returns the kind that an interface of the lock file most likely had.
+// guessKind returns the kind that an interface of the lock file most likely had. That is its present kind if it has kept its
+// name, or if it was renamed and has a //grain:kind. Otherwise it is the default for the old name.
 func (n *numberer) guessKind(name string) string {
 	for _, i := range n.m.Interfaces {
 		if hasOwnKind := i.Kind != n.m.Prefix+"."+i.Name; i.Name == name || i.Was == name && hasOwnKind {

@@ -81,6 +81,10 @@ type loss struct {
 }
 
 // find looks for a loss between the sources and r, which reads the node e of package p.
+//
+// It walks upstream. An operator or a source that can give equal elements is a loss, unless r is the zero reader: flow.All
+// counts those. An operator that itself takes equal elements once (once is set) becomes the reader of its inputs. So
+// flow.All does not cover what lies upstream of a Join, for example.
 func (s duplicateSearch) find(p *load.Package, e ast.Expr, r reader) (loss, bool) {
 	name := types.ExprString(e)
 	p, call, op := s.declared(p, e)
@@ -100,8 +104,8 @@ func (s duplicateSearch) find(p *load.Package, e ast.Expr, r reader) (loss, bool
 		if !all {
 			return loss{r, "the " + op + " " + name}, true
 		}
-	case "Filter":
-	case "DifferenceNonMonotone":
+	case "Filter": // it passes elements on unchanged, so the reader stays
+	case "DifferenceNonMonotone": // only the elements of its first input reach the output
 		inputs, once = inputs[:min(1, len(inputs))], true
 	case "Join", "Product", "Intersection", "TopBy", "OrderBy":
 		once = true

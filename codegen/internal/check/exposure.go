@@ -12,15 +12,22 @@ import (
 )
 
 // This file is a part of the normalizer (normal.go), which writes code without its names, so that a rename does not change
-// the code's hash. But code can depend on names and methods that it never mentions, through interfaces and reflection. While
-// the normalizer walks the code, noteCall and noteReference record which types reach other modules. writeExposed then adds
-// the methods and names of those types to the normal form. Where the type is not known, all types count.
+// the code's hash. But code can depend on names and methods that it never mentions, through interfaces and reflection.
+// Without them, two builds that compute different results would get one hash. So the rules here rather add too much: then a
+// harmless change gives another hash.
+//
+// While the normalizer walks the code, noteCall and noteReference record which types reach other modules. Where the type is
+// not known, all types count. writeExposed then adds the methods and names of those types to the normal form. Those methods
+// may expose more, so normalizer.finish repeats both steps until nothing is new.
+//
+// n.ours says that a package's source is a part of the form. The framework counts as another module. n.named has the named
+// types of such packages that the form has met. n.put writes text, and n.object writes a function and queues its body.
 
 // exposure is what code depends on without naming it. A call through an interface runs methods of whatever is in it. A function of
 // another module that gets a value in an interface may call its exported methods, as fmt calls String, and may read the names of
 // its type and fields, as encoding/json does.
 type exposure struct {
-	dispatched   map[string]bool     // names of the methods of interfaces
+	dispatched   map[string]bool     // names of the interface methods that the code mentions; normalizer.object adds them
 	visibilities typeutil.Map        // maps named types to their visibility
 	all          visibility          // the least visibility of every type
 	inKnownCall  map[*ast.Ident]bool // uses of other modules' functions that noteCall has dealt with
@@ -57,6 +64,7 @@ func (n *normalizer) visibilityOf(f *types.Func, call *ast.CallExpr) visibility 
 		if !strings.HasSuffix(f.Name(), "f") {
 			return seesMethods
 		}
+		// The format is the parameter before the variadic one. Only a constant format is known to print no names.
 		if at := f.Signature().Params().Len() - 2; call != nil && 0 <= at && at < len(call.Args) {
 			format := n.info.Types[call.Args[at]].Value
 			if format != nil && format.Kind() == constant.String && !namingVerb.MatchString(constant.StringVal(format)) {
@@ -159,6 +167,8 @@ func (n *normalizer) writeExposed() {
 			}
 		}
 		for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
+			// A method counts if the code may call it through an interface, or if another module may. Index is the path
+			// through embedded fields.
 			if f := m.Obj(); (n.dispatched[f.Name()] || s > 0 && f.Exported()) && first(f.Name()) {
 				n.put("\nmethod %d %s %v", i, f.Name(), m.Index()[:len(m.Index())-1])
 				n.object(f)

@@ -38,6 +38,7 @@ func (c *checker) variables() {
 		if call == nil {
 			continue
 		}
+		// called is the declared name. It stays "" after a report, and for what has no name of its own.
 		called := ""
 		switch {
 		case load.IsRule(t):
@@ -339,12 +340,13 @@ func (s *sourceCollector) captures(p *load.Package, body ast.Node, at token.Pos)
 }
 
 // variable reports id, a use of the variable o inside of body, unless o is a field, is local to body, or belongs to another
-// module.
+// module. Each silo and device computes a view by itself, and a variable could have another value in each. s.node and
+// s.within name the node and the called function for the report.
 func (s *sourceCollector) variable(p *load.Package, o *types.Var, id *ast.Ident, body ast.Node, at token.Pos) {
 	if o.IsField() || o.Pkg() == nil {
 		return
 	}
-	level := o.Parent() == o.Pkg().Scope()
+	level := o.Parent() == o.Pkg().Scope() // o is declared at package level
 	if level && s.c.program.Source[o.Pkg().Path()] == nil {
 		return // of another module: binary.BigEndian, say
 	}
@@ -355,6 +357,7 @@ func (s *sourceCollector) variable(p *load.Package, o *types.Var, id *ast.Ident,
 	if p != s.c.p {
 		pos = at
 	}
+	// body is a declared function. Only a literal can capture a local variable.
 	if at.IsValid() && !level {
 		return
 	}

@@ -25,6 +25,7 @@ func (c *checker) group(t *types.TypeName, m *Impl) {
 		return
 	}
 	fields := keyFields(m.Key)
+	// A wire.Grouping is the position of a field of the key, from 1. So an unknown name gives 0, which is wire.Ungrouped.
 	switch field := wire.Grouping(slices.Index(fields, one.arg) + 1); {
 	case m.Workers > 0:
 		c.report(one.pos, "%s is a //grain:worker, which runs on the silo that calls it: remove that or //grain:group", m.Name)
@@ -53,6 +54,7 @@ func (n *numberer) group(i *Impl) {
 			had = wire.Grouping(field)
 		}
 	}
+	// Only a grouped kind has the section. Without it, the kind is new, or was placed without groups: wasPlaced tells which.
 	if (had != wire.Ungrouped || n.wasPlaced(i)) && had != i.Group {
 		n.report(i.Pos, "grains of %s were placed %v and are now placed %v, so two builds would look for a grain on different silos, and for its state in different ledgers: keep //grain:group as it was, and declare another interface for the new groups (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, had, i.Group, lock.Name)
 	} else if i.Group != wire.Ungrouped {

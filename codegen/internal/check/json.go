@@ -15,6 +15,11 @@ import (
 // lock file keeps them, and a rename in Go does not change them. Model.Number calls these methods for each section, after
 // its entries have their numbers. A JSON object passes arguments by name, but arrays, gRPC and other builds pass them by
 // position. So parameters that change positions get a warning.
+//
+// An entry of the lock file has the locked names (Entry.JSON). A field has none while the name is the default, which
+// transcode.DefaultName makes from the field's first name in Go. A method also has Params, the last names of its parameters
+// in Go, if those differ from JSON. A field with the tag "-" (transcode.Hidden) is left out of JSON, but keeps its locked
+// name. A declaration has no entry if its rename was refused, and is skipped.
 
 // jsonTag returns the name in a field's tag, "" for none.
 func jsonTag(tag string) string {
@@ -74,6 +79,7 @@ func (n *numberer) jsonParams(s *lock.Section, methods []*Method) {
 			}
 			names = append(names, unused(transcode.LowerCamel(p.Name), names))
 		}
+		// The counts differ if no names are locked yet, or if the signature has changed, which assignNumbers has reported.
 		if m.JSON = names; len(e.JSON) == len(names) {
 			positions := earlierPositions(e, names)
 			n.checkPositions(s, m, positions)

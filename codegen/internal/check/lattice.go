@@ -265,6 +265,7 @@ func (c *checker) latticeFix(t types.Type) string {
 func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types.Named, args string) *Lattice {
 	name := n.Obj().Name()
 	l := &Lattice{Go: t, Maker: name + "Codec", name: name}
+	// A lattice without type arguments needs only its decoder, such as crdt.DecodeCounter. A dot store always has a maker.
 	if _, isLattice := crdtLattices[name]; args == "" && isLattice {
 		l.Maker, l.Decoder, l.From = "", "Decode"+name, n.Obj().Pkg()
 		return l

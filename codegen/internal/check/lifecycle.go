@@ -55,7 +55,7 @@ func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 			got[name] = f.Pos()
 			_, pointer := f.Signature().Recv().Type().(*types.Pointer)
 			switch {
-			case f.Pkg() != c.p.Types:
+			case f.Pkg() != c.p.Types: // promoted from another package's type: it only counts for the pair
 			case f.Name() != name || !isHandOverSignature(name, f.Signature()):
 				c.report(f.Pos(), "method %s%s of %s would never be called: it should be func (*%s) %s%s", f.Name(), strings.TrimPrefix(c.show(f.Signature()), "func"), t.Name(), t.Name(), name, want)
 			case !pointer:
@@ -97,6 +97,7 @@ func nearLifecycle(name string) string {
 		if !strings.HasPrefix(name, "On") {
 			continue
 		}
+		// A name with the stem, such as OnActivation, may be four edits away. Any other may be two.
 		if stem := strings.TrimSuffix(strings.ToLower(known), "ate"); strings.HasPrefix(lower, stem) && n < 5 {
 			return known
 		}

@@ -11,10 +11,16 @@ import (
 )
 
 // This file handles //grain:migrate. Check reads the functions (migrations). A function names no state or variable, so
-// Model.Number works out where it applies (migrate). If the shape of a stored value differs from the locked one, it looks
-// for a chain of functions from the locked shape to the present type. The shapes of earlier versions are kept in a section
-// "versions of …" of the lock file, so later builds find the same chain. The result is a History, from which package emit
-// makes the codec.
+// Model.Number works out where it applies (migrate). The result is a History, from which package emit makes the codec.
+//
+// The entry of a stored value has the shape of its present version. A section "versions of TITLE NUMBER" has the shapes of
+// the earlier ones, numbered from 1. Stored values name their version by that number, so all builds must count alike.
+// migrate does this:
+//
+//  1. If the declared shape differs from the locked one, it looks for a chain of functions from the locked shape to the
+//     present type. The argument of each function becomes one more earlier version, and the entry gets the new shape.
+//  2. It goes back through the versions that were locked before, and finds the function from each to the next.
+//  3. Where a function is missing, this build cannot read that version or any older one. That needs a //grain:dropped.
 
 // Migration is a function with //grain:migrate. It converts a stored value to its next version.
 type Migration struct {
@@ -102,7 +108,7 @@ type versioned struct {
 	// before and after surround the type in the locked shape. A journal's after names its folded state, which may change.
 	before, after  string
 	called         string // its name in "//grain:dropped version N of NAME"
-	bitsBefore     int    // how many integers stand before the type
+	bitsBefore     int    // how many integers the shape has before the type: those of a map's key
 	neverRewritten bool   // old values are never rewritten, so no version can be dropped
 }
 
@@ -116,13 +122,15 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 	if e == nil {
 		return
 	}
+	// Only a journal's events are migrated. Its folded state may change freely, so the entry takes over the present one.
 	if stored, _, isJournal := strings.Cut(e.Shape, " to "); isJournal && v.after != "" {
 		e.Shape = stored + v.after
 	}
 	title := fmt.Sprintf("versions of %s %d", s.Title, e.Number)
 	steps := n.steps(v.t, func(t *Type) bool { return v.shape(n.m.Types, t) == e.Shape }, nil)
+	// Either no chain explains the change, and Take will refuse it, or the value has never had another version.
 	if e.Shape != one.shape && steps == nil || len(steps) == 0 && !n.f.Has(title) {
-		return // Take refuses a change
+		return
 	}
 	earlier, oldest := n.f.Section(title), v.t
 	// First, record the versions that this build adds. count is the number of earlier versions that were locked before.
@@ -130,6 +138,9 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 	for k, step := range steps {
 		kept := &lock.Entry{Number: count + uint32(k) + 1, Shape: n.m.Types.Shape(step.From)}
 		kept.Name = fmt.Sprint("version", kept.Number)
+		// The first step begins at the version that e has locked. That version inherits e's widths, so that assignNumber
+		// below notices a narrower integer in it. Integers before the type, such as a map's key, are not migrated, and stay
+		// in e.
 		if kept.SetBits(bitsOf(step.From)); k == 0 {
 			locked := e.Widths(v.bitsBefore + len(bitsOf(step.From)))
 			kept.SetBits(locked[v.bitsBefore:])

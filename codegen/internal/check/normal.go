@@ -14,7 +14,7 @@ import (
 )
 
 // This file writes Go code in a normal form: text that stays the same when the code is only renamed, moved or reformatted.
-// Only hashes of that text are used. checker.code makes one for each variable and node, so that nodes of different builds
+// Only hashes of that text are used. checker.code makes one for each variable and node, so that different builds
 // can tell whether they compute the same. checker.folds makes one for each journal. A caller writes the roots with typ,
 // object and node. finish then adds all functions and package-level variables of the module that the roots lead to.
 
@@ -43,7 +43,8 @@ func (c *checker) normalizer() *normalizer {
 
 func (n *normalizer) put(format string, args ...any) { fmt.Fprintf(&n.text, format+" ", args...) }
 
-// finish writes all that was referred to, and returns the whole form.
+// finish writes all that was referred to, and returns the whole form. writeExposed (exposure.go) adds the methods that may
+// be called through interfaces. Their bodies may refer to more, so both steps repeat until nothing is pending.
 func (n *normalizer) finish() string {
 	for n.writeExposed(); len(n.pending) > 0; n.writeExposed() {
 		for len(n.pending) > 0 {
@@ -147,7 +148,7 @@ func (n *normalizer) object(o types.Object) {
 	}
 }
 
-// node writes a part of a function.
+// node writes a node of the syntax tree. A constant expression is written as its value, and a type expression as its type.
 func (n *normalizer) node(x ast.Node) {
 	if e, ok := x.(ast.Expr); ok {
 		switch tv := n.info.Types[e]; {
@@ -167,6 +168,8 @@ func (n *normalizer) node(x ast.Node) {
 		n.ident(x)
 	case *ast.SelectorExpr:
 		if s := n.info.Selections[x]; s != nil {
+			// The path through embedded fields. Writing the receiver's type fills n.fields, so it must come before the
+			// field.
 			n.put("select %v", s.Index()[:len(s.Index())-1])
 			n.node(x.X)
 			n.typ(s.Recv())
@@ -327,6 +330,7 @@ func (n *normalizer) namedType(t *types.Named) {
 		n.typ(arg)
 	}
 	s, isStruct := t.Underlying().(*types.Struct)
+	// known is nil unless this package has a codec for t. It has the numbers of the fields.
 	known, _ := n.c.m.Types.known.At(t).(*Type)
 	if !n.ours(t.Obj().Pkg()) {
 		n.object(t.Obj())

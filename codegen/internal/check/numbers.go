@@ -21,6 +21,9 @@ import (
 // was generated last, or "". If there are problems other than warnings, use neither the numbers nor f.
 func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 	n := numberer{m: m, f: f, servedJSON: strings.Contains(previous, "func "+load.SchemaFunc+"(")}
+	// The order matters. group and place must see which sections the file had, before others are made. Renames come before
+	// anything is looked up by name. Methods come before types, because a stored call makes its types stored. Orphans can be
+	// told only after all sections are marked, and the hashes need all numbers.
 	if f.Format < lock.Format {
 		n.upgrade(previous)
 	}
@@ -153,6 +156,8 @@ func (n *numberer) iface(i *Interface) {
 	for _, method := range i.Methods {
 		if e := s.Entry(method.Name); e != nil {
 			n.arguments(i, method, e)
+			// Calls that an earlier build has stored may still wait. So a method that was durable or a reminder stays
+			// marked.
 			method.wasStored = !method.Durable && !method.Reminder && isStoredCall(e)
 			e.Stored = method.wasStored
 			e.Traits = strings.Join(method.directives(), " ")
@@ -168,6 +173,7 @@ func (n *numberer) method(m *Method) numbered {
 
 // arguments locks the order of the arguments of a stored call, by their names.
 func (n *numberer) arguments(i *Interface, m *Method, e *lock.Entry) {
+	// A method that is no longer durable keeps its locked arguments.
 	if len(m.Params) < 2 || !m.Durable && len(e.Arguments) == 0 {
 		return
 	}
@@ -283,6 +289,7 @@ func (n *numberer) assignNumbers(s *lock.Section, what string, all []numbered) b
 	for _, one := range all {
 		renames = append(renames, lock.Rename{Name: one.name, Was: one.was})
 	}
+	// told stays true if all errors are unknown old names. Then only those declarations are skipped.
 	errs, told := s.Rename(renames), true
 	for k, err := range errs {
 		if err != nil {
@@ -311,8 +318,8 @@ func (n *numberer) assignNumber(s *lock.Section, what string, one numbered) {
 	}
 	locked := s.Entry(one.name)
 	switch {
-	case locked == nil:
-	case one.derived && one.number == nil:
+	case locked == nil: // a new name
+	case one.derived && one.number == nil: // no encoding has its number, so the entry is overwritten
 		locked.Shape, locked.Bits = one.shape, one.bits
 	case one.derived:
 		// The field gets another number: a dropped variable may still hold the struct, and may be declared again.

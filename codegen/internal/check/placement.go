@@ -62,6 +62,7 @@ func (c *checker) label(one *directive, label string, m *Impl) {
 // wasPlaced.
 func (n *numberer) place(i *Impl) {
 	title := "place " + i.ClusterKind
+	// Only a kind whose first call chooses the slot has the section. Labels and "ledger" are not locked.
 	chooses, chose := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
 	if (chose || n.wasPlaced(i)) && chooses != chose {
 		how := map[bool]string{false: "by a hash", true: "by their first call"}

@@ -12,9 +12,15 @@ import (
 )
 
 // This file handles //grain:was above types. Model.Number calls renameSections before it gives any number. That renames the
-// sections of the lock file, and the same names inside of all locked shapes. Fields and methods are renamed later, by
-// assignNumbers. The rest of the file makes advice. guessRenames finds types that seem to be renamed without the directive,
-// so that the report of a changed shape can suggest it.
+// sections of the lock file, and the same names inside of all locked shapes. Otherwise each field of a renamed type would
+// seem to have changed its shape. Fields and methods are renamed later, by assignNumbers.
+//
+// The directive may stay in the source after the lock file has the new name. lock.File.RenameSections returns the renames
+// that were still due, and an error or nil for each declaration. *lock.Unknown says that the file has neither name. A title
+// is a prefix and a name, which may have a package path and type arguments: "struct Page[Order]".
+//
+// The rest of the file makes advice. guessRenames finds types that seem to be renamed without the directive, so that the
+// report of a changed shape can suggest it.
 
 // renameSections renames the sections of the structs, interfaces, observers and lattices that have a //grain:was. It also
 // replaces their old names in all shapes.
@@ -22,6 +28,7 @@ func (n *numberer) renameSections() {
 	var renames []lock.Rename
 	var at []token.Pos
 	renamedTypes := map[string]string{}
+	// frees allows a new declaration to have the old name in the same build.
 	rename := func(prefix, name, was string, pos token.Pos, frees bool) {
 		renames, at = append(renames, lock.Rename{Name: prefix + name, Was: wasTitle(prefix, was), Frees: frees}), append(at, pos)
 	}
@@ -44,6 +51,7 @@ func (n *numberer) renameSections() {
 	for _, l := range n.m.Lattices {
 		rename("lattice ", l.Name, l.Was, l.Type.Pos(), false)
 	}
+	// A handwritten lattice has no section, so only shapes have its name.
 	for _, l := range n.m.allLattices() {
 		if l.was != "" {
 			renamedTypes[oldTitle(l.name, l.was)] = l.name
@@ -58,6 +66,7 @@ func (n *numberer) renameSections() {
 			renamedTypes[old] = strings.TrimPrefix(one.Name, "struct ")
 		}
 	}
+	// Shapes are renamed word by word, so the type arguments are cut off.
 	for _, one := range made {
 		prefix, name, _ := strings.Cut(one.Name, " ")
 		was, _, _ := strings.Cut(strings.TrimPrefix(one.Was, prefix+" "), "[")

@@ -91,6 +91,8 @@ func (c *checker) saga(v *types.Var, call *ast.CallExpr) string {
 	}
 	args, _ := load.Is(v.Type(), txnPath, "SagaOf")
 	s := &Saga{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Data: c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
+	// .Version(n) numbers the steps of the declaration itself. .Finishes(n, steps…) gives those of an earlier version, for
+	// its unfinished runs.
 	present := uint64(1)
 	for _, m := range methods {
 		switch name := c.ofTxn(m); {

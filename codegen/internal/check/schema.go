@@ -15,7 +15,12 @@ import (
 // This file makes the schema table, a wire.Schema: a description, as data, of all that a package stores and sends. grainc
 // calls Model.Schema after Model.Number, and package emit prints the result as the function GrainSchema. Silos read it to
 // convert values to and from JSON, and to show stored values. The table refers to types by name. The describer adds a type
-// to table.Types when it first meets it, and returns that name.
+// to table.Types when it first meets it, and returns that name. A struct is named as in the lock file. Scalars have fixed
+// names, such as "int32", and no entry.
+//
+// A kind in the table is anything with a name in the cluster, also a variable or a view. Its parts are the places where it
+// stores values, such as a state or the calls of a durable method. A part lists the type of each version. Was has earlier
+// names, and Retired the numbers of removed entries that had the name.
 
 // Schema returns the table of what the package stores and sends, without its Imports. f is the lock file that Number has
 // updated.
@@ -39,6 +44,7 @@ func (m *Model) Schema(f *lock.File) *wire.Schema {
 	}
 	for _, s := range m.Sagas {
 		parts := []wire.PartSchema{d.versions(wire.PartSchema{Is: wire.IsData}, s.Data, s.History)}
+		// Signals are declared apart from sagas, so each saga lists all of the package.
 		for _, signal := range m.Signals {
 			parts = append(parts, d.versions(wire.PartSchema{Is: wire.IsSignal, Name: signal.DeclaredName}, signal.Value, signal.History))
 		}
@@ -182,6 +188,7 @@ func (d describer) grain(i *Impl) {
 func (d describer) variable(v *Variable) wire.PartSchema {
 	p := wire.PartSchema{Is: wire.IsValue, Back: v.History.Back()}
 	for _, step := range v.History.Steps {
+		// Value makes a new Lattice each time. Migrations change only its last argument, the type of the values.
 		earlier := v.Value()
 		earlier.Args[len(earlier.Args)-1] = step.From
 		p.Types = append(p.Types, d.lattice(earlier))

@@ -119,6 +119,7 @@ func (c *checker) code(name string) uint64 {
 			n.object(step.Back)
 		}
 	}
+	// Of an operator's arguments, only the functions are written.
 	if call, ok := ast.Unparen(c.inits[v]).(*ast.CallExpr); ok && isNode(v.Type()) {
 		for _, arg := range call.Args {
 			if _, function := c.p.Info.TypeOf(arg).Underlying().(*types.Signature); function {

@@ -200,7 +200,9 @@ func (n *numberer) states(i *Impl) {
 	}
 }
 
-// ofVersions returns what is locked of a value that migrations may convert.
+// ofVersions returns what is locked of a value that migrations may convert. v (migrate.go) has its type, the History to fill
+// in, and the texts that surround the type in its shape. So a txn.State, a grains.State and a journal of one type have
+// different shapes, and a change between them is refused.
 func (n *numberer) ofVersions(v *versioned, pos token.Pos, name, fix string) numbered {
 	return numbered{pos: pos, name: name, shape: v.shape(n.m.Types, v.t), bits: bitsOf(v.t), fix: fix, otherFixes: orMigrate, versioned: v}
 }
@@ -256,6 +258,7 @@ func (n *numberer) shared() {
 		n.assignNumbers(n.f.Section("view "+node.DeclaredName), "", []numbered{element})
 	}
 	for _, r := range n.m.Rules {
+		// The section has no entries. It is kept so that the removal of the process is noticed.
 		n.f.Section("process " + r.DeclaredName).KeepEmpty = true
 	}
 }
@@ -272,6 +275,8 @@ func (n *numberer) variable(v *Variable) {
 		misrenamed: n.m.Types.LatticeShape(value, n.renamedTypes),
 	}
 	if t := v.Values(); t != nil {
+		// Migrations convert only the values. In "Map[string,Order]", before is "Map[string,". If that part has changed, no
+		// migration helps, and the advice leaves it out.
 		before := strings.TrimSuffix(one.shape, n.m.Types.Shape(t)+"]")
 		one.versioned = &versioned{t: t, history: &v.History, before: before, after: "]", called: v.DeclaredName, bitsBefore: len(one.bits) - len(bitsOf(t)), neverRewritten: true}
 		if locked := s.Entry(one.name); locked != nil && strings.HasPrefix(locked.Shape, before) {
@@ -304,6 +309,7 @@ func (n *numberer) key(pos token.Pos, s *lock.Section, key types.Type, fix strin
 	if key != nil {
 		form = keyForm(key)
 	}
+	// A section without entries is new, and takes any key.
 	if len(s.Entries) > 0 && s.Key != form {
 		n.report(pos, "%s had %s and now has %s, so what is stored would not be found: keep the key, or %s (or, if nothing was ever stored, delete its section in %s)", s.Title, keyText(s.Key), keyText(form), fix, lock.Name)
 		return

@@ -87,6 +87,7 @@ func (c *checker) receivers(m *Impl, named *types.Named) {
 		if one == nil {
 			continue
 		}
+		// true: a subscribed method may have a timeout and a number of tries.
 		limits := c.limits(f.Pos(), true)
 		v := c.streamNamed(f, one.arg)
 		if v == nil {
@@ -94,6 +95,8 @@ func (c *checker) receivers(m *Impl, named *types.Named) {
 			continue
 		}
 		args, single := load.Is(v.Type(), streamPath, "Stream")
+		// A stream without keys counts as having string keys. For such a stream, any grain whose key is made of a string
+		// fits.
 		key := types.Type(types.Typ[types.String])
 		if !single {
 			args, _ = load.Is(v.Type(), streamPath, "Family")

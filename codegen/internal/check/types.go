@@ -21,7 +21,7 @@ import (
 type Types struct {
 	pkg   *types.Package
 	known typeutil.Map      // types.Type to *Type
-	names map[string]string // name to type
+	names map[string]string // the generated names that are taken, each with what it stands for
 	All   []*Type
 	was   func(token.Pos) string // the old name of what is declared there
 	// entries are the elements of graphs, which package flow encodes.
@@ -354,6 +354,7 @@ func (ts *Types) finish() {
 	for _, t := range ts.All {
 		t.Recursive = reaches(t, t, map[*Type]bool{})
 	}
+	// A struct or an array is mutable if a part is. Types may contain each other, so this repeats until nothing changes.
 	for changed := true; changed; {
 		changed = false
 		for _, t := range ts.All {

@@ -69,6 +69,7 @@ func (f filter) apply(m check.Model) *check.Model {
 	for _, i := range m.Interfaces {
 		served := *i
 		served.Methods = keep(i.Methods, func(m *check.Method) bool { return !m.Reminder && f.serves(i.Kind, m.Name) })
+		// Without methods as arguments, serves asks only for a pattern that matches the whole kind.
 		if f.serves(i.Kind) || len(served.Methods) > 0 {
 			interfaces = append(interfaces, &served)
 		}

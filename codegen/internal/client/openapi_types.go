@@ -50,6 +50,7 @@ func (d *document) unfolded(t *check.Type) object {
 	case check.Ref:
 		return described(orNull(typed("string")), "The key of a "+t.Name+".")
 	case check.Pointer:
+		// null could stand for the pointer or for its target. So a target that may be null is put into an array of one.
 		if isNullable(t.Elem) {
 			return orNull(fixedArray(d.schema(t.Elem), 1))
 		}

@@ -141,6 +141,8 @@ var runtimeFuncs = map[string]string{
 	"Text": "text", "List": "list", "MovableList": "movableList",
 }
 
+// variable returns the expression for a variable. One that JSON cannot write is read-only, with an untyped value. One
+// without a function in runtimeFuncs is composed: it gets one codec for its value and one for its writes.
 func (s *tsFile) variable(v *check.Variable) string {
 	maker, args := runtimeFuncs[v.Class()], []string{quote(v.DeclaredName)}
 	switch {

@@ -59,6 +59,7 @@ func (s *tsFile) declare(name string, t *check.Type) {
 func (s *tsFile) unfolded(t *check.Type) form {
 	switch t.Class {
 	case check.Int, check.Uint:
+		// int64 and uint64 are always bigint, and integers of up to 32 bits always number. That leaves Go's int and uint.
 		if kind := t.Go.Underlying().(*types.Basic).Kind(); kind == types.Int64 || kind == types.Uint64 {
 			return form{"bigint", "$.bigint"}
 		}
@@ -72,10 +73,12 @@ func (s *tsFile) unfolded(t *check.Type) form {
 		if name := s.interfaces[t.Go]; name != "" {
 			return form{"$.GrainRef<" + name + ", " + keyForm(t.Ref).typ + "> | null", call("grainRef", "() => "+name)}
 		}
+		// The file does not declare the interface, so the reference is only its key.
 		return keyForm(t.Ref).orNull()
 	case check.Pointer:
 		f := s.form(t.Elem)
 		if isNullable(t.Elem) {
+			// null could stand for the pointer or for its target, so the target is put into an array of one.
 			return form{"[" + f.typ + "] | null", call("boxed", f.codec)}
 		}
 		return f.orNull()

@@ -71,6 +71,7 @@ func File(v check.Variant, schema *wire.Schema) (text []byte, names []string, er
 	if len(m.Interfaces) > 0 || m.Lists() {
 		e.use(grainsPath, "grains")
 	}
+	// This fails to compile with a module that is too old for the generated code.
 	e.p("const _ = %s.GeneratedCodeAndModuleDisagree_RunGoGenerate_4\n", e.wire())
 	e.asserts()
 	for _, i := range m.Interfaces {
@@ -304,6 +305,7 @@ func (e *emitter) stubMethod(i *check.Interface, m *check.Method, ref string) {
 		return
 	}
 	call := fmt.Sprintf("%s.Call(ctx, %s, &%s, %s)", e.wire(), ofRef(i), e.methodName(i, m), value)
+	// Neither waits for the method. wire.Send only sends the call, and wire.Post stores it.
 	if m.OneWay || m.Durable {
 		verb := "Send"
 		if m.Durable {
@@ -391,7 +393,7 @@ func (e *emitter) argsStruct(m *check.Method, name string) (codec, bind string) 
 			t.Fields[n].Name = p.Name
 		}
 	}
-	codec = e.structFunctions(t, name, true)
+	codec = e.structFunctions(t, name, true) // true, here and below: t holds arguments, whose Go fields are A1, A2, …
 	if t.HoldsRef() {
 		bind = e.declare("bind" + t.Name)
 		e.binder(t, name, true)

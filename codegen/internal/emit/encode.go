@@ -12,8 +12,19 @@ import (
 // This file prints the functions that encode, decode and copy the application's types, in the wire format of protobuf. Other
 // files call need for a type, and File later calls encoders, which empties that queue. A type T gets appendT and readT,
 // which work on the fields of a message and call each other for nested types, and cloneT if it is mutable. encodeT and
-// decodeT wrap the first two for codecs. A nested message is appended behind one spare byte, and wire.Sealed then fills in
-// its length. Functions of recursive types count their depth, which package wire limits.
+// decodeT wrap the first two for codecs.
+//
+// appendField and readField must mirror each other, and proto.go describes the same bytes. Signed integers are zigzag. A
+// struct is a nested message, which is left out if it is empty. A pointer that is not nil is a message in which its target
+// stands alone, and is written even if that is empty. Lists of numbers are packed, lists of strings repeat the field, and
+// other lists repeat a message for each element.
+//
+// A nested message is appended behind its tag and one spare byte. wire.Sealed then puts the length there, and moves the
+// content if the length needs more bytes. In readT, r is a wire.Reader, which keeps the first error. r.Next returns the next
+// tag, or 0 at the end.
+//
+// Functions of recursive types count their depth, so that a cycle or hostile input cannot overflow the stack. Beyond the
+// limit, wire.Nest panics in encoders and copiers, and wire.Deeper returns an error in decoders.
 
 // need notes that t needs the functions appendT, readT and, if it is mutable, cloneT.
 func (e *emitter) need(t *check.Type) {
@@ -52,7 +63,7 @@ func (e *emitter) encoders() {
 		switch t.Class {
 		case check.Struct:
 			e.guard(t.Go)
-			e.structFunctions(t, e.typ(t.Go), false)
+			e.structFunctions(t, e.typ(t.Go), false) // false: a declared struct, and not a method's arguments
 		case check.Proto:
 			e.protoFunctions(t)
 		default:
@@ -118,6 +129,7 @@ func (e *emitter) entryPoints(t *check.Type, typ string, encode, decode bool) {
 		if t.Recursive {
 			v += ", 0"
 		}
+		// Without a buffer of the caller's, the value is encoded in a reused one, and the result is copied out.
 		e.p("if b != nil {\nreturn append%s(b, %s)\n}", t.Name, v)
 		e.p("s := %s.NewScratch()\nreturn s.Copy(append%s(s.Bytes(), %s))\n}\n", e.wire(), t.Name, v)
 	}
@@ -454,6 +466,7 @@ func (e *emitter) readFunction(t *check.Type, typ string, fields []messageField)
 	for _, f := range fields {
 		e.p("case %#02x: // %s", tag(f.number, wireType(f.typ)), f.path)
 		e.readField(f, t)
+		// As in protobuf, a list of numbers is also accepted as single fields.
 		if f.typ.Elem != nil && f.typ.Class != check.Map && f.typ.Class != check.Pointer && f.typ.Elem.Class.Number() {
 			e.p("case %#02x: // %s, not packed", tag(f.number, wireType(f.typ.Elem)), f.path)
 			e.readNumber(f)

@@ -140,6 +140,7 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.Group != 0 {
 		options = append(options, fmt.Sprintf("Group: %d", i.Group))
 	}
+	// For a grain with subscriptions, this opens a call around the kind. ends closes it.
 	ends := e.receives(i)
 	e.p("%s.NewKind(%q, %s.KindOptions{%s}, func(at *%s.Grain) *%s {", e.wire(), i.Kind, e.wire(), strings.Join(options, ", "), e.wire(), i.Name)
 	if i.Constructor == nil {
@@ -154,6 +155,8 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 		}
 		e.p("impl := %s(%s)", i.Constructor.Name(), strings.Join(args, ", "))
 	}
+	// Each call gives a field its number, name and codec: KeepJournal a journal, Keep a grains.State, and Bind a txn.State.
+	// FoldIs adds the hash of the journal's Fold, by which a silo tells whether a stored snapshot is still valid.
 	for _, s := range i.States {
 		codec := e.storedCodec(s.Stored(), s.History)
 		if s.Event != nil {

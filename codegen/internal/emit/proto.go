@@ -210,6 +210,7 @@ func (e *protoEmitter) message(t *check.Type) string {
 		return name
 	}
 	b := &bytes.Buffer{}
+	// It is entered before it is written, so that a recursive type finds itself.
 	e.texts[name] = b
 	switch t.Class {
 	case check.Ref:
@@ -226,6 +227,8 @@ func (e *protoEmitter) message(t *check.Type) string {
 
 func (e *protoEmitter) structMessage(b *bytes.Buffer, t *check.Type, name string) {
 	fmt.Fprintf(b, "message %s {\n", name)
+	// Requests and responses have no Go type, and no section in the lock file. A struct reserves its removed fields'
+	// numbers.
 	if t.Go != nil {
 		if retired := e.lock.Retired("struct " + e.m.Types.Title(t)); len(retired) > 0 {
 			fmt.Fprintf(b, "  reserved %s;\n", strings.Trim(strings.ReplaceAll(fmt.Sprint(retired), " ", ", "), "[]"))
@@ -364,6 +367,8 @@ func snake(name string) string {
 	s := ASCII(name)
 	upper := func(i int) bool { return 'A' <= s[i] && s[i] <= 'Z' }
 	for i := range len(s) {
+		// A word begins at a capital that follows no capital, or that a small letter follows: HTTPServer becomes
+		// http_server.
 		if upper(i) && i > 0 && s[i-1] != '_' && (!upper(i-1) || i+1 < len(s) && !upper(i+1) && s[i+1] != '_' && !('0' <= s[i+1] && s[i+1] <= '9')) {
 			b.WriteByte('_')
 		}

@@ -122,7 +122,8 @@ func list(name, typ string, literals []string) string {
 	return fmt.Sprintf("%s: []%s{\n%s,\n}", name, typ, strings.Join(literals, ",\n"))
 }
 
-// storedCodec returns an expression for the codec of a stored type, which reads its earlier versions too.
+// storedCodec returns an expression for the codec of a stored type, which reads its earlier versions too. If the oldest
+// migrations were dropped, wire.Since says at which version the chain begins. Equal chains share one variable.
 func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	if len(h.Steps) == 0 && h.Oldest <= 1 {
 		return e.codec(t)
@@ -149,7 +150,8 @@ func (e *emitter) storedCodec(t *check.Type, h check.History) string {
 	return e.declare(migratedName(at))
 }
 
-// valueCodec is storedCodec for the values of a variable, and the elements of a view.
+// valueCodec is storedCodec for the values of a variable, and the elements of a view. wire.Converted makes all replicas
+// encode a migrated value alike. wire.WithoutNaN refuses to decode a value with a NaN.
 func (e *emitter) valueCodec(t *check.Type, h check.History) string {
 	codec := e.storedCodec(t, h)
 	if len(h.Steps) > 0 {

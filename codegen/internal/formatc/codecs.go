@@ -181,10 +181,12 @@ func (s *schema) put(f *field) {
 	if f.ptr {
 		value, address = "(*"+x+")", x
 	}
+	// Nested bytes follow their tag and one spare byte, into which wire.Sealed puts their length.
 	nested := "b = append(b, %s, 0)\nb = wire.Sealed(%s, len(b))"
 	if head := protowire.SizeTag(protowire.Number(f.number)) + 1; f.has("omitempty") {
 		nested = fmt.Sprintf("b = append(b, %%s, 0)\nb = wire.SealedUnlessEmpty(%%s, len(b)-%d, %[1]d)", head)
 	}
+	// A zero must be written where its presence means something: in a list, behind a pointer, or with the option has.
 	switch always := (f.has("always") || f.has("has") || f.list || f.ptr) && !f.has("omitempty"); {
 	case f.has("write"):
 		s.line("b = %s", call(f.options["write"], 2, "b", number, "v"))
@@ -265,7 +267,7 @@ func (s *schema) take(f *field) {
 		s.line("err = %s", call(f.options["read"], 0, "v", "f"))
 	case f.has("add"):
 		s.line("%s, err = %s", x, call(f.options["add"], 0, x, "f"))
-	case f.id != "":
+	case f.id != "": // a wire.ID is made anew, from the part that was read and the other part so far
 		kind, key := s.value(f), f.id+".Key()"
 		if strings.HasSuffix(f.path, "Key") {
 			kind, key = f.id+".Kind()", kind
@@ -327,6 +329,7 @@ func (s *schema) value(f *field) string {
 		s.refuse(true, "len(raw) != len("+t+"{})", "%d bytes where %d are expected", "len(raw)", "len("+t+"{})")
 	case kind == "bytes" && f.has("copy"):
 		value = "append(" + t + "{}, raw...)"
+	// A number that does not fit a narrower Go type is refused, unless cast allows the cut or max has bounded it.
 	case strings.HasSuffix(kind, "int64") && !f.has("cast") && !f.has("max"):
 		narrow := !strings.HasSuffix(f.typ.Underlying().String(), "64")
 		s.refuse(narrow, "uint64("+value+") != uint64(raw)", "%d does not fit into its type", "raw")

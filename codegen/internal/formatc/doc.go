@@ -75,4 +75,10 @@
 // Formatc serves the framework's own formats; grainc is the generator for applications. "make generate" runs it. main.go
 // finds and loads the packages. schema.go parses the tags and directives of one package into a schema, which is its list of
 // messages. From that, codecs.go prints the Go file, and proto.go prints the description, which is the .proto file.
+//
+// A message has its Go type (nil if it is only described), its options, and its fields in the order of writing. A field has
+// its number, its options, and its path from the message's struct. Its typ is the type of one value: list and ptr say that
+// the Go field is a slice of those, a pointer to one, or both. Its id is set if it is the kind or the key of a wire.ID, and
+// is the expression of that ID. field.kind names the encoding: a scalar type of protobuf, "array", "time" or "message".
+// schema.line prints a line, and flush takes all that was printed.
 package main

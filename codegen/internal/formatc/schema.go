@@ -74,6 +74,8 @@ func newSchema(src *source) *schema {
 	var shared message
 	for _, file := range s.files {
 		for _, group := range file.Comments {
+			// m is the message that //pb:options and //pb:fields add to: the struct below this comment, or its last
+			// //pb:message.
 			m, doc := structs[group], group.Text()
 			for _, c := range group.List {
 				switch words := strings.Fields(c.Text); {
@@ -240,7 +242,7 @@ func (s *schema) resolve(f *field) {
 	if ptr, ok := t.(*types.Pointer); ok {
 		t, f.ptr = ptr.Elem(), true
 	}
-	f.typ, s.inlined[t] = t, false
+	f.typ, s.inlined[t] = t, false // a field holds t as a whole, so t stays a message even if it is inlined elsewhere
 }
 
 // kind is the field's scalar type in protobuf, or "array", "time" or "message".

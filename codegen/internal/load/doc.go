@@ -18,5 +18,9 @@
 //   - lattice: a CRDT type. A struct with //crdt:lattice gets generated methods that make it one.
 //   - observer: an interface that embeds grains.Observer. Its methods are one-way callbacks.
 //   - index: a dataflow source with one row for each grain, made of what //grain:indexed marks in a state.
+//   - export data: the compiler's description of a package's types. It has no function bodies and no comments.
+//   - state: a field of a grain's struct that silos store: a grains.State or a txn.State.
+//   - "invalid type": how go/types prints a type that it could not resolve. The first pass gives such types where a
+//     declaration uses a generated name.
 //   - Grains and Shared: the generated functions that list what silos host, and what clients need of that.
 package load

@@ -83,7 +83,9 @@ func indexed(p *Package, field *types.Var) (found bool) {
 	return found
 }
 
-// Clash returns a column that is called Key, or has the name of the first column, and whether there is one.
+// Clash returns a column whose name the row has already, and whether there is one. Each row has a field Key, and its first
+// column is called Value if the state is marked as a whole. The other names are those of one struct's fields, so they
+// differ.
 func (x Index) Clash() (Column, bool) {
 	for i, c := range x.Columns {
 		if c.Name == "Key" || i > 0 && c.Name == x.Columns[0].Name {
@@ -112,6 +114,7 @@ func indexStub(p *Package, impl *types.TypeName, key types.Type, qualify types.Q
 	var b strings.Builder
 	scope := impl.Pkg().Scope()
 	for _, x := range Indexes(p, impl) {
+		// Package check reports these clashes.
 		if _, clash := x.Clash(); clash || scope.Lookup(x.Name+"Row") != nil || scope.Lookup(x.Name+"Index") != nil {
 			continue
 		}

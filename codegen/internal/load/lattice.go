@@ -85,7 +85,8 @@ func LatticeMethods(s, crdt string) []LatticeMethod {
 	}
 }
 
-// latticeStub declares what is generated for the marked structs.
+// latticeStub returns the methods of the marked structs, for the stub. It passes their functions to declare, which adds a
+// function unless the package has that name. qualify imports a path, and returns its name in the stub.
 func latticeStub(p *Package, firstPass *types.Package, qualify func(string) string, declare func(name, rest string)) string {
 	var b strings.Builder
 	for _, name := range latticeStructs(p.Files) {

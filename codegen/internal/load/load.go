@@ -208,6 +208,7 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 			p.Files, p.Name = append(p.Files, f), f.Name.Name // the generated file may have the package's old name
 		}
 	}
+	// A target with such problems is not type-checked. Other packages are, as far as possible, for those that import them.
 	if len(p.Problems) > 0 && target {
 		p.Types = types.NewPackage(p.Path, p.Name)
 		p.Info = newInfo()
@@ -216,7 +217,7 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 	if target {
 		p.Constraints = constraintsOf(l.fset, p.Files, listed.IgnoredFiles)
 	}
-	firstPass, _, _ := l.typeCheck(listed, p.Files, true)
+	firstPass, _, _ := l.typeCheck(listed, p.Files, true) // tolerant: the generated names are still missing
 	files := p.Files
 	stub, err := l.stub(p, firstPass)
 	if err != nil {

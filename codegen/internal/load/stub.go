@@ -48,6 +48,7 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 			declare("Get"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, %s) %s { panic(0) }", types.TypeString(k, qualify), t.Name()))
 			declare("Parse"+Upper(t.Name()), fmt.Sprintf("(grains_.Caller, string) (%s, error) { panic(0) }", t.Name()))
 			for m := range t.Type().Underlying().(*types.Interface).Methods() {
+				// The stub reads no directives of methods, so each that could be a reminder gets these functions.
 				if IsTicked(m.Signature()) {
 					imports["context"] = "context_"
 					declare("Set"+t.Name()+m.Name(), fmt.Sprintf("(context_.Context, %s, grains_.Schedule) error { panic(0) }", t.Name()))
@@ -89,6 +90,7 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 	for _, path := range slices.Sorted(maps.Keys(imports)) {
 		fmt.Fprintf(&head, "import %s %q\n", imports[path], path)
 	}
+	// This keeps the import of package grains in use.
 	head.WriteString("type _ = grains_.Kind\n")
 	text := head.String() + b.String()
 	f, err := parser.ParseFile(l.fset, filepath.Join(p.Dir, GeneratedFile), text, parser.SkipObjectResolution)

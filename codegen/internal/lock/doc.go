@@ -31,7 +31,11 @@
 //   - entry: one line with a number, a name and a shape.
 //   - title: the first line of a section, such as "interface User".
 //   - shape: text that describes how a value, or the arguments and the result of a method, are encoded.
+//   - kind: the name under which a cluster knows and stores the grains of an interface.
+//   - directives, traits: what comments such as //grain:readonly say of a method.
+//   - stored call: a call of a durable or a reminder method. It waits in storage, so later builds must be able to read it.
 //   - taken: Take was called for the entry since Parse, so the source still declares it.
+//   - refused: Take was given another shape than the locked one. The entry keeps its shape, and notes the other for Diff.
 //   - used: File.Section was called for the section since Parse. Its entries that are not taken are written as retired.
 //   - retired: removed from the source. The entry stays, so that its number is never given again.
 //   - dropped: of a section, removed from the source with //grain:dropped, although its data may still be stored.

@@ -186,6 +186,8 @@ func RenameWords(text string, words map[string]string) string {
 	return b.String()
 }
 
+// wordByte says whether c may be a part of a type's name. That includes its package path, so a type of another package is
+// not taken for one of this package with the same name.
 func wordByte(c byte) bool {
 	return c == '_' || c == '.' || c == '/' || c == '-' || c == '~' || c >= 0x80 ||
 		'0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'

@@ -83,6 +83,7 @@ func (e *Entry) Remember(was string) {
 // RenameSections does with sections what Section.Rename does with numbers; names are titles. It returns which
 // renames were made.
 func (f *File) RenameSections(declared []Rename) (made []Rename, errs []error) {
+	// false: a section that is no longer declared stays in the file as it is, so both titles may be there.
 	moves, errs := renames(declared, f.Has, false)
 	from := make([]*Section, len(moves))
 	for n, move := range moves {
@@ -120,6 +121,7 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 			if pending[n] || d.Was == "" || d.Was == d.Name || !locked(d.Was) {
 				continue
 			}
+			// taken says that a pending rename takes the entry of d.Name away, and so frees that name.
 			taken := slices.ContainsFunc(declared, func(o Rename) bool { return o.Was == d.Name && pending[index[o.Name]] })
 			if !locked(d.Name) || taken {
 				pending[n], more = true, true
@@ -137,13 +139,13 @@ func renames(declared []Rename, locked func(string) bool, retire bool) (moves []
 		}
 		keeper, declaredStill := index[d.Was]
 		switch {
-		case !pending[n]:
+		case !pending[n]: // it was made before, unless the file lacks the new name, or has both
 			if !locked(d.Name) {
 				errs[n] = errUnknown
 			} else if retire && locked(d.Was) && !declaredStill {
 				errs[n] = &Both{d.Name, d.Was}
 			}
-		case declaredStill && !pending[keeper] && !d.Frees:
+		case declaredStill && !pending[keeper] && !d.Frees: // two declarations would claim the old entry
 			errs[n] = &Kept{d.Was}
 		case taker[d.Was] != "":
 			errs[n] = &Twice{d.Was, taker[d.Was]}

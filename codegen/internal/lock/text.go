@@ -34,7 +34,7 @@ func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Rea
 
 // Parse reads a lock file. An empty text gives an empty File. The error is an *Error.
 func Parse(text string) (*File, error) {
-	f := &File{Format: 1, sections: map[string]*Section{}}
+	f := &File{Format: 1, sections: map[string]*Section{}} // a text without a line "format" is of format 1
 	var section *Section
 	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
 		var err error
@@ -64,6 +64,7 @@ func Parse(text string) (*File, error) {
 	if len(f.sections) == 0 {
 		f.Format = Format
 	}
+	// Diff compares with these copies.
 	for _, s := range f.sections {
 		was := *s
 		s.was, was.Entries = &was, nil
@@ -134,7 +135,15 @@ func (s *Section) parseEntry(line string) error {
 	return e.parseNotes(notes)
 }
 
-// parseNotes reads what follows " // " in an entry. A note without a known first word is the directives of a method.
+// parseNotes reads what follows " // " in an entry. A note without a known first word is the directives of a method. The
+// words are:
+//
+//	once     "once stored": the method was durable or a reminder, so calls of it may still wait
+//	takes    the parameters of a stored call, whose order must not change
+//	params   the names of the parameters in Go, where they differ from those in JSON
+//	was      the earlier names, the first one first
+//	json     the names in JSON
+//	bits     the widths of the integers in the shape
 func (e *Entry) parseNotes(notes string) error {
 	for note := range strings.SplitSeq(notes, "; ") {
 		switch word, rest, _ := strings.Cut(note, " "); word {

@@ -210,7 +210,8 @@ func (t *tester) call(ref Ref, n int) {
 	}
 }
 
-// called returns the transfer for a value that went along with the present call.
+// called returns the transfer for a value that went along with the present call. passed is true for an argument, and false
+// for what comes back.
 func (t *tester) called(what string, passed bool) transfer {
 	if t.engine.remote {
 		what += " over the wire"

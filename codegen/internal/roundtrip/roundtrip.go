@@ -144,6 +144,7 @@ func (t *tester) codec(at typeUse, codec, bind reflect.Value, values int) {
 		typeUse: at, json: at.typeIn(t.table),
 	}
 	c.typ = c.dec.Type().Out(0)
+	// A codec must have a clone exactly if its type is mutable, and a bind exactly if it holds references.
 	if mutable(c.typ, nil) == c.clone.IsNil() {
 		c.fail("%v is mutable: %v; it has a clone: %v", c.typ, mutable(c.typ, nil), !c.clone.IsNil())
 	}

@@ -202,6 +202,7 @@ func (t *tester) err(depth int) error {
 	case n == 0 && len(t.p.Sentinels) > 0:
 		return t.p.Sentinels[t.r.IntN(len(t.p.Sentinels))]
 	case n == 1 && len(t.p.Structs) > 0 && depth < 3:
+		// Its fields are filled as if at depth 5. So they stay small, and an error among them is no struct again.
 		form := reflect.TypeOf(t.p.Structs[t.r.IntN(len(t.p.Structs))])
 		if form.Kind() == reflect.Pointer {
 			v := reflect.New(form.Elem())
@@ -232,8 +233,8 @@ type transfer struct {
 	passed bool
 }
 
-// differ returns the path to where two values differ, "" where they are the same. What is inside of an error that
-// a method returned is decoded with another table than what is inside of values.
+// differ returns the path to where two values differ, "" where they are the same. It passes inError on to differentErrors,
+// as returned.
 func (t *tester) differ(want, got reflect.Value, inError bool) string {
 	switch {
 	case want.Type() != got.Type():
@@ -318,7 +319,8 @@ func (t *tester) differ(want, got reflect.Value, inError bool) string {
 }
 
 // differentErrors compares an error with what arrives of it, and returns the difference or "". returned says that a method
-// returned the error. An error inside of a value keeps only its text if its struct holds errors itself.
+// returned the error. An error inside of a value is decoded with a smaller table, and keeps only its text if its struct
+// holds errors itself.
 func (t *tester) differentErrors(want, got error, returned bool) string {
 	if want == nil || got == nil {
 		if (want == nil) != (got == nil) {
