@@ -80,6 +80,7 @@ func (w *bulkWriter) write() (more bool, err error) {
 	return true, nil
 }
 
+// pending returns the queue's bytes of the active transfers, which are lost with the connection.
 func (w *bulkWriter) pending() (bytes int) {
 	for _, t := range w.active {
 		bytes += t.size
@@ -120,6 +121,7 @@ func (w *bulkWriter) admit() {
 	}
 }
 
+// begin makes a transfer of o, with the bytes that its begin frame has before the payload.
 func (w *bulkWriter) begin(o outgoing) *transfer {
 	w.ids++
 	t := &transfer{outgoing: o, id: w.ids, rest: o.env.Payload}
@@ -145,6 +147,7 @@ func (w *bulkWriter) step(t *transfer) (more bool, err error) {
 		return false, w.frame(frameAbort, t.id, nil, nil)
 	}
 	n := min(len(t.rest), chunkBytes)
+	// The other end gives a silent connection up. So a long wait is cut into parts of pingEvery, with pings between them.
 	for wait := w.link.tcp.pace.take(n, time.Now()); wait > 0; wait -= pingEvery {
 		timer := time.NewTimer(min(wait, pingEvery))
 		select {

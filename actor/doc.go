@@ -84,8 +84,25 @@
 //  4. A worker runs the handler (worker_pool.go, served.go), and sends the reply over a link of its own node.
 //  5. The caller's node takes the call out of its table, and wakes the caller.
 //
+// # Shared state
+//
+//   - peer (node.go) is what a node knows of one address, with counters for each channel in peer.on. peer.silo is set when
+//     this node has dialled the address and found a silo. Each connection holds its peer, which is forgotten with the last.
+//   - identity (handshake.go; not the interface [Identity]) is what a handshake has shown of the other end. Variables of
+//     this type are called who. An origin, called from, is that of an incoming envelope, with its channel and its peer.
+//   - outgoing (node.go) is an envelope with its destination. outgoing.wrong refuses it if the node that was reached is not
+//     the silo or the store that the sender meant.
+//   - A call has begun (call.begun, set by outgoing.begin) once its request may leave this process. A call that has not
+//     begun can still end as [ErrNotExecuted], or go over the next connection.
+//   - Node.left is set near the end of [Node.Stop]. From then on the node takes nothing in.
+//   - tuning.Get returns settings of the whole process, which tests vary.
+//
 // # Terms
 //
+//   - silo: a server process of the cluster. A client is any other node.
+//   - principal: the name in a node's TLS certificate; empty without TLS.
+//   - envelope: a request, a reply, a notification, a cancellation or a hello. It names its sender's address and incarnation.
+//     A hello comes first on each connection, and says only that.
 //   - peer: here any other node, known by its address. It need not be a device.
 //   - call: a request of this node that waits for its reply. A served request is one that this node handles.
 //   - fate: what is known of a request without a reply, [ErrNotExecuted] or [ErrUnknown].

@@ -223,7 +223,9 @@ func (g *Guard) dial(conn net.Conn, channel byte, to destination, until time.Tim
 func (g *Guard) proveOld(conn net.Conn, to destination, who identity, said transcript) error {
 	addr := to.addr
 	both := who.silo && g.role == roleSilo
-	if both && !to.older { // before the proof: somebody in between may have asked for the older form
+	// The older form proves less, and somebody in between may have asked for it. So Config.FirstRelease is asked before the
+	// proof is given, unless a node from that address has itself proved the secret in that form.
+	if both && !to.older {
 		if err := g.meetFirst(addr); err != nil {
 			return err
 		}
@@ -401,9 +403,11 @@ func (g *Guard) proves(by string, t transcript, proof []byte) bool {
 	return subtle.ConstantTimeCompare(g.proof(by, t, true), proof) == 1
 }
 
-// readVerdict fills answer and says what its first byte means. A refusal may
+// readVerdict fills answer and says what its first byte means. A foreign answer may
 // be shorter than answer.
 func readVerdict(conn net.Conn, addr string, answer []byte) error {
+	// An answer that ends early is a network error if it begins with a verdict up to verdictGreeting. Any other first byte
+	// is of another protocol.
 	if n, err := io.ReadFull(conn, answer); err != nil && n == 0 {
 		return foreignTLS(addr, fmt.Errorf("it accepts connections but does not answer; if this is the second port of a silo, use the one before it: %w", err))
 	} else if err != nil && answer[0] <= verdictGreeting {

@@ -101,6 +101,7 @@ func (t *tcp) serve(conn net.Conn, ch Channel, who identity, order uint64) {
 // read returns when the connection ends or breaks the rules, with the reason.
 func (in *incoming) read() error {
 	for {
+		// The connection is busy, so it gets the large buffer. Read passes on what the small one still has.
 		if in.filled && in.in.Size() == firstReadBytes {
 			in.unread, _ = in.in.Peek(in.in.Buffered()) // cannot fail
 			in.in = bufio.NewReaderSize(in, readBytes)
@@ -150,6 +151,7 @@ func (in *incoming) Read(b []byte) (int, error) {
 		return n, nil
 	}
 	now := time.Now()
+	// The deadline is moved only when an eighth of it has passed, and not for each read.
 	if in.deadline.Sub(now) < silenceLimit-silenceLimit/8 {
 		in.deadline = now.Add(silenceLimit)
 		if err := in.conn.SetReadDeadline(in.deadline); err != nil {
@@ -201,6 +203,8 @@ func (in *incoming) whole(size int) error {
 	if ok, err := in.speaks(env); !ok {
 		return err
 	}
+	// A handler of Node.HandleNotifyAtOnce runs here, on the bytes of the read buffer. All else needs a copy of a small
+	// payload.
 	if env.Kind == Kind_KIND_NOTIFY && in.from.silo && len(env.Payload) <= in.node.cfg.Limit {
 		if h, ok := lookup(&in.node.atOnce, Service(env.Service)); ok {
 			if in.node.hears(env, in.from) {
@@ -212,6 +216,7 @@ func (in *incoming) whole(size int) error {
 	if small && env.Payload != nil {
 		env.Payload = append(make([]byte, 0, len(env.Payload)), env.Payload...)
 	}
+	// receive reports whether it keeps the arrival. Otherwise the next envelope is decoded into the same one.
 	if in.node.receive(in.spare, in.from) {
 		in.spare = new(arrival)
 	}
@@ -240,6 +245,7 @@ func (in *incoming) speaks(env *Envelope) (bool, error) {
 func (in *incoming) introduce(sender string) bool {
 	p := in.node.hold(sender)
 	in.sender = sender
+	// Only a client must own the address that it names (owner.go). claim makes it the owner, unless another is.
 	free := in.from.silo || p.silo.Load() || p.claim(in.from.principal, false)
 	if !free || !in.from.silo && p.silo.Load() || !in.tcp.enter(in) {
 		in.sender = ""
@@ -282,6 +288,8 @@ func (in *incoming) begin(id, size uint32) error {
 	if err != nil {
 		return err
 	}
+	// reserve counts the whole payload against Config.BulkBytes, until release. A refused transfer stays open, because its
+	// sender goes on sending chunks.
 	if speaks && in.node.accepts(env, in.from) && in.node.reserve(env, in.from, payload) {
 		x.data = make([]byte, payload)
 	} else {

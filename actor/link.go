@@ -228,8 +228,10 @@ func (l *link) use(conn *watched, who identity) {
 	} else {
 		w = newStreamWriter(l, conn, who, &wrote, hello)
 	}
+	// Only a connection to or from a client is closed when it is idle.
 	closedIdle := l.write(conn, w, who.knowsIdleClose && !(who.silo && n.cfg.Silo))
 	conn.end()
+	// Unless the connection was idle, the calls that have begun on it fail. They are not executed if nothing was written.
 	if closedIdle { // no call waits on this link, and later ones use a new link
 		return
 	}
@@ -266,7 +268,7 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 		switch {
 		case err != nil:
 			return false
-		case due.Load():
+		case due.Load(): // time for the periodic ping, which repeats the last number
 			due.Store(false)
 			beat.Reset(pingEvery)
 			if quiet += pingEvery; used || more {
@@ -282,7 +284,7 @@ func (l *link) write(conn *watched, w writer, mayCloseIdle bool) (closedIdle boo
 		case more:
 			used = true
 			continue
-		case wanted != l.pinged:
+		case wanted != l.pinged: // all is written, and a flush waits: ping with its number
 			l.pinged = wanted
 		default:
 			<-l.wake
@@ -358,6 +360,8 @@ func (l *link) flush(ctx context.Context) {
 	l.rouse()
 	for {
 		l.mu.Lock()
+		// The other end reads in order, so the pong of the newest ping confirms all before that ping. The numbers may wrap
+		// around.
 		done := l.bytes == 0 && int32(l.ponged-l.pings) >= 0 || !l.running
 		changed := l.changed
 		l.mu.Unlock()

@@ -239,6 +239,7 @@ func (m *memory) meet(other *Node) (*identity, error) {
 		}
 	}
 	m.node.peer(other.addr).cluster.Store(&who.cluster)
+	// Guard.self is a silo's Config.Identity, and is nil for a client.
 	if theirs.Cluster != "" && (ours.Cluster != "" || a.self == nil) || b.self == nil {
 		m.met.Store(other, who) // not kept while one of the two has yet to join a cluster
 		if other.left.Load() {  // it has left meanwhile, and Node.leave may have missed this entry
@@ -258,6 +259,7 @@ func (m *memory) send(o outgoing) error {
 	switch {
 	case !member || m.node.left.Load():
 		return errors.New("this node has left the network")
+	// Across a cut, the sender learns nothing: not that nobody is there, nor who.
 	case target == nil && !lost:
 		return errUnreachable
 	case target != nil && target != m.node && !lost:

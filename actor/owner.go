@@ -22,10 +22,10 @@ func (p *peer) claim(principal string, reached bool) bool {
 	for {
 		had := p.owner.Load()
 		switch {
-		case had == nil || reached && had.principal != principal:
+		case had == nil || reached && had.principal != principal: // no owner yet, or dialling has found another: replace it
 		case had.principal != principal:
 			return false
-		case had.reached || !reached:
+		case had.reached || !reached: // the same principal, and nothing new to note
 			return true
 		}
 		if p.owner.CompareAndSwap(had, &owner{principal, reached}) {

@@ -106,6 +106,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	case bytes > int64(n.cfg.queueBytes(ch)):
 		return nil, c.error(ErrNotExecuted, "not sent", &LimitReached{"bytes of the unanswered requests to this peer", n.cfg.queueBytes(ch)})
 	}
+	// The peer has just refused requests at a limit, and would refuse this one too: see bound.go.
 	if reached := p.bound.passed(calls); reached != nil {
 		defer n.idle.Put(c) // nobody else has seen it
 		return nil, c.error(ErrNotExecuted, "not sent", reached)
@@ -121,6 +122,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	env.Codec, env.Kind, env.Id, env.Service = codec, Kind_KIND_REQUEST, id, uint32(s)
 	env.Sender, env.SenderIncarnation, env.TargetIncarnation = n.addr, n.cfg.Incarnation, to.Incarnation
 	env.Remaining, env.Payload = int64(remaining), payload
+	// Add first, and look at left afterwards. Stop sets left and then fails all calls in the table, so no call is missed.
 	n.calls.add(id, c)
 	if n.left.Load() {
 		n.calls.take(id)
@@ -152,6 +154,7 @@ func (n *Node) RequestPeer(ctx context.Context, to Peer, s Service, payload []by
 	if n.calls.take(id) == nil { // the answer is being given
 		return n.answered(c, <-c.answer)
 	}
+	// The caller gives up. If it sets begun first, the transport drops the request.
 	if !c.begun.Swap(true) {
 		return nil, c.error(ErrNotExecuted, "gave up before it was sent", err)
 	}

@@ -11,8 +11,12 @@ import (
 
 // What a node does with an envelope that has arrived. The transport calls Node.receive, over TCP on the goroutine that reads
 // the connection. receive checks the envelope, and passes it on by its kind: a request to admit, a reply to the waiting call
-// (request.go), a notification to the inboxes (notify.go). A worker (worker_pool.go) then runs an admitted request by
-// Node.do, which also sends the reply.
+// (request.go), a notification to the inboxes (notify.go).
+//
+// An admitted request counts against the limits of Node.work, and is in the table Node.served, as a served: the request
+// with its handler's context. A worker (worker_pool.go) runs it by Node.do. A cancellation or a lost connection takes it
+// out of that table, and then no reply is sent. accepts and admit refuse a request before its handler has run, so the
+// caller may safely try again.
 
 // Waits is a part of the error of a node that does not know a service, or not yet.
 const Waits = "it is still starting or waits for its cluster, or its build is older"
@@ -103,6 +107,8 @@ func (n *Node) meet(env *Envelope, from origin) {
 	if before == env.SenderIncarnation {
 		return
 	}
+	// 0 means that no incarnation was known, so nothing has restarted. After a restart, the outgoing connection leads to the
+	// old process. callerLost fails the requests to that process, and cancels those from it.
 	if p.incarnation.CompareAndSwap(before, env.SenderIncarnation) && before != 0 && env.Sender != n.addr {
 		n.transport.reset(env.Sender, from.channel)
 		n.callerLost(env.Sender, from.channel)
@@ -133,7 +139,7 @@ func (n *Node) admit(a *arrival, from origin) (kept bool) {
 	}
 	size := len(env.Payload)
 	if why := n.work.begin(&n.cfg, from.peer, from.channel, size); why != nil {
-		if why.limit > 0 {
+		if why.limit > 0 { // overload; without a limit, the node is stopping
 			n.refused.Add(1)
 		} else {
 			n.turnedAway.Add(1)

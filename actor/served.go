@@ -56,6 +56,7 @@ func (s *served) Done() <-chan struct{} {
 	w := s.waiting.Load()
 	if w == nil {
 		w = &s.made
+		// The real context must report the same error as Err has.
 		if s.err == context.Canceled { // before its deadline, which may have passed meanwhile
 			w.Context, w.cancel = context.WithCancel(context.Background())
 			w.cancel()

@@ -90,6 +90,8 @@ func (s *socket) failure(op string, err error, errno syscall.Errno) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: s.LocalAddr(), Addr: s.RemoteAddr(), Err: err}
 }
 
+// read and write are the functions for syscall.RawConn. If they return false, the poller waits for the socket and calls them
+// again. They repeat a system call that was interrupted.
 func (t *transfers) read(fd uintptr) (done bool) {
 	for {
 		switch n, errno := systemCall(syscall.SYS_READ, syscall.Read, fd, t.b); errno {
@@ -160,6 +162,7 @@ func busy() bool {
 		monitor.calls.Store(0)
 	}
 	if still := now < until+int64(busyFor/busyCalls); still || monitor.calls.Add(1) == busyCalls {
+		// The timer does nothing but wake the monitor.
 		time.AfterFunc(busyFor, func() {})
 		monitor.until.Store(now + int64(busyFor))
 	}

@@ -10,9 +10,18 @@ import (
 	"net"
 )
 
-// The second half of the handshake (handshake.go), in its newer form. Guard.introduce is the dialler's side, and
-// Guard.receive the acceptor's. Each sends a statement of its cluster and store, with a proof. The connection is refused if
-// the clusters differ, if the dialler meant another store or address, or if Identity.Meet objects.
+// The second half of the handshake, in its newer form. It keeps a node from talking to the wrong cluster or store, or to a
+// silo that has started on an old copy of its data directory. The first half (handshake.go) has exchanged roles and
+// nonces, which are in the transcript said, and has checked certificates, whose result is who.
+//
+//  1. The dialler (Guard.introduce) sends its statement, and a proof of the transcript with that statement.
+//  2. The acceptor (Guard.receive) checks the proof, then the address, the cluster and the store that the dialler meant,
+//     and then asks Identity.Meet. It answers with a verdict, and with its own statement and proof if it agrees.
+//  3. The dialler checks that proof, the cluster and the store, and asks its own Identity.Meet.
+//
+// Proofs are checked, and Meet is asked, only if both ends are silos. A refusal has a text and no proof. The exception is
+// verdictOldCopy, which answers every error of Meet: Identity.Refused may stop the dialler's silo, so a stranger must not
+// be able to cause it. Guard.self is Config.Identity, and Guard.keys is nil without TLS.
 
 // Introduction is what a silo says of itself when a connection begins.
 type Introduction struct {
@@ -27,8 +36,8 @@ type Introduction struct {
 type Identity interface {
 	// Introduce returns what to say of this silo now.
 	Introduce() Introduction
-	// Meet checks what another silo says of itself. An error refuses that silo, whose
-	// Refused is then called with refusal.
+	// Meet checks what another silo says of itself. An error refuses that silo. If that silo has dialled, its Refused is
+	// then called with refusal.
 	Meet(other Introduction) (refusal []byte, err error)
 	// Refused takes what another silo's Meet said of this one, and returns it as an
 	// error.
@@ -39,7 +48,9 @@ type Identity interface {
 type destination struct {
 	addr  string
 	store string // empty: whoever is there
-	older bool   // whoever is there has proved that it knows the secret, in the older form
+	// older is not sent. It says that a node from addr has proved the secret in the older form of the handshake. proveOld
+	// then answers in that form without asking Config.FirstRelease.
+	older bool
 }
 
 // statement is what a node says in the handshake. On the wire it is the length of what follows (2 bytes), and then texts,
@@ -103,6 +114,7 @@ func session(conn net.Conn) ([]byte, error) {
 	return state.ExportKeyingMaterial("EXPORTER-martinelli-proof", nil, sha256.Size)
 }
 
+// introduction is what this node says of itself. A client has only the id of its cluster, once Node.Belong has set that.
 func (g *Guard) introduction() Introduction {
 	var i Introduction
 	if g.self != nil {
@@ -202,6 +214,7 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 	}
 	own := g.introduction()
 	switch {
+	// With a secret and without TLS, only the address in the statement shows that a proof was relayed.
 	case both && len(g.secret) > 0 && g.keys == nil && !g.isHere(theirs, local, said.channel):
 		return refuse(verdictAddress, g.addr, &Foreign{Addr: remote, Reason: fmt.Sprintf("it means to reach %s, and this is %s", theirs.addr, g.addr)})
 	case differ(own.Cluster, theirs.Cluster):
@@ -232,7 +245,8 @@ func (g *Guard) receive(conn net.Conn, local, remote string, who identity, said 
 }
 
 // isHere says whether the dialler meant to reach this silo. If not, the node that was dialled may be relaying the dialler's
-// proof. TLS prevents that by itself. On logChannel the same host is enough, because the log has another port than the node.
+// proof. TLS prevents that by itself. logChannel marks the connections of the Raft logs. Those have another port than the
+// node, so the same host is enough there.
 func (g *Guard) isHere(s statement, local string, channel byte) bool {
 	if s.remote == local || s.addr == g.addr || g.addr == "" {
 		return true
@@ -271,6 +285,7 @@ type moved struct {
 
 func (e *moved) Unwrap() error { return &e.Foreign }
 
+// differ says that two ids are both known, and not equal.
 func differ(a, b string) bool { return a != "" && b != "" && a != b }
 
 func otherCluster(addr, theirs, own string) error {

@@ -43,6 +43,7 @@ func newStreamWriter(l *link, conn *watched, who identity, wrote *atomic.Bool, h
 // write writes one batch.
 func (w *streamWriter) write() (more bool, err error) {
 	if w.next == len(w.taken) && w.link.hasWaiting() {
+		// Goroutines that can run now may add to the batch.
 		runtime.Gosched()
 		w.take()
 	}
@@ -68,7 +69,7 @@ func (w *streamWriter) fill() {
 		case wrong != nil:
 			w.link.written(size)
 			w.link.tcp.node.refuse(*o, wrong)
-		case !o.begin():
+		case !o.begin(): // its caller has given up
 			w.link.written(size)
 		default:
 			w.held += size

@@ -17,6 +17,11 @@ import (
 // The TCP transport. A connection carries envelopes in one direction only. This node writes to those that it has dialled
 // (link.go), and reads those that it has accepted (incoming.go). So a request and its reply use different connections. The
 // loss of either must fail the request: see enter, leave and unanswered.
+//
+// A sender may reconnect before this node has seen its old connection end. The end of the old connection must then spare
+// the requests whose replies will come over the new one. So accept numbers the connections (incoming.order), and inputs has
+// the latest of each sender and channel. When a connection is superseded, incoming.last gets the id of this node's newest
+// request. Ids grow, so the end of that connection fails only the requests up to last.
 
 // tcp is a node's end of the network between processes: for each address that
 // it sends to, one link for each channel, and a goroutine for each connection
@@ -142,11 +147,13 @@ func (t *tcp) dial(addr string, ch Channel, until time.Time) (net.Conn, identity
 	return secure, who, err
 }
 
+// send implements transport. It first tries the link that the peer has used last, which saves a lookup. A link that has
+// ended says errLinkOver, and then a new one is made.
 func (t *tcp) send(o outgoing) error {
 	if t.closed.Load() {
 		return errStopped
 	}
-	if o.to == t.node.addr {
+	if o.to == t.node.addr { // a message to this node itself needs no connection
 		if o.begin() {
 			a := new(arrival) // what o points to may be used again
 			o.env.bare(&a.env)
@@ -205,7 +212,7 @@ func (t *tcp) enter(in *incoming) bool {
 		switch other := known.(*incoming); {
 		case other.from.silo && !in.from.silo:
 			return false
-		case other.from.silo == in.from.silo && other.order > in.order:
+		case other.from.silo == in.from.silo && other.order > in.order: // in is the earlier one, and has spoken late
 			in.last = last
 			return true
 		default:
@@ -229,7 +236,7 @@ func (t *tcp) leave(in *incoming) {
 	case !in.from.silo && in.from.peer.silo.Load(), // in a silo's name, which was not known to be one
 		in.isImpostor():
 		n.served.cancelOver(in.from.requestQueue)
-	case latest:
+	case latest: // no later connection has replaced it, so all replies from there are lost
 		n.callerLost(in.sender, ch)
 	default:
 		n.served.cancelOver(in.from.requestQueue)

@@ -33,6 +33,8 @@ func Watch(ctx context.Context) *Watcher {
 func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	s := (*served)(w)
 	s.mu.Lock()
+	// A request has room for one watcher (served.watcher). A second one, and a request that has ended, ends soon or has a
+	// timer already, use package context.
 	if s.err != nil || s.watcher != nil || s.timed || s.endsSoon() {
 		s.mu.Unlock()
 		return context.AfterFunc(s, f)
@@ -41,6 +43,7 @@ func (w *Watcher) AfterFunc(f func()) (stop func() bool) {
 	s.watcher = f
 	number := s.watchers
 	s.mu.Unlock()
+	// One timer serves all requests of the node. watched says that it is set.
 	if t := s.table; !t.watched.Load() && !t.watched.Swap(true) {
 		time.AfterFunc(watchTime, t.giveTimers)
 	}
@@ -62,6 +65,7 @@ func (s *served) endsSoon() bool { return time.Until(s.deadline) <= 2*watchTime 
 func (t *servedTable) giveTimers() {
 	t.watched.Store(false) // first: a request that is missed below sets it again
 	var all []*served
+	// This deletes nothing. It only lists the requests.
 	t.deleteIf(func(_ callKey, s *served) bool {
 		all = append(all, s)
 		return false

@@ -101,8 +101,9 @@ func (n *Node) reserve(env *Envelope, from origin, size uint64) bool {
 	}
 	a, room := &n.arrives, uint64(n.cfg.BulkBytes)
 	a.mu.Lock()
-	// A peer has room for one payload, whatever its size, and for half of all.
-	// So have all clients together, so that they do not keep silos out.
+	// whole says that the room of the node or of all clients is used up, and own that this peer's is. One peer gets half of
+	// the room, and so do all clients together, so that they do not keep silos out. Their first payload may exceed that
+	// half.
 	whole := a.bytes+size > room || !from.silo && a.clients > 0 && a.clients+size > room/2
 	own := a.peers[env.Sender] > 0 && a.peers[env.Sender]+size > room/2
 	if !whole && !own {

@@ -145,8 +145,10 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 	}
 	return w.until(ctx, func(s SiloReport) string {
 		switch {
+		// The silo has left the membership, but still runs, and votes in ledgers whose replicas another silo can take.
 		case s.State == stateDead && s.Silent == "" && s.ledgersToHandOver > 0:
 			return fmt.Sprintf("it hands %d ledgers over", s.ledgersToHandOver)
+		// Another incarnation means that the drained process has ended, and that the silo was started again.
 		case s.State == stateDead || s.Incarnation != w.silo.Incarnation:
 			return ""
 		}
@@ -357,6 +359,8 @@ func (w *siloOrder) until(ctx context.Context, missing func(SiloReport) string, 
 			return unfinished
 		}
 		if again != nil {
+			// A repeated order may find no silo that can take it, or find the store gone already. The next inspection
+			// decides.
 			if err := again(); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) && !errors.Is(err, ErrUnreachable) && !errors.Is(err, ErrUnknownSilo) {
 				return err
 			}
@@ -377,6 +381,7 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 	patient, cancel := context.WithTimeout(ctx, notNowLimit)
 	defer cancel()
 	for {
+		// First ask whether each silo would accept the list. That changes nothing.
 		_, err = o.each(patient, addrs, link.AdminAsk, addrs)
 		if err == nil || !errors.Is(err, ErrNotNow) || patient.Err() != nil {
 			break
@@ -390,6 +395,7 @@ func (o *Operator) Init(ctx context.Context, addrs []string) (cluster string, er
 		return "", &Unfinished{Order: "init", Silo: strings.Join(addrs, ","), Waiting: "some have been told: " + err.Error(), Cause: err}
 	}
 	for {
+		// Without a list, AdminAsk only asks whether a silo belongs to a cluster by now.
 		replies, err := o.each(ctx, addrs, link.AdminAsk, nil)
 		waiting := ""
 		if err != nil {

@@ -250,6 +250,9 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 	limit := c.MaxMessage + link.Overhead/2
 	requests := link.Transport{Peers: cl.peers.With(link.ServiceVariables)}
 	cl.variables = variables.NewClient(cl.views, cl.kinds, requests, limit).InZone(c.Zone)
+	// The coordinator runs the attempts of this client's blocks, and submits their commit records to the ledger's leader.
+	// Tell sends an attempt's progress to the silos where it has been. Ask asks another coordinator about one of its
+	// attempts.
 	cl.blocks = blocks.New(blocks.Config{
 		Addr: cl.addr, Views: cl.views, Logger: c.Logger,
 		Format: func() int { return cl.views.Current().Format() }, Committed: cl.variables.Committed,
@@ -317,12 +320,15 @@ func (c *connected) register(ctx context.Context) error {
 
 // route makes a call at the silo that owns the grain.
 func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
+	// A barred client does not queue a one-way call. The router refuses it below, so that the caller gets the error.
 	if inv.Traits().OneWay && c.door.Barred() == nil {
 		return c.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", to, inv, link.Calling{}) })
 	}
 	if ctx.Err() != nil {
 		return wire.Ended(ctx, to, inv.Method().Info().Name)
 	}
+	// root is the call's id, and retry says that the call was made before. Answered tells the silo up to which id this
+	// client has its answers, so that the ledger may forget those.
 	return c.router.Call(ctx, "", to, inv, link.Calling{Root: root, Retry: retry, Answered: c.blocks.Answered(root.Client), In: link.BranchOf(wire.BlockOf(ctx))})
 }
 
@@ -343,7 +349,7 @@ func (c *connected) notice(from actor.Peer, payload []byte) {
 	}
 }
 
-// serveStatus is the handler of link.ServiceStatus.
+// serveStatus is the handler of link.ServiceStatus. It says how far an attempt of one of this client's blocks is.
 func (c *connected) serveStatus(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
 	n, err := link.DecodeNotice(payload)
 	if err != nil {

@@ -39,6 +39,7 @@ type Data struct {
 // Data reads the schemas of the cluster. The result works until the Operator is closed, and knows the kinds of that moment.
 func (o *Operator) Data(ctx context.Context) (*Data, error) {
 	d := &Data{operator: o}
+	// An empty request asks for the schemas.
 	reply, err := d.ask(ctx, "read", "the schemas", "", records.Request{})
 	if err != nil {
 		return nil, err
@@ -49,6 +50,7 @@ func (o *Operator) Data(ctx context.Context) (*Data, error) {
 	}
 	d.Catalog, d.ledgers = Catalog{records.NewCatalog(known)}, reply.Ledgers
 	for _, k := range d.Kinds() {
+		// Outside has the kinds that a provider keeps. A txn.State is in the ledger all the same.
 		if slices.Contains(reply.Outside, k.Name) && slices.ContainsFunc(k.States, func(s StoredState) bool { return s.Is != "txn.State" }) {
 			d.Elsewhere = append(d.Elsewhere, k.Name)
 		}
@@ -176,6 +178,7 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			one, cancel := context.WithTimeout(ctx, timeout)
 			reply, err = d.askOne(one, addr, request)
 			switch cancel(); {
+			// The put may have arrived. putBatch (data_put.go) decides what to do with records whose outcome is unknown.
 			case err != nil && r.Put != nil && !errors.Is(err, actor.ErrNotExecuted):
 				d.forgetSilos()
 				return records.Reply{Puts: slices.Repeat([]records.Done{{Unknown: true, Detail: err.Error()}}, len(r.Put.Records))}, nil
@@ -195,6 +198,7 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 			}
 			asked, reasons, next = append(asked, addr), append(reasons, addr+": "+reply.Detail), append([]string{reply.Elsewhere}, next...)
 		}
+		// No silo has the changes after the feed's position. That is believed after a second round, or after notNowLimit.
 		if lost.Feed != nil && (again || time.Since(began) > notNowLimit) && ctx.Err() == nil {
 			return lost, nil
 		}

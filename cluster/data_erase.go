@@ -16,10 +16,18 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 )
 
-// Data.Erase drives an erasure from the administrator's process, and silos make the steps (records.EraseStep). It checks all
-// keys, deletes their data, purges, and waits for other regions. To purge is to have each silo replace the files that still
-// have the deleted bytes. A survey before and after shows whether a silo has started or fetched a ledger meanwhile. Such a
-// silo may have got old files, so the purge is repeated.
+// Data.Erase drives an erasure from the administrator's process. Silos make the steps, each of which can be repeated:
+//
+//  1. StepCheck, for each key: the silo that holds it says whether it would delete it. Nothing is deleted unless all would.
+//  2. StepFind, for each ledger: a replica lists the records of the keys, because the schemas may not name them all.
+//  3. StepDelete, for each key, with the records that were found.
+//  4. StepSweep removes the keys from the silos' own records, such as dead letters. It says which regions must confirm.
+//  5. StepPurge, at each silo: the silo replaces the files that still have the deleted bytes.
+//  6. StepRegions, after a global variable: a silo says which other regions have not confirmed yet.
+//
+// A silo that starts or fetches a ledger during the purge may get old files from a silo that has not purged yet. Its stamp
+// changes then. So a survey (StepSurvey) reads all stamps before and after, and the purge is repeated if one has changed.
+// What a step cannot erase goes into Erasure.Remains, and the erasure goes on. A records.Grain is any kind with a key.
 
 // ErrNotErased says that the keys are deleted, and that some files may still have their bytes. [Erasure.Remains] says which.
 var ErrNotErased = errors.New("the keys are deleted, but not erased everywhere")
@@ -275,6 +283,8 @@ func (e *erasing) purge(ctx context.Context) error {
 		remains := e.purgeEach(ctx, before)
 		var after map[string]*surveyed
 		after, err = e.survey(ctx)
+		// Steady: the stores are the same, and each has the stamp that its purge returned. One that has failed is in remains
+		// already.
 		steady := maps.EqualFunc(before, after, func(a, b *surveyed) bool { return a.err != nil || a.stamp == b.stamp })
 		if !steady && err == nil {
 			remains = append(remains, "silos have started or fetched a ledger meanwhile: erase again when siloctl status shows a healthy cluster")

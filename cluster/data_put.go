@@ -92,6 +92,8 @@ type PutOptions struct {
 	DropUnknown bool
 }
 
+// rule is what the silo is told. Put is strict, and Import is not. With strict, a record whose tag names another value is
+// Kept, even if its own value is stored already. An unknown outcome then ends the put, and the record is not sent again.
 func (o PutOptions) rule(strict bool) records.Rule {
 	return records.Rule{Create: o.Create, Overwrite: o.Overwrite, DropUnknown: o.DropUnknown, Strict: strict}
 }
@@ -143,6 +145,7 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]P
 		}
 		if err := d.putBatch(ctx, rule, named, batch, results); err != nil {
 			for _, i := range batch {
+				// putBatch has set this tag, so the record may have been stored before the error.
 				if results[i].Outcome == "" && named[i].Tag == Doubted && all[i].Tag != Doubted {
 					results[i].Outcome = InDoubt
 				}
@@ -161,6 +164,7 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]P
 // in all to Doubted if the record may have been stored.
 func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, batch []int, results []PutResult) error {
 	var refused *RecordError
+	// left has the records that still need an answer, by the silo to ask first. "" is any silo.
 	for left, began, round := map[string][]int{"": batch}, time.Now(), 0; ; round++ {
 		next, detail := map[string][]int{}, ""
 		if round == 1 { // the first may have waited for a silo that hangs
@@ -183,18 +187,18 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 			}
 			for at, done := range reply.Puts {
 				switch i := indexes[at]; {
-				case done.Outcome == Kept && all[i].Tag == records.Doubted:
+				case done.Outcome == Kept && all[i].Tag == records.Doubted: // only compared, and the state has another value
 					results[i] = PutResult{InDoubt, done.Tag}
 				case done.Outcome != "":
 					results[i] = PutResult{done.Outcome, done.Tag}
 				case done.Refusal == "" && done.Unknown && rule.Strict:
 					return &RecordError{i, fmt.Errorf("%w: get the state to see whether it has changed (%s)", wire.ErrUnknown, done.Detail)}
-				case done.Refusal == "":
+				case done.Refusal == "": // no answer yet: send it again, to the silo that is named, if any
 					if done.Unknown {
 						all[i].Tag = records.Doubted
 					}
 					next[done.Elsewhere], detail = append(next[done.Elsewhere], i), done.Detail
-				case refused == nil || i < refused.Index:
+				case refused == nil || i < refused.Index: // the first refused record is reported when all others are done
 					refused = &RecordError{i, errors.New(done.Refusal)}
 				}
 			}

@@ -75,8 +75,10 @@ func (r *Report) wrongWith(s *SiloReport) string {
 			others++
 		}
 	}
+	// Suspect is what the leader of the membership log thinks of the silo. Votes counts the silos that do not reach it.
 	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
+	// The silo has ended and has no vote. It is mentioned only if it is down while its store is still in the membership log.
 	case !s.expected() && !s.downWithoutVote():
 		return ""
 	case s.State != stateUp && s.Silent == "":

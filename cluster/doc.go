@@ -33,13 +33,35 @@ package cluster
 // diagnose.go words the problems). admin*.go has the orders about silos and backups, and data*.go those about stored
 // values. The messages are in packages link and cluster/internal/records.
 //
+// # What several files share
+//
+//   - A Client's state is a connected (client.go). Its views holds the newest membership, life ends with Close, and loops
+//     counts its goroutines. A client by WebSocket has remote in place of node. An idle.Clock, or views.Lull, suspends
+//     periodic work while a test lets time pass.
+//   - An inspection (inspect.go) has, by address, the silos' raw answers (reports), when those arrived (heard), and why
+//     others are missing (silent). The parts in inspect_*.go and region.go add to a Report that already has its Silos.
+//   - In a SiloReport, State is the silo's in the membership: joining, active (stateUp), leaving, dead, or absent for a
+//     store that only the logs have. Silent is why it did not answer, and is empty if it did. Log says whether its store
+//     votes in the membership log.
+//   - A silo answers an order with link.AdminOK, with a final refusal, or with link.AdminLater. After the last, most orders
+//     are repeated every 200 ms (orderEvery) for 10 seconds (notNowLimit), and then fail with ErrNotNow.
+//   - Data.ask (data.go) sends a records.Request to one silo after the other, until one answers.
+//   - askAny (seeds.go) tries several addresses. It returns nil if one has succeeded, and else the errors by address.
+//
 // # Terms
 //
+//   - silo: a server process. It hosts grains (virtual actors) and variables (CRDTs), each named by a kind and a key.
+//   - slot: one of 4,096 parts of the key space of grains. A silo serves its slots only while it has a lease.
+//   - membership log, ledger: the two sorts of Raft log. The first decides which silos there are. A ledger decides atomic
+//     blocks (transactions), and keeps the states of grains. Ledger 0 is on all silos, and there may be further ones.
+//   - provider: where states are kept, if not in a ledger.
+//   - region: a cluster that is linked with others. They share the global variables.
 //   - view, in unexported names: a version of the membership, a view.Table.
 //   - store: a silo's data directory, whose id names the silo.
 //   - seed: the address of a silo, from Config.Silos.
 //   - Operator: the Go type by which an administrator gives orders. An order is one command, such as drain or erase.
 //   - inspection: one round of asking all silos for their reports. A silo that does not answer is silent.
+//   - foreign: an actor.Foreign, the error for a node that is not of this cluster or does not accept this one.
 //   - problem, warning, trouble: what makes a cluster unhealthy; what will, or what a report lacks; background work that fails.
 //   - door: the engine.Door, through which the application's code reaches a client's engines. It is barred while the client
 //     refuses everything with ErrOtherCluster.

@@ -387,6 +387,7 @@ func (in *inspection) report() *Report {
 			}
 			s.Labels[label.Name] = label.Value
 		}
+		// Several stores may have had one address. An answer counts only for the store that has given it.
 		if r := in.reports[m.Addr]; r != nil && r.Silo == m.ID {
 			s.Version, s.View, s.Leads, s.Term, s.Applied = r.Version, r.View, r.Leads, r.Term, r.Applied
 			s.LeadsLedger, s.LedgerTerm = r.LeadsLedger, r.LedgerTerm

@@ -111,10 +111,13 @@ func edgesInto(silo string, before, now *inspection) (all []FlowEdge) {
 	}
 	seconds := now.heard[silo].Sub(before.heard[silo]).Seconds()
 	for _, l := range now.reports[silo].Flow.Links {
+		// Delay is that of the last change. Behind is for how long the receiver has not been known to be up to date.
 		e := FlowEdge{From: flowID(l.Silo, l.From), To: flowID(silo, l.To), State: FlowRunning, Lag: max(l.Delay, l.Behind).Seconds()}
+		// An edge without a target leads to the copy of an output that the silo's readers share.
 		if l.To == (link.ReportSite{}) {
 			e.To = FlowID{Name: l.From.Node, Copy: true, Silo: silo}
 		}
+		// An edge has the same ID in both samples, and ID 0 if it is closed. Elements counts all that it has carried.
 		if n, ok := counted[l.ID]; ok && l.ID != 0 && n <= l.Elements && seconds > 0 {
 			e.Rate = new(float64(l.Elements-n) / seconds)
 			if n == l.Elements && !l.Queued { // the delay is that of a change long ago

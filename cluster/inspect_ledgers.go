@@ -65,6 +65,8 @@ func (in *inspection) ledgers(out *Report, of view.Ledgers) {
 			}
 		}
 		out.Ledgers = append(out.Ledgers, l)
+		// If an active silo has no vote in this ledger, each voter could hand its replica over. Operator.Drain waits for
+		// that.
 		spare := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.State == stateUp && !l.votes(s.ID) })
 		for i, s := range out.Silos {
 			if spare && l.votes(s.ID) {

@@ -83,6 +83,7 @@ func (in *inspection) addTroubles(out *Report) {
 	wrongClock := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.clockWrong })
 	for _, t := range trouble.Merge(all) {
 		out.Troubles = append(out.Troubles, Trouble{t.Area, t.Name, t.What, t.Next, t.Cause, t.Count, heard.Add(-t.Age()).Round(time.Second).UTC(), t.Silos})
+		// The report has a sentence already for a wrong clock (wrongMachines), and for a link with a problem (addRegion).
 		ofClock := wrongClock && t.Area == wire.AreaSilo && t.Name == trouble.ClockName
 		if ofLink := t.Area == trouble.AreaRegion && out.Region.hasProblem(t.Name); !ofClock && !ofLink {
 			out.Warnings = append(out.Warnings, t.Headline()+". "+t.Advice())

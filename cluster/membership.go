@@ -60,6 +60,7 @@ func (c *connected) fetchServing(ctx context.Context, addr string) error {
 		return nil
 	})
 	if err == nil {
+		// From now on the handshake refuses silos of other clusters.
 		c.node.Belong(addr)
 	}
 	return err
@@ -72,7 +73,8 @@ func (c *connected) fetchView(ctx context.Context, addr string) error {
 	return c.fetchNewer(ctx, addr, false)
 }
 
-// fetchNewer is fetchView; with leased it fails where the silo may have been cut off from the others.
+// fetchNewer is fetchView. With leased, only a silo with a lease may answer: one without may be cut off, and not know the
+// newest membership.
 func (c *connected) fetchNewer(ctx context.Context, addr string, leased bool) error {
 	return c.fetch(ctx, addr, leased, func(v *view.Table) error {
 		if had := c.views.Current(); had != nil && !related(had, v) {
@@ -86,6 +88,8 @@ func (c *connected) fetchNewer(ctx context.Context, addr string, leased bool) er
 func (c *connected) fetch(ctx context.Context, addr string, leased bool, check func(*view.Table) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+	// The request has the number of the known view, if there is one. The silo answers with nothing unless it has a newer
+	// one.
 	var known []byte
 	if had := c.views.Current(); had != nil {
 		known = protowire.AppendVarint(nil, had.Number)
@@ -150,6 +154,7 @@ func (c *connected) watchViews() {
 			c.noteReplaced(c.askPast(addrs...))
 		}
 		for addr, err := range refused {
+			// The handshake has named another cluster, or the view there has none of this cluster's stores.
 			if foreign, ok := errors.AsType[*actor.Foreign](err); ok && foreign.Cluster != "" || errors.Is(err, errUnrelated) {
 				c.noteReplaced(fmt.Errorf("silo %s: %w", addr, ErrOtherCluster))
 			}

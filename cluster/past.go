@@ -13,9 +13,15 @@ import (
 )
 
 // Silos that all start from copies of their directories go back in time under the old id of their cluster. A client notices
-// that as a device does. It keeps asking for marks, which name the present state of the cluster, and shows the marks that it
-// has with each question. A silo that lacks one of those states says so, and the client then refuses all calls. watchViews
-// (membership.go) asks by askPast. A client by WebSocket asks when it connects, and by follow.
+// that by the protocol of package device. A mark names one state of the ledger, or of one silo's variables.
+//
+//  1. The client sends the marks that it has seen (question).
+//  2. The silo answers with a verdict and marks of the present state. device.Same says that the cluster has all states that
+//     were named. Each greater verdict says that it has gone back, was restored, or is another cluster.
+//  3. After Same, the client drops the marks that the new ones make needless (Confirm), and keeps the new ones (Note).
+//     Otherwise it keeps its marks, and refuses all calls until a silo says Same.
+//
+// watchViews (membership.go) asks by askPast. A client by WebSocket asks when it connects, and by follow.
 
 var errWentBack = fmt.Errorf("the silos have gone back in time, and lack what this client has seen: %w", ErrOtherCluster)
 

@@ -58,6 +58,8 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	cl.remote, err = remote.Keep(remote.Config{
 		URLs: c.Silos, Token: c.Token, Dial: dial, TrustNetwork: c.TrustNetwork, Kinds: kinds, Logger: remote.OrDiscard(c.Logger),
 		Outgoing: c.Outgoing, Patience: link.DefaultTimeout, ObserversLost: c.ObserversLost, Follow: cl.copies.Follow,
+		// Past gives the question that each new session begins with. Attach gets the silo's welcome, which has the answer.
+		// An error of Attach ends that session.
 		Past: func() string { return string(cl.past.question(first)) },
 		Attach: func(s *session.Session, w session.Welcome) (func(), error) {
 			if first == "" {
@@ -70,7 +72,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 			if err := cl.past.err(); err != nil {
 				return nil, err
 			}
-			if w.Past != "" {
+			if w.Past != "" { // silos of earlier releases do not answer
 				cl.loops.Go(func() { cl.past.follow(s, idleClock) })
 			}
 			return cl.copies.Attach(s), nil
@@ -84,6 +86,7 @@ func connectByWebSocket(ctx context.Context, c Config) (*Client, error) {
 	if err = cl.remote.AwaitAdmission(ctx); err == nil {
 		return cl.Client, nil
 	}
+	// The silos have refused this client for good, or ctx has ended. why is the reason for which the link is offline.
 	_, why := cl.remote.State()
 	cl.closeRemote()
 	if refused, ok := errors.AsType[*SessionRefused](err); ok && refused.Lasting() {

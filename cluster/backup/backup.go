@@ -131,6 +131,8 @@ func (w *Writer) Write(name string, fill func(io.Writer) error) (err error) {
 		return err
 	}
 	sum := &summed{hash: sha256.New()}
+	// The new file goes to a differ (changes.go), which writes its changes against the base's file. The manifest gets two
+	// hashes: that of the changes, and that of the whole new file.
 	w.changes[name], err = w.store(name+changesSuffix, func(to io.Writer) error {
 		return w.base.read(name, func(base io.Reader) error {
 			d := &differ{cutter: cutter{name: name}, base: newCursor(name, base), to: to}
@@ -178,6 +180,7 @@ func (w *Writer) create(name string, fill func(io.Writer) error) error {
 
 // describe completes a manifest with what was written so far.
 func (w *Writer) describe(m Manifest) (Manifest, error) {
+	// The backup gets the lowest format that can describe it, so that earlier releases read as many backups as possible.
 	m.Format, m.Files, m.Streams = formatFull, maps.Clone(w.files), w.files[Streams]
 	delete(m.Files, Streams)
 	if m.Base, m.Changes = (Base{}), nil; w.base != nil {

@@ -170,7 +170,7 @@ func (c *Chain) read(name string, use func(io.Reader) error) error {
 	switch {
 	case err != nil:
 		return err
-	case c.file(name) == File{}:
+	case c.file(name) == File{}: // the backup lacks the file, so there is no hash to compare
 		return use(from)
 	}
 	return c.check(name, from, c.file(name), use)

@@ -64,6 +64,7 @@ func (d *differ) add(piece []byte) {
 	d.used, d.copied = d.base.at+size, d.copied+size
 }
 
+// endCopy writes the step for the copies that have collected, if any.
 func (d *differ) endCopy() {
 	d.step(stepCopy, d.copied, nil)
 	d.copied = 0

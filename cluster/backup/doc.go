@@ -17,8 +17,19 @@
 // base has (outline.go). On disk, the Writer stores only the differences from the base (changes.go). Both find what is
 // unchanged by the keys of pieces (pieces.go).
 //
+// # What several files share
+//
+//   - A cutter (pieces.go) cuts a file into pieces. Its cutAll passes on the pieces of some bytes, with cutter.key set for
+//     each, and returns the bytes that it cannot cut yet. No piece is longer than window.
+//   - A cursor (pieces.go) reads the base, forward only. Its find goes to the first piece whose key is not less than the given
+//     one, and returns bytes from there. Those may be of another key, so callers compare them. cursor.at is their offset.
+//   - A [Chain] is a manifest with its directory and its base. For an incremental backup, Manifest.Files describes the files
+//     as a restore makes them, and Manifest.Changes what is on disk.
+//
 // # Terms
 //
+//   - silo: a server process of the cluster. The ledger is the silos' Raft log of transactions, with the states of grains
+//     (virtual actors). A variable is a CRDT.
 //   - base: the earlier backup that an incremental one builds on. A chain is a backup with all its bases.
 //   - file: ledger, variables or streams. A stored file is one of package grains/files.
 //   - piece: one record of a file, or a part of a long record, with a key by which the pieces are sorted.

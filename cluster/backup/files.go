@@ -20,9 +20,10 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The stored files of package grains/files in a backup. There is no list of them: eachRecord finds their records in the
-// backup's own ledger file. WriteFiles fetches the bytes that no base has, Open checks all, and Prepare copies all into a
-// data directory.
+// The stored files of package grains/files in a backup. There is no list of them: eachRecord finds their records
+// (seam.Record) among the states in the backup's own ledger file. Each upload gets a new name, so bytes of the same name in
+// a base are the same bytes. WriteFiles fetches the bytes that no base has, Open checks all, and Prepare copies all into a
+// data directory. Names become paths, and a record may be forged or damaged, so seam.CheckName checks each name first.
 
 // The ledger of a backup has the record of each stored file, with the name, the size and the hash of its bytes. Those are in
 // filesDir under that name, in the first backup of the chain that has the record.

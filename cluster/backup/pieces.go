@@ -43,6 +43,7 @@ type cutter struct {
 // cut returns the piece with which b begins, and sets key. b has a window of bytes, or all that is left of the file.
 func (c *cutter) cut(b []byte) []byte {
 	b = b[:min(len(b), window)]
+	// A new record begins. Consecutive records with equal keys go on counting, so the keys of their pieces still ascend.
 	if c.left == 0 {
 		h := head{rest: b}
 		key, body := c.readHead(&h, c.key[:0])
@@ -85,7 +86,7 @@ var ledgerOrder = map[uint64][][]int{
 // follow the head.
 func (c *cutter) readHead(h *head, key []byte) (_ []byte, body uint64) {
 	switch all := h.rest; {
-	case c.name == Variables:
+	case c.name == Variables: // the kind and the key, each after its length, and the length of the state
 		h.text()
 		h.text()
 		key = append(key, all[:len(all)-len(h.rest)]...)
@@ -93,7 +94,7 @@ func (c *cutter) readHead(h *head, key []byte) (_ []byte, body uint64) {
 	case c.count == 0: // the first line names the format
 		_, h.rest, _ = bytes.Cut(all, []byte("\n"))
 		return key, 0
-	case c.name == Ledger:
+	case c.name == Ledger: // the type of the record, and the length of its protobuf message
 		number, body := h.number(), h.number()
 		key = keyNumber(key, number)
 		for _, path := range ledgerOrder[number] {
@@ -101,7 +102,7 @@ func (c *cutter) readHead(h *head, key []byte) (_ []byte, body uint64) {
 		}
 		return key, body
 	}
-	// An entry of natsserver has a sequence, a time, a subject, a header and data. That with sequence 0 names a stream.
+	// The file Streams. An entry has a sequence, a time, a subject, a header and data. One with sequence 0 begins a stream.
 	seq, _, _, _, body := h.number(), h.number(), h.text(), h.text(), h.number()
 	if seq == 0 {
 		var heading struct{ Config struct{ Name string } }
@@ -140,7 +141,7 @@ func keyNumber(key []byte, n uint64) []byte {
 	return append(append(key, byte(len(digits))), digits...)
 }
 
-// keyText appends a text without zeros and then a zero, so that keys sort as texts do.
+// keyText appends a text and then a zero, so that keys sort as texts do. The bytes 0 and 1 of the text become 1 1 and 1 2.
 func keyText(key, text []byte) []byte {
 	for _, c := range text {
 		if c <= 1 {

@@ -94,6 +94,7 @@ func (j *routedCall) follow(ctx context.Context, addr string) ([]byte, error) {
 	ctx, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
 	peer := actor.Peer{Addr: addr, Silo: true}
+	// The questions begin after askEvery, so a short try costs none. They end with ctx.
 	defer time.AfterFunc(askEvery, func() {
 		for unanswered := 0; ctx.Err() == nil; {
 			asking, cancel := context.WithTimeout(ctx, askEvery)

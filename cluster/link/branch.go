@@ -10,10 +10,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// An attempt is one execution of an atomic block's function, and its coordinator is the node on which the block began. The
-// coordinator makes a RootBranch, which writes straight into the commit.Block. A silo that serves a call of the attempt
-// makes a NewBranch, which collects records (what was read and written at each grain) for the reply. The Router calls Join
-// before it sends a call, and Merge with the records of the reply. So all records end up at the coordinator.
+// The coordinator of a block must learn all that an attempt has done, on whichever silos, because it submits that to the
+// ledger. A Branch carries it there, as one commit.Record for each grain:
+//
+//  1. The coordinator makes a RootBranch, which writes straight into the commit.Block.
+//  2. The Router calls Join before it sends a call. So the grain is known, and can be told the outcome, even without a reply.
+//  3. The silo that serves the call makes a NewBranch, which collects the records of that call and of the calls that it makes.
+//  4. The reply has those records, and the Router gives them to Merge.
+//
+// A record has all that the attempt has done at its grain so far, and a later one has a higher Revision. So records may
+// arrive late, twice and out of order. Participant.Activation names the grain's activation, and is 0 in the record that Join
+// makes. A root branch can outlive its attempt, and must then leave the block alone: see current.
 
 // Branch is one attempt of an atomic block, as a node sees it that runs a part of the attempt. Contexts inside the block
 // carry it. It is safe for concurrent use.
@@ -96,6 +103,7 @@ func (b *Branch) Join(p commit.Participant) {
 // dooms the attempt if it contradicts that one.
 func (b *Branch) Merge(records ...commit.Record) {
 	for _, r := range records {
+		// The attempt can read its changes of variables from now on (changes.go).
 		b.Learn(r.Ops, 0)
 	}
 	b.mu.Lock()
@@ -119,6 +127,7 @@ func (b *Branch) Merge(records ...commit.Record) {
 			b.doomed(fmt.Errorf("%v was activated anew in the block's course: %w", r.Participant.Grain, wire.ErrAborted))
 			continue
 		}
+		// A late record is dropped. Any other must begin with the reads of the one that it replaces (Follows).
 		if known != 0 && r.Revision < had.Revision {
 			continue
 		}

@@ -12,8 +12,12 @@ import (
 )
 
 // The part of a Branch that lets an atomic block read its own changes of variables, which no replica has before the commit.
+// Package engine calls Changed for each write. For a read, it applies Changes to what a replica has, and then calls Read.
+//
 // Each operation gets a number, its Order. The Router sends the known operations along with each call (passed), and the
-// receiver adds them to its branch (Learn). Operations made there come back in the records of the reply.
+// receiver adds them to its branch (Learn). Operations made there come back in the records of the reply. Calls that run at
+// the same time may give out the same Order, so has compares the contents too. An operation's At is the ledger position
+// that the replica which prepared it had applied.
 
 // changes is what an attempt did to variables, as far as a node knows: what was done before the call that it serves,
 // what it did itself, and what came back from the calls that it made. So a block sees its own changes, in their order.
@@ -88,7 +92,8 @@ func (b *Branch) passed() (ops []commit.Operation, last uint64) {
 	return ops, c.last
 }
 
-// Learn takes in what the attempt did elsewhere.
+// Learn adds the operations that the attempt has made elsewhere, unless they are known. last is the highest Order there,
+// also of operations that were not sent, or 0.
 func (b *Branch) Learn(ops []commit.Operation, last uint64) {
 	if len(ops) == 0 && last == 0 {
 		return

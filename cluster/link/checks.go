@@ -11,10 +11,19 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// The modes of an attempt, and the part of a Branch that validates reads of variables. A check is a variable with the ledger
-// position at which the attempt has read it. Package engine adds checks as the block reads, and replies bring those of other
-// silos. The coordinator (txn/host) has the ledger verify them. A read-only block reads from Copies, so that its next
-// attempt can succeed.
+// The modes of an attempt, and the part of a Branch that validates reads of variables. Variables have no locks. So a checked
+// read notes the variable with the ledger position that its replica had applied (commit.Check). The check holds while no
+// later entry has changed the variable. Package engine adds checks as the block reads, and replies bring those of other
+// silos. The coordinator (txn/host) has the ledger verify them.
+//
+// After a failed check, a read-only block goes on with Copies:
+//
+//  1. An attempt keeps a copy of each variable that the coordinator reads (Keep).
+//  2. The coordinator sends their Positions with its checks. If a check fails, the ledger answers with the deltas that the
+//     copies lack (commit.Since), and Advance joins those. All copies are then at one position: they are settled.
+//  3. The next attempt reads the copies (ReadCopy). If it reads nothing else, it needs no validation (Settled).
+//
+// The state is in Branch.changes (changes.go), under changes.mu.
 
 // Mode says how an attempt runs. It travels with its calls; coordinators before format 5 send none.
 type Mode uint8
@@ -77,7 +86,8 @@ func (b *Branch) Refused() bool {
 	return b.changes.refused
 }
 
-// Admit is [commit.Firsts.Admit] for the calls that share the branch.
+// Admit says whether an attempt that takes no locks may see the loaded value of a state. It may if that value surely existed
+// together with the first one that the calls of this branch have read of the same grain. See [commit.Firsts.Admit].
 func (b *Branch) Admit(key commit.StateKey, v commit.Loaded) bool {
 	b.changes.mu.Lock()
 	defer b.changes.mu.Unlock()

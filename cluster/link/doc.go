@@ -44,8 +44,25 @@
 // A try of a reminder, a durable call or an event is a wire.BackgroundCall. Its context has no deadline, so the router
 // asks the other silo every 15 seconds whether it still serves the try. That is how a lost reply is noticed.
 //
+// # Tags
+//
+// A tag pb:"7,…" gives a field its protobuf number, and //pb: directives describe whole messages, also of foreign types.
+// if= writes a field only under that condition, with v as the message. max= and limit= make the decoder refuse a greater
+// value or a longer list, and clamp= makes it read a greater value as the bound. get=, put=, add=, read= and write= name
+// handwritten hooks. The generated functions are putName and takeName. codegen/internal/formatc lists all options.
+//
 // # Terms
 //
+//   - grain: an object named by its kind and key (a wire.ID). A turn is one call of a grain while it runs. A
+//     wire.Invocation is a method with its arguments.
+//   - slot: one of 4,096 parts of the key space of grains. A silo serves its slots only while it has a lease.
+//   - atomic block, block: a transaction over grains and variables (CRDTs). Its id is the number of its coordinator (Client)
+//     and a sequence number (Seq). A call from outside any grain has such an id too, its root, which a repetition keeps.
+//   - ledger: a Raft log that decides blocks. Ledger 0 is on all silos, and orders what blocks do to variables. Ledgers 1 to
+//     view.Ledgers.Count, if any, are on some silos each. A position is the index of an entry, and a format is a version of
+//     the ledger's encoding.
+//   - version of a state: the attempt that has written it.
+//   - tuning: settings of the whole process, which tests vary. A faults.Switch breaks a rule on purpose, for tests.
 //   - view: in this package nearly always a version of the membership, a view.Table.
 //   - store: a silo's data directory. Its id is the view.SiloID. A view.Run is one incarnation of a silo.
 //   - holder, owner: the silo that serves a grain's slot. A commit.Holder is something else: the attempt that a call runs for.

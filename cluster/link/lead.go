@@ -17,9 +17,17 @@ import (
 )
 
 // How a silo or a client finds the leader of a ledger and asks it. Leader.Do loops on the caller's goroutine: it guesses a
-// silo, asks it, and follows the leader that a refusal names. A silo that could not be reached is asked through another one
-// for a moment (detour, PassOn). An entry that may have been appended is never sent again. leader.go has the messages, and
-// submit.go sends entries in batches.
+// silo, asks it, and follows the leader that a refusal names. Leader.last remembers the leader for the next request.
+//
+// An entry (OpPropose) that may have been appended is never sent again: the caller gets wire.ErrUnknown. All other
+// operations are repeated after a request without an answer.
+//
+// A silo that could not be reached, or did not answer in time, is shunned for a moment. Requests for it then go to another
+// silo, with LeaderRequest.Pass set (detour). That silo forwards them once (PassOn). Such a request is called passed, and
+// its success does not change Leader.last, because the silo that answered need not lead.
+//
+// leader.go has the messages. submit.go sends entries in batches, to the silo in proposalQueue.to. A reply's TakesAll says
+// that its silo accepts batches.
 
 // Leader asks the leader of a ledger, wherever it is.
 type Leader struct {
@@ -110,6 +118,7 @@ func (l *Leader) do(ctx context.Context, r *LeaderRequest, until time.Time) (_ *
 				}
 			}
 		}
+		// The first two repetitions follow at once. Then the pause grows.
 		pause := min(time.Duration(try/2)*tuning.Get().AskPause, 50*time.Millisecond)
 		if !backoff.Sleep(ctx, pause) {
 			return nil, nil, fmt.Errorf("no leader of %s took the request before the context ended (%v; the last refusal: %s): %w", l.name(r.Ledger), context.Cause(ctx), refusal, wire.ErrNotExecuted)
@@ -139,6 +148,7 @@ func finalError(leader view.SiloID, status LeaderStatus, detail string) error {
 // Elected says who has begun to lead a ledger. The leader before it may stand still, and would keep each request waiting.
 func (l *Leader) Elected(ledger int, leader LeaderAt) {
 	l.last[ledger].Store(&leader)
+	// Batches stop until the new leader has said that it takes them.
 	if to := l.proposalQueues[ledger].to.Load(); to != nil && to.ID != leader.ID {
 		l.proposalQueues[ledger].to.CompareAndSwap(to, nil)
 	}
@@ -210,7 +220,9 @@ type placement struct {
 	placed [][]view.SiloID
 }
 
-// Placed is view.Ledgers.PlaceIn for a view. The answer must not be changed.
+// Placed returns the silos that should have the replicas of each ledger in a view, from ledger 1 on. It is
+// view.Ledgers.PlaceIn, which it calls again only if the silos that stay or their zones have changed. The answer must not be
+// changed.
 func (l *Leader) Placed(v *view.Table) [][]view.SiloID {
 	p := l.placement.Load()
 	if p != nil && p.view == v {

@@ -173,6 +173,7 @@ func (r *LeaderRequest) appendProposals(b []byte, n protowire.Number) []byte {
 	for _, p := range r.Proposals {
 		size, slack = size+len(p.Entry)+5, min(slack, p.Slack)
 	}
+	// Field 11 is Slack. An entry is field 9, or field 10 if it is Locked. addProposal reads those.
 	b = wire.AppendUint(wire.AppendUint(slices.Grow(b, size), n, uint64(len(r.Proposals))), 11, uint64(slack))
 	for _, p := range r.Proposals {
 		b = appendBytes(b, 9+protowire.Number(protowire.EncodeBool(p.Locked)), p.Entry)

@@ -20,9 +20,17 @@ import (
 )
 
 // An observer is an object on a silo or a client that grains call through a reference, without waiting. Observers is both
-// ends of that. Observe registers an observer of this node, and Serve receives the calls for it. Tell queues a call to an
-// observer of any node. For each remote observer with queued calls, one goroutine (send) sends them in batches, each at most
-// once. Nothing tells a sender that an observer has gone, except the error of a later Tell.
+// ends of that. Observe registers an observer of this node, and Serve receives the calls for it. Tell queues a call (a
+// wire.Told) to an observer of any node. A reference has the node's address, its incarnation (Run), and a random number,
+// because whoever knows the reference can call the observer.
+//
+// For each remote observer with queued calls, one goroutine (send) sends them in batches. It repeats a batch only if that
+// surely has not arrived. Nothing tells a caller that an observer has gone, except the error of a later Tell:
+//
+//  1. send gives the observer up (lost) if its node says that it is gone, or after failures for observerGoneAfter.
+//  2. The queue stays, empty and dormant, to remember that.
+//  3. The next Tell returns wire.ErrObserverGone, and forgets the queue. But if the observer was only silent, once, and more
+//     than observerGoneFor ago, that Tell tries to send again.
 
 // Observers has the observers of one incarnation of a node, and the calls that the node makes to those of other nodes. No
 // caller waits: each observer has a queue on its own node, and one on each node that calls it. What does not fit is dropped

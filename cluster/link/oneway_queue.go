@@ -55,6 +55,8 @@ func (o *Outbox) Queue(ctx context.Context, by view.Grant, to wire.ID, inv wire.
 		return err
 	}
 	calls, bytes := o.bounds()
+	// Admit takes room in the outbox, which queuedCall.deliver gives back. The call is also its method's context, whose Done
+	// closes the queue (queued_call.go).
 	deadline, err := o.Admit(ctx, size, calls, bytes)
 	if err != nil {
 		return notAdmitted(to, inv, err)
@@ -63,6 +65,7 @@ func (o *Outbox) Queue(ctx context.Context, by view.Grant, to wire.ID, inv wire.
 	return nil
 }
 
+// put appends a call to the queue of its grain, and opens one if there is none. Grains with equal hashes share a queue.
 func (o *Outbox) put(l *queuedCall) {
 	hash := maphash.Comparable(queueSeed, l.to)
 	s := o.shardOf(hash)

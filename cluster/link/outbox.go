@@ -13,8 +13,11 @@ import (
 )
 
 // A one-way call returns to its caller at once, and the Outbox makes it later. Clients and the host of grains use Send,
-// which starts a goroutine for the call. The host also uses Queue (oneway_queue.go), whose calls share one. The embedded
-// calling.Outbox counts the calls on their way and their outcomes. An error of the call itself is only counted and logged.
+// which starts a goroutine for the call. The host also uses Queue (oneway_queue.go), whose calls share one.
+//
+// The embedded calling.Outbox counts the calls on their way. Its Begin takes room for a call, or refuses it, and makes the
+// call's context. Its End gives the room back and counts the outcome. It must follow exactly once, also if the method ends
+// the goroutine by runtime.Goexit. An error of the call itself is only counted and logged.
 
 // Outbox makes the one-way calls of a node in the background: those that are made on it, and those that it has
 // taken in for its grains and answered before they ran. Its methods may be called from any goroutine. Each

@@ -22,9 +22,15 @@ import (
 
 // Router.Call makes one call of a grain, on the caller's goroutine, for a client or for a silo's host of grains. It encodes
 // the request, and then loops: it finds the grain's silo in the membership (a view), tries there, and reads the tryResult. A
-// refusal that names another silo is followed at once. After other refusals it waits for a newer membership, or pauses. A
-// call that may have run is repeated only if Repeats allows that. Inside an atomic block, each reply is merged into the
-// Branch.
+// refusal that names another silo is followed at once. After other refusals it waits for a newer membership, or pauses.
+// Inside an atomic block, each reply is merged into the Branch.
+//
+// A call that may have run is repeated only if Repeats allows that: its method is idempotent or read-only, and it is in no
+// block. An idempotent call keeps its Root, so that its block commits once. routedCall.earlier remembers such a try. If the
+// last try then is not executed, judge reports wire.ErrUnknown, so that the caller does not take the whole call for undone.
+//
+// Background work (background.go) may carry a series: the arguments of further calls of the same method, of which the silo
+// makes as many as it likes. The reply's Passed says how many succeeded before the last one.
 
 // Router sends calls to the silo that owns the grain, and again where one did not execute.
 type Router struct {
@@ -115,6 +121,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		var end context.CancelFunc
 		ctx, end = context.WithTimeout(ctx, b.Longest()+wire.Grace)
 		defer end()
+		// The try gets a random number other than 0, by which the silo can be asked about it.
 		c.May, c.try, c.series = b.May, rand.Uint64()|1, b.Series
 	} else {
 		ctx = searching
@@ -170,6 +177,7 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		if answer.holder != "" && answer.view > newest {
 			// Only a redirect from a newer membership is followed, so two silos that disagree cannot send the call to and fro.
 			newest = answer.view
+			// A redirect to this silo itself is not followed. The wait below is for the membership that says so.
 			if at, _ := v.At(answer.holder); self == "" || at.ID != self {
 				redirect = answer.holder
 				continue
@@ -407,14 +415,17 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 			return j.failed(errTooLarge, fmt.Sprintf(advice, large.Size, large.Limit-Overhead))
 		case fate == wire.ErrNotExecuted && errors.As(err, new(*actor.LimitReached)): // there is too much already
 			return j.failed(wire.ErrOverloaded, err.Error())
+		// The silo may be gone, so wait for the next membership. If this silo has no lease, it may be the one that is cut
+		// off.
 		case (fate == wire.ErrNotExecuted || j.retryUnknown.On()) && ctx.Err() == nil:
 			alone := j.Leased != nil && !j.Leased()
 			return tryResult{why: err, view: j.Peers.Views.Current().Number + 1, noLease: alone}
-		case fate == nil:
+		case fate == nil: // the silo's handler has failed
 			return j.lost(wire.ErrUnknown, err.Error())
 		case fate == wire.ErrUnknown:
 			return j.unsure(ctx, j.lost(fate, "silo "+addr+": "+err.Error()))
 		default:
+			// The reply was too large, or the call was not executed and ctx has ended.
 			return j.lost(fate, "silo "+addr+": "+err.Error())
 		}
 	}
@@ -456,6 +467,7 @@ func (j *routedCall) called(reply *CallReply) string {
 
 // answered reads a reply.
 func (j *routedCall) answered(ctx context.Context, addr string, reply *CallReply) tryResult {
+	// Anywhere shows that the kind is a stateless worker, and StatusNotOwner that it is not (workers.go).
 	if reply.Anywhere || reply.Status == StatusNotOwner {
 		j.workers.learn(j.to.Kind(), reply.Anywhere)
 	}

@@ -16,7 +16,14 @@ import (
 // Leader.Submit sends entries to the leader of a ledger in batches. The coordinator of blocks (txn/host) uses it for commit
 // records. Each ledger has a proposalQueue. Entries collect there while a request is unanswered, for the tuning GatherTime
 // at most, and then leave in one OpProposeAll. An entry goes alone, by Leader.do (lead.go), if it is large, if no leader is
-// known to take batches, or if its batch surely was not executed.
+// known to take batches, or if its batch surely was not executed. An entry that may have been appended is never sent again.
+//
+// A block releases its locks before its entry has reached the leader. So the entry of the next block, which has read the
+// first one's writes, may arrive earlier. Such an entry is marked Locked, and the leader holds it back for the first. The
+// reply to the batch does not wait: it says LeaderHeld for that entry, with a ticket by which askHeld fetches the outcome.
+//
+// After a failed batch, the leader is forgotten (proposalQueue.to, Leader.last) and perhaps avoided for a moment
+// (Leader.shun). The next entry goes alone, and finds the leader anew.
 
 const (
 	// MaxProposals is how many entries one request of OpProposeAll has at most.
@@ -110,13 +117,14 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal {
 		l.flush(ledger)
 	}
 	if q.waiting == nil {
+		// The next batch is likely to be about as large as the last.
 		q.waiting = make([]*Proposal, 0, q.lastBatch+q.lastBatch/2+1)
 	}
 	q.waiting, q.bytes = append(q.waiting, p), q.bytes+len(p.Entry)
 	switch {
 	case q.sent == 0, tuning.Get().GatherTime == 0:
 		l.flush(ledger)
-	case len(q.waiting) > 1:
+	case len(q.waiting) > 1: // the first waiting proposal has set the timer
 	case q.flushTimer == nil:
 		q.flushTimer = time.AfterFunc(tuning.Get().GatherTime, func() { l.sendLate(ledger) })
 	default:

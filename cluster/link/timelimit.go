@@ -6,8 +6,11 @@ import (
 	"time"
 )
 
-// TimeLimit is a context like that of [context.WithDeadlineCause]. It starts its timer only when somebody waits for it.
-// A short method does not, and the timer would cost more than its turn.
+// TimeLimit is a context like that of [context.WithDeadlineCause], but starts its timer only when somebody calls Done.
+// Queued one-way calls (queued_call.go) and the tries of background work (grains/host) run a grain's method under it. Most
+// such methods never wait, and a timer would cost more than they do. Its maker must call Cancel.
+//
+// If nobody has called Done or Err between Cancel and the deadline, Err may report the deadline and not the cancellation.
 type TimeLimit struct {
 	Parent context.Context
 	At     time.Time
@@ -27,6 +30,8 @@ func (l *TimeLimit) withTimer() context.Context {
 	if l.timed.Load() == nil {
 		t := &timedContext{}
 		t.Context, t.cancel = context.WithDeadlineCause(l.Parent, l.At, l.Cause)
+		// The loser of a race cancels its own context. Cancel sets over and then reads timed, and this does the reverse, so
+		// one of the two cancels the winner's.
 		if !l.timed.CompareAndSwap(nil, t) || l.over.Load() {
 			t.cancel()
 		}
@@ -64,7 +69,7 @@ func (l *TimeLimit) Err() error {
 // Value implements context.Context.
 func (l *TimeLimit) Value(key any) any {
 	if t := l.timed.Load(); t != nil {
-		return t.Value(key) // package context looks for the one that is cancelled
+		return t.Value(key) // context.Cause and child contexts find the real context through Value
 	}
 	return l.Parent.Value(key)
 }

@@ -46,6 +46,7 @@ func allOf(in *Spec) *Spec {
 	marked.all = func(s *Spec, fold func() *groupFold) builder {
 		var paths []path
 		in.trace(unchanged, func(from *Spec, p path) {
+			// Each node where ways begin is one port. If several ways begin there, the port's path applies them all.
 			port := slices.IndexFunc(s.ports, func(o *Spec) bool { return o.Name == from.Name })
 			if port < 0 {
 				s.ports, paths = append(s.ports, from), append(paths, p)
@@ -57,6 +58,8 @@ func allOf(in *Spec) *Spec {
 				p(e, each)
 			}
 		})
+		// The fold's input becomes the unmarked node, which its fingerprint covers. param sets that apart from a fold
+		// without All.
 		s.Inputs[0], s.param = in, "all"
 		return buildPairing(func(inputs []codec) pairing {
 			t := &bagFold{fold: fold(), from: s.ports, paths: paths}
@@ -117,7 +120,8 @@ func (s *Spec) unfiltered() *Spec {
 	return s
 }
 
-// merges says whether s is a Map, FlatMap or Union, or a Filter of one.
+// merges says whether s is a Map, FlatMap or Union, or a Filter of one. Only those three and Filter have Spec.yields, which
+// passes on what the node makes of an element. Only a Filter has Spec.keep.
 func (s *Spec) merges() bool {
 	first := s.unfiltered()
 	return first.yields != nil && first.keep == nil
@@ -151,6 +155,8 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 			continue
 		}
 		was, is := held.add(it.Elem, it.Weight)
+		// By how much the number of times that the element counts has changed. Each time, all that it makes enters or
+		// leaves.
 		times := min(max(is, 0), most) - min(max(was, 0), most)
 		for range max(times, -times) {
 			for _, e := range made {

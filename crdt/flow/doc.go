@@ -167,8 +167,27 @@ package flow
 //	engine             decodes and encodes batches, saves and restores states    operator.go, binary.go
 //	core or pairing    the operator's own logic, on decoded elements             linear.go, group.go, join.go, sets.go, top.go, …
 //
+// # What operators share
+//
+// A core or a pairing has apply, which turns a change of an input into the change of the output. all yields the output, and len
+// is its size. kept yields the input that is saved as the state. entries counts what is stored, for Work.Entries.
+//
+// Most keep an input in a weights (weights.go), often called seen. Its map of has the weights that are not zero, and positive
+// counts the elements that are present. apply uses it in two steps. First admit refuses the whole batch if a weight would leave its
+// range, so that an error changes nothing. Then cross adds each weight, and returns +1 if the element has entered, -1 if it has
+// left, and else 0.
+//
+// An operator calls the application's functions again when an element leaves. If it does not find the element where they say, it
+// panics with notPure. mustFind panics at a key that does not equal itself. keyOf (record.go) gives what stands for an element in a
+// Go map, and elementOf reverses that. A twoParts (boxed.go) makes and splits an Entry or a Pair.
+//
 // # Terms
 //
+//   - A variable is a replicated CRDT of package crdt, and a family has one for each key. A delta is a change of a variable, as a
+//     small state. A dot names one addition: a replica and its count. A silo is a server process, which hosts operators.
+//   - A view is the output of an operator. A fold is an operator that makes one value of each group.
+//   - A frontier has, for each source that a collection depends on, the number of the last batch that it contains. One frontier
+//     covers another if none of its numbers is lower. A node fires when it applies changes and passes its own change on.
 //   - A host is the code that runs operators and moves their batches. A port is one input of an operator, counted from 0.
 //   - A support is one reason for an element to be in a collection. It is born with a weight of +1, and dies with -1.
 //   - An element crosses when its weight becomes positive or ceases to be: it enters or leaves the collection.
@@ -177,5 +196,6 @@ package flow
 //   - A record is an element that == cannot compare as its encoding would, so maps hold it encoded (record.go).
 //   - A core is the logic of an operator whose inputs have one type and are treated alike. A pairing is the logic of an operator
 //     that tells its ports apart.
+//   - A faults.Switch breaks a rule on purpose, so that a test can show that somebody notices.
 //   - The parameter steps counts accesses to indexes, for Work.Steps.
 //   - A fingerprint is a hash of the code of a node. Spec.Place is the file and line of its declaration.

@@ -102,12 +102,15 @@ func (f *feed[L, E, Out]) take(key string, delta []byte, replace bool) ([]byte, 
 		f.held[key] = at
 	}
 	var items []Weighted[Out]
+	// The old elements all die, and the new ones are born. AppendBatch cancels those that stay.
 	if replace {
 		f.of.each(at.state, func(e E, weight int64) { items = append(items, Weighted[Out]{at.put(e), -weight}) })
 		at.state = crdt.EmptyState(f.of.states)
 	}
 	f.of.join(at.state, d, at.weigh(&items))
 	batch := AppendBatch(nil, items, f.out)
+	// Replace this variable's part of the hash. If its type has no cheap hash of a state, the part is the sum of the hashes
+	// of its batches. An empty variable counts as 0, like one that the feed has never seen.
 	if f.hashed {
 		f.hash -= at.hash
 		if f.of.hash == nil {

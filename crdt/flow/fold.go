@@ -98,6 +98,7 @@ func (f *foldTrie) insert(at, leaf *trieNode, steps *int64) *trieNode {
 		return leaf
 	}
 	differ := bits.LeadingZeros64(at.hash ^ leaf.hash)
+	// The new hash leaves the prefix that all below at share. So a new inner node above at branches at that bit.
 	if differ < at.bit {
 		up := &trieNode{hash: leaf.hash, bit: differ, left: leaf, right: at}
 		if right(leaf.hash, differ) {
@@ -105,7 +106,7 @@ func (f *foldTrie) insert(at, leaf *trieNode, steps *int64) *trieNode {
 		}
 		return f.joined(up)
 	}
-	if at.bit == leafBit {
+	if at.bit == leafBit { // the hashes are equal
 		return f.chain(at, leaf, steps)
 	}
 	child := at.child(leaf.hash)

@@ -131,6 +131,7 @@ func (g *Gate) Take(at int, c Change) (out Change, fired bool, err error) {
 	}
 	p.waiting = append(p.waiting, c)
 	out, fired, err = g.fire()
+	// fire has applied nothing, so the change is taken back.
 	if err != nil && !g.broken {
 		p.waiting = p.waiting[:len(p.waiting)-1]
 	}

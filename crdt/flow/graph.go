@@ -159,6 +159,7 @@ func (c *compiler) canonical(s *Spec) *Spec {
 		c.named[s.Name] = s
 		return s
 	}
+	// Only sources of the same variable or family may share a name.
 	if first != s && (s.Source == "" || first.Op != s.Op) {
 		c.report(s, fmt.Sprintf("its name is taken by the %s at %s; give one of them another", first.Op, first.Place))
 		return s
@@ -192,7 +193,7 @@ func (c *compiler) visit(s *Spec) *vertex {
 	if v, ok := c.done[s]; ok {
 		return v
 	}
-	c.done[s] = nil
+	c.done[s] = nil // stays nil if s has a problem, so that s is checked only once
 	whole := len(s.problems) == 0
 	for _, what := range s.problems {
 		c.report(s, what)
@@ -209,6 +210,7 @@ func (c *compiler) visit(s *Spec) *vertex {
 	v := &vertex{spec: s, bound: b, info: NodeInfo{
 		Name: s.Name, Op: s.Op, Source: s.Source, Keyed: s.Keyed, Place: s.Place,
 	}}
+	// h becomes NodeInfo.Fingerprint, and code NodeInfo.Code. Both hash the node and then the same hash of each input.
 	h, code, coded := fnv.New64a(), fnv.New64a(), b.code != 0
 	fmt.Fprintf(io.MultiWriter(h, code), "%q %q %q %q", s.Op, s.Name, s.Source, s.param)
 	writeUint64(h, b.fingerprint)
@@ -218,6 +220,7 @@ func (c *compiler) visit(s *Spec) *vertex {
 		if in == nil {
 			continue // reported with the problems
 		}
+		// A fold that takes All has replaced this marked input by the plain one when it was declared (all.go).
 		if in.all != nil {
 			c.report(s, "only CountBy, SumBy and AverageBy take All; remove it here")
 			whole = false
@@ -307,6 +310,7 @@ func CodecOf[E any](g *Graph, n Node[E]) (crdt.Codec[E], error) {
 		return none, errors.New("flow: the zero Node, which nobody declared, has no codec")
 	}
 	v, ok := g.named[n.spec.Name]
+	// The graph's node of that name must be n itself, or another source of the same variable.
 	if !ok || v.spec != n.spec && (n.spec.Source == "" || v.spec.Op != n.spec.Op) {
 		return none, fmt.Errorf("flow: node %q at %s is not in the graph; it has %s", n.spec.Name, n.spec.Place, g.names())
 	}

@@ -123,6 +123,8 @@ func (f *groupFold) replaced(out []item, touched []touchedGroup, steps *int64) [
 		} else if v = old.group.value(); !old.was {
 			f.groups[old.key] = old.group
 		}
+		// The entry is unchanged. Records cannot be compared by ==, so both entries are put out, and cancel when the batch
+		// is encoded if they are equal.
 		if is == old.was && !f.records && v == old.value {
 			continue
 		}

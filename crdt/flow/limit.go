@@ -47,6 +47,8 @@ func admit(sofar *weightBound, in []item, c codec, weight func(any) int64) error
 }
 
 func admitExactly(in []item, c codec, weight func(any) int64) error {
+	// A sum may leave the range and come back within one batch, so only the final sums count. far keeps them from
+	// overflowing.
 	const far = 1 << 62
 	sums := make(map[any]int64, len(in))
 	for _, it := range in {
@@ -73,6 +75,7 @@ func admitExactly(in []item, c codec, weight func(any) int64) error {
 func equalThemselves(items []item, c codec) (at int, ok bool) {
 	for i := range items {
 		e, same := items[i].Elem, items[i].Elem
+		// == would panic at a slice or a map. Such an element is held by its encoding.
 		if holdsRecords(c) && e != nil && !reflect.TypeOf(e).Comparable() {
 			continue
 		}

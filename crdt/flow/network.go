@@ -273,6 +273,8 @@ func (n *Network) restoreNode(r *reader, node *netNode) error {
 		gate.ports[0].held = maps.Clone(gate.at)
 		return nil
 	}
+	// Only sources have their numbers saved. Nothing was on its way, so each other node has reached the frontiers of its
+	// inputs.
 	for i, input := range gate.op.node.Inputs {
 		gate.ports[i].held = maps.Clone(n.named[input].gate.at)
 		maps.Copy(gate.at, gate.ports[i].held)

@@ -44,7 +44,7 @@ func elementOf(c codec, key any) any {
 	if !holdsRecords(c) {
 		return key
 	}
-	e, _ := c.Decode([]byte(key.(string))) // see readable
+	e, _ := c.Decode([]byte(key.(string))) // it was decoded from a batch, or mustBeReadable has checked it
 	return e
 }
 

@@ -75,6 +75,7 @@ func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
 	}
 	var changes []crdt.TextChange
 	head, tail := length, length // characters at each end that no change touches
+	// Each change refers to the text after the changes before it, whose length is length. t is the new text afterwards.
 	t.JoinTrace(delta, func(c crdt.TextChange) {
 		changes, head, tail = append(changes, c), min(head, c.Pos), min(tail, length-c.Pos-c.Delete)
 		length += utf8.RuneCountInString(c.Insert) - c.Delete
@@ -89,6 +90,7 @@ func joinLines(t, delta *crdt.Text, tell func(string, int64)) {
 
 // undone returns what the passage at pos was before some changes, which all lie in it.
 func undone(passage string, pos int, changes []crdt.TextChange) string {
+	// A scratch text undoes the changes, the last one first. Its dots go nowhere, so any actor will do.
 	old, as := crdt.NewText(), &crdt.Minter{Actor: 1}
 	_, _ = old.Splice(as, 0, 0, passage) // these splices fit, and their texts are valid
 	for _, c := range slices.Backward(changes) {

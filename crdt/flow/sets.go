@@ -110,6 +110,8 @@ func (m *setOperation) apply(port int, in []item, steps *int64) (out []item, err
 			m.both += d
 		}
 		switch {
+		// The output changes as this input does: for the first input if the element belongs in the output, and for the
+		// second input of an intersection if the first has the element.
 		case port == 0 && there == m.inSecond, port == 1 && there && m.inSecond:
 			out = append(out, item{it.Elem, int64(d)})
 		case port == 1 && there: // an element that enters the second input leaves the difference

@@ -50,6 +50,7 @@ func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry tw
 	s.stored = func(rows, entries codec) Stored { return &stored{source.Name, filters, by, rank, entry, rows, entries} }
 	return func(inputs []codec, entries codec) engine {
 		var x, y []byte
+		// In memory, elements of one rank are sorted by the bytes of their entries, as on disk: see Stored.
 		return buildTop("StoreBy", by, math.MaxInt, func(a, b any) int {
 			if c := byRank(a, b); c != 0 {
 				return c
@@ -112,7 +113,8 @@ func (s *stored) Start(from []byte, after bool) (rank, entry []byte, err error) 
 	return rank, s.entries.Append(nil, e), nil
 }
 
-// rankBytes keeps the order of ranks, whatever follows the bytes. Silos store them, so they must not change.
+// rankBytes keeps the order of ranks, whatever follows the bytes. Silos store them, so they must not change. A number has
+// its sign bit flipped. A text has its zeros escaped, and ends with 0 1.
 func rankBytes(rank any) []byte {
 	if n, ok := rank.(int64); ok {
 		return binary.BigEndian.AppendUint64(nil, uint64(n)^1<<63)
