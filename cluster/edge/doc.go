@@ -179,7 +179,7 @@ package edge
 
 // For maintainers.
 //
-// The decisions are made by a device.Machine, which has no I/O; package device defines its terms. This package gives it a store,
+// The decisions are made by a device.Machine, "the machine", which has no I/O and no locks. This package gives it a store,
 // connections and a clock. Each input goes to the machine under Node.mu, usually through Node.step. Node.applyEffects then passes the
 // machine's records to the writer and its messages to the lines, and wakes the callers that wait. Neither waits for disk or network.
 //
@@ -193,10 +193,40 @@ package edge
 //
 // # Terms
 //
-//   - A line is one session with a silo, a peer or a friend, with its queue of outgoing messages.
+//   - A peer is another device of the same principal, which is the user. A friend is a device of another principal. A ticket
+//     proves the principal to peers. A grant is a silo's signed permission to exchange a variable or a range with friends.
+//   - A change is one write of one variable. To hand it in is to send it to the ledger, the silos' Raft log that applies it.
+//   - A group is the changes of one [Node.Group]. Only a dataflow.Group is something else: the rows of one key of a view.
+//   - The store is the device's database. A record is a key and a value in it. A record with a nil value deletes its key.
+//   - A line is one session with a silo, a peer or a friend, with its queue of outgoing messages. The node is online while
+//     Node.lines has device.Silo.
 //   - The link is the remote.Link that connects to the silos again and again. A contact is a session with a silo.
 //   - A copy is what the device has of a variable or a view that the silos have too.
 //   - A page is the program in a browser. Some interfaces exist only so that a page does not link code that it never calls.
 //   - circle.Driver is the interface through which the node reaches package friends.
-//   - A receipt (embedded.Receipt) is a record of the worker that is stored in the same write as a change.
+//   - An embedded.Receipt is a record of package worker that is stored in the same write as a change. It has nothing to do with
+//     the ledger's receipts above.
 //   - The node is settled while it has a silo, and no change waits that it can show.
+//   - A wire.Tail is a watcher's position in the recent deltas of a variable. Machine.Pull moves it to the present. Pull either
+//     leaves the missed deltas in Tail.Novelties, or returns the whole state if it does not know the position.
+//   - An error's fate says whether the operation has taken effect: wire.ErrNotExecuted says no, and wire.ErrUnknown perhaps.
+//
+// # A change in the machine
+//
+//  1. Make, MakeGroup or Remake numbers the change, and returns its records. It is now a draft, which is neither shown nor sent.
+//  2. The caller passes the records to writer.commit before it releases Node.mu. So changes are stored in the order of their numbers.
+//  3. The writer calls Stored, and the change shows and is handed in. Or it calls NotStored, which drops all drafts.
+//  4. The silos answer. If they refuse the change, the machine takes it back and lists it in Refused.
+//
+// GiveWay(true) delays hand-ins until GiveWay(false). Hurry has all changes so far handed in at once, in spite of that.
+//
+// # A variable in the machine
+//
+// Hold asks for a copy until Release. Borrow asks for a copy that was only read, and Shed releases such copies to make room.
+// Refresh has a copy compared with a replica again. These methods tell how far a variable has come:
+//
+//	Asked      the node is to hold it; that ends when it is released, or the silos refuse it
+//	Read       fails with ErrNotHeld until a whole copy has arrived
+//	Postponed  the silo could not serve it at the last try, and will be asked again
+//	Lacking    it is postponed because the silo's build does not declare it
+//	Current    the copy has been compared with a replica in this session, and gets each new delta

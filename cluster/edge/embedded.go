@@ -32,7 +32,8 @@ func beforeSilo(ctx context.Context) error {
 	return nil
 }
 
-// NameOf implements embedded.Node.
+// NameOf implements embedded.Node. The name has the refusal's position in the store, the random name of the incarnation that
+// has made the change, and the change's number. The position alone may be used again after a restart.
 func (e *engine) NameOf(refusal error) string {
 	c := refusal.(*Refusal).change
 	return fmt.Sprintf("%x.%x.%x", c.Place, uint64(c.Opening.Name), c.Number)
@@ -43,7 +44,8 @@ func (e *engine) Prefix(family, text string) embedded.Range {
 	return Range[string]{prefix{node: (*Node)(e), id: wire.NewID(family, text)}, func(key string) (string, error) { return key, nil }}
 }
 
-// Persist implements embedded.Node.
+// Persist implements embedded.Node. It waits until the writer has stored the copies that reads show. It returns at once if
+// no record waits or is being written, and with the writer's error if the last write of copies has failed.
 func (e *engine) Persist(ctx context.Context) error {
 	w := e.writer
 	w.mu.Lock()
@@ -66,7 +68,11 @@ func (e *engine) Pull(id wire.ID, at *wire.Tail) (state []byte, err error) {
 	return state, named(id, err)
 }
 
-// Overtake implements embedded.Node.
+// Overtake implements embedded.Node. It waits until the node shows all that the replicas have now. A tab that has shown a
+// silo's value calls it before it changes over to the node's copy, so that the value does not go back.
+//
+// It reads the replicas' state once. After each change of the copy, it keeps only the part of that state that the copy still
+// lacks, until none is left. The first call of tail does not wait, because at is zero.
 func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 	lacking, err := e.readWidely(ctx, id)
 	if err != nil {
@@ -84,7 +90,7 @@ func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 	return nil
 }
 
-// lacks returns the part of a delta that the node does not show.
+// lacks returns the part of a delta that the node does not show. Join returns that part, so lacks joins into a scratch copy.
 func (e *engine) lacks(ctx context.Context, id wire.ID, delta []byte) ([]byte, error) {
 	var shown []byte
 	if err := e.Read(ctx, id, func(o wire.Object) { shown = o.State() }); err != nil {

@@ -50,7 +50,7 @@ func needsReplicas(how wire.Consistency) bool {
 func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	n, how := (*Node)(e), wire.ConsistencyOf(ctx)
 	switch {
-	case how.Tail != nil:
+	case how.Tail != nil: // the read is one step of a watch
 		return named(id, n.tail(ctx, id, how.Tail, use))
 	case n.groupOf(ctx) != nil:
 		return named(id, n.groupOf(ctx).read(ctx, id, use))
@@ -133,6 +133,7 @@ func (e finalError) As(target any) bool { return errors.As(e.cause, target) }
 func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	n := (*Node)(e)
 	g := n.groupOf(ctx)
+	// A global variable is one that all linked regions share. Devices only read those.
 	if k := e.kinds[id.Kind()].Variable(); k != nil && k.Global {
 		if g != nil {
 			return g.fail(named(id, wire.ErrGlobalOnDevice))
@@ -151,6 +152,7 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	var stored <-chan error
 	err := n.whenHeld(ctx, id, func() error {
 		record, err := n.machine.Make(id, op)
+		// The record has no key if Make has failed, or if the operation changes nothing.
 		if n.applyEffects(); record.Key != "" {
 			stored = n.writer.commit(withReceipt(ctx, record)...)
 		}
@@ -165,6 +167,8 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return named(id, asFull(err))
 }
 
+// writesAtSilo says whether a write must bypass the machine. Once.Silo is set in the repetition of a write that a replica
+// may have made already. The repetition must go to that replica.
 func writesAtSilo(ctx context.Context) bool {
 	how := wire.ConsistencyOf(ctx)
 	return needsReplicas(how) || wire.BlockOf(ctx) != nil || how.Once != nil && how.Once.Silo != ""
@@ -216,7 +220,7 @@ func (e *engine) mutateAtSilo(ctx context.Context, id wire.ID, op []byte, needs 
 		return named(id, fmt.Errorf("%v: %w", needs, err))
 	case err != nil:
 		return named(id, err)
-	case needs != nil && needs.Stale:
+	case needs != nil && needs.Stale: // op names changes of this device, which the silos know under other names
 		return named(id, wire.ErrStale)
 	}
 	if err := beforeSilo(ctx); err != nil {
@@ -296,7 +300,12 @@ func (e *engine) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) err
 	return e.link.Engine().(wire.ObserverHost).Tell(ctx, to, t)
 }
 
-// local is the node as its own views and processes see it: the Node of derive.Config.
+// local is the node as its own views and processes see it. It implements derive.Node:
+//
+//   - Held lists the keys of a family that the node can show. Pull returns what a variable has got since a position.
+//   - Still holds Node.mu while a view pulls all its sources, so that the view shows all of a group or none.
+//   - Ages grows when time alone may have hidden a copy. A view then pulls all its sources again.
+//   - Overlay applies the write of a process in memory only. It is never stored or handed in, and DropOverlay takes it back.
 type local Node
 
 func (l *local) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {

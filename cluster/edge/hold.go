@@ -29,6 +29,7 @@ type Holdable interface{ ID() grains.ID }
 // grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable. A view
 // of [Node.Local] cannot be held: hold its variables.
 func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
+	// Ask for all variables first, so that they are fetched together, or at the next contact. Then wait for each in turn.
 	var first error
 	n.step(func(m *device.Machine) {
 		for _, h := range all {
@@ -50,11 +51,11 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 			err = errHoldsLocal(h)
 		case n.isView(id):
 			_, err = (*engine)(n).Follow(ctx, id.Kind())
-		case !errors.Is(first, ErrOffline):
+		case !errors.Is(first, ErrOffline): // after that, do not wait for a silo again for each variable
 			err = named(id, n.whenHeld(ctx, id, func() error {
 				_, err := n.machine.Read(id)
 				if err == nil {
-					err = n.machine.Hold(id) // one that was withheld has come as if it were read
+					err = n.machine.Hold(id) // whenHeld has only borrowed a variable that was withheld
 					n.applyEffects()
 				}
 				return err
@@ -93,7 +94,7 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 // missing says that err may go away if the variable is fetched.
 func missing(err error) bool { return errors.Is(err, ErrNotHeld) || withheld(err) }
 
-// withheld says that a silo has refused to send a variable. Another may send it later.
+// withheld says that a silo has refused to send a variable. An online node asks again at the next use.
 func withheld(err error) bool {
 	return errors.Is(err, wire.ErrDenied) || errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted)
 }
@@ -108,6 +109,8 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	if err := n.contact(ctx); err != nil {
 		return err
 	}
+	// First wait until the silo has listed the keys of all held ranges. listed has their variables, also those without a
+	// copy yet. lacking is a range whose family the silo's build does not declare.
 	var listing bool
 	var listed []wire.ID
 	var lacking wire.ID
@@ -129,7 +132,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 			return named(id, err)
 		case !current && !lacks:
 			return named(id, ErrOffline)
-		case !current && id.Kind() != record.Name:
+		case !current && id.Kind() != record.Name: // that is the hidden family of processes, not the application's
 			lacking = id
 		}
 	}
@@ -146,15 +149,15 @@ func (n *Node) isView(id wire.ID) bool {
 }
 
 // Release deletes the node's copies of variables and views, and ends their watches. Changes that wait are still handed in.
-// A variable in a [Range] that is held stays until the range is released. One in which the node has removed a friend's addition
-// that the silos lack stays too, like one that was only read.
+// A variable in a [Range] that is held stays until the range is released. A variable also stays, as if it were only read, if the
+// node has removed a friend's addition that the silos lack. The node must see that addition arrive, to remove it there too.
 func (n *Node) Release(all ...Holdable) {
 	for _, h := range all {
 		r, ranges := h.(keyRange)
 		switch id := h.ID(); {
 		case ranges:
 			r.release(n)
-		case isLocal(h): // it has no copy, and that of the silos' view has the same name
+		case isLocal(h): // a local view has no copy. The next case would release the silos' view of the same name
 		case n.isView(id):
 			n.copies.Release(id.Kind())
 		default:
@@ -199,6 +202,9 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 		if n.closed {
 			return ErrClosed
 		}
+		// Use marks the variable as recently used, and says whether that must be stored. Unlisted says that the key is in a
+		// held range, and that no silo can be asked about it now. If the node knows all keys of that range, and this is none
+		// of them, Presume gives the variable an empty copy. So a new key of a range works offline.
 		if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
 			n.applyEffects()
 		}
@@ -248,6 +254,8 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, offline error) (err error
 	if n.step(func(m *device.Machine) { err = m.Borrow(id) }); err != nil {
 		return err
 	}
+	// wait returns when the read has a result other than ErrNotHeld, the variable is released, hope fails, or limit has
+	// passed. A limit of 0 is none. So after one wait has brought the copy, the others return at once.
 	wait := func(limit time.Duration, hope func(*device.Machine) bool) {
 		bounded := ctx
 		if limit > 0 {
@@ -284,12 +292,15 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, offline error) (err error
 // notHeld is an ErrNotHeld, and why no silo sends it.
 type notHeld struct{ missing, offline error }
 
+// Error leaves out the end of offline's text, which says that a request was not executed.
 func (e *notHeld) Error() string {
 	return fmt.Sprintf("%v, and cannot fetch one: %s", e.missing, wire.WithoutFate(e.offline.Error()))
 }
 func (e *notHeld) Unwrap() []error { return []error{e.missing, e.offline} }
 
-// catchUp waits, for a moment at most, until variables that are held show what a replica has.
+// catchUp makes the node show what it has just written at a silo, by Atomic or mutateAtSilo. It has its copies of those
+// variables compared with a replica, and waits for contactTime at most. Unlike CatchUp it reports no error: the write has
+// succeeded.
 func (n *Node) catchUp(ctx context.Context, all ...wire.ID) {
 	n.step(func(m *device.Machine) {
 		for _, id := range all {
@@ -298,7 +309,7 @@ func (n *Node) catchUp(ctx context.Context, all ...wire.ID) {
 	})
 	ctx, cancel := context.WithTimeout(ctx, contactTime)
 	defer cancel()
-	for _, id := range all { // the changes are made, whatever becomes of this
+	for _, id := range all {
 		_ = n.await(ctx, func(m *device.Machine) bool { return !m.Asked(id) || m.Current(id) || n.lines[device.Silo] == nil })
 	}
 }

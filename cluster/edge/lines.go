@@ -14,8 +14,12 @@ import (
 // This file connects the machine to sessions. The link calls attach for each new session with a silo, and package peer calls
 // servePeer for each connection to a peer. Each session gets a line. Incoming messages are decoded and given to the machine
 // in one step. Node.applyEffects puts outgoing messages on the line's queue, which a goroutine of the line sends.
+//
+// The machine has one session for each device.PeerID, and all sessions with silos have the id device.Silo. A session may
+// still deliver a message, or end, after its line was dropped or replaced. So both count only while Node.lines has that same
+// line.
 
-// maxQueued bounds the bytes that wait for a peer. A base that is larger cannot be shared.
+// maxQueued bounds the bytes that wait for a silo or a peer. A copy that is larger cannot be sent to a peer.
 const maxQueued = 256 << 20
 
 var errLagging = errors.New("the other side takes messages more slowly than they are made")
@@ -83,7 +87,7 @@ func (n *Node) connect(id device.PeerID, s *session.Session) (leave func()) {
 // receive gives the machine a message that has come over a line.
 func (n *Node) receive(id device.PeerID, l *line, b []byte) error {
 	decode := device.DecodeMessage
-	if device.PeersLinked && id != device.Silo {
+	if device.PeersLinked && id != device.Silo { // PeersLinked is false in builds that leave out the code for peers
 		decode = device.DecodeOfDevice
 	}
 	message, err := decode(b)
@@ -95,7 +99,7 @@ func (n *Node) receive(id device.PeerID, l *line, b []byte) error {
 			err = m.Receive(id, message)
 		}
 	})
-	if message.Handed != nil {
+	if message.Handed != nil { // the answer to a hand-in
 		n.writer.answered()
 	}
 	return err
@@ -110,14 +114,16 @@ func (n *Node) drop(id device.PeerID) {
 	}
 }
 
-// past returns what the node has seen of its cluster, for the hello to a silo. See device.Machine.Past.
+// past returns the states of its cluster that the node has seen, for the hello to a silo. The silo's welcome then says
+// whether the cluster has gone back in time.
 func (n *Node) past() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.machine.Past()
 }
 
-// attach takes a new session with a silo.
+// attach takes a new session with a silo, before the session starts. An error rejects the session: Machine.Connect fails if
+// the store does not match the silo's cluster or principal. The link calls detach when the session has ended.
 func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err error) {
 	if n.principal != "" && w.Principal != n.principal {
 		return nil, &Mismatch{What: "principal", Stored: n.principal, Found: w.Principal}
@@ -132,7 +138,7 @@ func (n *Node) attach(s *session.Session, w session.Welcome) (detach func(), err
 			if n.friends != nil {
 				n.friends.Attach(s)
 			}
-			if !n.config.hasPeers() {
+			if !n.config.hasPeers() { // a node with peers ticks from Open on
 				n.startTicks(s.Context())
 			}
 		}

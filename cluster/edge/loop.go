@@ -35,7 +35,9 @@ type writeLoop struct {
 	timer   *time.Timer // wakes the writer when a stream may have ended
 }
 
-// stored is called in the step that tells the machine of stored changes, before their callers know.
+// stored is called in the step that tells the machine of stored changes, before their callers know. Each write may begin a
+// loop, so the first case holds hand-ins back until endLoop knows. The second case lets the changes so far go, once every
+// loopTime.
 func (l *writeLoop) stored(m *device.Machine) {
 	if !l.enabled {
 		return

@@ -41,7 +41,7 @@ type Node struct {
 	principal string
 	// derived runs the views and processes of the device. It is nil while the node opens.
 	derived atomic.Pointer[derive.Host]
-	offset  atomic.Int64 // the machine's, for those who must not wait for mu
+	offset  atomic.Int64 // nanoseconds by which the machine corrects the device's clock; read without mu
 
 	life    context.Context
 	end     context.CancelFunc
@@ -58,7 +58,7 @@ type Node struct {
 	lastPeer device.PeerID             // the id of the peer that has connected last
 	settled  bool                      // there is a silo, and no change waits that this build can show
 	ticker   *time.Ticker              // the last that was started
-	idle     bool                      // it is set for a machine that is idle
+	idle     bool                      // ticker has the slow period of an idle machine
 	moved    chan struct{}             // closed when something has happened; nil while nobody waits
 	watching map[wire.ID]chan struct{} // likewise, for the change of one variable
 	awaited  map[wire.ID]int           // how many callers wait for each variable
@@ -189,6 +189,7 @@ func (n *Node) start(ticket []byte) (err error) {
 	}
 	c := n.config
 	if c.Sync != "" {
+		// The link may call Changed before Keep has returned, and linkChanged needs n.link.
 		made := make(chan struct{})
 		n.link, err = remote.Keep(remote.Config{
 			URLs: c.Sync, Token: c.Token, Dial: c.Dial, TrustNetwork: c.TrustNetwork, Kinds: n.kinds, Outgoing: c.Outgoing,
@@ -249,7 +250,8 @@ func (n *Node) applyEffects() {
 		n.friends.Act()
 	}
 	d := n.derived.Load()
-	// First, so that a process knows that a change of this device is the reason for its run.
+	// Tell the processes of this before the changed variables, so that they know when a change of this device is why they run.
+	// Showing says that a change waits for the silos, and shows on this device.
 	if settled := n.lines[device.Silo] != nil && !n.machine.Showing(); settled != n.settled {
 		if n.settled = settled; d != nil {
 			d.SettledChanged()

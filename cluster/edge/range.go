@@ -55,6 +55,7 @@ func Under[K, F comparable, H any](n *Node, f variable.Family[K, H], first F) Ra
 		r.wrong = fmt.Errorf("the keys of %s are no structs that have a %T and further fields. Convert the value, or use edge.Prefix", f.Name, first)
 		return r
 	}
+	// The text of a struct key is the texts of its fields, joined by commas.
 	return Prefix(n, f, firsts.Text(struct{ First F }{first})+",")
 }
 
@@ -81,6 +82,7 @@ func (r Range[K]) Watch(ctx context.Context) iter.Seq2[[]K, error] {
 			n.mu.Unlock()
 			keys, err := r.Keys(ctx)
 			if err == nil {
+				// last is nil only before the first yield: Keys returns an empty slice for no keys.
 				if news := last == nil || !slices.Equal(keys, last); news && !yield(slices.Clone(keys), nil) {
 					return
 				}
@@ -117,6 +119,8 @@ func (p prefix) named(err error) error {
 	return fmt.Errorf("the keys of %s that begin with %.300q: %w", p.id.Kind(), p.id.Key(), err)
 }
 
+// hold asks the machine for the range, and waits until each of its keys has a copy. With isNew the range counts as empty, so
+// no silo has to list it first. Only if something is lacking does hold try to connect.
 func (p prefix) hold(ctx context.Context, n *Node, isNew bool) (err error) {
 	if p.wrong != nil {
 		return p.wrong
@@ -144,7 +148,9 @@ func (p prefix) release(n *Node) {
 	}
 }
 
-// texts waits until the silo has sent what it can of the range, and returns the result of Machine.Keys.
+// texts returns the sorted keys that hold something. It waits while the silo is about to send the list of keys, or a copy
+// that is missing. With all, as for Hold, each listed key without a copy is an error. Otherwise such a key is left out,
+// unless that could hide a part of a group that shows.
 func (p prefix) texts(ctx context.Context, n *Node, all bool) (keys []string, err error) {
 	if p.wrong != nil {
 		return nil, p.wrong

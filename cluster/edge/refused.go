@@ -15,6 +15,11 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
+// The machine keeps each refused change as a device.Refused. Its Place is its position in the store, so older ones have
+// lower numbers. Its Refusal is the cause, and Reason is a text for that. This file wraps those for the application, and
+// passes Redo and Dismiss on. A change of a group has the group's id in Group.ID, and the machine treats the group as a
+// whole.
+
 // Refusal is a change that was made with this store, and that the node has taken back.
 //
 // It is an error that is ErrRefused. It is a grains.ErrDenied too if Config.Authorize of the silos has refused it, an
@@ -39,6 +44,7 @@ type Refusal struct {
 
 // Error says why, and what to do.
 func (r *Refusal) Error() string {
+	// If a rule refuses a group, each reason begins with the name of the variable at fault. Do not name this variable twice.
 	why := strings.TrimPrefix(r.change.Reason, device.GroupDenial(r.Variable))
 	switch r.change.Refusal {
 	case commit.CauseForgotten:
@@ -61,7 +67,7 @@ func (r *Refusal) Is(target error) bool {
 	switch r.change.Refusal {
 	case commit.CauseDenied:
 		return target == ErrRefused || target == wire.ErrDenied
-	case commit.CauseInvalid:
+	case commit.CauseInvalid: // only the text of the reason tells these errors apart
 		return target == ErrRefused || (target == ErrDropped || target == ErrLost || target == wire.ErrDeleted) && r.change.Reason == target.Error()
 	case commit.CauseForgotten, commit.CauseForked, commit.CauseWithdrawn:
 		return target == ErrRefused || target == wire.ErrUnknown
@@ -76,6 +82,7 @@ func (n *Node) Refused() (all []*Refusal) {
 	refused := n.machine.Refused()
 	reasons := device.DenialReasons(refused)
 	for i, r := range refused {
+		// Undelivered is the state that the change alone makes of an empty variable.
 		shown := fixedEngine{wire.Of(place{}), n, r.Variable, func(m *device.Machine) (wire.Object, error) { return m.Undelivered(r), nil }}
 		all = append(all, &Refusal{wire.NewPlace(refusalEngine{shown}), r.Variable, n.machine.Removes(r), r.Group.ID, reasons[i], r})
 	}
@@ -97,6 +104,7 @@ func (n *Node) Redo(ctx context.Context, all ...*Refusal) error {
 		if groups[r.Group] {
 			continue
 		}
+		// redo makes a whole group again at its first change, so skip the others. Group 0 is no group.
 		groups[r.Group] = r.Group != 0
 		if err := n.redo(ctx, r); err != nil {
 			return named(r.Variable, asFull(err))
@@ -149,6 +157,7 @@ func (n *Node) Dismiss(all ...*Refusal) {
 // fixedEngine is the engine of a Refusal or a Leftover. It shows one state of one variable, and takes no writes or watches.
 // state returns nil if this build cannot show it.
 type fixedEngine struct {
+	// Engine gets the methods that fixedEngine lacks. It is the engine of a zero place, which refuses everything.
 	wire.Engine
 	node     *Node
 	variable wire.ID

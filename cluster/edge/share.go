@@ -13,6 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 )
 
+// This file has the node's methods for friends. Node.friends (package friends) does the work, and is called under Node.mu.
+// It knows a variable or a range as a grant.Scope. It stores which scopes are shared, asks a silo for their grants, and
+// exchanges their changes.
+
 // Friends is what friends.Enable returns. It has no exported fields: friends.Config has the settings.
 type Friends = circle.Option
 
@@ -61,6 +65,8 @@ func (n *Node) Share(ctx context.Context, all ...Holdable) (err error) {
 	return n.writer.sync(ctx)
 }
 
+// awaitGrant waits until the node could exchange a scope without a silo: it has a valid grant, and the silos' signed states
+// of the variables. If the node is offline before that, it tries to connect, and fails if it cannot.
 func (n *Node) awaitGrant(ctx context.Context, s grant.Scope) error {
 	for {
 		var ready bool

@@ -50,7 +50,9 @@ func (n *Node) HandBack(ctx context.Context) error {
 	return err
 }
 
-// startOver calls reset while the machine has no line and no draft.
+// startOver has reset make the store that of a new device, and returns when that is on the disk. It waits until no change is
+// on its way to the store. In the same step it closes all sessions, so that no message for the old state reaches the new
+// one. It then drops what the machine does not keep: the ticket for peers, and the copies of views.
 func (n *Node) startOver(ctx context.Context, reset func(*device.Machine) error) (refused error) {
 	err := n.await(ctx, func(m *device.Machine) bool {
 		if m.Drafts() > 0 {

@@ -93,6 +93,7 @@ func (n *Node) Flush(ctx context.Context) error { return n.flush(ctx, wire.ID{},
 
 // flush is Flush for one variable, or for all if that is zero. With whileOnline it gives up when the session ends.
 func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
+	// mark stands for the changes so far, so later changes do not prolong the wait.
 	var mark uint64
 	n.step(func(m *device.Machine) { mark = m.Hurry() })
 	waits := false
@@ -103,7 +104,7 @@ func (n *Node) flush(ctx context.Context, id wire.ID, whileOnline bool) error {
 	switch offline := n.Status().Offline; {
 	case !waits:
 		return nil
-	case err == nil:
+	case err == nil: // whileOnline has ended the wait
 		return ErrOffline
 	case offline != nil && !errors.Is(err, ErrClosed):
 		return fmt.Errorf("changes wait for the silos: %w: %w", err, offline)

@@ -19,6 +19,14 @@ import (
 // and the writer then tells the machine (Stored or NotStored). add takes all other records: nobody waits for them, and they
 // go with the next write, or after batchDelay. Node.mu is taken before writer.mu, and the goroutine holds neither while it
 // writes.
+//
+// A change exists only in this store, but copies can be fetched again. So a full store must not fail a change because of
+// copies. If a batch fails with store.ErrFull, nothing of it is written, and write goes on like this:
+//
+//  1. It deletes released copies, and puts the other records back. They are tried again after retryTime, or for a sync.
+//  2. It writes the changes alone.
+//  3. If that fails, makeRoom writes the deletions that wait, and the changes are tried again.
+//  4. While that fails, Machine.Shed gives up more, and step 3 is repeated.
 
 const (
 	// batchDelay is how long the records of add may wait, so that more of them share a write.
@@ -151,6 +159,7 @@ func (w *writer) run() {
 		w.mu.Lock()
 		changes, syncs := w.changes, w.syncs
 		var records []store.Record
+		// After a failure, records wait for the timer, or each change would be delayed by a write that fails again.
 		if last = w.closed; last || w.due || w.failure == nil || len(syncs) > 0 {
 			records, w.records = w.records, nil
 		}
@@ -209,7 +218,7 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 			w.loop.stored(m)
 			return
 		}
-		m.NotStored() // those that wait have numbers that follow these
+		m.NotStored() // this drops the changes that were queued meanwhile too: their numbers follow these. So they fail as well
 		w.loop.failed(m)
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -224,7 +233,8 @@ func (w *writer) write(records []store.Record, changes []change, durable bool) e
 	return err
 }
 
-// shed releases some copies that were only read, and says whether there were any.
+// shed releases some copies that were only read, or else some changes that are kept for HandBack. It says whether there were
+// any. Their deletions then wait in w.records.
 func (w *writer) shed() (some bool) {
 	w.node.step(func(m *device.Machine) { some = m.Shed() })
 	return some
@@ -247,6 +257,9 @@ func (w *writer) makeRoom() bool {
 	waited := len(records)
 	records = w.deleteReleased(records)
 	freed := len(records) < waited
+	// batch has the deletions, and the small records that must go with them. rest has the copies, which go on waiting. A
+	// stored copy must contain each change that is deleted, so batch marks the copies that now lag as incomplete.
+	// StoreHeaders queues the records that undo those marks, to be written with rest.
 	batch, rest, incomplete := device.MakeRoom(converted[device.Record](records))
 	written := batch != nil && w.store.Write(context.Background(), converted[store.Record](batch), false) == nil
 	if written {

@@ -20,6 +20,11 @@ import (
 // driver is the I/O around device.Friends, as edge.Node is around device.Machine. The node calls it through circle.Driver.
 // After each step, Act queues the messages for friends, and starts a goroutine for each request to the silo. Incoming
 // messages and answers enter through circle.Node.Step, which takes the node's lock.
+//
+// device.Friends makes all decisions. It is embedded, so it supplies the methods of circle.Driver that are missing here. Its
+// Take returns what to do: Sends are messages for friends, Ended are connections whose certificate has ended, and Asks are
+// requests to the silo. A peer is another device of the same principal. Peers pass on the changes of friends, so they get a
+// link too.
 
 // Config bounds what friends take of a device. The zero value works.
 type Config struct {
@@ -49,6 +54,7 @@ type driver struct {
 	credentials atomic.Pointer[grant.Credentials] // as of the last Act, for callers without the node's lock
 }
 
+// link is the session with a friend or a peer. put queues a message on it, and does not wait.
 type link struct {
 	session *session.Session
 	put     func([]byte)
@@ -81,6 +87,8 @@ func (d *driver) Act() {
 	}
 }
 
+// ask sends one request to the silo, and gives the answer or the error to device.Friends. An answer counts only in the
+// session in which it was asked for.
 func (d *driver) ask(s *session.Session, a *device.Ask, request []byte) {
 	ctx, cancel := context.WithTimeout(s.Context(), askTime)
 	defer cancel()
@@ -96,6 +104,7 @@ func (d *driver) ask(s *session.Session, a *device.Ask, request []byte) {
 	})
 }
 
+// Attach takes a session with a silo. The silo's only notification says that it has a new list of revocations.
 func (d *driver) Attach(s *session.Session) {
 	d.silo = s
 	s.HandleNotify(session.ServiceFriends, func([]byte) error {
@@ -156,6 +165,8 @@ func (d *driver) ServeFriend(ctx context.Context, c session.Conn, who grant.Cert
 	}
 }
 
+// Admit does for Node.Pipe what the handshake does on a network. There is no connection to bind the proof to, so the other
+// node signs this node's public key.
 func (d *driver) Admit(other circle.Driver, now time.Time) (grant.Certificate, error) {
 	own, theirs := d.Credentials(), other.Credentials()
 	if own == nil || theirs == nil {

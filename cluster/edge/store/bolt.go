@@ -122,7 +122,7 @@ func (s *bolt) Write(ctx context.Context, batch []Record, _ bool) error {
 		if err == nil {
 			return nil
 		}
-		// If only the last sync failed, the file shows the batch and the disk may not.
+		// If only the last sync failed, the file shows the batch and the disk may not. A reader then gets this transaction's id.
 		_ = s.db.View(func(tx *bbolt.Tx) error {
 			if tx.ID() == id {
 				err = &DamagedError{s.dir, err}

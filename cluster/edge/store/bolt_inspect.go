@@ -20,7 +20,15 @@ import (
 
 // Some damage makes bbolt do what no recover undoes: it follows pages in a circle, allocates by a count that is
 // wrong, writes over a page that is in use, or silently goes back to the state before the last write.
-// So the structure is checked first. The form is bbolt's version 2.
+// So the structure is checked first. The form is bbolt's version 2, with these sizes in bytes:
+//
+//	page header     8 number  2 kind  2 count of elements  4 count of overflow pages
+//	meta            16 magic, version, page size and flags  8 root page  8 sequence  8 page of the free list
+//	                8 count of pages  8 transaction  8 checksum
+//	branch element  4 offset of the key  4 size of the key  8 page of the child
+//	leaf element    4 flags  4 offset of the key  4 size of the key  4 size of the value, which follows the key
+//
+// Pages 0 and 1 have a meta behind their headers. An offset counts from the start of its element.
 const (
 	pageHeader  = 16 // number, kind, count of elements, count of further pages
 	pageElement = 16
@@ -47,6 +55,7 @@ func inspect(dir, path string) error {
 			err = inspectPages(f, int64(db.Info().PageSize))
 		}
 		_, system := errors.AsType[syscall.Errno](err)
+		// A held lock, a missing permission and other errors of the system say nothing about the file. All else is damage.
 		if err == nil || errors.Is(err, bolterrors.ErrTimeout) || errors.Is(err, fs.ErrPermission) || system && !errors.Is(err, syscall.EBADF) {
 			return err
 		}
@@ -185,7 +194,7 @@ func (p pages) free(id uint64) error {
 		return fmt.Errorf("page %d is no list of free pages", id)
 	}
 	ids, count := page[pageHeader:], uint64(short)
-	if count == 0xFFFF {
+	if count == 0xFFFF { // the count does not fit into the header, and precedes the ids
 		ids, count = ids[8:], native.Uint64(ids)
 	}
 	for i := range count {

@@ -26,3 +26,19 @@ package store
 //   - The mark is the record in the database that names the current epoch.
 //   - A frame is a record as the database holds it: sizes, checksum, key and value.
 //   - The worker is the Web Worker of journal_worker.js, which writes the file. It is not package worker.
+//
+// # Why the journal is safe
+//
+// Open reads the mark, and then the file's entries of that epoch. A checkpoint stores the journal's records and changes the mark in
+// one transaction. So after a crash, either the old entries still count, or the database has their records. New entries overwrite
+// the old ones only after that transaction is on the disk.
+//
+// These fields of indexed say when an entry would not count after a crash. Each write is then a checkpoint:
+//
+//	file is nil         the worker has not started or has failed, or the file is too new to survive a power cut
+//	journal.epoch is 0  the database has no mark
+//	lost                the browser has closed the connection, and may have deleted the database
+//	doubt               a transaction has ended with the connection, so the mark may name another epoch
+//
+// broken is set if a batch may be in the file although Write has failed. All later writes fail then. indexed.life ends when the
+// browser has deleted the database. indexed.connected repeats a transaction once on a new connection.

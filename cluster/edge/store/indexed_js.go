@@ -173,6 +173,8 @@ func (s *indexed) connected(try func() error) (doubt bool, err error) {
 			err = try()
 		}
 		thrown, _ := errors.AsType[*script.Error](err)
+		// Try again only after an exception of the browser that means a lost connection: lost is set, or it has one of these
+		// names.
 		if thrown == nil || !s.lost.Load() && thrown.Name != "InvalidStateError" && thrown.Name != "UnknownError" {
 			break
 		}
@@ -199,6 +201,8 @@ func (s *indexed) Load(ctx context.Context, each func(key string, value []byte) 
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	// The mark's key is a number, and IndexedDB sorts numbers before binary keys. So this range has all records, and not the
+	// mark.
 	records, err := s.read(ctx, js.Global().Get("IDBKeyRange").Call("lowerBound", markKey, true))
 	if err != nil {
 		return err

@@ -103,11 +103,15 @@ func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error
 	if err := checkBatch(ctx, batch); err != nil || len(batch) == 0 && !durable {
 		return err
 	}
+	// failure is an error of the file, which may then have the batch or not. A checkpoint that succeeds makes that harmless,
+	// because it ends the epoch.
 	done, failure := s.append(batch, checkpointAt, durable)
 	if done {
 		return nil
 	}
 	err := s.explain("write to", s.checkpoint(batch, durable))
+	// The database has no room for the journal's records. Deletions must still succeed, so they go to the reserved half of
+	// the file.
 	if errors.Is(err, ErrFull) && !slices.ContainsFunc(batch, isPut) && failure == nil {
 		if done, failure = s.append(batch, journalSize, true); done {
 			// The deletions are durable in the journal, so this transaction may fail. It frees room in the database, which would
@@ -154,7 +158,9 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 		epoch = max(rand.Uint64(), 1)
 	}
 	durability := relaxed
-	if durable || epoch != 0 || s.journal.epoch != 0 { // the next entry overwrites the old ones, and its sync covers this batch
+	// With a journal the transaction must be on the disk. The next entry overwrites the old ones, and counts only with the
+	// new mark. A sync of that entry also promises that this batch is durable.
+	if durable || epoch != 0 || s.journal.epoch != 0 {
 		durability = strict
 	}
 	err := s.transact(durability, func(objects js.Value) {
@@ -163,7 +169,7 @@ func (s *indexed) checkpoint(batch []Record, durable bool) error {
 		switch {
 		case epoch != 0:
 			objects.Call("put", script.Array(markOf(epoch)), markKey)
-		case s.journal.epoch != 0 || s.doubt:
+		case s.journal.epoch != 0 || s.doubt: // the database has a mark, or may have one
 			objects.Call("delete", markKey)
 		case len(batch) == 0: // a transaction without a change would sync nothing
 			objects.Call("put", 0, 0)

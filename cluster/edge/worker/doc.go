@@ -23,3 +23,17 @@ package worker
 //   - A problem is an error as JSON. Its fate says whether the request has had an effect.
 //   - A local view is one that the node computes from the variables that it holds.
 //   - A meeting (edge.Meeting) is one side of an invitation, by which two browsers connect without a silo.
+//   - A refusal (edge.Refusal) is a change that the silos have not applied, and that the node has taken back.
+//
+// # Requests
+//
+// A front.Request has an Op. Name and Key name a variable, and Name and Group the rows of one key of a view. With the Method
+// front.QueryMethod, Body is a query of that source, whose result is a page of rows. Local asks for a local view. In a write, and in
+// hold, create, release, share and unshare, Body is an array of further requests, one for each variable, view or range.
+//
+// Most operations are the methods of edge.Node of the same names. These exist for the script:
+//
+//	follow    signals each change of a target, until it is cancelled
+//	overtake  waits until the node shows all that the silos have of a variable now, so that a tab's value does not go back
+//	persist   waits until the database has all that reads return, so that the next worker shows nothing older
+//	tabs      lists the tabs that have a receipt; the script calls forget for each when that tab has ended

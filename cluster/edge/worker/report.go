@@ -40,6 +40,7 @@ func (s *service) status() []byte {
 		status.Storage = store.ErrCleared
 	}
 	o := front.Object{}.Int("pending", int64(status.Pending)).Int("refused", int64(status.Refused))
+	// A tab that finds the database new asks again for what it has held and shared.
 	o = o.Raw("fresh", strconv.AppendBool(nil, !s.receipts.used))
 	return o.Text("waits", status.Waits).Raw("offline", whyOffline(status.Offline)).Raw("storage", explain(status.Storage)).End()
 }
@@ -99,6 +100,7 @@ func explain(err error) []byte {
 	if errors.Is(err, store.ErrCleared) { // Whatever the database has kept is gone with it, so the fate is known.
 		return problem("Cleared", "the browser has deleted the database. The node makes a new one when the silos have the changes that wait")
 	}
+	// problem claims that the request had no effect, so an unknown outcome must go to front.Explain.
 	if code := codeOf(err); code != "" && !errors.Is(err, wire.ErrUnknown) {
 		return problem(code, err.Error())
 	}

@@ -185,9 +185,11 @@ func (s *service) rangeOf(r *front.Request) embedded.Range {
 // follow calls changed when the node has a copy, and after each change. It ends with an error.
 func (s *service) follow(ctx context.Context, r *front.Request, changed func()) error {
 	if r.Name == statusName || r.Name == pendingName || r.Name == refusalsName || r.Name == friendsName {
+		// The status also reports that the browser has deleted the database, which Node.Watch does not notice.
 		if r.Name == statusName {
 			defer context.AfterFunc(s.receipts.life(), changed)()
 		}
+		// The refusals are signalled only at first, and when their count changes.
 		refused := -1
 		for status := range s.node.Watch(ctx) {
 			if r.Name != refusalsName || status.Refused != refused {

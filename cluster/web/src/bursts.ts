@@ -19,6 +19,7 @@ export class Pacer {
 
   /** Shows the value now, or after a pause. `writes` is the number of unfinished writes. With none, the value always shows now. */
   request(writes: number): void {
+    // Once a pause runs, the burst lasts until that pause ends or no write is left.
     const isBurst = writes > (this.#timer === undefined ? fewWrites : 0);
     if (isBurst) this.#timer ??= setTimeout(() => this.flush(), shortestPause + writes * pausePerWrite);
     else this.#showNow();

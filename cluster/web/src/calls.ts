@@ -120,6 +120,8 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
   const timed = (policy?: Policy): Policy => ({ ...policy, timeout: policy?.timeout ?? settings.timeout });
   const send = (request: Request, policy: Policy) => perform(socket && !hasOwnKey(policy) ? socket : http, request, timed(policy));
 
+  // Returns the function for one method of a grain. A `repeatable` method is read-only or idempotent, so it needs no
+  // key.
   function bind(target: Partial<Request>, method: Method, options?: CallOptions): (...args: unknown[]) => unknown {
     const policy = { ...options, repeatable: method.repeatable };
     const decode = (json: Json) => method.result?.decode(json);
@@ -152,7 +154,8 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
       ref.writer(async (encode) => {
         const body = encoded(encode);
         if (store && !hasOwnKey(options)) return store.write(ref, body, options);
-        // This write bypasses the store. It must not overtake the writes that wait in the store.
+        // This write bypasses the store. It must not overtake the writes that wait in the store. `drain` resolves when
+        // the silos have those, and `perform` sends nothing before `turn` resolves.
         const turn = options?.idempotencyKey ? store?.drain?.(timed(options)) : undefined;
         await send(writeOf(ref.target, body), { ...writePolicy(body, options), turn });
       }),

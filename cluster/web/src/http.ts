@@ -54,6 +54,9 @@ function route(request: Request): { method: string; path: string } {
   const roots: Partial<Record<Request["op"], string>> = { call: "grains", publish: "streams", saga: "sagas", outcome: "outcomes" };
   const isQuery = op === "read" && method === queryMethod;
   const segments = [roots[op] ?? (isQuery ? "queries" : request.isView ? "views" : "variables"), name, isLostInPath ? "-" : key];
+  // The last segment is "page" for a page of a view, a saga's signal, or the method. A saga's "start" and "status" have
+  // none: they are a POST and a GET of the saga's own path. A query has none either, and is a POST because it has a
+  // body.
   if (size) segments.push("page");
   else if (request.signal) segments.push("signals", request.signal);
   else if (!isQuery && !["", "start", "status"].includes(method)) segments.push(method);

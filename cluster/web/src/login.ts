@@ -3,6 +3,16 @@
 // The server's `login.Login` says which provider to use ("config"), and which principal a token stands for ("user"). The browser is
 // redirected to the provider, and comes back with tokens. All tabs share these in one record (shared-record.ts), and renew them under
 // one Web Lock. An "erasure" is the deletion of a user's data on the silos, which ends that user's earlier logins.
+//
+// `start` goes through these steps:
+//
+//  1. If the page's address has the provider's answer, it stores the tokens. They are then "new".
+//  2. It asks a silo for the principal. If the record has one already, it waits only for `startTime`, and only a refusal
+//     counts as a failure. So the page starts offline too.
+//  3. Without tokens, or after a refusal, it sends the browser to the provider. The page then begins again at 1.
+//
+// Two rules keep users apart. An identity is stored only with tokens of the same person. And each read or update of the
+// record passes `#follow`, which hides and reloads a page that shows another principal.
 
 import { ErrorResponse, OidcClient, type SigninResponse, type UserProfile } from "oidc-client-ts";
 
@@ -116,7 +126,7 @@ class Login {
 
   async start(): Promise<User> {
     if (!isSecureContext) throw new Error("Signing in requires HTTPS. Open the page by https, or at localhost");
-    const wasAsked = (await this.#read()).signedOut;
+    const wasAsked = (await this.#read()).signedOut; // If so, `#redirect` has made the provider prompt the user.
     const isNew = await this.#finishRedirect();
     const last = (await this.#read()).identity;
     try {

@@ -1,6 +1,11 @@
 // Optimistic updates: a watch shows this client's writes before a silo has confirmed them. Each such write is a "layer" on top of the
 // last value received. The thin store (thin.ts) and the offline store (offline/value.ts) keep one OptimisticValue for each watch. The
 // "identity" of an element is the text that `Source.identify` gives it. A "take" subtracts from a bounded counter.
+//
+// An Update has a whole `value`, the `splices` of a text or a list, or the elements `added` to and `removed` from a
+// collection. Showing an addition or an assignment over a value that contains it does no harm. A change that `counts`,
+// such as an increment, would show twice. A store calls `add` when a write begins, `receive` for each update, `settle`
+// when the write has ended, and then `show`.
 
 import type { Json } from "./codec.js";
 import type { Change, Update } from "./protocol.js";
@@ -79,6 +84,7 @@ export class OptimisticValue {
   /** Notes that a write has ended. */
   settle(layer: Layer, succeeded: boolean): void {
     if (this.#layers.get(layer) !== "pending") return;
+    // A watch that is up gets the update with a write before the write's answer. A watch that is down has yet to get it.
     if (succeeded) this.#layers.set(layer, this.#isCurrent ? "contained" : "applied");
     else this.#layers.delete(layer);
   }

@@ -40,7 +40,10 @@ export interface PresenceOptions {
 /** The room's answer to `watch`: the changes after a version, or with `whole` all peers. */
 type News = { version: Json; whole: boolean; peers: Peer<Json>[]; gone: string[] };
 
-/** The methods of the room's grain. `number` counts the member's messages. */
+/**
+ * The methods of the room's grain. `number` grows with each call of the member, so that a late call undoes nothing.
+ * `watch` waits for a change after the version `after`.
+ */
 interface Room {
   show(member: string, number: number, value: Json): Promise<void>;
   hide(member: string, number: number): Promise<void>;

@@ -115,6 +115,7 @@ export function useGrain<I>(ref: GrainRef<I>, { signal, timeout, idempotencyKey 
 /** Returns the page, or the last one while it loads. Rows of another source, client or login never show. */
 function useLastPage<P>(query: PagedRef<unknown> | null, page: P | undefined): P | undefined {
   const client = useClient();
+  // `sourceOf` leaves out the conditions and the order. So this object stays the same while only those change.
   const source = useStable(query && { target: sourceOf(query.target) });
   const last = useRef<{ client: object; source: object | null; page: P }>(undefined);
   useEffect(() => {
@@ -145,6 +146,7 @@ export function usePages<R>(query: PagedRef<R> | null, size = 50, options?: Loca
   const client = useClient();
   const stable = useStable<PagedRef<R> | null>(query && options?.local ? local(query) : query);
   const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number }>();
+  // What `loadMore` has added counts only for the client, query and login that it was added for.
   const limit = grown?.client === client && grown.query === stable ? grown.limit : size;
   const page = useLive(stable?.page({ limit }) ?? null);
   const shown = useLastPage<Page<R> & Partial<Origin>>(stable, page);

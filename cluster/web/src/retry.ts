@@ -2,6 +2,10 @@
 // `iterate` send a request over a Link (HTTP or the socket), which makes one try. A request is repeated if the error says that this is
 // safe. After an unknown fate (errors.ts) it is repeated only if it is repeatable or has an idempotency key. It is never sent as
 // another user, or to another cluster, than it was made for.
+//
+// A fate is "not-run", "run" (the application has returned the error) or "unknown". `error.retry` says that another try
+// is safe in any case. `isTransient` also accepts most unknown fates. `Link.session` is the same object while principal
+// and cluster stay the same. `Link.login` grows at each `client.reconnect`. A link over HTTP alone has neither.
 
 import type { Json } from "./codec.js";
 import { type ErrorFields, isTransient, MartinelliError, typed } from "./errors.js";
@@ -115,6 +119,7 @@ class Tries {
     await this.#link.ready?.(this.signal);
     this.#began = Date.now();
     const { repeatable, keyLifetime = defaultKeyLifetime } = this.#policy;
+    // The silos may have forgotten the key of the first doubtful try by now, so another try could take effect twice.
     const mayBeForgotten = !repeatable && this.#doubt && this.#began - this.#doubt.began > keyLifetime;
     if (mayBeForgotten) this.#abort.abort();
     if (this.signal.aborted) throw this.#last ?? this.#aborted();
@@ -138,6 +143,7 @@ class Tries {
     if (again) await sleep(backoff(this.#failures++, error), this.signal);
     if (again && !this.signal.aborted) return;
 
+    // Report a timeout or a cancellation as such, unless the application has answered.
     const final: ErrorFields = this.signal.aborted && error.fate !== "run" ? this.#aborted() : error;
     // An earlier try may have taken effect, even if the last one did not run.
     const fate = this.#doubt && final.fate === "not-run" ? "unknown" : final.fate;

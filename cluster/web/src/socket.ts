@@ -2,6 +2,14 @@
 // "hello" with the token, and is online after the silo's "welcome". Each request has an id, which its updates and its answer repeat.
 // When the connection is lost, open requests fail with an unknown fate, and the socket tries the next address after a pause. retry.ts
 // repeats single requests, and `follow` repeats subscriptions.
+//
+// A request ends with one `result` or `error`. Before that, a subscription gets `update`s, whose `ack` is the id of a
+// write that this update is the first to contain. "stop" cancels a request, and "more" lets an iterator send further
+// results. The silo sends "token" to ask for a fresh token, and "bye" before it closes the socket.
+//
+// An error's "fate" says whether the request has taken effect, and a "transient" error is one after which another try
+// may succeed (errors.ts). `session` and `login` let retry.ts see that the user or the cluster has changed. The Audience
+// (audience.ts) hides the last user's values then.
 
 import { Audience } from "./audience.js";
 import type { Json } from "./codec.js";
@@ -147,6 +155,7 @@ export class Socket implements Link {
       if (signal.aborted) throw disconnected("unknown");
       yield result;
       const half = resultsAhead / 2;
+      // The silo may be `resultsAhead` results ahead of the reader. Give it back half of that window at a time.
       if (taken % half === 0 && this.#open.has(id)) this.#post({ op: "more", id, window: half });
     }
     await ended;
@@ -261,6 +270,8 @@ export class Socket implements Link {
         break;
       }
       case "bye":
+        // This error goes to requests that wait for a connection, and so have not run. `#hangUp` fails the open ones as
+        // unknown.
         this.#lose(fromProblem({ ...message.error, fate: "not-run", retry: isTransient(fromProblem(message.error)) }));
         break;
       case "token":

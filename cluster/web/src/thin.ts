@@ -3,6 +3,11 @@
 //
 // Writes of the same "part" of a variable (an element, a key, or the whole value) are sent one after another, and others in parallel.
 // An assignment that still waits is replaced by a later one that overwrites it.
+//
+// A silo makes the writes of one socket in order, but a retry could pass a later write. That is why writes of one part
+// wait for each other. The silo marks the first update that contains a write as `acknowledged`, and the watch drops the
+// layer in that step. A layer's `patch` has the elements or keys that the write changes, and is empty for other
+// variables. `inDoubt` says that a try has ended without an answer. `perform` (retry.ts) sends and repeats the request.
 
 import { Pacer, Semaphore } from "./bursts.js";
 import type { Json } from "./codec.js";
@@ -45,7 +50,10 @@ const mostOpenWrites = 256;
 /** The only part of a register, a flag or a counter. No element has this identity. */
 const wholeValue = "";
 
-/** Names the parts of a variable that a write changes. Writes of one part keep their order, so that a retry overtakes none. */
+/**
+ * Names the parts of a variable that a write changes. Writes of one part keep their order, so that a retry overtakes
+ * none. A take has no part, so no later write waits for it.
+ */
 function partsOf({ change, patch }: Layer): string[] {
   return patch.size > 0 || change.take !== undefined ? [...patch.keys()] : [wholeValue];
 }
@@ -139,7 +147,8 @@ export class ThinStore implements Store {
     let write = activity.last;
     const isSameUser = write?.login === this.#socket.login && write.session === this.#socket.session;
     if (isPlain && isSameUser && write?.isReplaceable && overwrites(layer, write)) {
-      // Otherwise a slider would queue a round trip for each of its positions.
+      // Otherwise a slider would queue a round trip for each of its positions. The waiting write and its layer take the
+      // new change in place, and both callers get the same promise.
       Object.assign(write, layer).request.body = change;
     } else {
       write = this.#begin(source, activity, layer, { ...options, timeout: options.timeout ?? this.#timeout });
@@ -157,6 +166,7 @@ export class ThinStore implements Store {
   #begin(source: Source, activity: Activity, layer: Layer, options: CallOptions): Write {
     const request = writeOf(source.target, layer.change);
     const before = awaitedBy(layer).flatMap((part) => activity.busy.get(part) ?? []);
+    // `perform` sends nothing before this promise resolves. It has nothing to do with `Write.turn`.
     const turn: Promise<void> = Promise.allSettled(before).then(async () => {
       await this.#openWrites.enter(done);
       write.isReplaceable = false;

@@ -81,7 +81,7 @@ export class Watches {
     if (shared.stop || this.#audience.isHidden) return;
     const fail = (error: MartinelliError) =>
       queueMicrotask(() => {
-        if (shared.stop !== stop) return;
+        if (shared.stop !== stop) return; // This watch of the store has been stopped or replaced meanwhile.
         const watchers = [...shared.watchers];
         for (const watcher of watchers) if (!watcher.onReset) shared.watchers.delete(watcher);
         halt(shared);

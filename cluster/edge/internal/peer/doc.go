@@ -38,7 +38,8 @@
 //
 //   - A ticket (peering.Ticket) has one secret seed for each of seven days. Its Group identifies the principal and the cluster.
 //     Tickets of one Group have the same seed for the same day.
-//   - A sibling is a device of the same principal. A friend is a device of another principal.
+//   - A node's id (peering.NodeID) is random, new at each start, and no secret. A day (peering.Day) is a day of UTC.
+//   - A principal is a user. A sibling is a device of the same principal. A friend is a device of another principal.
 //   - Credentials (grant.Credentials) are the key and the certificate by which a node proves its principal to friends.
 //   - A binding is bytes that are unique to one side of one connection. A proof is a signature or an HMAC of them.
 //   - A link is the entry of one connected node in Peers.links.
@@ -46,4 +47,18 @@
 //   - A verdict is the byte by which a node tells the other whether it has admitted the connection.
 //   - A signal is a message of WebRTC's signalling, which silos pass on. A call is one WebRTC connection that is set up by signals.
 //   - A meeting is one WebRTC connection that is set up by an invitation and its reply. Both are texts that people carry over.
+//
+// # What all three ways share
+//
+// An identity (friend.go) has the name under which the other node is linked. For a sibling it has the ticket, and the last day for
+// which the proof holds. For a friend it has the certificate. Peers.admit keeps one link for each name. If that name has a link
+// already, admit fails with errLinked if identity.keepsOld is set, and otherwise ends the old link. Except in a meeting, keepsOld is
+// set on the node that leads. admit also fails with ErrTooMany at the limits, and with ErrNoTicket if the ticket's Group is gone. A
+// verdict is the index of admit's result in verdicts. Each link must be given to Peers.release, which may be repeated.
+//
+// Peers.validTicket and Peers.credentials return nil while the node cannot have siblings, or friends. Peers.life ends at Close,
+// which waits for Peers.workers. Peers.report(subject, err) logs a failure once while it lasts, and nil says that it is over.
+//
+// In browsers, an rtc is an RTCPeerConnection with one data channel. Its found has this side's ICE candidates. Its channel is a
+// session.Conn, with the Go channels opened and ended. Peers.newRTC(true) tolerates a failed state until the channel has opened.
 package peer

@@ -77,7 +77,7 @@ func (p *Peers) greet(raw net.Conn, as role) (l *link, c session.Conn, peer peer
 		return nil, nil, peer, errSelf
 	}
 	c = &stream{raw: raw, secured: secured}
-	who := p.sibling(peer, ticket, keys.day)
+	who := p.sibling(peer, ticket, keys.day) // TLS has proved this, unless the other is a friend
 	if friend {
 		if who, err = p.proveFriends(ctx, c, secured.ConnectionState(), own, peer, as == dialsFriend); err != nil {
 			return nil, nil, peering.NodeID{}, err
@@ -121,7 +121,7 @@ func (p *Peers) agree(c io.ReadWriter, who identity) (l *link, err error) {
 		return verdicts[verdict[0]]
 	}
 	first, second := hear, say
-	if who.keepsOld {
+	if who.keepsOld { // this node leads
 		first, second = say, hear
 	}
 	if err = first(); err == nil {

@@ -169,6 +169,7 @@ func (i Invitation) Description() string {
 		"a=setup:" + setup, "a=ice-options:trickle", "a=ice-ufrag:" + i.User, "a=ice-pwd:" + i.Password,
 		"a=fingerprint:sha-256 " + strings.ReplaceAll(fmt.Sprintf("% X", i.Fingerprint), " ", ":"),
 	}
+	// The text has only hosts and ports. So each candidate is declared as "host", with a priority that keeps their order.
 	for n, address := range i.Addresses {
 		lines = append(lines, fmt.Sprintf("a=candidate:%d 1 udp %d %s typ host", n, (maxAddresses-n)<<24, address))
 	}

@@ -60,6 +60,8 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	if err != nil {
 		return Meeting{}, err
 	}
+	// A text may quote the invitation beside its reply. So look first for a reply to an invitation of this node. The inviter
+	// has nothing more to send, so its Meeting has no text.
 	for _, i := range found {
 		if m := p.meetingOf(i.ID); i.Reply && m != nil && !m.invited {
 			return m.handle(""), m.receiveText(i)
@@ -68,7 +70,7 @@ func (p *Peers) Accept(ctx context.Context, text string) (Meeting, error) {
 	i := found[0]
 	m := p.meetingOf(i.ID)
 	switch {
-	case m != nil && m.invited == i.Reply:
+	case m != nil && m.invited == i.Reply: // the invited side makes the reply, and the other side the invitation
 		return Meeting{}, unusable("this device has made it. Give it to the other device")
 	case i.Reply:
 		return Meeting{}, unusable("it replies to an invitation that has ended, or is of another page. Make a new invitation")
@@ -115,6 +117,7 @@ func (p *Peers) beginMeeting(number uint64, invited bool) (_ *meeting, err error
 	if len(waiting) >= maxWaiting {
 		waiting[len(waiting)-maxWaiting].stop()
 	}
+	// run may have failed already, and would then not take the meeting off the list.
 	if !isClosed(m.decided) {
 		p.meetings = append(p.meetings, m)
 	}
@@ -129,7 +132,7 @@ func (m *meeting) receiveText(other Invitation) error {
 	case "":
 		m.taken = text
 		m.other <- other
-	case text:
+	case text: // a repetition
 	default:
 		return unusable("another device has taken it. Make a new invitation for each")
 	}
@@ -254,6 +257,7 @@ func (m *meeting) describeSelf(ctx context.Context) error {
 		return err
 	}
 	var candidates []string
+	// Wait connectWithin for the first candidate, and then gatherWithin for the others.
 	enough := time.After(connectWithin)
 	for more := true; more || len(m.found) > 0; {
 		select {

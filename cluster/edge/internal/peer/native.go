@@ -140,6 +140,7 @@ func (p *Peers) keepDialling(ctx context.Context, addr string) {
 	var there peering.NodeID // the node that last answered at addr
 	for wait := firstRedial; p.awaitTicket(ctx); {
 		began := time.Now()
+		// If that node is linked already, because it has dialled this one, wait for the end of the link instead of dialling.
 		if l := p.linkTo(there); l != nil {
 			select {
 			case <-l.ctx.Done():
@@ -148,6 +149,7 @@ func (p *Peers) keepDialling(ctx context.Context, addr string) {
 		} else if there = p.dial(ctx, addr); there == p.id {
 			backoff.Sleep(ctx, selfRedial)
 		}
+		// A connection that has lasted starts the backoff anew.
 		if time.Since(began) > lastRedial {
 			wait = firstRedial
 		}

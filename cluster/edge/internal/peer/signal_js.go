@@ -146,7 +146,7 @@ func (s *signaller) hear(signal peering.Signal) {
 	switch signal.Kind {
 	case peering.Hello:
 		switch {
-		case s.linkTo(peer) != nil:
+		case s.linkTo(peer) != nil: // connected, or a call is under way
 		case s.leads(peer):
 			s.begin(peer, s.attempts.Add(1), "")
 		case toAll:
@@ -169,6 +169,7 @@ func (s *signaller) begin(peer peering.NodeID, attempt uint32, offered string) {
 	if ticket == nil || s.ctx.Err() != nil { // after ctx, the ticket may be that of another principal's session
 		return
 	}
+	// The silo vouches for the peer, so there is no proof to check. The link lasts as long as this node's present ticket.
 	l, err := s.admit(s.sibling(peer, ticket, ticket.Last()))
 	if err != nil {
 		s.report("WebRTC", err)

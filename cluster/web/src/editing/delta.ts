@@ -75,7 +75,7 @@ export function sizeOf({ places, contents, moves, deleted }: Delta): number {
  */
 export function inPieces({ places, contents, moves, deleted }: Delta, size: number): Delta[] {
   const pieces: Partial<Delta>[][] = [];
-  let room = 0;
+  let room = 0; // What the last delta can still take. With 0, the next part begins a new delta.
   const add = (part: Partial<Delta>) => {
     const taken = sizeOf(merged([part]));
     if (taken > room) {

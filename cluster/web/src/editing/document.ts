@@ -3,6 +3,11 @@
 // A Feed (feed.ts) brings the deltas of others, from a silo or from the node (the edge node in the browser). A local edit is made in a
 // Draft (draft.ts), shows at once, and goes to the Outbox (outbox.ts), which saves it. Both kinds are joined into the Replica
 // (replica.ts). That yields a "trace": the splices by which the visible value has changed, which the handles get.
+//
+// The replica is always the join of `#log` and the outbox's unsaved writes. A saved write moves from the outbox to the
+// log, and a refused one just leaves. Ids of insertions belong to a "writer", and a "seed" is the secret that lets this
+// page use them. Each whole state brings a new seed, and the document keeps the first. A delta's `places` are the
+// positions of its new ids. An "orphan" is an unsaved write that builds on ids which the replica has lost.
 
 import type { Json } from "../codec.js";
 import { type MartinelliError, notify } from "../errors.js";
@@ -87,6 +92,7 @@ export class Document implements Reader, Author {
       return false;
     }
     const write = { change: { seed: idSource.seed, delta: merged(draft.deltas) }, idSource, needsNode: idSource === this.#sharedIdSource };
+    // Inside `together` (group.ts), the group saves the edit, all or none with its other changes.
     const group = joinGroup(this.#routes, write.change);
     if (group) this.outbox.addGrouped(write, group);
     // An edit that inserts is never divided: a replacement in pieces could delete although its insertion is refused.
@@ -112,13 +118,19 @@ export class Document implements Reader, Author {
         this.#log.push(delta);
         this.replica.join(delta, trace);
       }
+      // Two deltas give one id different meanings. Only a new whole state tells which counts.
       if (this.replica.isContradicted && !mayBeOlder) this.#feed.restart();
       this.#shortenLog();
     }
     this.#tell({ change: { trace, cause: "remote" } });
+    // The node has a copy now, so it can take the writes that wait for a silo.
     if (seed && this.#routes.source === "node") this.outbox.handOver();
   }
 
+  /**
+   * Returns what the feed may tell a silo that it has already. Only texts resume in that way, and lists get the whole
+   * state.
+   */
   known(): readonly Delta[] | undefined {
     return this.isLoaded && this.replica.isText && !this.replica.isContradicted ? this.#log : undefined;
   }
@@ -160,12 +172,14 @@ export class Document implements Reader, Author {
   #rebuild(): Trace {
     const [old, next] = [this.replica, new Replica(this.replica.isText)];
     for (const delta of this.#log) next.join(delta);
+    // A silo may have confirmed a write that the log lacks now. `repair` makes such writes unsaved again.
     if (!this.error) this.outbox.repair((delta) => next.has(delta));
     for (const { change } of this.outbox.writes) if (!next.has(change.delta)) next.join(change.delta);
     this.replica = next;
     return old.splicesTo(next);
   }
 
+  /** Replaces a long log by one delta. That waits until no write is unsaved: the replica has those, and the log must not. */
   #shortenLog(): void {
     const isLong = this.#log.length > shortestLog + this.replica.order.width / shortestLog;
     if (isLong && this.outbox.writes.size === 0) this.#log = [this.replica.state()];

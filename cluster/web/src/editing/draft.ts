@@ -1,6 +1,11 @@
 // Turns edits by position into deltas by id (delta.ts). `Document.change` makes one Draft for each edit, undo or redo. The draft
 // collects the deltas to save, the acts that undo needs (history.ts), and the trace: the splices that the watchers get. A Run is a
 // range of consecutive ids, and a "place" is the position of an id in the replica's tree (replica.ts).
+//
+// The replica stores consecutive ids as a piece. A piece's `shown` is what is visible there, and it has a `block` once
+// it has a position in the document. A move makes a new place, whose `moved` is the element's piece. That piece lists
+// such places in `moves`. `replica.placeOf` returns the place at which an element shows, and `replica.behind` the parent
+// and side for an insertion.
 
 import type { Json } from "../codec.js";
 import { type Delta, type Id, idAfter, rootId, type Run } from "./delta.js";
@@ -80,6 +85,7 @@ export class Draft {
       const place = this.replica.placeOf(piece);
       if (place.shown === undefined) continue;
       this.acts.push({ kind: "remove", run: [piece.id, piece.length], value: jsonOf(place.shown), place: place.lastId });
+      // Delete the element's own id, and each place that it was moved to.
       for (const { id, length, block } of [piece, ...(piece.moves ?? [])]) if (block) deleted.push([id, length]);
     }
     if (deleted.length > 0) this.#apply({ deleted });
@@ -88,6 +94,7 @@ export class Draft {
   /** Returns the element's new place. */
   move(element: Id, behind: Id): Id {
     const piece = this.replica.piece(element);
+    // An element shows at the greatest place that it was moved to. So delete the earlier ones, whose ids may be greater.
     const deleted = (piece.moves ?? []).filter(({ block }) => block).map(({ id }): Run => [id, 1]);
     const [to] = take(this.#idSource, 1);
     this.acts.push({ kind: "move", from: this.replica.placeOf(piece).id, to });

@@ -3,6 +3,16 @@
 // document's replica. The node "overtakes" the silos by first fetching all that they have at that moment.
 //
 // On a new connection a text sends a sketch (sketch.ts) of what it has, so that the silo sends only the rest.
+//
+// The feed goes by the state of the node, its "phase":
+//
+//  - "unavailable": it watches a silo.
+//  - "loading": it watches a silo too, unless the copy is from a node already. Then it waits for the next node.
+//  - "running": it watches the node. If the copy is from a silo, the node overtakes first, so that the copy does not go
+//    back. The watch at the silo lasts until the node's first value.
+//
+// A Batch with a `seed` is a whole state. A silo answers a sketch with the missing deltas and a `sum`, the hash of its
+// whole state. Or it answers `again`, which ends the watch and asks for a new sketch.
 
 import { type MartinelliError, typed } from "../errors.js";
 import type { Tab } from "../offline/tab.js";
@@ -133,6 +143,8 @@ export class Feed {
         if (sum) sketched?.add(deltas);
         // The sums differ if the silo lacks something. Only its whole state says what.
         if (again || (sum && sum !== sketched?.sum())) {
+          // `again` in answer to a sketch says that the sketch was too narrow. Later it says that the silo has lost
+          // track.
           this.#watchSilo(!again ? Infinity : sketched ? 8 * width : narrowest);
           return;
         }
@@ -140,6 +152,7 @@ export class Feed {
         const isFirst = this.#routes.source !== "silo";
         this.#routes.source = "silo";
         if (isFirst && this.#phase === "running") this.restart(); // The node has to overtake this.
+        // With a node, the silo's state may lack edits that wait in the node. So it must not replace the copy.
         this.#reader.receive(update as Batch, routes.node !== undefined);
       },
       fail: (error) => (sketched && error.code === "TooLarge" ? this.#watchSilo(Infinity) : this.#siloFailed(error)),
@@ -183,6 +196,7 @@ export class Feed {
             this.#reader.fail(typed(error));
           }
         },
+        // The node has no copy, or cannot reach a silo to overtake. This watch stays open, and the node goes on trying.
         missing: () => {
           if (overtake && !meanwhile.signal.aborted) this.#watchNode(meanwhile.signal, true);
           overtake = false;

@@ -4,6 +4,10 @@
 // A deleted id never shows again, so undoing a removal inserts the content under new ids. Older steps still name the old ids, and
 // `#restored` and `#places` lead from those to the new ones. A Run is a range of consecutive ids. replica.ts explains places and
 // pieces.
+//
+// `replica.pieces(...run)` returns pieces with exactly those ids, and cuts larger ones for that. A piece has a `block`
+// if it has a position in the document. It lacks one if its insertion was refused. `draft.remove` skips what no longer
+// shows, so a revert leaves the edits of others alone.
 
 import { type Id, idAfter, parseId, type Run } from "./delta.js";
 import type { Act, Draft } from "./draft.js";
@@ -59,6 +63,8 @@ export class History {
     const inserted = step.flatMap((act) => (act.kind === "insert" ? this.#withRestored(act.run) : []));
     const removals = step.filter((act) => act.kind === "remove");
     for (const run of [...inserted, ...removals.map(({ run }) => run)]) replica.pieces(...run); // No piece is cut after this.
+    // `gone` gets the pieces to bring back, with their characters. It skips a removal that was refused, and characters
+    // that this same step had inserted.
     const own = new Set(inserted.flatMap((run) => replica.pieces(...run)));
     const gone = new Map<Piece, string>();
     for (const { run, value } of removals) {
@@ -73,6 +79,8 @@ export class History {
     let last: Piece | undefined;
     for (const [piece, text] of [...gone].sort(([a], [b]) => (a.precedes(b) ? -1 : 1))) {
       const [previous, passage] = [replica.order.previous(piece), passages.at(-1)];
+      // Pieces come back as one passage if they are neighbours in the text, and each continues the ids of the one
+      // before.
       const isChained = piece.parent === idAfter(piece.id, -1) && !piece.isLeft;
       if (passage && previous === last && isChained && piece.parent === last.lastId) passage.text += text;
       else passages.push({ first: piece.id, behind: previous.lastId, text });
@@ -95,6 +103,7 @@ export class History {
       this.#places.set(act.place, run[0]);
     } else {
       let to = act.to;
+      // Undo may have taken the element from this place and put it back since, which made a new place.
       while (this.#places.has(to)) to = this.#places.get(to) as Id;
       const { shown } = replica.piece(to); // It is empty if somebody has moved the element on.
       if (typeof shown === "object" && replica.piece(act.from).block) this.#places.set(act.from, draft.move(shown.id, act.from));

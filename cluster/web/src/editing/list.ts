@@ -89,6 +89,7 @@ export class SharedMovableList<E> extends SharedList<E> {
     this.checkRange(from, 1);
     this.checkRange(to, 1);
     const [{ shown }] = this.document.replica.order.find(from);
+    // The element still counts at `from`. So for a move to the right, it goes behind the element that is now at `to`.
     this.change((draft) => from === to || draft.move((shown as Element).id, draft.before(to > from ? to + 1 : to)), options);
   }
 }

@@ -4,6 +4,18 @@
 // "The copy" is the document's replica, and a "seed" is the secret that lets the page use its ids. A write "builds on" the ids that it
 // inserts beside, moves or deletes. It is an "orphan" if the copy has lost those, as after a refusal. A deletion, an undo or a redo
 // that is too large is sent in parts: the insertions first, and the deletions when those are saved.
+//
+// A write is "saved" when the node has stored it, or a silo has confirmed it. Joining a delta twice changes nothing, so
+// a write may be repeated at either. These are the failures, and what the outbox does:
+//
+//  - The node lacks what a write builds on, because the page has it from a silo. The write goes directly. When the node has
+//    sent a whole state, the document calls `handOver`, and the node gets the writes that still wait.
+//  - A silo confirms a write, and dies before the other replicas have it. The document calls `repair` when it builds a new
+//    replica, which sends such writes again.
+//  - A silo refuses a batch. Batches are halved until one write is found. That write is divided if it may be, or refused.
+//  - A write is an orphan. It is not sent. If it stays one for `orphanTime`, or another write is refused, it is refused.
+//
+// `Routes.source` says whether the copy is from a "silo" or from the "node". A delta inserts if it has `places`.
 
 import { isTransient, MartinelliError, typed } from "../errors.js";
 import { writeOf } from "../protocol.js";
@@ -188,6 +200,7 @@ export class Outbox {
   #release(parts: Write[] = []): void {
     const open = parts.filter((part) => this.writes.has(part));
     if (open.some(inserts)) return;
+    // The first id of each part that inserts stands for that part.
     const inserted = new Set(parts.flatMap(({ change }) => change.delta.places.slice(0, 1).map(([id]) => id)));
     for (const part of open.filter(({ isHeld }) => isHeld)) {
       if (inserted.size > 0) part.condition = buildingOn([...inserted], part.idSource);
@@ -226,7 +239,9 @@ export class Outbox {
         failures = putOff = 0;
         continue;
       }
+      // At the third such answer, and at each tenth after it, have the document compare its copy with the silos.
       if (error.code === "Unavailable" && ++putOff % 10 === 3) this.#author.stuck();
+      // "Lost" comes from `#sendBatch` when no write can be sent now. No silo has failed, so the pause stays short.
       await sleep(backoff(error.code === "Lost" ? 2 : failures++, error), this.#life);
     }
     this.#isSending = false;
@@ -253,6 +268,7 @@ export class Outbox {
     const certain = batch.filter(({ inDoubt }) => !inDoubt);
     try {
       this.#routes.checkSession();
+      // The document may end while this request is under way. Its refusal must then have the fate "unknown".
       for (const write of certain) write.inDoubt = true;
       await this.#routes.socket.send(writeOf(this.#routes.target, change), this.#life);
     } catch (thrown) {
@@ -271,6 +287,7 @@ export class Outbox {
     return undefined;
   }
 
+  /** Returns the oldest direct writes that can go to a silo now. A request has one seed, so another seed ends the batch. */
   #nextBatch(): Write[] {
     const batch: Write[] = [];
     let size = 0;

@@ -3,6 +3,18 @@
 // Each code point or element has an id (delta.ts). Its "place" is its parent and side in a tree. Consecutive ids are stored as one
 // Piece (order.ts), which is cut when a delta names a part of it. A piece enters the Order, the flat sequence that gives positions,
 // once all its ancestors have arrived. To move an element is to make a new place that points to it.
+//
+// A piece has `length` ids of one `writer` from `counter` on. Each is the right child of the one before. Only the first
+// has left children (`lefts`), and only the last has other right children (`rights`). Its other fields fill as deltas
+// arrive:
+//
+//  - `parent` and `isLeft` are its place. `parent` is undefined until that has arrived.
+//  - `block` is set once the piece is in the order.
+//  - `content` is its characters or its element. A deletion drops the content for good, and the piece stays in the tree.
+//  - `moved` is set in a place that an element was moved to, and is that element's piece. `moves` there lists such places.
+//  - `shown` is what is visible at the piece. Only `Order.show` sets it, because the order sums up the visible lengths.
+//
+// Ids count code points, and positions count UTF-16 units.
 
 import type { Json } from "../codec.js";
 import type { Splice } from "../sequences.js";
@@ -76,7 +88,10 @@ export class Replica {
     return places.reduce((a, b) => (a.precedes(b) ? b : a), places[0] ?? element);
   }
 
-  /** Returns the place for an insertion right behind an id. */
+  /**
+   * Returns the place for an insertion right behind an id. That is Fugue's rule: a right child of the id if it has none
+   * yet, and otherwise a left child of the id that follows it.
+   */
   behind(id: Id): [parent: Id, isLeft: boolean] {
     const [child] = this.#edge(id, false).rights;
     return child ? [outermost(child, "lefts").id, true] : [id, false];
@@ -138,6 +153,9 @@ export class Replica {
 
   /** Returns the splices that lead to any other state. They go by ids, so an editor's caret stays at its character. */
   splicesTo(next: Replica): Trace {
+    // Cut both replicas at each other's boundaries, so that pieces can be compared by their first ids. A piece stays if
+    // the next state shows it too, unchanged and behind the last piece that has stayed. All others are removed or
+    // inserted.
     for (const { id, length } of this.order.shown()) next.pieces(id, length);
     for (const { id, length } of next.order.shown()) this.pieces(id, length);
     const coming = next.order.shown();
@@ -180,6 +198,7 @@ export class Replica {
     head.length -= tail.length;
     tail.isDeleted = head.isDeleted;
     tail.rights = head.rights;
+    // The tail becomes the head's only right child, but only if the place of these ids has arrived.
     tail.parent = head.parent && head.lastId;
     head.rights = head.parent ? [tail] : [];
     [head.content, tail.content] = halves(head.content, head.length);
@@ -199,6 +218,7 @@ export class Replica {
     const index = search(all, tail.counter);
     const head = all[index - 1];
     if (typeof head?.shown !== "string" || typeof tail.shown !== "string" || head.length + tail.length > longestPiece) return;
+    // The ids must be consecutive, and no other child may lie between the two pieces.
     if (head.end !== tail.counter || head.rights.length !== 1 || head.rights[0] !== tail || tail.lefts.length > 0) return;
     head.length += tail.length;
     head.rights = tail.rights;
@@ -218,6 +238,7 @@ export class Replica {
   }
 
   #place(first: Id, length: number, parent: Id, isLeft: boolean): void {
+    // A left child hangs at the first id of a piece, and a right child at the last.
     this.#edge(parent, isLeft); // Cut at the parent now, so that the loop cuts none of the pieces that it goes through.
     for (const piece of this.pieces(first, length)) {
       this.#touched.add(piece);
@@ -234,6 +255,8 @@ export class Replica {
     const [before, after] = [siblings[index - 1], siblings[index]];
     siblings.splice(index, 0, child);
     if (!parent.block) return;
+    // The child goes before the subtree of its next sibling. A last left child goes before the parent, and a last right
+    // child behind the subtree of the sibling before it, or behind the parent.
     if (after) this.#enter(child, outermost(after, "lefts"), "before");
     else if (child.isLeft) this.#enter(child, parent, "before");
     else this.#enter(child, before ? outermost(before, "rights") : parent, "after");
@@ -245,6 +268,7 @@ export class Replica {
     const entered = [top];
     for (const piece of entered) {
       this.#touched.add(piece);
+      // Each child is put directly beside the piece, so the right children must come in reverse.
       for (const child of [...piece.lefts, ...piece.rights.toReversed()]) {
         this.order.insert(child, piece, child.isLeft ? "before" : "after");
         entered.push(child);

@@ -1,6 +1,11 @@
 // The base of SharedText (text.ts) and SharedList (list.ts). These are "handles": each `openText` or `openList` returns a new one,
 // with its own callbacks and its own `close`. The state is in the Document (document.ts), which all handles of one variable in one
 // client share. A closed handle keeps listening until the document's edits are saved, so that it can still report a refusal.
+//
+// The document calls its listeners with News: a `change` with the splices that it has caused, a `refusal` with what the
+// refused edits had inserted, or neither if only its status has changed. It ends by itself, with the error "Closed",
+// when it has no listener and no unsaved edit. `outbox.writes` has the unsaved edits, and `outbox.has` also counts the
+// parts into which an edit was divided.
 
 import { type Client, socketKey } from "../client.js";
 import type { Json } from "../codec.js";
@@ -137,6 +142,7 @@ export abstract class Shared<V> {
   cursor(at: number, stays: "behind" | "before" = "behind"): Cursor {
     this.checkRange(at, 0);
     const { replica } = this.document;
+    // A cursor is "<" for before or ">" for behind, and an id. With the root's id they stand for the end and the start.
     if (stays === "before") return `<${at === this.length ? rootId : replica.idAt(at)}`;
     return `>${at === 0 ? rootId : replica.idAt(at - 1)}`;
   }

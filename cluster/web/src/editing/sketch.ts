@@ -3,6 +3,17 @@
 //
 // The state is written as "facts": short strings, each about the places, the characters or the deletion of consecutive ids. The sketch
 // is an invertible Bloom lookup table of their hashes, from which the silo can decode a small difference to its own facts.
+//
+// An id is a writer and a counter, and its "place" is its parent and side in the text's tree. Both sides must write the
+// same facts for the same state, so each fact covers as many consecutive ids as it can:
+//
+//  p7.1,3,0.0,false   three ids from 7.1 on. The first is a right child of 0.0, and each other of the id before it
+//  c7.1,Bu            characters that are not deleted, cut at each multiple of `factLength`
+//  d7.3,1             one deleted id
+//
+// The sketch is a salt and `rows` rows of cells. A cell is three words of 32 bits. Each fact is XORed into one cell of
+// each row: the two halves of its hash, and a check word. When the silo XORs its own facts in, those that both sides
+// have cancel out.
 import { type Delta, type Id, parseId } from "./delta.js";
 
 /** The cells in a row of the first sketch. That is enough for about fifty edits in different places. */
@@ -117,6 +128,8 @@ export class Facts {
       const deleted = (writer.deleted = joined(writer.deleted, () => true));
       for (const { from, end, parent = "", isLeft } of writer.places) tell(`p${name}.${from},${end - from},${parent},${String(isLeft)}`);
       for (const { from, end } of deleted) tell(`d${name}.${from},${end - from}`);
+      // `deleted[next]` is the first span that ends after the counter. The inner loop goes one step too far, to end the
+      // last fact.
       let next = 0;
       for (const [number, characters] of [...writer.characters].sort(([a], [b]) => a - b)) {
         for (let i = 0, fact = ""; i <= characters.length; i++) {

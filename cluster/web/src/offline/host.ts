@@ -4,6 +4,11 @@
 //
 // When a host ends, the tabs repeat their open requests at the next one. The node stores a "receipt" for each tab, the number of its
 // last write, so a repeated write is not made twice. A host is "spent" when it should close and make way for the next.
+//
+// `#node` sends one request to the Go side (cluster/edge/worker). Its "follow" only signals changes, "overtake" waits
+// until the node has all that the silos have now, and "persist" waits until the database has all that reads return.
+// Names with `ownPrefix` stand for the node's own state. The code `cleared` says that the browser has deleted the
+// database: that node stores nothing more, and has its pending changes only in memory.
 
 import type { Json } from "../codec.js";
 import { queryMethod, type Target } from "../protocol.js";
@@ -167,6 +172,7 @@ export class Host {
     } else {
       const body = "targets" in ask ? ask.targets.map(requestFields) : "refusals" in ask ? ask.refusals : undefined;
       json = await this.#node({ op: ask.op, body, key: "key" in ask ? ask.key : undefined }, signal);
+      // A command may have changed the node's own state, or brought a copy that a watch waits for.
       this.#refresh(({ name }) => name.startsWith(ownPrefix));
       this.#wake();
       await this.#tellStatus();
@@ -213,6 +219,8 @@ export class Host {
         if (!temporaryCodes.has(problem.name) || !this.#tasks.has(task.id)) throw error;
         this.#unwatch(task);
         this.#post({ type: "missing", id: task.id, problem });
+        // Offline, only a new session or a command can help, and both wake this watch. Online, also try again after a
+        // pause.
         await either(this.status.offline ? woken : Promise.race([woken, sleep(retryTime, signal)]), signal);
       } finally {
         this.#sleepers.delete(wake);
@@ -242,8 +250,11 @@ export class Host {
     const { storage, offline, pending } = this.status;
     clearTimeout(this.#rescue);
     if (storage?.name !== cleared || this.#life.signal.aborted) return;
+    // An offline node waits for a silo without a limit, unless the silos do not match its database and will take
+    // nothing.
     const mayCome = offline && !["WentBack", "OtherCluster"].includes(offline.name);
     if (pending > 0 && mayCome) return;
+    // Each new status restarts this timer, and so does the end of each write.
     this.#rescue = setTimeout(() => this.#openWrites > 0 || this.onSpent?.(), pending > 0 ? rescueTime : 0);
   }
 
@@ -272,12 +283,14 @@ export class Host {
         values.set(task.id, { ids: [task.id], json: task.page });
         continue;
       }
+      // Watches of one target share one read. Each watch of deltas has its own position, and so its own read.
       const [id, deltas] = target.deltas ? [task.id, { method: "deltas", after: task.after }] : [idOf(target)];
       const read = () => this.#node({ op: "read", ...requestFields(target), ...deltas }, AbortSignal.timeout(queuedTaskTime));
       try {
         const value = values.get(id) ?? { ids: [], json: await read() };
         value.ids.push(task.id);
         values.set(id, value);
+        // "at" is the position behind these deltas. It is the answer's first member, so the rest need not be parsed.
         if (deltas) task.after = /"at":"(.*?)"/.exec(value.json)?.[1];
       } catch (error) {
         const problem = problemOf(error);

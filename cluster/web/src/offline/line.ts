@@ -2,6 +2,10 @@
 // database (the "store"). The line says "hello" on the store's BroadcastChannel, takes a host that announces itself, and seeks another
 // when that host's Web Lock is released (locks.ts). It also starts this tab's own worker (worker.ts), which may become the host,
 // restarts it after a failure, and supplies it with tokens and with connections of WebRTC.
+//
+// All tabs hear all messages of the channel, and each message of a host has that host's id. A worker fails in one of
+// three stages: "download" of the program, "open" of the database, or "run" of the node. That does not keep the tab from
+// using another tab's host.
 
 import { fromProblem, MartinelliError, type Problem } from "../errors.js";
 import { onAbort } from "../retry.js";
@@ -108,7 +112,8 @@ export class BrowserLine implements Line {
   /** Takes an announced host, unless this tab has one, or the host is of another build whose tabs are all older than this tab. */
   #consider(announcement: Announcement & { host: string }): void {
     const { store, build, opened } = this.#settings;
-    // Such a host may lack this build's variables. It resigns when this tab's worker has loaded.
+    // Such a host may lack this build's variables. It resigns when this tab's worker has loaded. If that worker has
+    // failed, the tab takes any host. `since` is when the newest tab of the host's build was opened.
     const isOutdated = announcement.build !== build && announcement.since < opened && !this.#error;
     if (this.#host || isOutdated) return;
     this.#host = this.#lastHost = announcement.host;
@@ -162,7 +167,10 @@ export class BrowserLine implements Line {
     this.#worker = undefined;
   }
 
-  /** Handles a failure of this tab's worker. A crashed node restarts at once, a few times. A download is tried again after a pause. */
+  /**
+   * Handles a failure of this tab's worker. A crashed node restarts at once, a few times. A download is tried again
+   * after a pause. A failure to open the database is not tried again here.
+   */
   #failed(stage: Stage, problem: Problem): void {
     this.#stopWorker();
     const failures = ++this.#failures[stage];

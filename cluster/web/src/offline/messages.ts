@@ -64,11 +64,13 @@ export interface Settings {
   store: string;
   user: string;
   sync: string;
+  /** `keep` and `maxPending` are the options of `offline()` (index.ts). Zero stands for the default. */
   keep: number;
   maxPending: number;
   wasm: string;
   loader: string;
   build: string;
+  /** When the tab's page was loaded. The build of the newest tab supplies the host. */
   opened: number;
 }
 

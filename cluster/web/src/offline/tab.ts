@@ -4,6 +4,21 @@
 //
 // Each watched target has a Topic (topic.ts). Writes show at once, queue in `#writes`, and go to the host one at a time. A value or an
 // edit is "ahead" if it may rest on data that the node's copy lacks. The node then "overtakes" first: it fetches what the silos have.
+//
+// A write goes through these steps:
+//
+//  1. `#editOf` decides whether it is ahead. It joins the queue, and the topics show it on top, as a "layer".
+//  2. When it is first in the queue and ahead, `#catchUp` has the node overtake.
+//  3. `#sendWrite` "freezes" its topics, so that they take no more values from the thin store. Those might contain it
+//     too. It then sends the write with the next number.
+//  4. If the host ends, `requests` repeats the write at the next host. The node stores the number with the change, so it
+//     makes the write once.
+//  5. After the answer the write leaves the queue. The topics keep its layer until the node's next value.
+//
+// A topic `changesOver` while it shows the thin store's value, and the node has yet to take over. A change `undoes` if
+// it removes elements or sets a flag, which affects only what the copy has. It `counts` if it adds to a counter or takes
+// from one. Names with `ownPrefix` stand for the node's own state, which no silo has. A `local` target is computed by
+// the node.
 
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
@@ -88,6 +103,7 @@ export class Tab implements OfflineStore {
     const isOwn = target.name.startsWith(ownPrefix);
     if (isOwn) return this.#ask({ op: "read", target }, options);
     if (needsSilo(target) || this.#failure) return this.#thin.read(source, options);
+    // No node has answered yet, or its copy may be older than what this tab has shown. Take the first value of a watch.
     if (!this.#node || this.#topics.get(idOf(target))?.isAhead) {
       return bounded(this.#limits(options), (onValue, onError) => {
         const stop = this.#watch(source, { onValue, onError, onMissing: onError });
@@ -99,6 +115,7 @@ export class Tab implements OfflineStore {
     }
     try {
       const answer = await this.#ask({ op: "read", target }, options);
+      // The silos answer instead if the node is too old for the request, or was built without this type of variable.
       if (!isIgnored(target, answer)) return answer;
     } catch (error) {
       const isUnsupported = error instanceof MartinelliError && error.code === "Unsupported";
@@ -278,6 +295,7 @@ export class Tab implements OfflineStore {
       this.#writes.add(write);
       this.#queueChanged(write);
       return () => {
+        // At a timeout or a cancellation, only a write that no host has got can be taken back.
         if (write.state !== "queued") return "unknown";
         this.#remove(write);
         return "not-run";
@@ -290,6 +308,7 @@ export class Tab implements OfflineStore {
   /** Makes the edit for a change, and decides whether the node must catch up with the silos before it gets the edit. */
   #editOf(source: Source, change: Change): Edit {
     const id = idOf(source.target);
+    // The user may have acted on a silo's value. An increment does not depend on that value.
     const wasShown = !counts(change) && this.#topics.get(id)?.changesOver;
     // A tab does not know which variables a view is made of.
     const mayBeInView = undoes(change) && [...this.#topics.values()].some((topic) => !topic.isVariable && topic.changesOver);
@@ -316,10 +335,13 @@ export class Tab implements OfflineStore {
       this.#isCatchingUp = false;
       this.#sendWrite();
     };
+    // The node has overtaken, or the watch has failed for good. The writes are sent in either case.
     const proceed = () => {
       stop();
       finish();
     };
+    // The node cannot overtake now. If the tab shows a silo's value, the doubtful writes fail. Otherwise a removal fails
+    // only if the copy lacks its element. All other writes go on.
     const missing = () => {
       stop();
       // Positions in a text or a list would mean something else in that copy.

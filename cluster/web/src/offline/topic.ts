@@ -2,6 +2,17 @@
 // browser, which one worker, the "host", runs for all tabs. The "thin store" (../thin.ts) asks a silo, and serves while the node loads
 // or cannot run. A topic is "ahead" while its value is the thin store's. The node "overtakes" the silos by fetching all that they have
 // at that moment. Watchers get the value with the tab's unconfirmed writes on top, as layers (../optimistic.ts).
+//
+// A value must never go back, and a write must never show twice. So a variable changes over in these steps:
+//
+//  1. The topic watches the node, and the tab may add the thin store. If the node answers first, the change-over is done.
+//  2. If the thin store answers first, the topic is ahead. It stops watching the node, whose copy may be older.
+//  3. `freeze` leaves the thin store, keeps its last value, and watches the node again with `overtake`.
+//  4. The node's first value replaces that value.
+//
+// The host answers a write before it sends the first value that contains it. So a layer moves from the tab's `unsaved`
+// to `#stored` with the answer, and the next value empties `#stored`. Names with `ownPrefix` stand for the node's own
+// state, which no silo has.
 
 import { Pacer } from "../bursts.js";
 import type { Json } from "../codec.js";
@@ -71,6 +82,7 @@ export class Topic {
     const before = this.#shown;
     this.#watchers.add(watcher);
     this.#pacer.flush();
+    // If the flush has changed the value, it has told this watcher too.
     if (before !== undefined && before === this.#shown) watcher.onValue(this.#answer(before));
     return () => this.#watchers.delete(watcher) && this.tidy();
   }
@@ -170,11 +182,12 @@ export class Topic {
     this.#stopNode ??= this.#tab.requests.begin(ask, {
       value: (json) => {
         ask.overtake = false; // The next host finds this value in the store.
-        if (this.#tab.inDoubt()) return;
+        if (this.#tab.inDoubt()) return; // The host sends a value again after its answer to the write.
         this.#guarded(() => this.#fromHost(JSON.parse(json) as Json));
       },
       missing: (error) => this.failReaders(error),
       end: (error) => {
+        // The node was built without this type. The silos serve instead, unless only the node can compute the target.
         this.#isThinOnly = error?.code === "Unsupported" && !ask.target.local && !ask.target.name.startsWith(ownPrefix);
         if (this.#isThinOnly && this.#watchers.size > 0) this.watchThin();
         else this.end(error);
@@ -201,6 +214,7 @@ export class Topic {
   }
 
   #fromNode(whole: Json): void {
+    // Only a view still watches the thin store here. Keep the node's value in `#offered` until both show the same.
     const mayBeOlder = !this.#source.target.local && this.isAhead && this.#stopThin && !this.#value.is(whole);
     this.#offered = mayBeOlder ? whole : undefined;
     if (mayBeOlder) return;

@@ -51,12 +51,16 @@ export class Value {
     const before = this.#elements;
     const now = (this.#elements = this.#split(whole));
     const added = before && lacking(now, before);
+    // `added` is undefined for the first value. A value that is no collection is passed on whole, and only if it
+    // differs.
     if (added && this.#isCollection) this.#value.receive({ added, removed: lacking(before, now) });
     else if (added?.length !== 0) this.#value.receive({ value: whole });
   }
 
   /** Returns the value with writes on top, or undefined before the first. */
   under(layers: Layer[]): Json | undefined {
+    // The topic owns the layers. They are added only for this one result, and settling them as failed takes them off
+    // again.
     for (const layer of layers) this.#value.add(layer);
     const whole = this.#value.show();
     for (const layer of layers) this.#value.settle(layer, false);

@@ -3,6 +3,14 @@
 //
 // Tabs may be of different builds of the application. Only workers of the build of the tab that was opened last ask for that lock,
 // because that build knows the variables and fields of the others. A host of another build resigns at the next "hello".
+//
+// The browser releases a Web Lock when its holder ends, so locks also tell who is alive (locks.ts). A worker does this:
+//
+//  1. It downloads its program, and then holds a "candidate" lock for life. Its name has the build, and when the tab opened.
+//  2. While the newest candidate is of another build, it waits for that candidate's lock, and so for its end.
+//  3. It says "hello", so that a host of another build resigns, and waits for "office".
+//  4. With "office" it looks at the candidates again, opens the node, and holds a "host" lock, by which tabs notice its end.
+//  5. When the Host is spent, because it has resigned or has lost its database, the worker releases both and goes back to 2.
 import { Host } from "./host.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { FromHost, FromWorker, Message, Settings, Stage, ToWorker } from "./messages.js";
@@ -43,6 +51,7 @@ async function newestCandidate(store: string): Promise<Candidate> {
   const prefix = lockName(store, "candidate");
   const { held = [] } = await navigator.locks.query();
   return held
+    // Those who wait for a candidate's end take its lock in shared mode, and are no candidates.
     .flatMap(({ name, mode }) => (mode === "exclusive" && name?.startsWith(prefix) ? [name] : []))
     .sort()
     .map((lock) => ({ ...(JSON.parse(lock.slice(prefix.length)) as Omit<Candidate, "lock">), lock }))
@@ -74,6 +83,7 @@ async function serve({ store, build }: Settings, channel: BroadcastChannel, node
   await host.close();
 }
 
+/** Opens the node. It tries again while the last host still has the database open. */
 async function whenFree(open: () => Promise<EdgeNode>): Promise<EdgeNode> {
   for (let tries = 1; ; tries++) {
     try {

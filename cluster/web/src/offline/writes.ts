@@ -5,7 +5,10 @@ import type { Layer } from "../optimistic.js";
 import type { CallOptions } from "../retry.js";
 import type { Change, Source } from "../store.js";
 
-/** What a write does to one variable. */
+/**
+ * What a write does to one variable, which `id` identifies. Its `patch` maps the identity of each element that it adds
+ * to that element, and of each that it removes to undefined.
+ */
 export interface Edit extends Layer {
   id: string;
   source: Source;
