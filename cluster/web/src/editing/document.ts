@@ -179,7 +179,7 @@ export class Document implements Reader, Author {
     return old.splicesTo(next);
   }
 
-  /** Replaces a long log by one delta. That waits until no write is unsaved: the replica has those, and the log must not. */
+  /** Replaces a long log by one delta. It waits for unsaved writes: the replica has those, and the log must not. */
   #shortenLog(): void {
     const isLong = this.#log.length > shortestLog + this.replica.order.width / shortestLog;
     if (isLong && this.outbox.writes.size === 0) this.#log = [this.replica.state()];

@@ -6,11 +6,11 @@
 //
 // The browser releases a Web Lock when its holder ends, so locks also tell who is alive (locks.ts). A worker does this:
 //
-//  1. It downloads its program, and then holds a "candidate" lock for life. Its name has the build, and when the tab opened.
+//  1. It downloads its program, and then holds a "candidate" lock for life. Its name has the fields of Candidate.
 //  2. While the newest candidate is of another build, it waits for that candidate's lock, and so for its end.
 //  3. It says "hello", so that a host of another build resigns, and waits for "office".
-//  4. With "office" it looks at the candidates again, opens the node, and holds a "host" lock, by which tabs notice its end.
-//  5. When the Host is spent, because it has resigned or has lost its database, the worker releases both and goes back to 2.
+//  4. With "office" it checks the candidates again, opens the node, and holds a "host" lock, by which tabs notice its end.
+//  5. When the Host is spent, by resigning or losing its database, the worker releases both and goes back to 2.
 import { Host } from "./host.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { FromHost, FromWorker, Message, Settings, Stage, ToWorker } from "./messages.js";
