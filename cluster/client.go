@@ -291,6 +291,7 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 		}
 	})
 	cl.views.Subscribe(cl.moved)
+	cl.moved(cl.views.Current()) // the first change is compared with this membership
 	cl.loops.Add(1)
 	go cl.watchViews()
 	return cl.Client, nil

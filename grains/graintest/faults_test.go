@@ -2,12 +2,14 @@ package graintest
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest/purse"
 )
@@ -117,5 +119,29 @@ func TestSettleRefusesAMembershipThatASiloLacks(t *testing.T) {
 		require.True(t, c.settled(&next))
 		next.Number++
 		require.False(t, c.settled(&next))
+	})
+}
+
+// A paused silo keeps its connections, so only the membership tells the client that no answer will come. The removal is the
+// first change of the membership that this client sees.
+func TestAClientGivesUpOnASiloThatIsRemoved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, 3, purse.Grains())
+		c.Settle()
+		client, err := cluster.Connect(t.Context(), cluster.Config{
+			Silos: c.addr(1), Grains: purse.Shared(), Network: c.network.Messages, Logger: slog.New(slog.DiscardHandler),
+		})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, client.Close()) }()
+		there := purse.GetPurse(client, c.keyAt(2))
+		require.NoError(t, there.Change(t.Context(), 1))
+
+		c.Pause(2)
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.ErrorIs(t, there.Change(ctx, 1), grains.ErrUnknown)
+		require.Less(t, time.Since(began), 15*time.Second)
 	})
 }
