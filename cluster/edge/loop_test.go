@@ -5,10 +5,12 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -184,5 +186,38 @@ func TestAPageStoresAnAnswerBeforeTheNextWrite(t *testing.T) {
 		p.writer.mu.Lock()
 		defer p.writer.mu.Unlock()
 		require.Empty(t, p.writer.records)
+	})
+}
+
+// tightStore is full for its first write, and takes a second for each later one.
+type tightStore struct {
+	store.Store
+	atFirst func()
+	writes  atomic.Int64 // that have ended
+}
+
+func (s *tightStore) Write(ctx context.Context, batch []store.Record, durable bool) error {
+	defer s.writes.Add(1)
+	if s.writes.Load() == 0 {
+		s.atFirst()
+		return store.ErrFull
+	}
+	time.Sleep(time.Second)
+	return s.Store.Write(ctx, batch, durable)
+}
+
+func TestPersistWaitsForCopiesThatAreWrittenToMakeRoom(t *testing.T) {
+	inPage(t, func(p page) {
+		p.write(1)
+		require.NoError(t, p.writer.sync(t.Context()))
+		tight := &tightStore{Store: p.writer.store, atFirst: func() { p.writer.add(device.Record{Key: "copy", Value: []byte("x")}) }}
+		p.writer.store = tight
+		written := make(chan error)
+		go func() { written <- clicks.On(p).Add(t.Context(), 1) }()
+		synctest.Wait()
+		require.EqualValues(t, 1, tight.writes.Load(), "the copy is being written")
+		require.NoError(t, (*engine)(p.Node).Persist(t.Context()))
+		assert.Greater(t, tight.writes.Load(), int64(1))
+		require.NoError(t, <-written)
 	})
 }

@@ -244,7 +244,7 @@ func (w *writer) shed() (some bool) {
 func (w *writer) makeRoom() bool {
 	w.mu.Lock()
 	records := latest(w.records)
-	w.records = nil
+	w.records, w.writing = nil, len(records) > 0
 	w.mu.Unlock()
 	if len(records) == 0 {
 		return false
