@@ -9,9 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
@@ -201,4 +203,23 @@ func (h *heard) Handle(_ context.Context, r slog.Record) error {
 		}
 	}
 	return nil
+}
+
+// The others vote a silent silo dead, whatever the ratio of the two settings. Without votes it would stay for two leases.
+func TestASilentSiloIsRemovedAfterOneLease(t *testing.T) {
+	t.Parallel()
+	for _, c := range []silo.Config{{Lease: 20 * time.Second}, {Lease: 5 * time.Second, Silence: 400 * time.Millisecond}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 3, c)
+			f.placed()
+			client, err := cluster.Connect(t.Context(), f.visitor("client:1"))
+			require.NoError(t, err)
+			defer func() { require.NoError(t, client.Close()) }()
+			f.config.Network.Pause(fleetAddr(2))
+			time.Sleep(c.Lease * 17 / 10)
+			assert.Len(t, client.View().Living(), 2, "lease %v", c.Lease)
+			f.kill(2)
+			f.config.Network.Resume(fleetAddr(2))
+		})
+	}
 }

@@ -198,7 +198,7 @@ func (d *Detector) Step(now time.Duration, in Input, out []Effect) []Effect {
 	case Probed:
 		out = d.received(now, in.Probe, out)
 	case Tick:
-		// Ticks come every 50 ms. A long gap means that this silo stood still.
+		// The driver ticks five times in an Interval or more often. A long gap means that this silo stood still.
 		if d.last > 0 && now-d.last > d.cfg.Interval/2 {
 			d.stalled(now)
 		}

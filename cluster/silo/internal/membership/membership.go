@@ -44,6 +44,8 @@ type Membership struct {
 	founders int // how many; 0 if this silo is none of them
 	forget   time.Duration
 
+	probeEvery time.Duration // the detector's Interval; zero for its default
+
 	standing atomic.Pointer[view.Standing]
 
 	mu       sync.Mutex
@@ -74,9 +76,10 @@ func New(c Config) (*Membership, error) {
 	ms := &Membership{
 		self: c.Member.Run, addr: c.Member.Addr, now: c.Now, views: c.Views, node: c.Node, log: c.Log,
 		times: c.Times, founders: c.Founders, forget: c.Forget,
-		registry: view.NewRegistry(),
-		detector: view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
-		expelled: map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
+		registry:   view.NewRegistry(),
+		probeEvery: c.Detector.Interval,
+		detector:   view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
+		expelled:   map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
 	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times, UsualLease: c.UsualLease, Format: ms.formatOf})
@@ -188,13 +191,18 @@ func (m *Membership) queueEffects(out []view.Effect) {
 	}
 }
 
-// tickEvery is the time between two ticks: a third of Times.Stall. After a longer gap than Stall, the lead concludes that it
-// has stood still itself, and does not count the gap as silence of the others.
+// tickEvery is the time between two ticks. It is well below the gaps from which a machine concludes that this silo has stood
+// still: Times.Stall for the lead, and half the interval of probes for the detector. Those come from two settings, Lease and
+// Silence, so either may be the shorter.
 func (m *Membership) tickEvery() time.Duration {
+	every := 50 * time.Millisecond
 	if m.times.Stall > 0 {
-		return m.times.Stall / 3
+		every = m.times.Stall / 3
 	}
-	return 50 * time.Millisecond
+	if most := m.probeEvery / 5; most > 0 {
+		every = min(every, most)
+	}
+	return every
 }
 
 func (m *Membership) leadConfig() view.LeadConfig {
