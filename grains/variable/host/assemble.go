@@ -43,6 +43,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 		dependencies: h.dependencies, unlogged: h.unlogged, exchange: h.exchange, handoverDue: handoverDue,
 	}
 	h.replicator.init()
+	h.queue.joining = &h.replicator.mu
 	h.auditor = &auditor{cfg: cfg, placement: h.placement, table: h.table, bulk: bulk, exchange: h.exchange}
 
 	// What follows the membership.

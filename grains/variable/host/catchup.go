@@ -281,8 +281,8 @@ func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.Sil
 // noteWhenDurable returns a function that waits until all that other replicas have sent by now is durable, and then calls
 // noteFetched.
 func (cu *catchUp) noteWhenDurable(ctx context.Context, kc *keeperChange, silo view.SiloID, ids []wire.ID) (wait func() error, err error) {
-	e := &entry{done: make(chan error, 1), bulk: true}
-	if err := cu.queue.put(e, false); err != nil {
+	e, err := cu.queue.afterJoined()
+	if err != nil {
 		return nil, err
 	}
 	return func() error {

@@ -66,10 +66,15 @@ func (x *exchange) take(ctx context.Context, from view.SiloID, k *wire.VariableK
 	// handoverDue wakes the handover, if the variable belongs elsewhere. noRelay keeps the delta from being sent on.
 	e := &entry{variable: x.table.make(id, k.Lattice), delta: bytes.Clone(delta), done: make(chan error, 1), handoverDue: !at.holds(k, id),
 		noRelay: len(delta) > relayBytes && sender.State == view.Active && isReplica(at.view, k, id, from)}
+	// The sender has left out what this silo showed already. That may still wait for the disk, in the other list of the queue.
+	earlier, err := x.queue.afterJoined()
+	if err != nil {
+		return err
+	}
 	if err := x.queue.put(e, false); err != nil {
 		return err
 	}
-	return x.queue.wait(ctx, e)
+	return firstOf(x.queue.wait(ctx, e), x.queue.wait(ctx, earlier))
 }
 
 // equalise returns when a silo has logged all that some variables hold here. It sends their hashes (opDiffer), and gives the

@@ -186,25 +186,19 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 			}
 			handed[id] = hash
 		}
-		left = errors.Join(left, ho.confirm(ctx, dest, all, handed))
+		// A replica has the hash of a delta before that delta is durable.
+		if err == nil {
+			if err = ho.exchange.awaitDisk(ctx, dest.to, dest.kind); err != nil {
+				left = errors.Join(left, fmt.Errorf("%s to store %s: %w", dest.kind, dest.to, err))
+			}
+		}
+		if err != nil { // the receiver may have lost power, and with it what was equal
+			for _, id := range all {
+				delete(handed, id)
+			}
+		}
 	}
 	return handed, left
-}
-
-// confirm waits for the receiver's disk, because a replica has the hash of a delta before that delta is durable. If the wait
-// fails, confirm takes the receiver's variables, all, out of handed again.
-func (ho *handover) confirm(ctx context.Context, dest destination, all []wire.ID, handed map[wire.ID]uint64) error {
-	if !slices.ContainsFunc(all, func(id wire.ID) bool { return handed[id] != 0 }) {
-		return nil
-	}
-	err := ho.exchange.awaitDisk(ctx, dest.to, dest.kind)
-	if err == nil {
-		return nil
-	}
-	for _, id := range all {
-		delete(handed, id)
-	}
-	return fmt.Errorf("%s to store %s: %w", dest.kind, dest.to, err)
 }
 
 // receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. to is "" if none

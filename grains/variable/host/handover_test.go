@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -220,4 +221,31 @@ func TestAHandOverWaitsForTheReceiversDisk(t *testing.T) {
 	w.close(0)
 	w.crash(1, 0)
 	require.Equal(t, "a", of(t, w.start(1), id))
+}
+
+// During a step of the machine, a variable may show a delta that is not queued yet.
+func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
+	t.Parallel()
+	id := wire.NewID("test.Bags", "k")
+	op, err := crdt.DecodeSetOp(add("a"), text)
+	require.NoError(t, err)
+	delta := op.Effect(&crdt.Minter{Actor: 900}).Append(nil, text)
+	for _, r := range []request{{op: opDiffer, kind: id.Kind()}, {op: opTake, kind: id.Kind(), key: id.Key(), body: delta}} {
+		w := newWorld(t, 2, 1)
+		hosts := w.startAll()
+		w.synced()
+		// A lock of the test's own stands for replicator.mu, which would hold up the committer too.
+		require.Same(t, &hosts[1].replicator.mu, hosts[1].queue.joining)
+		var step sync.Mutex
+		hosts[1].queue.joining = &step
+		step.Lock()
+		answered := make(chan error, 1)
+		go func() {
+			_, err := hosts[0].remote.ask(t.Context(), hosts[1].cfg.Self, r.append(nil))
+			answered <- err
+		}()
+		assert.Never(t, func() bool { return len(answered) > 0 }, 50*time.Millisecond, 5*time.Millisecond, "operation %d", r.op)
+		step.Unlock()
+		require.NoError(t, <-answered)
+	}
 }

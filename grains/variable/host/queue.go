@@ -25,6 +25,9 @@ const (
 // each in order: bulk for what other replicas send, and entries for the rest. Each batch takes from both, so that a client's
 // write does not wait behind thousands of fetched variables. Its lock is a leaf.
 type queue struct {
+	// joining is replicator.mu. A goroutine that joins a delta of another replica holds it until that delta is queued.
+	joining sync.Locker
+
 	mu        sync.Mutex
 	changed   sync.Cond
 	entries   []*entry
@@ -170,15 +173,26 @@ func (q *queue) idle() bool {
 	return len(q.entries)+len(q.bulk) == 0 && !q.busy
 }
 
-// durable returns when all entries that were queued before are durable.
+// afterJoined queues an empty entry behind all deltas of other replicas that the variables show by now. A delta shows before
+// it is queued, so afterJoined first waits for a step that is under way. The caller must not hold replicator.mu.
+func (q *queue) afterJoined() (*entry, error) {
+	q.joining.Lock()
+	defer q.joining.Unlock()
+	e := &entry{done: make(chan error, 1), bulk: true}
+	return e, q.put(e, false)
+}
+
+// durable returns when all that was queued before is durable, and all that other replicas have sent and the variables show.
 func (q *queue) durable(ctx context.Context) error {
-	markers := []*entry{{done: make(chan error, 1)}, {done: make(chan error, 1), bulk: true}}
-	for _, e := range markers {
-		if err := q.put(e, false); err != nil {
-			return err
-		}
+	joined, err := q.afterJoined()
+	if err != nil {
+		return err
 	}
-	return firstOf(q.wait(ctx, markers[0]), q.wait(ctx, markers[1]))
+	others := &entry{done: make(chan error, 1)}
+	if err := q.put(others, false); err != nil {
+		return err
+	}
+	return firstOf(q.wait(ctx, joined), q.wait(ctx, others))
 }
 
 // wait waits for an entry that is queued.
