@@ -203,6 +203,7 @@ package crdt
 // # Ranges of actors
 //
 //	1               the ledger
+//	from 2^60       the ledger of a region, for global variables (commit.RegionID.Origin)
 //	from 2^61       overlays (FirstOverlay)
 //	from 2^62       openings (FirstOpening). OnDevice is true for these two ranges
 //	from 2^63       silos

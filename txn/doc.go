@@ -191,8 +191,8 @@ package txn
 //
 // The record
 //
-// Phase is 0 if there is no run. A run is Running, and then Completed, or else Compensating and then Compensated. Abandon ends it in
-// either of the two unfinished phases. These fields say where it is:
+// Phase is 0 if there is no run. A run is Running, and then Completed, or else Compensating and then Compensated. Abandon takes it
+// from Running or Compensating to Abandoned. These fields say where it is:
 //
 //	Step, Begun    the label of the step, and whether the sleep before it is over
 //	Done, Undo     the labels of the steps that are passed, and of those to compensate, which is done from the last one back

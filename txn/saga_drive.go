@@ -234,7 +234,7 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 
 // block tries a Step or an Await, or its compensation, in the block that also advances the position. After an error it calls
 // failed, whose last argument says whether the try counts towards the step's limit. The application's errors and timeouts
-// count. Faults of the cluster or the build do not, so an outage fails no run.
+// count, even if a timeout comes from a lost message. Faults of the cluster or the build do not: see isFault.
 func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	action, try := d.action(ctx, s)
 	if s.sort != awaitStep {

@@ -208,6 +208,7 @@ func (s *tightStore) Write(ctx context.Context, batch []store.Record, durable bo
 
 func TestPersistWaitsForCopiesThatAreWrittenToMakeRoom(t *testing.T) {
 	inPage(t, func(p page) {
+		t := p.t
 		p.write(1)
 		require.NoError(t, p.writer.sync(t.Context()))
 		tight := &tightStore{Store: p.writer.store, atFirst: func() { p.writer.add(device.Record{Key: "copy", Value: []byte("x")}) }}

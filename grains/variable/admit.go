@@ -112,8 +112,9 @@ var errBeyondBlock = errors.New("a change removes what its atomic block has not 
 //
 // Until the commit, a block's dots are provisional. Each operation has a name, which is a multiple of crdt.BlockDots, and
 // its dots are the counters of crdt.BlockActor after that name. A first pass collects the provisional dots that each
-// operation has observed. If there are any, a second pass applies the operations in order, on trial, to learn the last dot
-// of each.
+// operation has observed, which Admit reports in Admission.Block. If there are any, a second pass applies the operations in
+// order, on trial, to learn the last dot of each. The ledger translates such dots only in drafts, and only those of an earlier
+// operation. So other dots, and those of a crdt.SetOp, do no harm and pass.
 func (t *typed[L, O]) AdmitBlock(ops [][]byte) (err error) {
 	defer func() {
 		if recover() != nil {

@@ -51,10 +51,10 @@ type Register struct {
 type Inquire struct {
 	ID ID     `pb:"inline"`
 	N  uint32 `pb:"3,get=uint32Of"` // attempts up to N are aborted, later ones may commit; 0: all that will ever be
-	// Past, if not 0, is for a coordinator that takes an ID over from another coordinator, which may still run. N is then
-	// ignored. The ledger aborts the next Past attempts after the last one that it knows to be aborted. No other asker gets
-	// the same Attempt.N as its answer. So the attempts after that one (see [NewBlockAfter]) have unique names, as long as
-	// no coordinator makes more than Past attempts.
+	// Past, if not 0, is for a coordinator that takes an ID over from another coordinator, which may still run. The ledger
+	// then aborts the next Past attempts after the last one that it knows to be aborted, and not those up to N. No other
+	// asker gets the same Attempt.N as its answer. So the attempts after that one (see [NewBlockAfter]) have unique names, as
+	// long as no coordinator makes more than Past attempts. A committed part of a call still counts only if N is 0.
 	Past uint32 `pb:"4,get=uint32Of"`
 }
 

@@ -20,8 +20,8 @@ type Values struct {
 	WorthStreak uint32 `try:"1 100000"`
 	// MaxPassed bounds the attempts that have released one lock early and are not submitted. Further ones keep the lock.
 	MaxPassed int `try:"1 100000"`
-	// WaryVersions is for how many new versions of a state, after one has failed, readers wait for outcomes instead of
-	// reading an undecided version. That keeps one failure from spreading for ever. The ledger validates either read.
+	// WaryVersions is which new version of a state, after one has failed, is the first that may be read undecided. Readers
+	// wait for the outcomes of those before it. That keeps one failure from spreading for ever. The ledger validates either read.
 	WaryVersions uint8 `try:"2 200"`
 	// OutcomeTime bounds a reader's wait for such outcomes, since the notice of one may be lost. What is read afterwards is
 	// validated.

@@ -13,8 +13,8 @@ import (
 )
 
 // This file has the Host, the requests that move no bytes (Stat, Delete, Used), and the count of the names that uploads and
-// downloads use on this silo. Before any silo removes bytes, it asks all silos for that count through InUse (sweep.go). Any
-// goroutine may call a Host.
+// downloads use on this silo. Before a silo removes bytes, it asks all silos for that count through InUse (sweep.go). Only
+// an upload that has failed removes its own bytes without asking. Any goroutine may call a Host.
 
 const (
 	// maxKey bounds the text of a key, in bytes.
