@@ -50,12 +50,14 @@ const askToken: TokenSource = (answer) => {
 async function newestCandidate(store: string): Promise<Candidate> {
   const prefix = lockName(store, "candidate");
   const { held = [] } = await navigator.locks.query();
-  return held
-    // Those who wait for a candidate's end take its lock in shared mode, and are no candidates.
-    .flatMap(({ name, mode }) => (mode === "exclusive" && name?.startsWith(prefix) ? [name] : []))
-    .sort()
-    .map((lock) => ({ ...(JSON.parse(lock.slice(prefix.length)) as Omit<Candidate, "lock">), lock }))
-    .reduce((a, b) => (a.opened > b.opened ? a : b));
+  return (
+    held
+      // Those who wait for a candidate's end take its lock in shared mode, and are no candidates.
+      .flatMap(({ name, mode }) => (mode === "exclusive" && name?.startsWith(prefix) ? [name] : []))
+      .sort()
+      .map((lock) => ({ ...(JSON.parse(lock.slice(prefix.length)) as Omit<Candidate, "lock">), lock }))
+      .reduce((a, b) => (a.opened > b.opened ? a : b))
+  );
 }
 
 /** Serves the tabs until another build has the newest candidate, or the database is gone. */
