@@ -115,7 +115,7 @@ func (l *lister) command(name string, n ast.Node) {
 			}
 		}
 	case *ast.ValueSpec:
-		prefix, ok := map[string]string{"commands": "", "orders": "", "offline": "", "sagaVerbs": "sagas "}[n.Names[0].Name]
+		prefix, ok := map[string]string{"commands": "", "orders": "", "localCommands": "", "sagaVerbs": "sagas "}[n.Names[0].Name]
 		if !ok || len(n.Values) != 1 {
 			return
 		}

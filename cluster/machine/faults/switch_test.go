@@ -15,6 +15,7 @@ import (
 // A Switch that is read like a bool would work in any build.
 func TestSwitchesAreReadByOn(t *testing.T) {
 	module, sources := os.DirFS("../../.."), map[string]string{}
+	comment := regexp.MustCompile(`(?m)^\s*//.*$`)
 	require.NoError(t, fs.WalkDir(module, ".", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && slices.Contains([]string{"testdata", "node_modules", "bin", ".git"}, d.Name()) {
 			return fs.SkipDir // other tests make and remove directories there
@@ -23,7 +24,7 @@ func TestSwitchesAreReadByOn(t *testing.T) {
 			return err
 		}
 		source, err := fs.ReadFile(module, name)
-		sources[path.Dir(name)] += string(source)
+		sources[path.Dir(name)] += comment.ReplaceAllString(string(source), "")
 		return err
 	}))
 	declaration, switches := regexp.MustCompile(`(\w[\w, ]*?) +(?:faults|mutations)\.Switch\b`), 0
