@@ -471,3 +471,20 @@ func (t *turn) Queue(_ context.Context, _ commit.Holder, wait func()) error {
 	wait()
 	return nil
 }
+
+// A block may be submitted while its silo is cut off, or its client closes.
+func TestNoGoroutineJoinsThoseThatStopWaitsFor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := coordinator(t, faults{})
+		began := time.Now()
+		c.goSettle(func() { time.Sleep(time.Second) })
+		go func() {
+			<-c.life.Done()
+			c.goSettle(func() { time.Sleep(time.Minute) })
+		}()
+		c.Stop()
+		require.Equal(t, time.Second, time.Since(began))
+		time.Sleep(time.Minute)
+	})
+}
