@@ -3,6 +3,7 @@ package host
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
@@ -207,4 +208,12 @@ func (h *Host) Retiring() (n int) {
 		n++
 	}
 	return n
+}
+
+// LeavesLate lets an activation begin to leave, for a minute, and returns how long the host then waits for those that leave.
+func (h *Host) LeavesLate() time.Duration {
+	began := time.Now()
+	h.goLeaving(func() { time.Sleep(time.Minute) })
+	h.leaving.Wait()
+	return time.Since(began)
 }

@@ -205,6 +205,7 @@ type Host struct {
 	end        context.CancelFunc
 	monitoring sync.WaitGroup // the attemptMonitor, until the end of life
 	leaving    sync.WaitGroup // activations that end, and questions about attempts: life bounds them
+	ending     sync.Mutex     // held while Stop ends life, and while a goroutine joins leaving
 	sealing    sealTasks
 
 	faults faults
@@ -336,7 +337,11 @@ func (h *Host) Stop(ctx context.Context) error {
 	defer h.monitoring.Wait()
 	defer h.sealing.running.Wait()
 	defer h.timers.endAll() // those of activations that have not ended in time
-	defer h.end()
+	defer func() {
+		h.ending.Lock()
+		defer h.ending.Unlock()
+		h.end()
+	}()
 	for {
 		// Turns that still run may activate other grains, so the walk is repeated until the table is empty.
 		all := h.table.all()
@@ -372,12 +377,24 @@ func (h *Host) Stop(ctx context.Context) error {
 	}
 }
 
+// goLeaving runs f on a goroutine that Stop waits for. A turn that was dropped may still get here when life has ended. Its
+// goroutine then ends soon by itself, and stays out of leaving: a WaitGroup may panic if it grows during a Wait.
+func (h *Host) goLeaving(f func()) {
+	h.ending.Lock()
+	defer h.ending.Unlock()
+	if h.life.Err() != nil {
+		go f()
+		return
+	}
+	h.leaving.Go(f)
+}
+
 // stopInBackground stops an activation on a goroutine that Stop waits for.
 func (h *Host) stopInBackground(a *activation, why string) {
 	if a.gate.isStopping() {
 		return
 	}
-	h.leaving.Go(func() {
+	h.goLeaving(func() {
 		if err := a.stop(h.life, ending{why: why}); err != nil {
 			h.Logger.Warn("deactivation", slog.String("grain", a.id().String()), slog.Any("error", err))
 		}
