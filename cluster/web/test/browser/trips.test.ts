@@ -60,10 +60,13 @@ test("an expense that is made offline shows in the list, the search and the bala
   world.mend();
   const online = { ...withDinner, saved: found, debtors: ["bob"] };
   await lists(tab, { ...online, found, sync: ["online, 0 waiting"] });
-  assert.deepEqual((await bob.get(from(Balances.group("rome")).orderBy("cents").page())).items, [
-    { user: "bob", cents: -1000n },
-    { user: "ann", cents: 1000n },
-  ]);
+  // Bob reads at another silo, whose copy of the view may get the change after Ann's.
+  await eventually(async () =>
+    assert.deepEqual((await bob.get(from(Balances.group("rome")).orderBy("cents").page())).items, [
+      { user: "bob", cents: -1000n },
+      { user: "ann", cents: 1000n },
+    ]),
+  );
 
   // A second tab shares the node. The same page also works without one, and all three follow what another member does.
   const [second, thin] = [await world.open("/?user=ann&trip=rome"), await world.open("/?user=bob&trip=rome&thin")];
