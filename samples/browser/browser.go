@@ -60,6 +60,7 @@ var flags = []string{
 	"--disable-features=WebRtcHideLocalIpsWithMdns,MediaRouter,DialMediaRouteProvider,OptimizationHints,Translate,NetworkTimeServiceQuerying,AutofillServerCommunication",
 	"--allow-loopback-in-peer-connection", "--use-fake-device-for-media-stream",
 	"--disable-background-timer-throttling", "--disable-renderer-backgrounding", "--disable-backgrounding-occluded-windows",
+	"--allow-pre-commit-input", // or a busy browser drops the keys that come before a new page is first drawn
 	"--disable-dev-shm-usage", "--password-store=basic", "--use-mock-keychain",
 }
 
