@@ -78,8 +78,7 @@ type Coordinator struct {
 
 	life   context.Context
 	cancel context.CancelFunc
-	settle sync.WaitGroup // the goroutines that wait for the outcomes of submitted blocks
-	ending sync.Mutex     // held while life is cancelled, and while a goroutine joins settle
+	settle settlers // the goroutines that wait for the outcomes of submitted blocks
 
 	counts counts
 	faults faults
@@ -137,23 +136,10 @@ func New(c Config) *Coordinator {
 
 // Stop gives up on the outcomes that are still unknown, and waits for the goroutines that were asking for them.
 func (c *Coordinator) Stop() {
-	c.ending.Lock()
+	c.settle.close()
 	c.cancel()
-	c.ending.Unlock()
 	c.Leader.Stop()
-	c.settle.Wait()
-}
-
-// goSettle runs f on a goroutine that Stop waits for. A block may still be submitted after Stop has begun. Its goroutine then
-// ends soon by itself, and stays out of settle: a WaitGroup may panic if it grows during a Wait.
-func (c *Coordinator) goSettle(f func()) {
-	c.ending.Lock()
-	defer c.ending.Unlock()
-	if c.life.Err() != nil {
-		go f()
-		return
-	}
-	c.settle.Go(f)
+	c.settle.wait()
 }
 
 // propose appends one command to the log and returns its result.
