@@ -78,7 +78,7 @@ type Coordinator struct {
 
 	life   context.Context
 	cancel context.CancelFunc
-	settle settlers // the goroutines that wait for the outcomes of submitted blocks
+	settle stopGroup // the goroutines that wait for the outcomes of submitted blocks
 
 	counts counts
 	faults faults

@@ -2,17 +2,17 @@ package host
 
 import "sync"
 
-// settlers counts the goroutines that a coordinator waits for when it stops. A block may still be submitted then, and a
+// stopGroup counts the goroutines that a coordinator waits for when it stops. A block may still be submitted then, and a
 // WaitGroup may panic if it grows during a Wait. So a goroutine that starts after close is not counted. It ends soon by
 // itself, because the coordinator's life is over.
-type settlers struct {
+type stopGroup struct {
 	mu      sync.Mutex
 	closed  bool
 	running sync.WaitGroup
 }
 
 // start runs f on a goroutine.
-func (t *settlers) start(f func()) {
+func (t *stopGroup) start(f func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -22,11 +22,11 @@ func (t *settlers) start(f func()) {
 	t.running.Go(f)
 }
 
-func (t *settlers) close() {
+func (t *stopGroup) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = true
 }
 
 // wait returns when the counted goroutines have ended.
-func (t *settlers) wait() { t.running.Wait() }
+func (t *stopGroup) wait() { t.running.Wait() }
