@@ -249,3 +249,24 @@ func TestNoAnswerThatPromisesTheDiskOvertakesAStep(t *testing.T) {
 		require.NoError(t, <-answered)
 	}
 }
+
+// A receiver that fails may have lost power, so what was equal there is compared again in the next round.
+func TestAHandOverForgetsWhatWasEqualAtAReceiverThatFails(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		h, id := w.host(0), wire.NewID("test.Bags", "k")
+		require.NoError(t, h.Mutate(t.Context(), id, add("a")))
+		w.eventually("the hashes are equal", func() bool { return w.host(1).table.hash(id) == h.table.hash(id) })
+		all := func(*wire.VariableKind, wire.ID) bool { return true }
+
+		w.refuse(func(r request) bool { return r.op == opDiffer })
+		handed, left := h.handover.round(t.Context(), h.placement.Load(), 0, nil, all)
+		require.Error(t, left)
+		require.Empty(t, handed)
+
+		w.refuse(nil)
+		handed, left = h.handover.round(t.Context(), h.placement.Load(), 0, handed, all)
+		require.NoError(t, left)
+		require.Contains(t, handed, id)
+	})
+}
