@@ -25,7 +25,7 @@ const prelude = `set -euo pipefail
 export GOFLAGS="$(go env GOFLAGS) -ldflags=-w"
 trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
 git() { [ "$1" = clone ]; }
-make() { for word; do [[ $word = *=* ]] || grep -q "^$word:" "$CHECKOUT/Makefile" || { echo "make has no target $word"; exit 1; }; done; }
+make() { grep -q "^${!#}:" "$CHECKOUT/Makefile" || { echo "make has no target ${!#}"; exit 1; }; }
 prints() { local got; got=$(eval "$1" 2>&1) || true; [[ $got =~ $2 ]] || { echo "$1 has printed: $got"; echo "want: $2"; exit 1; }; }
 `
 
