@@ -14,16 +14,18 @@ type Stalling struct {
 	mu     sync.Mutex
 	stalls []*stall
 	syncs  int
+	hook   func(op Ops, path string) error // may be nil
 }
 
-// Ops says which operations of a [Stalling] wait.
+// Ops is a class of operations of a [Stalling].
 type Ops int
 
-// Each includes those before it.
+// For [Stalling.Stall], each class includes Syncs, and Everything includes all. No removal is stalled.
 const (
 	Syncs  Ops = iota // what is written goes into a cache, and no further
 	Writes            // the cache is full too
 	Everything
+	Names // creating, linking, renaming and removing files and directories
 )
 
 type stall struct {
@@ -48,6 +50,41 @@ func (s *Stalling) Stall(path string, ops Ops) (resume func()) {
 	return sync.OnceFunc(func() { close(one.over) })
 }
 
+// Intercept sets a function that is called before each operation, on the goroutine that makes it. Op is Syncs, Writes or
+// Names, and Everything for the other operations, which change nothing. The function may sleep. If it returns an error, the
+// operation fails with it, and has no effect. Nil removes the function.
+func (s *Stalling) Intercept(f func(op Ops, path string) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hook = f
+}
+
+func (s *Stalling) intercept(op Ops, path string) error {
+	s.mu.Lock()
+	hook := s.hook
+	s.mu.Unlock()
+	if hook == nil {
+		return nil
+	}
+	return hook(op, path)
+}
+
+// Remove implements FS.
+func (s *Stalling) Remove(name string) error {
+	if err := s.intercept(Names, name); err != nil {
+		return err
+	}
+	return s.FS.Remove(name)
+}
+
+// RemoveAll implements FS.
+func (s *Stalling) RemoveAll(name string) error {
+	if err := s.intercept(Names, name); err != nil {
+		return err
+	}
+	return s.FS.RemoveAll(name)
+}
+
 // Synced is how many syncs have begun.
 func (s *Stalling) Synced() int {
 	s.mu.Lock()
@@ -60,7 +97,7 @@ func asDir(path string) string {
 	return strings.TrimSuffix(filepath.Clean(path), separator) + separator
 }
 
-func (s *Stalling) begin(op, name string) int {
+func (s *Stalling) begin(op action, name string) (int, error) {
 	s.mu.Lock()
 	stalls := s.stalls
 	if op == opSync {
@@ -68,12 +105,12 @@ func (s *Stalling) begin(op, name string) int {
 	}
 	s.mu.Unlock()
 	for _, one := range stalls {
-		waits := op == opSync || op == opWrite && one.ops == Writes || one.ops == Everything
+		waits := op == opSync || op.class == one.ops || one.ops == Everything
 		if waits && strings.HasPrefix(asDir(name), one.below) {
 			<-one.over
 		}
 	}
-	return 0
+	return 0, s.intercept(op.class, name)
 }
 
 func (s *Stalling) end(int) {}

@@ -40,15 +40,15 @@ func IsOS(on FS) bool {
 }
 
 // begin and end implement observer (observed.go). begin returns the operation's index in running, which end frees.
-func (w *Watched) begin(op, name string) int {
+func (w *Watched) begin(op action, name string) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	at := slices.IndexFunc(w.running, func(o operation) bool { return o.op == "" })
 	if at < 0 {
 		at, w.running = len(w.running), append(w.running, operation{})
 	}
-	w.running[at] = operation{op, name, notSeen}
-	return at
+	w.running[at] = operation{op.name, name, notSeen}
+	return at, nil
 }
 
 func (w *Watched) end(at int) {

@@ -36,6 +36,11 @@ func diskOf(files *disk.Memory) *Disk { return &Disk{files, disk.NewStalling(fil
 // testing/synctest the clock stands still while anybody waits for a lock.
 func (d *Disk) Stall(path string, ops disk.Ops) (resume func()) { return d.stalls.Stall(path, ops) }
 
+// Intercept sets a function that is called before each operation, and may delay it or make it fail: see
+// [disk.Stalling.Intercept]. A delay requires real time, as Stall does, or the runtime of "martinelli test".
+// The disk that CutPower returns has no such function.
+func (d *Disk) Intercept(f func(op disk.Ops, path string) error) { d.stalls.Intercept(f) }
+
 // Syncs is how often the silos have synced a file or a directory of the disk.
 func (d *Disk) Syncs() int { return d.stalls.Synced() }
 
