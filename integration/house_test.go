@@ -100,8 +100,11 @@ var house = []struct {
 	{path: "cluster/edge/worker", wasm: true},
 	{path: "cluster/edge/friends", wasm: true},
 	// Engines.
-	{path: "actor/certtest"}, // for tests
-	{path: "actor/porttest"}, // for tests
+	{path: "cluster/machine/replay/internal/patch"},
+	{path: "cluster/machine/replay/internal/toolexec"},
+	{path: "cluster/machine/replay"}, // for tests
+	{path: "actor/certtest"},         // for tests
+	{path: "actor/porttest"},         // for tests
 	{path: "actor"},
 	{path: "cluster/overlay/host"},
 	{path: "cluster/live", not: []string{"actor", "grains/wire"}},

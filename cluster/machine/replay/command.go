@@ -1,0 +1,43 @@
+package replay
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// memoryVariable holds the memory limit in MiB. Its presence also switches the patched runtime on.
+const memoryVariable = "MARTINELLI_REPLAY_MIB"
+
+// DefaultMemory is the memory limit of a [Command], in MiB.
+const DefaultMemory = 4096
+
+// OutOfMemory begins the line that a process prints before it exits at its memory limit.
+const OutOfMemory = "the seed has exceeded its memory limit"
+
+// MemoryLimit returns an entry for the Env of a [Command] that sets its memory limit. With exact replay no garbage is
+// collected, so the limit applies to the sum of all allocations.
+func MemoryLimit(mib int) string { return memoryVariable + "=" + strconv.Itoa(mib) }
+
+// Command returns the command that runs one seed in a binary from [Build]. Callers may append to its Env.
+// When ctx ends, the process prints the stacks of its goroutines and exits. On Windows it is killed.
+func Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
+	// These three features of the runtime depend on real time or on the thread.
+	debug := "asyncpreemptoff=1,updatemaxprocs=0,memprofilerate=0"
+	if inherited := os.Getenv("GODEBUG"); inherited != "" {
+		debug = inherited + "," + debug
+	}
+	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="+debug, MemoryLimit(DefaultMemory))
+	cmd.Cancel = func() error {
+		if cmd.Process.Signal(syscall.SIGQUIT) != nil {
+			return cmd.Process.Kill()
+		}
+		return nil
+	}
+	cmd.WaitDelay = 10 * time.Second
+	return cmd
+}

@@ -1,0 +1,158 @@
+package replay_test
+
+import (
+	"bufio"
+	"context"
+	cryptorand "crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
+)
+
+var (
+	allocatedAtStart = fmt.Errorf("an object of %d", 1)
+	kept             [][]byte
+)
+
+// TestChild is the process that the other tests start.
+func TestChild(t *testing.T) {
+	t.Parallel()
+	role := os.Getenv("REPLAY_CHILD")
+	seed, _ := strconv.ParseUint(role, 10, 64)
+	replay.Test(t, seed, func(t *testing.T) {
+		switch role {
+		case "":
+		case "exact":
+			fmt.Println("exact:", replay.Exact())
+		case "greedy":
+			for range 100 {
+				kept = append(kept, make([]byte, 4<<20))
+			}
+			fallthrough
+		case "endless":
+			fmt.Println("looping")
+			for {
+				runtime.Gosched()
+			}
+		default:
+			printTrace(t)
+		}
+	})
+}
+
+// printTrace prints a digest of everything that differs between runs under Go's own runtime.
+func printTrace(t *testing.T) {
+	replay.Preempt(5, time.Millisecond)
+	trace, dir := sha256.New(), t.TempDir()
+	pointers := map[*int]int{}
+	var mu sync.Mutex
+	var workers sync.WaitGroup
+	for i := range 200 {
+		workers.Go(func() {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600))
+			chosen := 0
+			select {
+			case <-time.After(time.Second):
+			case <-time.After(time.Second):
+				chosen = 1
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			time.Sleep(time.Millisecond)
+			runtime.GC()
+			pointers[&i] = chosen
+			for key, value := range pointers {
+				fmt.Fprintln(trace, key, *key, value, rand.Int(), cryptorand.Text(), time.Now().UnixNano())
+			}
+		})
+	}
+	workers.Wait()
+	fmt.Printf("trace %x %d %p\n", trace.Sum(nil), replay.Steps(), allocatedAtStart)
+}
+
+func child(ctx context.Context, binary, role string, env ...string) *exec.Cmd {
+	cmd := replay.Command(ctx, binary, "-test.run=^TestChild$")
+	cmd.Env = append(append(cmd.Env, "REPLAY_CHILD="+role), env...)
+	return cmd
+}
+
+func output(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	return string(out)
+}
+
+func TestPatchedRuntime(t *testing.T) {
+	t.Parallel()
+	binary := filepath.Join(t.TempDir(), "patched.exe")
+	err := replay.Build(t.Context(), ".", binary)
+	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
+		t.Skip(err)
+	}
+	require.NoError(t, err)
+
+	t.Run("a seed repeats in any environment", func(t *testing.T) {
+		trace := regexp.MustCompile(`trace .*`)
+		want := trace.FindString(output(t, child(t.Context(), binary, "1")))
+		require.NotEqual(t, want, trace.FindString(output(t, child(t.Context(), binary, "2"))))
+		for i := range 10 {
+			cmd := child(t.Context(), binary, "1")
+			if i%2 == 0 {
+				cmd.Env = append(cmd.Env, "TMPDIR="+filepath.Dir(binary))
+				cmd.Args = append(cmd.Args, "-test.v")
+			}
+			for j := range 40 * i {
+				cmd.Env = append(cmd.Env, fmt.Sprintf("PADDING_%d=%*d", j, j, j))
+				cmd.Args = append(cmd.Args, strconv.Itoa(j))
+			}
+			require.Equal(t, want, trace.FindString(output(t, cmd)), "run %d", i)
+		}
+	})
+	t.Run("memory is limited with either runtime", func(t *testing.T) {
+		for _, binary := range []string{binary, os.Args[0]} {
+			out, err := child(t.Context(), binary, "greedy", replay.MemoryLimit(300)).CombinedOutput()
+			require.Error(t, err)
+			require.Contains(t, string(out), replay.OutOfMemory+" of 300 MiB")
+		}
+	})
+	t.Run("a cancelled process prints its stacks", func(t *testing.T) {
+		if runtime.GOOS == "windows" {
+			t.Skip("Windows has no SIGQUIT")
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		cmd := child(ctx, binary, "endless")
+		out, err := cmd.StdoutPipe()
+		require.NoError(t, err)
+		cmd.Stderr = cmd.Stdout
+		require.NoError(t, cmd.Start())
+		require.True(t, bufio.NewScanner(out).Scan())
+		cancel()
+		stacks, _ := io.ReadAll(out)
+		require.Error(t, cmd.Wait())
+		require.Contains(t, string(stacks), "replay_test.TestChild")
+	})
+	t.Run("a later build from the same cache has no patch", func(t *testing.T) {
+		plain := filepath.Join(t.TempDir(), "plain.exe")
+		output(t, exec.Command("go", "test", "-c", "-vet=off", "-o", plain))
+		require.Contains(t, output(t, child(t.Context(), binary, "exact")), "exact: true")
+		require.Contains(t, output(t, child(t.Context(), plain, "exact")), "exact: false")
+	})
+}
