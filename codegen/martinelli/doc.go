@@ -1,4 +1,4 @@
-// Command martinelli makes an application, runs it while you edit it, and builds it for a server. "go tool martinelli help" lists
+// Command martinelli makes an application, runs it while you edit it, tests it, and builds it for a server. "go tool martinelli help" lists
 // the flags.
 //
 // # new
@@ -48,11 +48,25 @@
 //
 // The server gets your environment, but dev sets or clears the variables that could connect it with a deployed one: HTTP, MONITOR,
 // DATA, LISTEN, JOIN, EXPECT, ZONE, DISTANT_ZONES, CERTS, BACKUPS and those of the login.
+//
+// # test
+//
+// test runs the tests that call graintest.Explore with exact replay, and with slow disks that lose unsynced writes in a crash.
+// It works in any module, builds with your GOFLAGS, and does not run go generate. It takes the packages whose tests import
+// graintest. Their other tests run once, as under go test.
+//
+// Each seed runs in its own process, with limits on memory and real time. The first seed that fails is run again. The output
+// says whether the failure repeated, and gives the command that replays it. A seed repeats until the code, the build flags or
+// the version of Go change.
+//
+// Only the temporary test binary is linked with a patched copy of Go's runtime. If the patch does not know your version of Go,
+// or GOFLAGS has -race, test prints a warning, and runs without exact replay and slow disks.
 package main
 
 // For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go or dev.go. All three work on a
 // project (project.go), and install its page with client.go. dev is one loop (session.serve) that waits for changed files
 // (watch.go), builds, replaces the server (server.go) and tells Vite (vite.go). Browsers reach both through proxy.go.
+// The subcommand test is in test.go and search.go, and builds on cluster/machine/replay.
 //
 // # Terms
 //

@@ -16,6 +16,8 @@ import (
 const usage = `usage: martinelli new [flags] DIRECTORY   make an application
        go tool martinelli dev [flags]     run it, and build it again at each change
        go tool martinelli build [flags]   make one program, with the page in it
+       go tool martinelli test [flags] [PACKAGES]
+                                          run graintest.Explore with exact replay (default: ./...)
 
 flags of new:
   --module PATH     the path of the Go module (default: example.com/ and the directory's name)
@@ -28,6 +30,14 @@ flags of dev:
 flags of build:
   -o FILE           where the program goes (default: bin/ and the module's name)
   --target OS/ARCH  build for another system, such as linux/arm64 (default: GOOS and GOARCH)
+
+flags of test:
+  --run REGEXP      select tests, as go test does
+  --seeds N         how many seeds each test tries (default: the number that it passes to Explore)
+  --seed N          try only this seed
+  --parallel N      how many seeds run at once (default: the number of CPUs, at most 4)
+  --memory MIB      the memory limit per seed (default: 4096)
+  --timeout TIME    the limit of real time per seed (default: 5m)
 
 Exit codes: 0 success, 1 errors, 2 wrong command line.
 `
@@ -90,6 +100,9 @@ func parse(args []string) (subcommand, error) {
 		flags.StringVar(&c.file, "o", "", "")
 		flags.Func("target", "", c.setTarget)
 		return c, onlyFlags(flags, args[1:])
+	case "test":
+		c := new(testCommand)
+		return c, c.parse(flags, args[1:])
 	case "help", "-h", "-help", "--help":
 		return nil, flag.ErrHelp
 	}

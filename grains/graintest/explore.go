@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -61,9 +63,18 @@ const (
 // Faults and decisions follow from a seed. The error names it, and lists the faults. Set GRAINTEST_SEED to that number to
 // try it alone, a hundred times: which goroutine is first is up to Go, so one run may go well.
 //
+// Under "go tool martinelli test", a seed also decides the order of goroutines, so a failure replays exactly. Silos then
+// have slow disks, and one that is killed loses unsynced writes. The whole test runs once per seed, each time in a new process,
+// so code after Explore sees the effects of only one seed.
+//
 // Faults begin within a second of simulated time, so let program take some seconds.
 func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(ctx context.Context, c *Cluster, r *rand.Rand), invariant func(ctx context.Context, c *Cluster) error) {
 	t.Helper()
+	e := exploration{config, faults, program, invariant}
+	if request := os.Getenv(replay.SeedVariable); request != "" {
+		e.runForCommand(t, request, seeds)
+		return
+	}
 	tries := make([]uint64, seeds)
 	for i := range tries {
 		tries[i] = uint64(i)
@@ -78,7 +89,6 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(
 			tries[i] = seed
 		}
 	}
-	e := exploration{config, faults, program, invariant}
 	if f := e.search(t, tries); f != nil {
 		t.Fatal(f.text(t))
 	}
@@ -100,12 +110,16 @@ type finding struct {
 }
 
 func (f finding) text(t *testing.T) string {
-	return fmt.Sprintf("with seed %d: %v\n%s\nTo try it again: GRAINTEST_SEED=%d go test -run '^%s$'", f.seed, f.err, strings.Join(f.history, "\n"), f.seed, t.Name())
+	text := fmt.Sprintf("with seed %d: %v\n%s", f.seed, f.err, strings.Join(f.history, "\n"))
+	if os.Getenv(replay.SeedVariable) != "" { // martinelli test prints its own command
+		return text
+	}
+	return fmt.Sprintf("%s\nTo try it again: GRAINTEST_SEED=%d go test -run '^%s$'", text, f.seed, t.Name())
 }
 
 func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
 	for _, seed := range seeds {
-		synctest.Test(t, func(t *testing.T) { found = e.try(t, seed) })
+		synctest.Test(t, func(t *testing.T) { found = e.try(t, seed, nil) })
 		if found != nil || t.Failed() {
 			return found
 		}
@@ -120,7 +134,7 @@ const aftermath = 3 * time.Second
 // tryWithin bounds a program, by the simulated clock.
 const tryWithin = 10 * time.Minute
 
-func (e exploration) try(t *testing.T, seed uint64) *finding {
+func (e exploration) try(t *testing.T, seed uint64, disks *disks) *finding {
 	e.config.Seed = seed
 	if seed%2 == 1 {
 		e.config.Grains = slices.Clone(e.config.Grains)
@@ -128,7 +142,7 @@ func (e exploration) try(t *testing.T, seed uint64) *finding {
 			e.config.Grains[i] = wire.Spread(k)
 		}
 	}
-	c := StartWith(t, e.config)
+	c := startOn(t, e.config, silo.NewNetwork(), nil, disks)
 	ctx, cancel := context.WithTimeout(t.Context(), tryWithin)
 	defer cancel()
 	d := &faultInjector{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, began: time.Now()}

@@ -37,6 +37,7 @@ type Cluster struct {
 	t       testing.TB
 	network *silo.Network
 	region  *silo.Region // nil unless StartRegions has started it
+	disks   *disks       // nil unless martinelli test runs it
 	silos   []*member
 	logger  *slog.Logger
 	kinds   []grains.Kind
@@ -111,17 +112,17 @@ type Config struct {
 // StartWith is Start for clusters that need more settings.
 func StartWith(t testing.TB, config Config) *Cluster {
 	t.Helper()
-	return startOn(t, config, silo.NewNetwork(), nil)
+	return startOn(t, config, silo.NewNetwork(), nil, nil)
 }
 
-// startOn starts a cluster, which may be a region.
-func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Region) *Cluster {
+// startOn starts a cluster, which may be a region. Disks may be nil.
+func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Region, disks *disks) *Cluster {
 	t.Helper()
 	heapFloor()
 	silos, kinds := max(config.Silos, 1), asShared(config.Grains)
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
-	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: network, region: region, logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: network, region: region, disks: disks, logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
 	if config.Lag > 0 {
 		c.network.Lag(config.Lag, config.Seed)
@@ -154,6 +155,7 @@ func (c *Cluster) configure(i int, config Config) {
 	m := c.silos[i]
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	disk := m.config.Disk
 	m.config = silo.Config{
 		Grains: config.Grains, Advertise: m.config.Advertise, Join: m.config.Join,
 		Network: c.network, Region: c.region, Memory: m.config.Memory, Logger: c.logger,
@@ -165,6 +167,9 @@ func (c *Cluster) configure(i int, config Config) {
 		States: config.States, Files: config.Files, Services: config.Services,
 		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery,
+	}
+	if c.disks != nil {
+		c.disks.attach(&m.config, disk)
 	}
 	if i < len(config.Labels) {
 		m.config.Labels = config.Labels[i]
@@ -290,6 +295,9 @@ func (c *Cluster) Kill(i int) {
 	m := c.silos[i]
 	require.NotNil(c.t, m.silo, "silo %d is down already", i)
 	c.network.Kill(m.config.Advertise)
+	if c.disks != nil {
+		m.config.Disk = c.disks.cutPower(m.config.Disk)
+	}
 	c.hangUp(m)
 	dead, cancel := context.WithCancel(context.Background())
 	cancel()

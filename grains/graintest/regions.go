@@ -45,7 +45,7 @@ func StartRegions(t testing.TB, config Config, names ...string) *Regions {
 	require.Len(t, addresses, len(names), "each region needs a name of its own")
 	for _, name := range names {
 		region := &silo.Region{Name: name, Addresses: addresses, Secrets: []string{secret}, Transport: regionTransport{r, name}}
-		c := startOn(t, config, network.Another(), region)
+		c := startOn(t, config, network.Another(), region, nil)
 		r.mu.Lock()
 		r.clusters[name] = c
 		r.mu.Unlock()

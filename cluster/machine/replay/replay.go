@@ -42,8 +42,8 @@ var longestPauseEver time.Duration
 // Exact reports whether the process has the patched runtime, and was started by [Command].
 func Exact() bool { return begin != nil }
 
-// Test seeds the scheduler, maps, math/rand and crypto/rand, and runs f as synctest.Test does. Only the first call in a
-// process replays exactly, and no other test may run beside it. Unless the process is [Exact], nothing is seeded.
+// Test seeds the scheduler, maps, math/rand and crypto/rand, and runs f as synctest.Test does. No other test may run beside it,
+// and a later call in the process depends on the earlier ones. Unless the process is [Exact], nothing is seeded.
 func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 	t.Helper()
 	mib, _ := strconv.ParseUint(os.Getenv(memoryVariable), 10, 64) // zero means no limit
@@ -85,7 +85,7 @@ func Preempt(oneIn int, longestPause time.Duration) {
 func Steps() uint64 { return steps }
 
 // tempDirLength is the length to which the path of the temporary directory is padded.
-const tempDirLength = 128
+const tempDirLength = 200
 
 // isolateTempDir gives the test an empty temporary directory. In a shared one, two runs of a seed would draw the same
 // file names. The path has a fixed length, because the size of a string shifts the addresses of later allocations.

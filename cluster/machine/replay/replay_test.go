@@ -156,3 +156,25 @@ func TestPatchedRuntime(t *testing.T) {
 		require.Contains(t, output(t, child(t.Context(), plain, "exact")), "exact: false")
 	})
 }
+
+func TestAnUnknownVersionOfGoBuildsWithoutThePatch(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("the fake go command is a shell script")
+	}
+	installed, err := exec.LookPath("go")
+	require.NoError(t, err)
+	dir := t.TempDir()
+	script := fmt.Sprintf("#!/bin/sh\nif [ $1 = env ]; then echo go1.99.0; else exec %q \"$@\"; fi\n", installed)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "go"), []byte(script), 0o700))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+
+	binary := filepath.Join(dir, "test")
+	err = replay.Build(t.Context(), ".", binary)
+	require.ErrorIs(t, err, replay.ErrNotExact)
+	require.ErrorContains(t, err, "go1.99.0")
+	require.Contains(t, output(t, child(t.Context(), binary, "exact")), "exact: false")
+
+	err = replay.Build(t.Context(), "./missing", binary)
+	require.Error(t, err)
+	require.NotErrorIs(t, err, replay.ErrNotExact)
+}

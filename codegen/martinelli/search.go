@@ -1,0 +1,143 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
+)
+
+// search runs the seeds of one test for "martinelli test", each in its own process, until one fails.
+type search struct {
+	options *testCommand
+	pkg     testPackage
+	test    string
+	out     io.Writer
+}
+
+// outcome is the result of one process.
+type outcome struct {
+	seed     int
+	asked    int // the most seeds that a call of Explore has asked for
+	output   string
+	err      error
+	timedOut bool
+}
+
+const progressEvery = 5 * time.Second
+
+func (s search) run(ctx context.Context, asked int) error {
+	began := time.Now()
+	passed, failed := s.firstFailure(ctx, asked)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if failed == nil {
+		fmt.Fprintf(s.out, "ok    %s: %d of %[2]d seeds passed in %v\n", s.test, passed, time.Since(began).Round(100*time.Millisecond))
+		return nil
+	}
+	fmt.Fprintf(s.out, "FAIL  %s: seed %d: %v\n%s\n", s.test, failed.seed, failed.err, failed.output)
+	if failed.timedOut {
+		fmt.Fprintf(s.out, "The seed did not end within %v. Look for an endless loop in the stacks above, or raise --timeout.\n", s.options.timeout)
+	} else if strings.Contains(failed.output, replay.OutOfMemory) {
+		fmt.Fprintln(s.out, "Exact replay collects no garbage. Shorten the program, or raise --memory.")
+	}
+	fmt.Fprintf(s.out, "running seed %d again...\n", failed.seed)
+	if again := s.try(ctx, failed.seed); ctx.Err() == nil {
+		fmt.Fprintln(s.out, s.verdict(*failed, again))
+	}
+	fmt.Fprintln(s.out, "To replay it:", s.replayCommand(failed.seed))
+	return fmt.Errorf("%s failed with seed %d", s.test, failed.seed)
+}
+
+// firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails.
+func (s search) firstFailure(ctx context.Context, asked int) (passed int, failed *outcome) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	first, fixed := 0, s.options.seeds
+	if s.options.seed >= 0 {
+		first, fixed = s.options.seed, 1
+	}
+	outcomes := make(chan outcome, s.options.parallel) // has room for all that run
+	progress := time.Tick(progressEvery)
+	started, total := 0, cmp.Or(fixed, asked, 1)
+	for passed < total {
+		for ; started < total && started-passed < s.options.parallel; started++ {
+			seed := first + started
+			running.Go(func() { outcomes <- s.try(ctx, seed) })
+		}
+		select {
+		case <-progress:
+			fmt.Fprintf(s.out, "      %s: %d of %d seeds passed\n", s.test, passed, total)
+		case o := <-outcomes:
+			if o.err != nil {
+				return passed, &o
+			}
+			passed++
+			total = cmp.Or(fixed, max(total, o.asked)) // a later call of Explore may ask for more than the first
+		}
+	}
+	return passed, nil
+}
+
+func (s search) try(ctx context.Context, seed int) outcome {
+	ctx, cancel := context.WithTimeout(ctx, s.options.timeout)
+	defer cancel()
+	cmd := replay.Command(ctx, s.pkg.binary, "-test.run="+s.pattern(), "-test.paniconexit0")
+	cmd.Dir = s.pkg.dir
+	temp := filepath.Dir(s.pkg.binary) // a process that crashes does not remove its files
+	cmd.Env = append(cmd.Env, fmt.Sprint(replay.SeedVariable, "=", seed), replay.MemoryLimit(s.options.memory), "TMPDIR="+temp, "TMP="+temp)
+	output, err := cmd.CombinedOutput()
+	tests, rest := cutAnnouncements(string(output))
+	asked, explored := tests[s.test]
+	if err == nil && !explored {
+		err = fmt.Errorf("%s did not call graintest.Explore when it ran alone", s.test)
+	}
+	return outcome{seed: seed, asked: asked, output: rest, err: err, timedOut: ctx.Err() != nil}
+}
+
+// ending matches the lines that tell how a process has ended. Other lines may contain real durations and temporary paths.
+var ending = regexp.MustCompile(`(?m)^(` + replay.StepsPrefix + `|` + replay.OutOfMemory + `|panic: |fatal error: ).*`)
+
+// verdict says whether the second run of a seed has repeated the failure of the first.
+func (s search) verdict(first, second outcome) string {
+	const advice = " Check whether the test depends on something outside the simulation, such as a socket or another process."
+	same := first.timedOut == second.timedOut && slices.Equal(ending.FindAllString(first.output, -1), ending.FindAllString(second.output, -1))
+	switch {
+	case second.err == nil && !s.pkg.exact:
+		return "The failure did not repeat. Without exact replay, it may take many runs."
+	case second.err == nil:
+		return "The failure did not repeat." + advice
+	case !same && s.pkg.exact:
+		return "The seed failed again, but in a different way." + advice
+	case same && !first.timedOut && strings.Contains(first.output, replay.StepsPrefix):
+		return "The failure repeated exactly."
+	}
+	return "The seed failed again."
+}
+
+// pattern matches only this test, which may be a subtest.
+func (s search) pattern() string {
+	return "^" + strings.ReplaceAll(regexp.QuoteMeta(s.test), "/", "$/^") + "$"
+}
+
+func (s search) replayCommand(seed int) string {
+	command := fmt.Sprintf("go tool martinelli test --run '%s' --seed %d", strings.ReplaceAll(s.pattern(), "'", `\x27`), seed)
+	if s.options.memory != replay.DefaultMemory {
+		command += fmt.Sprint(" --memory ", s.options.memory)
+	}
+	if s.options.timeout != defaultSeedTimeout {
+		command += fmt.Sprint(" --timeout ", s.options.timeout)
+	}
+	return command + " " + s.pkg.path
+}
