@@ -64,6 +64,8 @@ var edits = []edit{
 	insert("mgc.go", "func GC() {", "if replayOn { return }"),
 	// Without a collector, a test that does not end would take all of the machine's memory.
 	insert("mheap.go", "func (h *mheap) grow(npage uintptr) (uintptr, bool) {", "replayCheckMemory(npage * pageSize)"),
+	// No memory is reused either, so huge pages save many page faults.
+	replace("mheap.go", "h.pages.grow(v, nBase-v)", "h.pages.grow(v, nBase-v); if replaySeeded { sysHugePage(unsafe.Pointer(v), nBase-v) }"),
 
 	// The order of a map with pointers as keys depends on addresses. So the heap begins at a fixed address, and
 	// is aligned again after the environment and the arguments have been copied into it. The first Getenv makes another copy.
