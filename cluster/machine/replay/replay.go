@@ -90,7 +90,7 @@ const tempDirLength = 200
 // isolateTempDir gives the test an empty temporary directory. In a shared one, two runs of a seed would draw the same
 // file names. The path has a fixed length, because the size of a string shifts the addresses of later allocations.
 func isolateTempDir(t *testing.T) {
-	dir := filepath.Join(os.TempDir(), fmt.Sprintf("martinelli-seed-%d-%d", os.Getpid(), time.Now().UnixNano()))
+	dir := filepath.Join(os.TempDir(), fmt.Sprintf("martinelli-seed-%010d-%d", os.Getpid(), time.Now().UnixNano()))
 	dir += strings.Repeat("_", max(tempDirLength-len(dir), 0))
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
