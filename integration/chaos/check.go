@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 )
 
 // This file names all checks, and has those of deadlines and of single activation. run.check calls them after the script,
@@ -83,70 +83,27 @@ func answered(ops []*operation, still []stall) (bad []violation) {
 	return bad
 }
 
-// activePeriod is the time between the first and the last turn of an activation that counted.
-type activePeriod struct {
-	first, last register.Turn // by begin, and by end
-}
-
-func (s activePeriod) life() register.Life { return s.first.Life }
-
-// activations checks that two activations of a grain never served at the same time. It compares the journals with the
-// history. A plain turn counts only if its client accepted the answer. All such turns of one activation must end before the
-// first one of the next activation begins. A turn lasts from before the method's first instruction until after its last.
-// Messages give times relative to began.
-func activations(turns []register.Turn, ops []*operation, began int64) (bad []violation) {
-	periods := activePeriodsOf(turns, ops)
-	at := func(t int64) string { return fmt.Sprintf("%.4f s", time.Duration(t-began).Seconds()) }
-	for _, key := range slices.Sorted(maps.Keys(periods)) {
-		all := slices.SortedFunc(maps.Values(periods[key]), func(a, b *activePeriod) int { return cmp.Compare(a.first.Start, b.first.Start) })
-		for i := 1; i < len(all); i++ {
-			a, b := all[i-1], all[i]
-			if b.first.Start >= a.last.End {
-				continue
-			}
-			bad = append(bad, foundAt(b.first.Start, checkActivations,
-				"%s: %s was at work from %s to %s, %s from %s to %s; operation %d ran here from %s to %s and was taken, operation %d ran there from %s to %s and was taken",
-				key, a.life(), at(a.first.Start), at(a.last.End), b.life(), at(b.first.Start), at(b.last.End),
-				a.last.Op, at(a.last.Start), at(a.last.End), b.first.Op, at(b.first.Start), at(b.first.End)))
-			if a.last.End > b.last.End {
-				all[i] = a // which the next may overlap too
-			}
-		}
-	}
-	return bad
-}
-
-// activePeriodsOf returns the period of each activation, by grain. Only touches whose answer a client accepted count.
-func activePeriodsOf(turns []register.Turn, ops []*operation) map[register.Key]map[register.Life]*activePeriod {
+// activations checks that two activations of a grain never served at the same time. Messages give times relative to began.
+func activations(turns []register.Turn, ops []*operation, began int64) []violation {
 	taken := map[register.Op]register.Life{}
 	for _, o := range ops {
 		if o.Kind == register.Touch && o.Outcome == done {
 			taken[o.ID] = o.Seen.By
 		}
 	}
-	periods := map[register.Key]map[register.Life]*activePeriod{}
-	for _, t := range turns {
-		if life, ok := taken[t.Op]; t.Kind != register.Touch || !t.Effective || !ok || life != t.Life {
-			continue
-		}
-		of := periods[t.Key]
-		if of == nil {
-			of = map[register.Life]*activePeriod{}
-			periods[t.Key] = of
-		}
-		s := of[t.Life]
-		if s == nil {
-			s = &activePeriod{t, t}
-			of[t.Life] = s
-		}
-		if t.Start < s.first.Start {
-			s.first = t
-		}
-		if t.End > s.last.End {
-			s.last = t
-		}
+	return violationsOf(checkActivations, register.CheckActivations(turns, taken, began))
+}
+
+// relays checks that calls from an outdated activation are rejected.
+func relays(turns []register.Turn) []violation {
+	return violationsOf(checkRelays, register.CheckRelays(turns))
+}
+
+func violationsOf(c check, all []register.Violation) (bad []violation) {
+	for _, v := range all {
+		bad = append(bad, violation{Check: c, Detail: v.Detail, At: v.At})
 	}
-	return periods
+	return bad
 }
 
 // commits checks the order in which writes were committed, which their sequence numbers tell: each is made
@@ -176,36 +133,6 @@ func commits(turns []register.Turn) (bad []violation) {
 				bad = append(bad, foundAt(b.End, checkCommits, "%s: %s commits value %d (operation %d) after %s has committed value %d (operation %d)",
 					key, b.Life, b.Seq, b.Op, by.Life, by.Seq, by.Op))
 				delete(over, b.Life) // once is enough, until it happens again
-			}
-		}
-	}
-	return bad
-}
-
-// relays checks that calls from an outdated activation are rejected. Once a register has accepted a relay from a grain's
-// newer activation, it must accept none from the older one.
-func relays(turns []register.Turn) (bad []violation) {
-	type way struct{ from, to register.Key }
-	byWay := map[way][]register.Turn{}
-	for _, t := range turns {
-		if t.Kind == register.Take && t.Effective {
-			w := way{t.From, t.Key}
-			byWay[w] = append(byWay[w], t)
-		}
-	}
-	for _, all := range byWay {
-		slices.SortStableFunc(all, func(a, b register.Turn) int { return cmp.Compare(a.Start, b.Start) })
-		over := map[register.Life]register.Turn{} // by whom each was followed
-		for i := 1; i < len(all); i++ {
-			a, b := all[i-1], all[i]
-			if a.Of == b.Of {
-				continue
-			}
-			over[a.Of] = b
-			if by, again := over[b.Of]; again {
-				bad = append(bad, foundAt(b.Start, checkRelays, "%s: takes operation %d of %s, %s, after operation %d of its successor, %s",
-					b.Key, b.Op, b.From, b.Of, by.Op, by.Of))
-				delete(over, b.Of) // once is enough, until it happens again
 			}
 		}
 	}

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 )
 
 // This file controls the silo processes from the parent: it starts, kills, stops and signals them. A member is one silo with

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	files "github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

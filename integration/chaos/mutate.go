@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/tally"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/tally"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

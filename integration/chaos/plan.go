@@ -7,7 +7,7 @@ import (
 	"time"
 
 	files "github.com/martinelli-go/martinelli/cluster/disk"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 )
 
 // This file draws the faults of a seed, and their times, before the load begins; disturb.go injects them. A seed starts with

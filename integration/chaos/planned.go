@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

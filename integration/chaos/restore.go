@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 )
 
 // This file has the fault "restore": a silo is started with an older copy of its directory, and must refuse to serve.

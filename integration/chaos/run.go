@@ -19,8 +19,8 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/baddisk"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 )
 
 // This file has the life of one cluster, which seeds and experiments share. run.perform starts the proxies, silos and

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/listappend"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
+	"github.com/martinelli-go/martinelli/integration/internal/listappend"
 )
 
 // This file checks the transactions over lists, after the script. serial translates the history for package listappend,

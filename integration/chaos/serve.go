@@ -21,8 +21,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/integration/chaos/internal/lists"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/tally"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/tally"
 )
 
 // This file is the program in its role as a silo; member.start (child.go) starts it. The parent sends commands as lines on

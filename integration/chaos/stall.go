@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 )
 
 // stalls notes when this process did not run: on a machine that is too busy, what looks like a late answer

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	club "github.com/martinelli-go/martinelli/integration/pairs/internal/v1"
+	club "github.com/martinelli-go/martinelli/integration/internal/club/v1"
 )
 
 // compare requires that the application, an operator, the feed and a backup all show what the model has.

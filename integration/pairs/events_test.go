@@ -11,8 +11,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
-	club "github.com/martinelli-go/martinelli/integration/pairs/internal/v1"
-	second "github.com/martinelli-go/martinelli/integration/pairs/internal/v2"
+	club "github.com/martinelli-go/martinelli/integration/internal/club/v1"
+	second "github.com/martinelli-go/martinelli/integration/internal/club/v2"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	club "github.com/martinelli-go/martinelli/integration/pairs/internal/v1"
+	club "github.com/martinelli-go/martinelli/integration/internal/club/v1"
 )
 
 // features has the fields that belong to each. A field is a state of that name, unless it is the variable or the stream.

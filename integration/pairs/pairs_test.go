@@ -16,7 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/state"
-	club "github.com/martinelli-go/martinelli/integration/pairs/internal/v1"
+	club "github.com/martinelli-go/martinelli/integration/internal/club/v1"
 )
 
 var seed = flag.Uint64("seed", 1, "of TestPairs")

@@ -22,8 +22,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/state"
-	club "github.com/martinelli-go/martinelli/integration/pairs/internal/v1"
-	second "github.com/martinelli-go/martinelli/integration/pairs/internal/v2"
+	club "github.com/martinelli-go/martinelli/integration/internal/club/v1"
+	second "github.com/martinelli-go/martinelli/integration/internal/club/v2"
 )
 
 // These pairs are beyond the model of TestPairs.

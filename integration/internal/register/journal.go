@@ -58,6 +58,12 @@ type Journal struct {
 
 	mu   sync.Mutex
 	file *os.File
+	sink func(Turn) // takes the entries if there is no file
+}
+
+// InMemory returns a journal that passes its entries to sink, from any goroutine. It needs no Close.
+func InMemory(silo, run int64, sink func(Turn)) *Journal {
+	return &Journal{silo: silo, run: run, sink: sink}
 }
 
 // Create makes the journal of a run in a new file.
@@ -87,6 +93,10 @@ func (j *Journal) middle(kind Kind) {
 
 func (j *Journal) note(t Turn) {
 	if j == nil {
+		return
+	}
+	if j.sink != nil {
+		j.sink(t)
 		return
 	}
 	line, err := json.Marshal(t)

@@ -1,4 +1,4 @@
-// Package tally is how the program chaos sees whether a turn lasts until its block has committed.
+// Package tally is how the programs chaos and simulate see whether a turn lasts until its block has committed.
 package tally
 
 import (

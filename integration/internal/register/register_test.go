@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/graintest"
-	"github.com/martinelli-go/martinelli/integration/chaos/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

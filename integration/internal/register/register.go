@@ -1,4 +1,4 @@
-// Package register is what the program chaos runs on: registers whose histories can be checked, with a
+// Package register is what the programs chaos and simulate run on: registers whose histories can be checked, with a
 // journal of every turn, and variables that lose nothing.
 package register
 

@@ -416,7 +416,7 @@ func Shared() []grains.Kind {
 // GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Package: "github.com/martinelli-go/martinelli/integration/pairs/internal/v1",
+		Package: "github.com/martinelli-go/martinelli/integration/internal/club/v1",
 		Kinds: []wire.KindSchema{
 			{Name: "club.Member", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "profile", Types: []string{"Person"}},

@@ -304,7 +304,7 @@ func Shared() []grains.Kind {
 // GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Package: "github.com/martinelli-go/martinelli/integration/chaos/internal/register",
+		Package: "github.com/martinelli-go/martinelli/integration/internal/register",
 		Kinds: []wire.KindSchema{
 			{Name: "register.Register", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "cell", Types: []string{"Cell"}},

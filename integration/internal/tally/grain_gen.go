@@ -78,7 +78,7 @@ func Shared() []grains.Kind {
 // GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Package: "github.com/martinelli-go/martinelli/integration/chaos/internal/tally",
+		Package: "github.com/martinelli-go/martinelli/integration/internal/tally",
 		Kinds: []wire.KindSchema{{Name: "tally.Tally", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 			{Is: "txn.State", Number: 1, Name: "sum", Types: []string{"int64"}},
 			{Is: "method", Number: 1, Name: "Raise"},
