@@ -1,6 +1,7 @@
 package silo
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -67,6 +68,25 @@ func (d *Disk) Damage(dir string, seed uint64) (string, error) {
 	at := rng.IntN(len(data))
 	data[at] ^= 1 << rng.IntN(8)
 	return fmt.Sprintf("byte %d of %d of %s", at, len(data), file), disk.Replace(d.files, file, data)
+}
+
+// Search returns the files below dir that contain a text, to test an erasure. It may fail while a silo removes files.
+// Some files are compressed, which only random text survives unchanged.
+func (d *Disk) Search(dir, text string) (found []string, _ error) {
+	var files []string
+	if err := d.below(dir, &files); err != nil {
+		return nil, err
+	}
+	for _, file := range files {
+		data, err := disk.Read(d.files, file, math.MaxInt64-1)
+		if err != nil {
+			return nil, err
+		}
+		if bytes.Contains(data, []byte(text)) {
+			found = append(found, file)
+		}
+	}
+	return found, nil
 }
 
 // below adds the files of a directory that are not empty, in order.
