@@ -339,6 +339,10 @@ var house = []struct {
 	{path: "integration/internal/register"},
 	{path: "integration/internal/tally"},
 	{path: "integration/chaos"},
+	{path: "integration/simulate/internal/plan"},
+	{path: "integration/simulate/internal/app"},
+	{path: "integration/simulate/internal/world"},
+	{path: "integration/simulate"},
 }
 
 // soleImporters names the packages that alone may import a library, tests and benchmarks apart.

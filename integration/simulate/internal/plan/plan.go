@@ -1,0 +1,188 @@
+// Package plan draws what one seed of the simulator does: its configuration, its workloads and its kinds of fault.
+// It also defines what the program simulate and the process of a seed tell each other.
+package plan
+
+import (
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Plan has a value for each name in Settings, Workloads and Faults. Zero turns a thing off, or chooses the product's default.
+type Plan map[string]int
+
+// Settings lists the values that each setting is drawn from. The first value is the simplest, which shrinking tries.
+// A value that is listed twice is drawn twice as often.
+var Settings = map[string][]int{
+	// The cluster. See silo.Config.
+	"silos":           {3, 1, 2, 3, 3, 4, 4, 4, 5, 6},
+	"ledgers":         {0, 0, 0, 0, 2, 3},
+	"ledger-replicas": {0, 0, 5},
+	"zones":           {0, 0, 0, 2, 3, 3},
+	"leader-zone":     {0, 1},
+	"distant-zones":   {0, 0, 0, 1},
+	"lease-ms":        {0, 0, 0, 1500, 8000},
+	"silence-ms":      {0, 0, 0, 600, 5000},
+	"queue":           {0, 0, 0, 2, 8},
+	"calls":           {0, 0, 0, 0, 16},
+	"max-message":     {0, 0, 0, 128 << 10},
+	"state-cache":     {0, 4000, 400_000},
+	"idle-ms":         {0, 0, 300, 3000},
+	"balance-ms":      {0, 0, 0, 500},
+	"region-log":      {0, 0, 4000},         // a short log makes regions catch up by states
+	"placed-percent":  {0, 0, 100, 100, 66}, // the share of processes that obey //grain:place ledger
+	"tunings":         {0, 0, 0, 1},         // random values of package tuning
+
+	// The machines. Each duration is the upper bound of a random one.
+	"latency-us": {0, 300, 2000, 10_000},
+	"sync-us":    {0, 500, 5000, 20_000},
+	"preempt":    {0, 20, 200, 2000}, // a goroutine yields at one in this many allocations and channel operations
+	"preempt-ms": {0, 0, 1, 30},      // some of those that yield also sleep
+
+	// The load.
+	"keys":            {2, 4, 8},
+	"padding":         {0, 0, 0, 20_000}, // bytes that some states carry
+	"short-deadlines": {0, 1},
+	"replica-counts":  {0, 1},    // sets with one replica, with two, and with one on each silo
+	"bursts":          {0, 0, 1}, // many transactions at once
+	"planned":         {0, 1},    // txn.Planned
+	"caller-begins":   {0, 1},    // transactions that begin outside of grains
+	"sales":           {0, 1},    // transactions that change variables
+	"deferred":        {0, 1},    // transactions with durable calls and reminders
+	"views":           {0, 1},
+	"processes":       {0, 1}, // Bind, ForEach, a trigger and an invariant
+
+	// The faults.
+	"seconds":   {8, 15},                        // how long workloads and faults run
+	"gap-ms":    {4000, 700, 700, 2000},         // the longest time between two faults
+	"stretch":   {1, 1, 1, 1, 1, 1, 1, 1, 1, 5}, // multiplies both, so that voters and replicas get replaced
+	"permanent": {0, 0, 0, 0, 0, 0, 0, 0, 0, 1}, // a last fault that does not heal
+}
+
+// Workloads are the names of all workloads. One that is listed twice is drawn twice as often.
+var Workloads = []string{
+	"transactions", "transactions", "transactions", "sets", "sets", "maps", "texts", "counters", "stock", "deletions", "activations",
+	"states", "journals", "expiry", "sagas", "background", "devices", "files", "erasure", "regions",
+}
+
+// Faults are the names of all kinds of fault.
+var Faults = []string{
+	"crash", "crash-leader", "crash-at-file", "power-cut", "stop", "drain", "remove", "join", "upgrade", "backup", "backup",
+	"cut", "cut-client", "partition", "one-way", "pause", "slow-link", "reset",
+	"stall-disk", "fail-disk", "fill-disk", "lose-disk", "damage-disk",
+}
+
+// Draw returns the plan of a seed. Overrides such as "silos=4 faults=0 crash=1" replace some draws, from left to right, and
+// leave the others as they are. The names "workloads" and "faults" stand for all of their kind.
+func Draw(seed uint64, overrides string) (Plan, error) {
+	p := Plan{}
+	for name, values := range Settings {
+		p[name] = values[source(seed, name).IntN(len(values))]
+	}
+	// A few kinds of fault that happen often find more than many kinds that happen once.
+	groups := map[string][]string{"workloads": Workloads, "faults": Faults}
+	for group, names := range groups {
+		p.set(0, names...)
+		random := source(seed, group)
+		for range 2 + random.IntN(4) {
+			p[names[random.IntN(len(names))]] = 1
+		}
+	}
+	for word := range strings.FieldsSeq(overrides) {
+		name, text, _ := strings.Cut(word, "=")
+		value, err := strconv.Atoi(text)
+		_, known := p[name]
+		switch {
+		case err != nil || value < 0:
+			return nil, fmt.Errorf("%q is not a name with a number, such as silos=4", word)
+		case groups[name] != nil:
+			p.set(value, groups[name]...)
+		case !known:
+			return nil, fmt.Errorf("there is no draw %q; choose workloads, faults, %s", name, strings.Join(p.names(), ", "))
+		case value == 0 && Simplest(name) > 0:
+			return nil, fmt.Errorf("%s must be at least 1", name)
+		default:
+			p[name] = value
+		}
+	}
+	p.stayWithinGuarantees()
+	return p, nil
+}
+
+// source gives each draw its own random numbers, so that a new setting does not change the others.
+func source(seed uint64, name string) *rand.Rand {
+	hash := fnv.New64a()
+	hash.Write([]byte(name))
+	return rand.New(rand.NewPCG(seed, hash.Sum64()))
+}
+
+// stayWithinGuarantees removes the combinations for which the manual says that data or the majority may be lost.
+func (p Plan) stayWithinGuarantees() {
+	if p["silos"] < 3 {
+		p.set(0, "lose-disk", "damage-disk", "remove")
+	}
+	if p.On("lose-disk") || p.On("damage-disk") {
+		// The lost disk must not have the only replica. Silos that shut down gracefully could also leave it the only vote.
+		p.set(0, "replica-counts", "stop", "drain", "remove", "upgrade")
+	}
+	if p.On("remove") {
+		// A silo that cannot hand its writes over must not be removed. The fault lose-disk covers that case.
+		for _, name := range Faults {
+			if !slices.Contains([]string{"remove", "join", "backup", "cut-client", "reset"}, name) {
+				p[name] = 0
+			}
+		}
+	}
+}
+
+func (p Plan) set(value int, names ...string) {
+	for _, name := range names {
+		p[name] = value
+	}
+}
+
+func (p Plan) names() []string { return slices.Sorted(maps.Keys(p)) }
+
+// Value returns a draw. It panics if there is no such name, so that a misspelling cannot turn a check off.
+func (p Plan) Value(name string) int {
+	value, ok := p[name]
+	if !ok {
+		panic("there is no draw " + name)
+	}
+	return value
+}
+
+// On reports whether a draw is not zero.
+func (p Plan) On(name string) bool { return p.Value(name) != 0 }
+
+// Chosen returns those of the names that are on, each once.
+func (p Plan) Chosen(names []string) []string {
+	return slices.Compact(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !p.On(name) }))
+}
+
+// Simplest returns the value that shrinking tries for a draw.
+func Simplest(name string) int {
+	if values := Settings[name]; values != nil {
+		return values[0]
+	}
+	return 0
+}
+
+// Shrinkable returns the draws that could be simpler: first workloads, then faults, then settings.
+func (p Plan) Shrinkable() []string {
+	all := slices.Concat(p.Chosen(Workloads), p.Chosen(Faults), slices.Sorted(maps.Keys(Settings)))
+	return slices.DeleteFunc(all, func(name string) bool { return p[name] == Simplest(name) })
+}
+
+// String lists the draws that differ from their simplest values, in the form of overrides.
+func (p Plan) String() string {
+	var words []string
+	for _, name := range p.Shrinkable() {
+		words = append(words, fmt.Sprint(name, "=", p[name]))
+	}
+	return strings.Join(words, " ")
+}

@@ -1,0 +1,23 @@
+package plan
+
+// RunVariable is the environment variable that gives a process its [Run], as JSON.
+const RunVariable = "SIMULATE_RUN"
+
+// Run identifies one simulation. The same Run gives the same history, as long as the code does not change.
+type Run struct {
+	Seed      uint64 `json:"seed"`
+	Overrides string `json:"set,omitempty"`      // see Draw
+	Schedule  uint64 `json:"schedule,omitempty"` // chooses another timing for the same plan
+	Without   string `json:"without,omitempty"`  // a safety check of package faults that is switched off
+}
+
+// ResultPrefix begins the last line that a process prints. Its [Result] follows, as JSON.
+const ResultPrefix = "result: "
+
+// Result is how a simulation ended.
+type Result struct {
+	Checker string         `json:"checker,omitempty"` // the checker that failed, if one did
+	Detail  string         `json:"detail,omitempty"`
+	Trace   string         `json:"trace"`  // a hash of the history and of the schedule
+	Counts  map[string]int `json:"counts"` // how often operations, faults and rare states occurred
+}

@@ -1,0 +1,81 @@
+package world
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	club1 "github.com/martinelli-go/martinelli/integration/internal/club/v1"
+	club2 "github.com/martinelli-go/martinelli/integration/internal/club/v2"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
+	"github.com/martinelli-go/martinelli/integration/internal/tally"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+)
+
+const dataDir = "data"
+
+// config returns the settings of a new process, as the plan has them.
+func (n *node) config(p *process) silo.Config {
+	w, s := n.w, n.site
+	journal := register.InMemory(int64(n.index), w.tick(), func(t register.Turn) {
+		if !p.dead.Load() {
+			w.turns.add(t)
+		}
+	})
+	c := silo.Config{
+		Grains: w.kinds(journal, n.upgraded.Load()), Logger: w.logger(n.addr), MemoryLimit: -1,
+		Network: s.network.Network, Advertise: n.addr, Join: s.addrs(s.size), Disk: n.disk.Load(), DataDir: dataDir,
+		Files: bucketClient{w, &p.place}, Streams: s.events,
+
+		Ledgers:      w.plan.Value("ledgers"),
+		Lease:        w.millis("lease-ms"),
+		Silence:      w.millis("silence-ms"),
+		Queue:        w.plan.Value("queue"),
+		Calls:        w.plan.Value("calls"),
+		MaxMessage:   w.plan.Value("max-message"),
+		StateCache:   w.plan.Value("state-cache"),
+		IdleAfter:    w.millis("idle-ms"),
+		BalanceEvery: w.millis("balance-ms"),
+	}
+	if c.Ledgers > 0 {
+		c.LedgerReplicas = w.plan.Value("ledger-replicas")
+	}
+	if zones := w.plan.Value("zones"); zones > 0 {
+		c.Zone, c.DistantZones = fmt.Sprint("zone-", n.index%zones), w.plan.On("distant-zones")
+		if w.plan.On("leader-zone") {
+			c.LeaderZone = "zone-1"
+		}
+	}
+	if len(w.sites) > 1 {
+		c.Region = s.region(p)
+	}
+	return c
+}
+
+// kinds returns one build of the application. It leaves out views and processes that the plan does not use, as they cost CPU time.
+func (w *world) kinds(journal *register.Journal, upgraded bool) []grains.Kind {
+	all := slices.DeleteFunc(app.Grains(), func(k grains.Kind) bool {
+		if k.Process() != nil {
+			return !w.hasProcesses()
+		}
+		return k.Node() != nil && k.Variable() == nil && !w.plan.On("views")
+	})
+	if rand.IntN(100) >= w.plan.Value("placed-percent") {
+		for i, k := range all {
+			all[i] = wire.Spread(k)
+		}
+	}
+	all = slices.Concat(all, register.Grains(journal), tally.Grains())
+	switch {
+	case upgraded:
+		return append(all, club2.Grains()...)
+	case w.plan.On("upgrade"):
+		return append(all, club1.Grains()...)
+	}
+	return all
+}
+
+func (w *world) hasProcesses() bool { return w.plan.On("views") && w.plan.On("processes") }

@@ -1,0 +1,117 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"syscall"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+)
+
+// mount gives the next process of a node its disk.
+func (n *node) mount(d *silo.Disk) {
+	longestSync, crashes := n.w.micros("sync-us"), n.w.plan.On("crash-at-file")
+	d.Intercept(func(op disk.Ops, name string) error {
+		switch {
+		case op == disk.Syncs:
+			time.Sleep(upTo(longestSync))
+		case op == disk.Names && crashes && n.disk.Load() == d:
+			n.mayCrashAt(name)
+		case op == disk.Writes && n.full.Load():
+			n.writeFailed.Store(true)
+			return &fs.PathError{Op: "write", Path: name, Err: syscall.ENOSPC}
+		}
+		return nil
+	})
+	n.disk.Store(d)
+}
+
+// mostFileCrashes lets a bootstrap finish in the end.
+const mostFileCrashes = 3
+
+// mayCrashAt sometimes cuts the power just as a file is created, renamed or removed. Random times rarely hit those moments.
+func (n *node) mayCrashAt(name string) {
+	odds := 150
+	if n.serving.Load() != nil { // A silo that serves makes far fewer files than one that starts.
+		odds = 10
+	}
+	if !oneIn(odds) || n.w.faulty.Err() != nil || n.fileCrashes.Add(1) > mostFileCrashes {
+		return
+	}
+	if n.tell(order{how: byCrash, downtime: upTo(time.Second)}) {
+		n.w.note("* %s loses power at the file %s", n.addr, name)
+		n.w.count("fault crash-at-file")
+		time.Sleep(time.Microsecond)
+	}
+}
+
+func (n *node) damageDisk() {
+	d := n.disk.Load().CutPower(100, 0) // This copy is neither slow nor full.
+	where, err := d.Damage(dataDir, rand.Uint64())
+	if err != nil {
+		panic(err)
+	}
+	n.w.note("* %s has a flipped bit in %s", n.addr, where)
+	n.damaged = true
+	n.mount(d)
+}
+
+// replaceDisk follows the manual for a lost DataDir: the administrator removes the silo, and starts it with an empty one.
+func (n *node) replaceDisk(delay time.Duration) {
+	n.w.diskLostAt.Store(n.w.tick())
+	n.w.count("a disk is replaced")
+	n.damaged = false
+	n.mount(silo.NewDisk())
+	n.w.hold(delay)
+	n.remove()
+	n.w.eventually("removal", func(ctx context.Context) error { return n.site.admin.ReturnRights(ctx, n.store) })
+}
+
+// remove removes the silo of a node that is down.
+func (n *node) remove() {
+	n.w.eventually("removal", func(ctx context.Context) error {
+		if err := n.site.admin.Remove(ctx, n.addr, false, nil); !errors.Is(err, cluster.ErrUnknownSilo) {
+			return err
+		}
+		return nil
+	})
+	n.w.note("* %s is removed", n.addr)
+}
+
+func (f fault) stallDisk() {
+	resume := f.a.disk.Load().Stall(dataDir, pick(disk.Syncs, disk.Writes, disk.Everything))
+	defer resume()
+	f.hold(min(f.duration, 10*time.Second)) // After Config.DiskTimeout the silo would end, which fail-disk covers.
+}
+
+func (f fault) fillDisk() {
+	f.a.full.Store(true)
+	defer f.a.full.Store(false)
+	f.hold(f.duration)
+}
+
+// endangerDisk loses or damages one disk of a simulation. It requires three voters, because fewer survive no loss.
+func (f fault) endangerDisk(how ending) {
+	if f.site != f.main || f.diskAtRisk.Load() {
+		return
+	}
+	status, voters, store := f.status(), 0, ""
+	for _, s := range status.Silos {
+		if s.Log == "voter" {
+			voters++
+		}
+		if s.Addr == f.a.addr {
+			store = fmt.Sprint(s.ID)
+		}
+	}
+	if status.Healthy() && voters >= 3 && store != "" && f.faulty.Err() == nil && !f.diskAtRisk.Swap(true) {
+		f.a.store = store
+		f.a.tell(order{how: how, downtime: f.duration})
+	}
+}

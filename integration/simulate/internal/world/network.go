@@ -1,0 +1,136 @@
+package world
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/silo"
+)
+
+// network is the network of one site. It behaves like TCP: a connection delays messages or breaks, but has no gaps.
+type network struct {
+	*silo.Network
+	latency time.Duration
+
+	mu        sync.Mutex
+	extra     map[link]time.Duration
+	heldUntil map[link]time.Time
+}
+
+// link is one direction between two addresses.
+type link struct{ from, to string }
+
+func newNetwork(latency time.Duration) *network {
+	n := &network{Network: silo.NewNetwork(), latency: latency, extra: map[link]time.Duration{}, heldUntil: map[link]time.Time{}}
+	n.Delay(n.delayOf)
+	return n
+}
+
+func (n *network) delayOf(from, to string) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := link{from, to}
+	return upTo(n.latency) + n.extra[l] + max(0, time.Until(n.heldUntil[l]))
+}
+
+// slow adds d to the latency of a link. A negative d takes that back.
+func (n *network) slow(l link, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.extra[l] += d
+}
+
+// holdBack delivers what is sent over a link within the next d only afterwards.
+func (n *network) holdBack(l link, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.heldUntil[l] = time.Now().Add(d)
+}
+
+// cut loses all messages between two addresses, and breaks their connections when it heals.
+func (n *network) cut(a, b string) (heal func()) {
+	n.Cut(a, b)
+	return func() {
+		n.Messages.Reset(a, b)
+		n.Messages.Reset(b, a)
+		n.Heal(a, b)
+	}
+}
+
+// links returns those from the fault's first node to its second, or all from it, or all to it.
+func (f fault) links() (all []link) {
+	shape := rand.IntN(3)
+	for _, n := range f.site.nodes() {
+		switch {
+		case n == f.a:
+		case shape == 0 && n == f.b, shape == 1:
+			all = append(all, link{f.a.addr, n.addr})
+		case shape == 2:
+			all = append(all, link{n.addr, f.a.addr})
+		}
+	}
+	f.note("* the links are %v", all)
+	return all
+}
+
+func (f fault) cut() {
+	if f.a != f.b {
+		defer f.site.network.cut(f.a.addr, f.b.addr)()
+		f.hold(f.duration)
+	}
+}
+
+func (f fault) cutClient() {
+	if oneIn(2) {
+		f.site.network.holdBack(pick(link{clientAddr, f.a.addr}, link{f.a.addr, clientAddr}), f.duration)
+		time.Sleep(f.duration)
+		return
+	}
+	defer f.site.network.cut(f.a.addr, clientAddr)()
+	f.hold(f.duration)
+}
+
+// partition separates one node or two from the others.
+func (f fault) partition() {
+	for _, n := range f.site.nodes() {
+		if n != f.a && n != f.b {
+			defer f.site.network.cut(f.a.addr, n.addr)()
+			defer f.site.network.cut(f.b.addr, n.addr)()
+		}
+	}
+	f.hold(f.duration)
+}
+
+func (f fault) oneWay() {
+	for _, l := range f.links() {
+		f.site.network.holdBack(l, f.duration)
+	}
+	time.Sleep(f.duration)
+}
+
+func (f fault) slowLink() {
+	extra := upTo(600 * time.Millisecond)
+	for _, l := range f.links() {
+		f.site.network.slow(l, extra)
+		defer f.site.network.slow(l, -extra)
+	}
+	f.hold(f.duration)
+}
+
+func (f fault) pause() {
+	f.site.network.Pause(f.a.addr)
+	defer f.site.network.Resume(f.a.addr)
+	f.hold(f.duration)
+}
+
+// reset breaks many connections within a moment.
+func (f fault) reset() {
+	nodes := f.site.nodes()
+	for range 20 {
+		from, to := pick(pick(nodes...).addr, clientAddr), pick(nodes...).addr
+		if from != to && f.hold(upTo(50*time.Millisecond)) {
+			f.site.network.Messages.Reset(from, to)
+		}
+	}
+}

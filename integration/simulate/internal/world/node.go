@@ -1,0 +1,184 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/variable/host"
+)
+
+// node is a machine with a disk, and a supervisor that restarts its silo.
+type node struct {
+	w      *world
+	site   *site
+	index  int
+	addr   string
+	orders chan order // closed for the final shutdown
+
+	disk     atomic.Pointer[silo.Disk]
+	serving  atomic.Pointer[process] // nil while the silo starts, stops or is down
+	upgraded atomic.Bool             // the next process has the application's second build
+	leaving  atomic.Bool             // the silo does not restart after a drain
+	retired  atomic.Bool
+
+	full        atomic.Bool  // writes fail with ENOSPC
+	writeFailed atomic.Bool  // one did, in the present process
+	fileCrashes atomic.Int64 // how often crash-at-file has struck
+	damaged     bool         // a bit of the disk was flipped; only the supervisor uses it
+	store       string       // the id of the silo's store, set before the order to lose or damage its disk
+}
+
+// process is one run of a silo.
+type process struct {
+	place
+	silo *silo.Silo
+	// connected ends with the process, and with it the connections of devices and regions.
+	connected  context.Context
+	disconnect context.CancelFunc
+}
+
+// ending is a way in which a process ends.
+type ending string
+
+const (
+	gracefully   ending = "shuts down"
+	byCrash      ending = "crashes"
+	byDiskError  ending = "gets disk errors" // the process goes on for a moment
+	withDiskLoss ending = "loses its disk"
+	withDamage   ending = "crashes with a damaged disk"
+)
+
+// order tells a supervisor to end the process.
+type order struct {
+	how      ending
+	timeout  time.Duration // of a graceful shutdown
+	downtime time.Duration
+}
+
+const shutdownTimeout = 15 * time.Second
+
+func newNode(s *site, index int) *node {
+	n := &node{w: s.w, site: s, index: index, addr: s.addr(index), orders: make(chan order)}
+	n.mount(silo.NewDisk())
+	return n
+}
+
+// tell reports false if the process is ending or down already.
+func (n *node) tell(o order) bool {
+	select {
+	case n.orders <- o:
+		return true
+	default:
+		return false
+	}
+}
+
+func (n *node) supervise() {
+	for !n.retired.Load() {
+		o := n.runProcess()
+		switch o.how {
+		case withDiskLoss:
+			n.replaceDisk(o.downtime)
+		case withDamage:
+			n.damageDisk()
+		default:
+			n.w.hold(o.downtime)
+		}
+	}
+}
+
+// runProcess starts a silo, and ends it when it fails or an order arrives. That may be in the middle of its start.
+func (n *node) runProcess() order {
+	p := &process{place: place{name: n.addr}}
+	p.connected, p.disconnect = context.WithCancel(context.Background())
+	defer p.disconnect()
+	starting, cancelStart := context.WithCancel(context.Background())
+	defer cancelStart()
+	n.writeFailed.Store(false)
+	n.w.note("* %s starts", n.addr)
+	config, started := n.config(p), make(chan error, 1)
+	go func() {
+		defer close(started)
+		var err error
+		p.silo, err = silo.Start(starting, config)
+		started <- err
+	}()
+
+	o := n.awaitEnd(p, started)
+	n.w.note("* %s %s", n.addr, o.how)
+	n.serving.Store(nil)
+	err := n.w.within("the end of "+n.addr, o.timeout, func(ctx context.Context) error {
+		n.strike(p, o.how)
+		cancelStart()
+		if err := <-started; p.silo == nil {
+			return err
+		}
+		return p.silo.Stop(ctx)
+	})
+	n.w.note("* %s has ended: %v", n.addr, err)
+	return o
+}
+
+func (n *node) awaitEnd(p *process, started <-chan error) order {
+	var failure <-chan error
+	for {
+		select {
+		case o, open := <-n.orders:
+			if !open {
+				return order{how: gracefully, timeout: shutdownTimeout}
+			}
+			return o
+		case err := <-failure:
+			return n.afterFailure(err)
+		case err := <-started:
+			if err != nil {
+				return n.afterFailure(err)
+			}
+			started, failure, p.Caller = nil, p.silo.Failed(), p.silo
+			n.serving.Store(p)
+			n.w.note("* %s serves", n.addr)
+		}
+	}
+}
+
+// afterFailure does what the manual advises when a silo ends by itself, and fails the simulation if it had no reason to.
+func (n *node) afterFailure(err error) order {
+	n.w.note("* %s fails: %v", n.addr, err)
+	o := order{how: gracefully, timeout: shutdownTimeout, downtime: time.Second + upTo(time.Second)}
+	ofVariables := errors.As(err, new(*host.StoreError))
+	switch {
+	case errors.Is(err, silo.ErrLeft):
+		if n.leaving.Load() {
+			n.retired.Store(true)
+		}
+	case n.writeFailed.Load() && (ofVariables || errors.As(err, new(*consensus.DiskFailed))):
+		n.w.count("a silo ends on a full disk")
+	case n.damaged && (ofVariables || errors.As(err, new(*consensus.Damaged))):
+		n.w.count("a silo finds damage")
+		return order{how: withDiskLoss}
+	default:
+		n.w.fail("silos", "%s has failed: %v", n.addr, err)
+	}
+	return o
+}
+
+// strike takes the network and the disk away from a process, unless it ends gracefully.
+func (n *node) strike(p *process, how ending) {
+	if how == gracefully {
+		return
+	}
+	if how != byDiskError {
+		p.dead.Store(true)
+		p.disconnect()
+		n.site.network.Kill(n.addr)
+	}
+	n.mount(n.disk.Load().CutPower(pick(0, 0, 50, 100), rand.Uint64()))
+	if how == byDiskError {
+		time.Sleep(upTo(time.Second))
+	}
+}

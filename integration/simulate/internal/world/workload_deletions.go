@@ -1,0 +1,121 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+)
+
+// startDeletions writes variables and deletes them. A deleted one must stay empty, and refuse writes.
+func startDeletions(w *world) workload {
+	type deletion struct {
+		*operation
+		key string
+	}
+	var deletions list[deletion]
+	w.repeat(1, time.Second, func() {
+		key := fmt.Sprint("deleted-", w.tick())
+		write := func(ctx context.Context, c grains.Caller) error { return app.Notes.At(c, key).Add(ctx, 1) }
+		w.do(w.begin("add to notes/%s", key), write)
+		w.work.Go(func() { w.do(w.begin("add to notes/%s", key), write) })
+		if silos := w.main.serving(); len(silos) > 0 { // Clients may not delete.
+			o := w.begin("delete notes/%s", key)
+			deletions.add(deletion{o, key})
+			w.doAt(&pick(silos...).place, o, func(ctx context.Context, c grains.Caller) error { return app.Notes.Delete(ctx, c, key) })
+		}
+	})
+	return w.checkedBy("deletions", func(ctx context.Context, c grains.Caller, readAt int64) error {
+		for _, d := range deletions.all() {
+			if !d.succeededBefore(readAt) {
+				continue
+			}
+			if err := app.Notes.At(c, d.key).Add(ctx, 2); !errors.Is(err, variable.ErrDeleted) {
+				return fmt.Errorf("a write returns %v after %v", err, d)
+			}
+			if err := expectElements(ctx, app.Notes.At(c, d.key), nil); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// startErasure stores secrets and erases them. Once an erasure has succeeded, no silo's disk may have the secret.
+func startErasure(w *world) workload {
+	type erasure struct {
+		*operation
+		key, secret string
+	}
+	var erasures list[erasure]
+	erase := func(ctx context.Context, key string) error {
+		data, err := w.main.admin.Data(ctx)
+		if err == nil {
+			_, err = data.Erase(ctx, []cluster.EraseKey{{Kind: "app.Person", Key: key}, {Kind: app.Secrets.Name, Key: key}}, cluster.EraseOptions{})
+		}
+		return err
+	}
+	w.repeat(1, 4*time.Second, func() {
+		// Random text stays readable in compressed files.
+		key, secret := fmt.Sprint("person-", w.tick()), strconv.FormatUint(rand.Uint64()|1<<63, 36)
+		// A call with an unknown outcome could store the secret after the erasure.
+		if !w.do(w.begin("keep %s", key), func(ctx context.Context, c grains.Caller) error { return app.GetPerson(c, key).Keep(ctx, secret) }) {
+			return
+		}
+		w.hold(upTo(2 * time.Second))
+		o := w.begin("erase %s", key)
+		erasures.add(erasure{o, key, secret})
+		if w.finish(o, "admin", w.within(o.what, 20*time.Second, func(ctx context.Context) error { return erase(ctx, key) })) {
+			w.searchDisks(key, secret)
+		}
+	})
+	isGone := func(ctx context.Context, c grains.Caller, key string) error {
+		state, err := app.GetPerson(c, key).Secret(ctx)
+		elements, lenErr := app.Secrets.At(c, key).Len(ctx)
+		if state != "" || elements > 0 {
+			w.fail("erasure", "the erased %s has the state %q and %d elements", key, state, elements)
+		}
+		return errors.Join(err, lenErr)
+	}
+	return workload{
+		check: func() {
+			for _, e := range erasures.all() {
+				if e.outcome() != succeeded {
+					w.eventually("erasure", func(ctx context.Context) error { return erase(ctx, e.key) })
+				}
+				w.searchDisks(e.key, e.secret)
+				w.everywhere("erasure", func(ctx context.Context, c grains.Caller) error { return isGone(ctx, c, e.key) })
+			}
+		},
+		checkRestored: func(ctx context.Context, c grains.Caller, readAt int64) (err error) {
+			for _, e := range erasures.all() {
+				if e.succeededBefore(readAt) {
+					err = errors.Join(err, isGone(ctx, c, e.key))
+				}
+			}
+			return err
+		},
+	}
+}
+
+func (w *world) searchDisks(key, secret string) {
+	for _, n := range w.main.nodes() {
+		if n.leaving.Load() { // The administrator destroys the directory of a removed silo.
+			continue
+		}
+		found, err := n.disk.Load().Search(dataDir, secret)
+		if err != nil {
+			w.note("the disk of %s cannot be searched now: %v", n.addr, err)
+		}
+		if len(found) > 0 {
+			w.fail("erasure", "%s still has the secret of %s in %v", n.addr, key, found)
+		}
+	}
+}

@@ -1,0 +1,217 @@
+package world
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+)
+
+// devices are edge nodes that write while they go offline, lose answers and crash. They share their variables.
+type devices struct {
+	*world
+	shared      []*collection
+	left, right *collection // Groups add each id to both.
+	counts      list[*operation]
+}
+
+const deviceKey = "devices"
+
+type device struct {
+	*devices
+	name  string
+	store *store.Memory
+	node  *edge.Node // Only the device's own goroutine uses it, and the check afterwards.
+	holds bool
+
+	offline atomic.Bool
+	conn    atomic.Pointer[deviceConn]
+}
+
+func startDevices(w *world) workload {
+	l := &devices{world: w, left: w.newSet(app.Notes, "left"), right: w.newSet(app.Notes, "right")}
+	l.shared = []*collection{w.newSet(app.Notes, deviceKey), w.newMap(deviceKey), w.newText(deviceKey)}
+	var all []*device
+	for i := range pick(2, 3) {
+		d := &device{devices: l, name: fmt.Sprint("device-", i), store: store.NewMemory()}
+		d.open()
+		all = append(all, d)
+		w.repeat(1, 400*time.Millisecond, d.step)
+	}
+	return workload{check: func() { l.check(all) }}
+}
+
+func (d *device) open() {
+	var urls []string
+	for i := range d.main.size {
+		urls = append(urls, "wss://"+d.main.addr(i))
+	}
+	config := edge.Config{Grains: app.Shared(), Store: d.store, Sync: strings.Join(urls, ","), Dial: d.dial, Logger: d.logger(d.name)}
+	var err error
+	d.node, err = edge.Open(context.Background(), config)
+	d.verify("devices", err)
+}
+
+// dial connects to any silo that serves, as through a load balancer.
+func (d *device) dial(context.Context, string) (session.Conn, error) {
+	silos := d.main.serving()
+	if d.offline.Load() || len(silos) == 0 {
+		return nil, errors.New("the device is offline, or no silo serves")
+	}
+	p := pick(silos...)
+	conn := &deviceConn{Conn: p.silo.EdgePipe(d.name), to: p}
+	context.AfterFunc(p.connected, func() { conn.Close() })
+	d.conn.Store(conn)
+	d.note("* %s connects to %s", d.name, p.name)
+	return conn, nil
+}
+
+// deviceConn loses what a crashed silo sends, and everything from the moment at which deaf is set.
+type deviceConn struct {
+	session.Conn
+	to   *process
+	deaf atomic.Bool
+}
+
+func (c *deviceConn) Read(ctx context.Context) ([]byte, error) {
+	for {
+		if frame, err := c.Conn.Read(ctx); err != nil || !c.deaf.Load() && !c.to.dead.Load() {
+			return frame, err
+		}
+	}
+}
+
+func (d *device) setOffline(offline bool) {
+	d.offline.Store(offline)
+	if conn := d.conn.Load(); conn != nil {
+		conn.Close()
+	}
+}
+
+func (d *device) holdAll(ctx context.Context) error {
+	n := d.node
+	return n.Hold(ctx, app.Notes.At(n, deviceKey), app.Notes.At(n, "left"), app.Notes.At(n, "right"),
+		app.Rows.At(n, deviceKey), app.Texts.At(n, deviceKey), app.Hits.At(n, deviceKey))
+}
+
+func (d *device) step() {
+	switch {
+	case !d.holds:
+		d.holds = d.within("Hold", 3*time.Second, d.holdAll) == nil
+	case oneIn(10):
+		d.setOffline(!d.offline.Load())
+		d.note("* %s is offline: %v", d.name, d.offline.Load())
+	case oneIn(25):
+		d.note("* %s loses answers", d.name)
+		d.conn.Load().deaf.Store(true)
+	case oneIn(25):
+		d.crash()
+	default:
+		pick(d.edit, d.edit, d.increment, d.group)()
+	}
+}
+
+func (d *device) crash() {
+	d.note("* %s crashes", d.name)
+	d.store.Crash()
+	wasOffline := d.offline.Load()
+	d.setOffline(true)
+	d.note("* %s has closed: %v", d.name, d.node.Close())
+	d.offline.Store(wasOffline)
+	d.verify("devices", d.store.Open())
+	d.open()
+}
+
+func (d *device) write(o *operation, f func(ctx context.Context) error) bool {
+	return d.finish(o, d.name, d.within(o.what, 3*time.Second, f))
+}
+
+// edit adds an element, and sometimes removes it again. The device must show all its own writes, also after a crash.
+func (d *device) edit() {
+	c := pick(d.shared...)
+	e := c.beginAdd("on a device", variable.Majority)
+	if d.write(e.added, func(ctx context.Context) error { return c.add(ctx, d.node, e.added.id) }) && oneIn(3) {
+		d.hold(upTo(pick(0, 500*time.Millisecond)))
+		d.write(c.beginRemove(e), func(ctx context.Context) error { return c.remove(ctx, d.node, e.added.id) })
+	}
+	err := c.compare(d.shows(c), func(_ *element, write *operation) bool {
+		return write.outcome() == succeeded && write.answer.Load().place == d.name
+	})
+	if err != nil {
+		d.fail("devices", "%s reads %s, but %v", d.name, c.name, err)
+	}
+}
+
+// shows reads a variable that the device holds, which must work offline too.
+func (d *device) shows(c *collection) (ids []int64) {
+	d.verify("devices", d.within("a read on "+d.name, 3*time.Second, func(ctx context.Context) (err error) {
+		ids, err = c.read(ctx, d.node)
+		return err
+	}))
+	return ids
+}
+
+func (d *device) increment() {
+	o := d.begin("count on a device")
+	d.counts.add(o)
+	d.write(o, func(ctx context.Context) error { return app.Hits.At(d.node, deviceKey).Add(ctx, 1) })
+}
+
+// group adds an id to two sets at once. Whichever is read second must have all that the first had.
+func (d *device) group() {
+	e := d.left.beginAdd("in a group", variable.Majority)
+	d.right.elements.add(e)
+	d.write(e.added, func(ctx context.Context) error {
+		return d.node.Group(ctx, func(ctx context.Context) error {
+			return errors.Join(d.left.add(ctx, d.node, e.added.id), d.right.add(ctx, d.node, e.added.id))
+		})
+	})
+	order := pick([]*collection{d.left, d.right}, []*collection{d.right, d.left})
+	first, second := d.shows(order[0]), d.shows(order[1])
+	for _, id := range first {
+		if !slices.Contains(second, id) {
+			d.fail("groups", "%s shows the group %d in %s, and not in %s", d.name, id, order[0].name, order[1].name)
+		}
+	}
+}
+
+func (l *devices) check(all []*device) {
+	for _, d := range all {
+		d.setOffline(false)
+		l.eventually("devices", func(ctx context.Context) error {
+			if _, err := d.node.Online(ctx); err != nil {
+				return fmt.Errorf("%s: %w", d.name, err)
+			}
+			return errors.Join(d.holdAll(ctx), d.node.Flush(ctx))
+		})
+		if refused := d.node.Refused(); len(refused) > 0 {
+			l.fail("devices", "there are no rules, but a change of %s was refused: %v", d.name, refused[0])
+		}
+	}
+	for _, c := range append(l.shared, l.left, l.right) {
+		final := c.awaitConvergence("devices", l.main)
+		for _, d := range all {
+			l.eventually("devices", func(ctx context.Context) error { return c.expect(ctx, d.node, final) })
+		}
+	}
+	least, most := l.bounds(l.counts.all(), never)
+	for _, d := range all {
+		l.eventually("devices", func(ctx context.Context) error {
+			if n, err := app.Hits.At(d.node, deviceKey).Value(ctx); err != nil || n < least || n > most {
+				return cmp.Or(err, fmt.Errorf("%s shows the count %d, which should be between %d and %d", d.name, n, least, most))
+			}
+			return nil
+		})
+		l.verify("shutdown", d.node.Close())
+	}
+}

@@ -1,0 +1,157 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/internal/register"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
+)
+
+// world is the state of one simulation.
+type world struct {
+	*history
+	plan  plan.Plan
+	sites []*site
+	main  *site // the first site; the others are linked regions, and run only that workload
+
+	faulty context.Context // ends when workloads and faults are to end
+	alive  context.Context // ends before the silos shut down
+	work   sync.WaitGroup  // the goroutines that end with faulty
+
+	bucket  *bucket
+	turns   list[register.Turn]
+	backups list[backup] // the complete ones
+	// diskLostAt is the tick at which a disk was lost for good, or 0. At most one is lost.
+	diskLostAt  atomic.Int64
+	diskAtRisk  atomic.Bool // a fault has chosen that disk
+	regionLinks regionLinks
+}
+
+// Simulate runs one seed, prints its history and its result, and exits. It leaves backups in the temporary directory.
+func Simulate(t *testing.T, run plan.Run) {
+	drawn, err := plan.Draw(run.Seed, run.Overrides)
+	require.NoError(t, err)
+	if drawn.On("tunings") {
+		require.NoError(t, tuning.Set(fmt.Sprint("random=", run.Seed)))
+	}
+	t.Setenv(faults.Variable, faults.Consent)
+	require.NoError(t, faults.Set(faults.Fault(run.Without)))
+	if !replay.Exact() { // Go's own runtime stops the clock while a goroutine waits for a mutex, so no disk can take time.
+		drawn["sync-us"], drawn["stall-disk"], drawn["crash-at-file"] = 0, 0, 0
+	}
+	replay.Test(t, run.Seed+run.Schedule<<40, func(*testing.T) {
+		require.NoError(t, os.Chdir(os.TempDir()))
+		w := &world{history: newHistory(), plan: drawn, bucket: newBucket()}
+		w.note("plan: %v", drawn)
+		w.run()
+		w.exit("", "")
+	})
+}
+
+func (w *world) run() {
+	var endFaults, endWatches context.CancelFunc
+	w.faulty, endFaults = context.WithCancel(context.Background())
+	w.alive, endWatches = context.WithCancel(context.Background())
+	replay.Preempt(w.plan.Value("preempt"), 0)
+	w.bootstrap()
+
+	w.note("=== workloads and faults begin")
+	replay.Preempt(w.plan.Value("preempt"), w.millis("preempt-ms"))
+	running := w.startWorkloads()
+	time.AfterFunc(w.stretched(time.Duration(w.plan.Value("seconds"))*time.Second), endFaults)
+	w.causeFaults()
+	replay.Preempt(w.plan.Value("preempt"), 0)
+
+	w.note("=== faults end")
+	w.work.Wait()
+	time.Sleep(3 * time.Second) // A silo may serve when the last fault ends, and lose its lease a moment later.
+	for _, s := range w.sites {
+		w.eventually("recovery", s.healthy)
+	}
+	w.everywhere("recovery", w.probe)
+	for _, load := range running {
+		load.check()
+	}
+	endWatches()
+	if w.plan.On("permanent") {
+		w.checkPermanentFault()
+	}
+
+	w.note("=== the silos shut down")
+	for _, s := range w.sites {
+		s.shutDown()
+	}
+	w.checkBackup(running)
+	w.checkLeaks()
+}
+
+func (w *world) bootstrap() {
+	w.main = w.newSite("a", w.plan.Value("silos"))
+	if w.plan.On("regions") {
+		w.newSite("b", pick(1, 1, 3))
+		if oneIn(2) {
+			w.newSite("c", 1)
+		}
+	}
+	for _, s := range w.sites {
+		for range s.size {
+			s.addNode()
+		}
+	}
+	for _, s := range w.sites {
+		w.eventually("bootstrap", s.allServe)
+		w.eventually("bootstrap", s.connect)
+	}
+}
+
+// probe makes a transaction and a write at the level All, under keys that no workload uses.
+func (w *world) probe(ctx context.Context, c grains.Caller) error {
+	key := fmt.Sprint("probe-", w.tick())
+	if _, err := app.GetAccount(c, key).Append(ctx, 1, 0); err != nil {
+		return err
+	}
+	return app.Hits.At(c, key).Add(variable.WithLevel(ctx, variable.All), 1)
+}
+
+// checkLeaks fails if a goroutine outlives the silos, the clients and the devices.
+func (w *world) checkLeaks() {
+	time.Sleep(10 * time.Minute)
+	replay.Preempt(0, 0)
+	for _, goroutine := range strings.Split(stacks(), "\n\n")[1:] {
+		ofTheTest := strings.Contains(goroutine, "synctest.Run") || strings.Contains(goroutine, "testingSynctestTest")
+		if strings.Contains(goroutine, "synctest bubble") && !ofTheTest {
+			w.fail("leaks", "%s", goroutine)
+		}
+	}
+}
+
+func (w *world) millis(setting string) time.Duration {
+	return time.Duration(w.plan.Value(setting)) * time.Millisecond
+}
+
+func (w *world) micros(setting string) time.Duration {
+	return time.Duration(w.plan.Value(setting)) * time.Microsecond
+}
+
+func (w *world) stretched(d time.Duration) time.Duration {
+	return d * time.Duration(w.plan.Value("stretch"))
+}
+
+// hold sleeps for d, and reports false if the faults end first.
+func (w *world) hold(d time.Duration) bool { return backoff.Sleep(w.faulty, d) }

@@ -1,0 +1,112 @@
+// Simulate searches for bugs by running whole clusters in a deterministic simulation. See README.md.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
+)
+
+type options struct {
+	run                      plan.Run // its Seed is that of --seed
+	from                     uint64
+	seeds, jobs              int
+	duration                 time.Duration
+	keepGoing, shrink, twice bool
+	switches, cover, json    bool
+	binary, out              string
+}
+
+func parseFlags() (o options) {
+	flag.IntVar(&o.seeds, "seeds", 200, "the number of seeds to run")
+	flag.Uint64Var(&o.from, "from", 0, "the first seed (default: a random one)")
+	flag.DurationVar(&o.duration, "for", 0, "search for this long, whatever --seeds says")
+	flag.Uint64Var(&o.run.Seed, "seed", 0, "replay this seed, and print its history")
+	flag.StringVar(&o.run.Overrides, "set", "", `override draws, as in "silos=4 faults=0 partition=1"`)
+	flag.Uint64Var(&o.run.Schedule, "schedule", 0, "run the same plan with another timing")
+	flag.StringVar(&o.run.Without, "without", "", fmt.Sprint("switch one of these safety checks off: ", faults.All))
+	flag.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "the number of seeds that run at once")
+	flag.BoolVar(&o.keepGoing, "keep-going", false, "go on after a failure, and shrink none")
+	flag.BoolVar(&o.shrink, "shrink", true, "look for a simpler plan that fails in the same way")
+	flag.BoolVar(&o.twice, "twice", false, "run each seed twice, and fail if the traces differ")
+	flag.BoolVar(&o.switches, "switches", false, "test the checkers: each safety check that is switched off must make a seed fail")
+	flag.BoolVar(&o.cover, "cover", false, "measure statement coverage; seeds of such a build replay only with --cover")
+	flag.BoolVar(&o.json, "json", false, "print the bars as JSON")
+	flag.StringVar(&o.binary, "binary", "", "run this earlier build, a copy of seed.test from --out")
+	flag.StringVar(&o.out, "out", "integration/results/simulate", "the directory for the build, and for the histories of failures")
+	flag.Parse()
+	if o.from == 0 {
+		o.from = 1 + rand.Uint64N(1e9)
+	}
+	return o
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := simulate(ctx, parseFlags()); err != nil {
+		fmt.Fprintln(os.Stderr, "simulate:", err)
+		os.Exit(1)
+	}
+}
+
+func (o options) validate() error {
+	switch {
+	case flag.NArg() > 0:
+		return fmt.Errorf("%q is not a flag; put the whole value of --set in quotes", flag.Arg(0))
+	case o.seeds < 1 || o.jobs < 1:
+		return errors.New("--seeds and --jobs must be at least 1")
+	case o.run.Without != "" && !slices.Contains(faults.All, faults.Fault(o.run.Without)):
+		return fmt.Errorf("there is no safety check %q; choose one of %v", o.run.Without, faults.All)
+	}
+	_, err := plan.Draw(o.run.Seed, o.run.Overrides)
+	return err
+}
+
+func simulate(ctx context.Context, o options) error {
+	if err := o.validate(); err != nil {
+		return err
+	}
+	r, err := newRunner(ctx, o)
+	if err != nil {
+		return err
+	}
+	if o.run.Seed != 0 {
+		return r.replay(ctx, o.run)
+	}
+	results := &report.Report{Environment: report.Machine()}
+	if o.switches {
+		err = r.testCheckers(ctx, o, results)
+	} else {
+		err = r.searchAndReport(ctx, o, results)
+	}
+	if err != nil {
+		return err
+	}
+	if o.json {
+		results.PrintJSON(os.Stdout)
+	} else {
+		results.Print(os.Stdout)
+	}
+	if err := results.Write(r.out + ".json"); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(results.Bars, func(b report.Bar) bool { return !b.OK }) {
+		return errors.New("a bar is not met")
+	}
+	return nil
+}
+
+func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
+)
+
+const module = "github.com/martinelli-go/martinelli/"
+
+// runner runs each seed in a process of its own, because exact replay requires one thread and no garbage collection.
+type runner struct {
+	binary, out string
+	coverage    string // the directory of the counters; empty without --cover
+}
+
+func newRunner(ctx context.Context, o options) (*runner, error) {
+	out, err := filepath.Abs(o.out)
+	if err != nil {
+		return nil, err
+	}
+	r := &runner{out: out}
+	if r.binary, err = filepath.Abs(cmp.Or(o.binary, filepath.Join(out, "seed.test"))); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return nil, err
+	}
+	flags := []string{"-tags=faults"}
+	if o.cover {
+		if r.coverage, err = os.MkdirTemp(out, "coverage-"); err != nil {
+			return nil, err
+		}
+		flags = append(flags, "-cover", "-coverpkg="+module+strings.Join(engines, ","+module))
+	}
+	if o.binary != "" {
+		return r, nil
+	}
+	progress("building the simulator")
+	err = replay.Build(ctx, module+"integration/simulate/internal/world", r.binary, flags...)
+	if errors.Is(err, replay.ErrNotExact) {
+		progress("%v\nThe seeds run without exact replay and without slow disks.", err)
+		return r, nil
+	}
+	return r, err
+}
+
+// finished is a run that has ended.
+type finished struct {
+	plan.Run
+	plan.Result
+	history []byte
+	cpu     time.Duration
+}
+
+func (f finished) failed() bool { return f.Checker != "" }
+
+// command returns the command that replays the run.
+func (f finished) command() string {
+	args := fmt.Sprint("--seed ", f.Seed)
+	if f.Schedule != 0 {
+		args += fmt.Sprint(" --schedule ", f.Schedule)
+	}
+	if f.Without != "" {
+		args += " --without " + f.Without
+	}
+	if f.Overrides != "" {
+		args += " --set '" + f.Overrides + "'"
+	}
+	return `make simulate ARGS="` + args + `"`
+}
+
+// longestRun is the real time after which a seed counts as endless. A seed usually takes a few seconds.
+const longestRun = 5 * time.Minute
+
+// run returns an error only if the seed could not be tried, or ctx has ended.
+func (r *runner) run(ctx context.Context, run plan.Run) (finished, error) {
+	f := finished{Run: run}
+	request, err := json.Marshal(run)
+	if err != nil {
+		return f, err
+	}
+	dir, err := os.MkdirTemp("", "simulate-")
+	if err != nil {
+		return f, err
+	}
+	defer os.RemoveAll(dir)
+	limited, cancel := context.WithTimeout(ctx, longestRun)
+	defer cancel()
+	cmd := replay.Command(limited, r.binary, "-test.run=^TestSeed$")
+	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage)
+	f.history, err = cmd.CombinedOutput()
+	if cmd.ProcessState == nil || ctx.Err() != nil {
+		return f, cmp.Or(ctx.Err(), err)
+	}
+	f.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	if f.Result = resultOf(f.history); limited.Err() != nil {
+		f.Result = plan.Result{Checker: "termination", Detail: fmt.Sprint("the seed did not end within ", longestRun)}
+	}
+	return f, nil
+}
+
+var crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
+
+// resultOf reads the output of a process. One that has printed no result has failed.
+func resultOf(history []byte) (result plan.Result) {
+	_, rest, found := bytes.Cut(history, []byte("\n"+plan.ResultPrefix))
+	switch {
+	case found && json.NewDecoder(bytes.NewReader(rest)).Decode(&result) == nil:
+		return result
+	case bytes.Contains(history, []byte(replay.OutOfMemory)):
+		return plan.Result{Checker: "termination", Detail: replay.OutOfMemory}
+	}
+	return plan.Result{Checker: "panics", Detail: cmp.Or(string(crashLine.Find(history)), "the process has ended without a result")}
+}
+
+// runTwice fails a run whose repetition has another trace.
+func (r *runner) runTwice(ctx context.Context, run plan.Run) (finished, error) {
+	first, err := r.run(ctx, run)
+	if err != nil {
+		return first, err
+	}
+	second, err := r.run(ctx, run)
+	if first.Trace != second.Trace {
+		first.Checker, first.Detail = "replay", fmt.Sprintf("two runs have the traces %s and %s", first.Trace, second.Trace)
+		first.history = append(first.history, second.history...)
+	}
+	return first, err
+}
+
+func (r *runner) replay(ctx context.Context, run plan.Run) error {
+	f, err := r.run(ctx, run)
+	fmt.Printf("%s", f.history)
+	if err == nil && f.failed() {
+		return fmt.Errorf("the checker %q fails: %s", f.Checker, f.Detail)
+	}
+	return err
+}
+
+// announce saves the history of a failure, and says how to replay it.
+func (r *runner) announce(f finished, suffix string) error {
+	file := filepath.Join(r.out, fmt.Sprint(f.Seed, suffix, ".txt"))
+	drawn, err := plan.Draw(f.Seed, f.Overrides)
+	progress("seed %d fails the checker %q: %.600s\n  plan:    %v\n  history: %s\n  replay:  %s", f.Seed, f.Checker, f.Detail, drawn, file, f.command())
+	return errors.Join(err, os.WriteFile(file, f.history, 0o644))
+}

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+)
+
+// findings sums up the seeds of a search.
+type findings struct {
+	seeds    int
+	cpu      time.Duration
+	counts   map[string]int
+	failures []finished // without their histories
+}
+
+// search runs consecutive seeds. If ctx ends, it returns what it has found so far.
+func (r *runner) search(ctx context.Context, o options) (*findings, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	run := r.run
+	if o.twice {
+		run = r.runTwice
+	}
+	var next atomic.Uint64
+	var workers sync.WaitGroup
+	began, results, errs := time.Now(), make(chan finished), make([]error, o.jobs)
+	isDue := func(i uint64) bool { return time.Since(began) < o.duration || o.duration == 0 && i < uint64(o.seeds) }
+	for job := range o.jobs {
+		workers.Go(func() {
+			for i := next.Add(1) - 1; isDue(i); i = next.Add(1) - 1 {
+				one := o.run
+				one.Seed = o.from + i
+				f, err := run(ctx, one)
+				if ctx.Err() != nil {
+					return
+				}
+				if err == nil && f.failed() {
+					err = r.announce(f, "")
+				}
+				if errs[job] = err; err != nil || f.failed() && !o.keepGoing {
+					cancel()
+				}
+				results <- f
+			}
+		})
+	}
+	go func() {
+		workers.Wait()
+		close(results)
+	}()
+	found := collect(results)
+	return found, errors.Join(errs...)
+}
+
+// collect sums up results until the channel is closed, and prints the progress.
+func collect(results <-chan finished) *findings {
+	sum, reported := &findings{counts: map[string]int{}}, time.Now()
+	for f := range results {
+		sum.seeds++
+		sum.cpu += f.cpu
+		for what, n := range f.Counts {
+			sum.counts[what] += n
+		}
+		if f.failed() {
+			f.history = nil
+			sum.failures = append(sum.failures, f)
+		}
+		if time.Since(reported) > 15*time.Second {
+			progress("%d seeds done, %d failed, %.1f CPU minutes", sum.seeds, len(sum.failures), sum.cpu.Minutes())
+			reported = time.Now()
+		}
+	}
+	return sum
+}
+
+func (r *runner) searchAndReport(ctx context.Context, o options, results *report.Report) error {
+	progress("searching from seed %d", o.from)
+	found, err := r.search(ctx, o)
+	if err != nil || found.seeds == 0 {
+		return cmp.Or(err, errors.New("no seed has run"))
+	}
+	reached := results.Section("what the seeds have reached", report.Row{"event", "count"})
+	for _, what := range slices.Sorted(maps.Keys(found.counts)) {
+		reached.Rows = append(reached.Rows, report.Row{what, found.counts[what]})
+	}
+	if o.cover {
+		if err := r.reportCoverage(results); err != nil {
+			return err
+		}
+	}
+	if len(found.failures) > 0 {
+		if o.shrink && !o.keepGoing {
+			found.failures[0], err = r.shrinkAndAnnounce(ctx, found.failures[0])
+		}
+		failures := results.Section("failures", report.Row{"checker", "replay"})
+		for _, f := range found.failures {
+			failures.Rows = append(failures.Rows, report.Row{f.Checker, f.command()})
+		}
+	}
+	results.Figure("seeds", float64(found.seeds))
+	results.Figure("CPU minutes", found.cpu.Minutes())
+	results.Figure("seeds per CPU minute", float64(found.seeds)/found.cpu.Minutes())
+	results.Exactly("seeds that fail", len(found.failures), 0)
+	return err
+}

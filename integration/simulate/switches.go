@@ -1,0 +1,51 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
+)
+
+// switchSeeds is within how many seeds the lack of a safety check must be noticed.
+const switchSeeds = 300
+
+// steering has, for each safety check, the draws that need it, and the checkers that may notice its lack.
+var steering = map[faults.Fault]struct{ draws, checkers string }{
+	faults.Lease:     {"activations=1 partition=1 keys=8", "activations"},
+	faults.Wait:      {"activations=1 partition=1 keys=8 lease-ms=8000 silence-ms=600", "activations"},
+	faults.Ownership: {"activations=1 one-way=1 stop=1 cut-client=1 keys=8", "activations"},
+	faults.Epoch:     {"activations=1 one-way=1 keys=8 lease-ms=1500 silence-ms=600", "fencing"},
+	faults.Reads:     {"transactions=1 one-way=1 keys=2 latency-us=10000", "serializability"},
+	faults.Outcome:   {"transactions=1 slow-link=1 one-way=1 short-deadlines=1 latency-us=10000", "atomicity"},
+	faults.Versions:  {"transactions=1 bursts=1 keys=2 latency-us=2000", "atomicity serializability"},
+	faults.Order:     {"transactions=1 bursts=1 keys=2 sales=1 latency-us=2000", "variable-writes"},
+	faults.Turn:      {"activations=1 sync-us=20000", "turns"},
+}
+
+// testCheckers switches each safety check off in turn, or only that of --without, and searches until a seed fails.
+func (r *runner) testCheckers(ctx context.Context, o options, results *report.Report) error {
+	for _, check := range faults.All {
+		if o.run.Without != "" && o.run.Without != string(check) {
+			continue
+		}
+		progress("searching without the check %q", check)
+		draws := "workloads=0 faults=0 silos=3 ledgers=0 stretch=1 permanent=0 " + steering[check].draws + " " + o.run.Overrides
+		found, err := r.search(ctx, options{
+			run: plan.Run{Without: string(check), Overrides: strings.TrimSpace(draws)}, from: o.from, seeds: switchSeeds, jobs: o.jobs,
+		})
+		if err != nil || ctx.Err() != nil {
+			return cmp.Or(err, ctx.Err())
+		}
+		noticed := slices.ContainsFunc(found.failures, func(f finished) bool {
+			return slices.Contains(strings.Fields(steering[check].checkers), f.Checker)
+		})
+		results.Require(fmt.Sprintf("seeds until the lack of %q is noticed", check), float64(found.seeds), fmt.Sprint("<= ", switchSeeds), noticed)
+	}
+	return nil
+}
