@@ -28,7 +28,7 @@ demo-regions: ## run comments on wines in three linked regions, cut one off, and
 # Debug information costs an eighth of the compiler's time, and half of the linker's.
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
-CHECKS := run demo-% test test-% lint lint-% cover race race-% check-% part-% release
+CHECKS := run demo-% test test-% lint lint-% cover race race-% check-% part-% release simulate
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0
@@ -267,7 +267,7 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 
 # The race detector would find little in these. Nearly all their tests simulate on one goroutine, or wait for the go command.
 SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
-	./cluster/internal/cron ./cluster/internal/region ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/internal/capacity \
+	./cluster/internal/cron ./cluster/internal/region ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/simulate% ./integration/internal/capacity \
 	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
 # These load many silo processes, which would starve the tests of another package. So each runs alone.
 CROWDED := ./integration/life ./integration/internal/upgrade
@@ -455,6 +455,10 @@ bench-idle: ## measure three idle silos, and the outage when one is killed, besi
 .PHONY: bench-disk
 bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (40 minutes, 20 GB of disk)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)
+
+.PHONY: simulate
+simulate: ## search for bugs in deterministic simulations of whole clusters (some minutes; ARGS=-h lists the flags)
+	@$(GO) run ./integration/simulate $(ARGS)
 
 .PHONY: life
 life: ## take an application with all features through upgrades, restores, moves and sick disks (some 15 minutes; ARGS="--only restore": one row)

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
 // findings sums up the seeds of a search.
@@ -87,10 +89,7 @@ func (r *runner) searchAndReport(ctx context.Context, o options, results *report
 	if err != nil || found.seeds == 0 {
 		return cmp.Or(err, errors.New("no seed has run"))
 	}
-	reached := results.Section("what the seeds have reached", report.Row{"event", "count"})
-	for _, what := range slices.Sorted(maps.Keys(found.counts)) {
-		reached.Rows = append(reached.Rows, report.Row{what, found.counts[what]})
-	}
+	reportCounts(found.counts, results)
 	if o.cover {
 		if err := r.reportCoverage(results); err != nil {
 			return err
@@ -110,4 +109,20 @@ func (r *runner) searchAndReport(ctx context.Context, o options, results *report
 	results.Figure("seeds per CPU minute", float64(found.seeds)/found.cpu.Minutes())
 	results.Exactly("seeds that fail", len(found.failures), 0)
 	return err
+}
+
+// reportCounts shows what the seeds have reached. An operation that never succeeds or never fails needs other draws.
+func reportCounts(counts map[string]int, results *report.Report) {
+	operations := results.Section("operations", report.Row{"kind", "succeeded", "failed", "unknown"})
+	events := results.Section("faults and rare states", report.Row{"event", "count"})
+	previous := ""
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		kind, _, isOperation := strings.Cut(what, plan.OutcomeSeparator)
+		if !isOperation {
+			events.Rows = append(events.Rows, report.Row{what, counts[what]})
+		} else if prefix := kind + plan.OutcomeSeparator; kind != previous {
+			operations.Rows = append(operations.Rows, report.Row{kind, counts[prefix+"succeeded"], counts[prefix+"failed"], counts[prefix+"unknown"]})
+		}
+		previous = kind
+	}
 }

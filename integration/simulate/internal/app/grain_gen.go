@@ -10,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -18,16 +19,18 @@ import (
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
-	_ Account = accountRef{}
-	_ Post    = postRef{}
-	_ Diary   = diaryRef{}
-	_ Ticket  = ticketRef{}
-	_ Person  = personRef{}
-	_ Account = (*account)(nil)
-	_ Post    = (*post)(nil)
-	_ Diary   = (*diary)(nil)
-	_ Ticket  = (*ticket)(nil)
-	_ Person  = (*person)(nil)
+	_ Account    = accountRef{}
+	_ Post       = postRef{}
+	_ Subscriber = subscriberRef{}
+	_ Diary      = diaryRef{}
+	_ Ticket     = ticketRef{}
+	_ Person     = personRef{}
+	_ Account    = (*account)(nil)
+	_ Post       = (*post)(nil)
+	_ Subscriber = (*subscriber)(nil)
+	_ Diary      = (*diary)(nil)
+	_ Ticket     = (*ticket)(nil)
+	_ Person     = (*person)(nil)
 )
 
 // GetAccount returns the Account of that key; it makes no call.
@@ -256,6 +259,178 @@ func ClearPostRing(ctx context.Context, to Post) error {
 // PostMethods is for the generated code of packages that implement Post.
 func PostMethods() []wire.Handler {
 	return []wire.Handler{&methodPostSend, &methodPostRing}
+}
+
+// GetSubscriber returns the Subscriber of that key; it makes no call.
+func GetSubscriber(c grains.Caller, key string) Subscriber {
+	return subscriberRef{wire.NewRef(c, "app.Subscriber", key)}
+}
+
+type subscriberRef struct{ wire.Ref }
+
+var interfaceSubscriber = wire.Interface{Kind: "app.Subscriber", Fingerprint: 0x56cb78778927952f, Lineage: 0x56cb78778927952f}
+
+var refSubscriber = wire.RefType[Subscriber]{
+	Kind: "app.Subscriber",
+	Make: func(r wire.Ref) Subscriber { return subscriberRef{r} },
+}
+
+// ParseSubscriber is the opposite of what a reference prints as: "app.Subscriber/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseSubscriber(c grains.Caller, text string) (Subscriber, error) {
+	return refSubscriber.Parse(c, text)
+}
+
+// SubscriberRefType is for the generated code of packages that pass references to Subscriber on.
+func SubscriberRefType() *wire.RefType[Subscriber] { return &refSubscriber }
+
+func (r subscriberRef) Tell(ctx context.Context, a1 int64) error {
+	return wire.Send(ctx, r.Ref, &methodSubscriberTell, a1)
+}
+
+func (r subscriberRef) Notify(ctx context.Context, a1 ListenerRef, a2 int64) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSubscriberNotify, argsSubscriberNotify{a1, a2})
+	return err
+}
+
+func (r subscriberRef) Publish(ctx context.Context, a1 int64, a2 bool) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSubscriberPublish, argsSubscriberPublish{a1, a2})
+	return err
+}
+
+var methodSubscriberTell = wire.Method[int64, struct{}]{
+	Number: 1, Name: "Tell", Of: &interfaceSubscriber,
+	Traits: wire.Traits{OneWay: true},
+	Args:   codecInt64, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
+		return struct{}{}, impl.(Subscriber).Tell(ctx, args)
+	},
+}
+
+type argsSubscriberNotify struct {
+	A1 ListenerRef
+	A2 int64
+}
+
+func appendArgsSubscriberNotify(b []byte, v *argsSubscriberNotify) []byte {
+	b = wire.SealedUnlessEmpty(appendListenerRef(append(b, 0x0a, 0), &v.A1), len(b), 2)
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	return b
+}
+
+var fieldsOfArgsSubscriberNotify = wire.Fields{
+	{0x0a, "l"},
+	{0x10, "id"},
+}
+
+func readArgsSubscriberNotify(b []byte, v *argsSubscriberNotify) error {
+	r := wire.NewReader(b, fieldsOfArgsSubscriberNotify)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // l
+			r.Fail(readListenerRef(r.Message(), &v.A1))
+		case 0x10: // id
+			v.A2 = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsSubscriberNotify(b []byte, v argsSubscriberNotify) []byte {
+	if b != nil {
+		return appendArgsSubscriberNotify(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsSubscriberNotify(s.Bytes(), &v))
+}
+
+func decodeArgsSubscriberNotify(b []byte) (v argsSubscriberNotify, err error) {
+	if err := readArgsSubscriberNotify(b, &v); err != nil {
+		var none argsSubscriberNotify // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodSubscriberNotify = wire.Method[argsSubscriberNotify, struct{}]{
+	Number: 2, Name: "Notify", Of: &interfaceSubscriber,
+	Args: wire.Codec[argsSubscriberNotify]{Append: encodeArgsSubscriberNotify, Decode: decodeArgsSubscriberNotify}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsSubscriberNotify) (struct{}, error) {
+		return struct{}{}, impl.(Subscriber).Notify(ctx, args.A1, args.A2)
+	},
+}
+
+type argsSubscriberPublish struct {
+	A1 int64
+	A2 bool
+}
+
+func appendArgsSubscriberPublish(b []byte, v *argsSubscriberPublish) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	if v.A2 {
+		b = append(b, 0x10, 1)
+	}
+	return b
+}
+
+var fieldsOfArgsSubscriberPublish = wire.Fields{
+	{0x08, "id"},
+	{0x10, "decline"},
+}
+
+func readArgsSubscriberPublish(b []byte, v *argsSubscriberPublish) error {
+	r := wire.NewReader(b, fieldsOfArgsSubscriberPublish)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // id
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x10: // decline
+			v.A2 = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsSubscriberPublish(b []byte, v argsSubscriberPublish) []byte {
+	if b != nil {
+		return appendArgsSubscriberPublish(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsSubscriberPublish(s.Bytes(), &v))
+}
+
+func decodeArgsSubscriberPublish(b []byte) (v argsSubscriberPublish, err error) {
+	if err := readArgsSubscriberPublish(b, &v); err != nil {
+		var none argsSubscriberPublish // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodSubscriberPublish = wire.Method[argsSubscriberPublish, struct{}]{
+	Number: 3, Name: "Publish", Of: &interfaceSubscriber,
+	Args: wire.Codec[argsSubscriberPublish]{Append: encodeArgsSubscriberPublish, Decode: decodeArgsSubscriberPublish}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsSubscriberPublish) (struct{}, error) {
+		return struct{}{}, impl.(Subscriber).Publish(ctx, args.A1, args.A2)
+	},
+}
+
+// SubscriberMethods is for the generated code of packages that implement Subscriber.
+func SubscriberMethods() []wire.Handler {
+	return []wire.Handler{&methodSubscriberTell, &methodSubscriberNotify, &methodSubscriberPublish}
 }
 
 // GetDiary returns the Diary of that key; it makes no call.
@@ -562,6 +737,78 @@ func PersonMethods() []wire.Handler {
 	return []wire.Handler{&methodPersonKeep, &methodPersonSecret}
 }
 
+// ListenerRef is a reference to a Listener, to be sent and stored. Its methods do not wait; see grains.Observer.
+type ListenerRef struct{ wire.ObserverRef }
+
+type argsListenerHeard struct {
+	A1 int64
+	A2 int64
+}
+
+func appendArgsListenerHeard(b []byte, v *argsListenerHeard) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	return b
+}
+
+var fieldsOfArgsListenerHeard = wire.Fields{
+	{0x08, "id"},
+	{0x10, "number"},
+}
+
+func readArgsListenerHeard(b []byte, v *argsListenerHeard) error {
+	r := wire.NewReader(b, fieldsOfArgsListenerHeard)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // id
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x10: // number
+			v.A2 = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsListenerHeard(b []byte, v argsListenerHeard) []byte {
+	if b != nil {
+		return appendArgsListenerHeard(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsListenerHeard(s.Bytes(), &v))
+}
+
+func decodeArgsListenerHeard(b []byte) (v argsListenerHeard, err error) {
+	if err := readArgsListenerHeard(b, &v); err != nil {
+		var none argsListenerHeard // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func (r ListenerRef) Heard(ctx context.Context, a1 int64, a2 int64) error {
+	return wire.Tell(ctx, r.ObserverRef, &methodListenerHeard, argsListenerHeard{a1, a2})
+}
+
+var methodListenerHeard = wire.ObserverMethod[argsListenerHeard]{
+	Number: 1, Name: "Heard", Args: wire.Codec[argsListenerHeard]{Append: encodeArgsListenerHeard, Decode: decodeArgsListenerHeard},
+	Do: func(ctx context.Context, impl any, args argsListenerHeard) {
+		impl.(Listener).Heard(ctx, args.A1, args.A2)
+	},
+}
+
+// ObserveListener lets o be called through the reference that it returns, until stop, or until c ends.
+func ObserveListener(c grains.Caller, o Listener) (ref ListenerRef, stop func(), err error) {
+	ref.ObserverRef, stop, err = wire.Observe(c, o, &methodListenerHeard)
+	return ref, stop, err
+}
+
 // Key is the key of the grain.
 func (g *account) Key() string {
 	return g.GrainID().Key()
@@ -570,6 +817,11 @@ func (g *account) Key() string {
 // Key is the key of the grain.
 func (g *post) Key() int64 {
 	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
+func (g *subscriber) Key() string {
+	return g.GrainID().Key()
 }
 
 // Key is the key of the grain.
@@ -608,6 +860,13 @@ func Grains() []grains.Kind {
 			impl := new(post)
 			return impl
 		}, &methodPostSend, &methodPostRing),
+		stream.Subscribed(
+			wire.NewKind("app.Subscriber", wire.KindOptions{}, func(at *wire.Grain) *subscriber {
+				impl := new(subscriber)
+				return impl
+			}, &methodSubscriberTell, &methodSubscriberNotify, &methodSubscriberPublish),
+			stream.HandleBy(News, "OnNews", (*subscriber).OnNews),
+		),
 		wire.NewKind("app.Diary", wire.KindOptions{WithLedger: true}, func(at *wire.Grain) *diary {
 			impl := new(diary)
 			wire.Keep(at, 1, "ids", &impl.ids, &impl.ids.Value, codecSliceOfInt64)
@@ -660,6 +919,7 @@ func Shared() []grains.Kind {
 			variable.CounterKind(CommentCount).WithCode(0x7c56debcd67ed5b9),
 			variable.SetKind(BoundCounts, codecElementFlowEntryOfStringAndInt64).WithCode(0xfbc7a200d7833139),
 			variable.RegisterKindBy(TagSizes, codecInt64).WithCode(0xd954c58742238b8b),
+			stream.KindBy(News, codecInt64),
 			wire.NewIndex(AccountBookIndex, codecAccountBookRow, 0x457c3a901117c620, wire.Index{Grain: "app.Account", State: 1, Durable: false}, codecBook,
 				func(key string, state Book) AccountBookRow { return AccountBookRow{key, state.Size} }).WithCode(0x63eb596cf013f086),
 			wire.NewNode(TagCounts, codecElementFlowEntryOfStringAndInt64, 0x8ee39b0c1a32a9ce).WithCode(0xc9349981d900f25b),
@@ -688,6 +948,11 @@ func GrainSchema() *wire.Schema {
 			{Name: "app.Post", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "stored call", Number: 1, Name: "Send", Types: []string{"(int64)"}},
 				{Is: "stored call", Number: 2, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
+			}},
+			{Name: "app.Subscriber", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "method", Number: 1, Name: "Tell"},
+				{Is: "method", Number: 2, Name: "Notify"},
+				{Is: "method", Number: 3, Name: "Publish"},
 			}},
 			{Name: "app.Diary", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "ids", Types: []string{"[]int64"}},
@@ -729,6 +994,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "comment-count", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "bound-counts", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[entry[string,int64]]"}}}},
 			{Name: "tag-sizes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
+			{Name: "news", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
 			{Name: "app.Account.book", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"AccountBookRow"}}}},
 			{Name: "tag-counts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "sale-counts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
@@ -756,6 +1022,17 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Send", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},
 				{Number: 2, Name: "Ring", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
 			}},
+			{Name: "app.Subscriber", Is: "grain", Ref: "Subscriber", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Tell", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},
+				{Number: 2, Name: "Notify", Args: []wire.FieldSchema{
+					{Number: 1, Name: "l", Type: "ListenerRef"},
+					{Number: 2, Name: "id", Type: "int64"},
+				}},
+				{Number: 3, Name: "Publish", Args: []wire.FieldSchema{
+					{Number: 1, Name: "id", Type: "int64"},
+					{Number: 2, Name: "decline", Type: "bool"},
+				}},
+			}},
 			{Name: "app.Diary", Is: "grain", Ref: "Diary", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Save", Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},
 				{Number: 2, Name: "Saved", Result: "[]int64"},
@@ -777,6 +1054,10 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Keep", Args: []wire.FieldSchema{{Number: 1, Name: "secret", Type: "string"}}},
 				{Number: 2, Name: "Secret", Result: "string"},
 			}},
+			{Name: "app.Listener", Is: "observer", Ref: "ListenerRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Heard", Args: []wire.FieldSchema{
+				{Number: 1, Name: "id", Type: "int64"},
+				{Number: 2, Name: "number", Type: "int64"},
+			}}}},
 		},
 		Errors: []wire.FieldSchema{
 			{Number: 1, Name: "app.ErrDeclined"},
@@ -794,6 +1075,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "IDs", Type: "[]int64"},
 				{Number: 3, Name: "Padding", Type: "bytes"},
 			}},
+			"ListenerRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "int64"},
 				{Number: 2, Name: "Decline", Type: "bool"},
@@ -841,6 +1123,11 @@ func GrainSchema() *wire.Schema {
 				{Number: 5, Name: "Owner", Type: "string"},
 				{Number: 6, Name: "Time", Type: "time"},
 				{Number: 7, Name: "Counted", Type: "bool"},
+			}},
+			"github.com/martinelli-go/martinelli/grains/wire.ObserverRef": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Node", Type: "string"},
+				{Number: 2, Name: "Run", Type: "uint64"},
+				{Number: 3, Name: "Number", Type: "uint64"},
 			}},
 			"github.com/martinelli-go/martinelli/grains/wire.Tick": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Due", Type: "time"},
@@ -1059,6 +1346,31 @@ func readWireTick(b []byte, v *wire.Tick) error {
 	}
 }
 
+func _(v *ListenerRef) { type runGoGenerate ListenerRef; _ = runGoGenerate{v.ObserverRef} } // fails if there is a new field
+
+func appendListenerRef(b []byte, v *ListenerRef) []byte {
+	b = wire.SealedUnlessEmpty(appendWireObserverRef(append(b, 0x0a, 0), &v.ObserverRef), len(b), 2)
+	return b
+}
+
+var fieldsOfListenerRef = wire.Fields{
+	{0x0a, "ListenerRef.ObserverRef"},
+}
+
+func readListenerRef(b []byte, v *ListenerRef) error {
+	r := wire.NewReader(b, fieldsOfListenerRef)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // ListenerRef.ObserverRef
+			r.Fail(readWireObserverRef(r.Message(), &v.ObserverRef))
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func appendSliceOfInt64(b []byte, v []int64) []byte {
 	if len(v) > 0 {
 		b = wire.Sealed(wire.PackInts(append(b, 0x0a, 0), v), len(b)+2)
@@ -1216,6 +1528,48 @@ func readStep(b []byte, v *Step) error {
 			v.Key = r.Text()
 		case 0x10: // Step.Append
 			v.Append = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *wire.ObserverRef) {
+	type runGoGenerate wire.ObserverRef
+	_ = runGoGenerate{v.Node, v.Run, v.Number}
+} // fails if there is a new field
+
+func appendWireObserverRef(b []byte, v *wire.ObserverRef) []byte {
+	if len(v.Node) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Node)
+	}
+	if v.Run != 0 {
+		b = wire.AppendVarint(append(b, 0x10), uint64(v.Run))
+	}
+	if v.Number != 0 {
+		b = wire.AppendVarint(append(b, 0x18), uint64(v.Number))
+	}
+	return b
+}
+
+var fieldsOfWireObserverRef = wire.Fields{
+	{0x0a, "WireObserverRef.Node"},
+	{0x10, "WireObserverRef.Run"},
+	{0x18, "WireObserverRef.Number"},
+}
+
+func readWireObserverRef(b []byte, v *wire.ObserverRef) error {
+	r := wire.NewReader(b, fieldsOfWireObserverRef)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // WireObserverRef.Node
+			v.Node = r.Text()
+		case 0x10: // WireObserverRef.Run
+			v.Run = wire.ReadUint[uint64](&r)
+		case 0x18: // WireObserverRef.Number
+			v.Number = wire.ReadUint[uint64](&r)
 		default:
 			r.Skip()
 		}

@@ -16,6 +16,7 @@ var (
 	SaveRan, MailTried, MailSent, Rang Effect
 	Paid, Refunded                     Effect
 	Triggered, Crossed                 Effect
+	Told, Received                     Effect
 )
 
 // record notes the effect of an operation with its idempotency key, and returns how often it has happened.

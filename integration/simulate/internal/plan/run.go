@@ -14,6 +14,9 @@ type Run struct {
 // ResultPrefix begins the last line that a process prints. Its [Result] follows, as JSON.
 const ResultPrefix = "result: "
 
+// OutcomeSeparator stands between a kind of operation and its outcome, in the names of [Result.Counts].
+const OutcomeSeparator = ": "
+
 // Result is how a simulation ended.
 type Result struct {
 	Checker string         `json:"checker,omitempty"` // the checker that failed, if one did

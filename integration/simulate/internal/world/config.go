@@ -55,11 +55,15 @@ func (n *node) config(p *process) silo.Config {
 	return c
 }
 
-// kinds returns one build of the application. It leaves out views and processes that the plan does not use, as they cost CPU time.
+// kinds returns one build of the application. It leaves out the views, processes and subscribers that the plan does not use,
+// because they cost CPU time even when idle.
 func (w *world) kinds(journal *register.Journal, upgraded bool) []grains.Kind {
 	all := slices.DeleteFunc(app.Grains(), func(k grains.Kind) bool {
-		if k.Process() != nil {
+		switch {
+		case k.Process() != nil:
 			return !w.hasProcesses()
+		case k.Name() == "app.Subscriber":
+			return !w.plan.On("messages")
 		}
 		return k.Node() != nil && k.Variable() == nil && !w.plan.On("views")
 	})

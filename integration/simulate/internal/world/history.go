@@ -91,7 +91,6 @@ func (h *history) verify(checker string, err error) {
 func (h *history) exit(checker, detail string) {
 	replay.Preempt(0, 0)
 	h.mu.Lock() // Nothing is printed after the result.
-	h.counts["simulated seconds"] = int(time.Since(h.began).Seconds())
 	result := plan.Result{Checker: checker, Detail: detail, Trace: fmt.Sprintf("%016x-%d", h.trace, replay.Steps()), Counts: h.counts}
 	text, err := json.Marshal(result)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -152,7 +153,7 @@ var errCallerCrashed = errors.New("the caller's process has crashed")
 func (w *world) finish(o *operation, place string, err error) bool {
 	o.answer.Store(&answer{outcomeOf(err), w.tick(), place, err})
 	kind, _, _ := strings.Cut(o.what, " ")
-	w.count(fmt.Sprintf("operation %s %s", kind, o.outcome()))
+	w.count(fmt.Sprint(kind, plan.OutcomeSeparator, o.outcome()))
 	w.note("%v", o)
 	return err == nil
 }

@@ -35,6 +35,7 @@ var workloads = map[string]func(*world) workload{
 	"expiry":       startExpiry,
 	"sagas":        startSagas,
 	"background":   startBackground,
+	"messages":     startMessages,
 	"devices":      startDevices,
 	"files":        startFiles,
 	"erasure":      startErasure,

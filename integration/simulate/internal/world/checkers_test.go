@@ -1,0 +1,71 @@
+package world
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
+)
+
+func TestEachDrawHasItsCode(t *testing.T) {
+	require.ElementsMatch(t, slices.Compact(slices.Clone(plan.Workloads)), slices.Collect(maps.Keys(workloads)))
+	require.ElementsMatch(t, slices.Compact(slices.Clone(plan.Faults)), slices.Collect(maps.Keys(faultKinds)))
+}
+
+func TestTheTableOfGuaranteesNamesTheCheckers(t *testing.T) {
+	namesIn := func(pattern, glob string) (names []string) {
+		sources, err := filepath.Glob(glob)
+		require.NoError(t, err)
+		for _, source := range sources {
+			text, err := os.ReadFile(source)
+			require.NoError(t, err)
+			for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1) {
+				names = append(names, match[1])
+			}
+		}
+		return slices.Compact(slices.Sorted(slices.Values(names)))
+	}
+	inCode := namesIn(`\.(?:fail|verify|eventually|everywhere|checkedBy|checkRead|await\w+)\("([a-z-]+)"`, "*.go")
+	require.ElementsMatch(t, append(inCode, "termination"), namesIn(`\*\*([a-z-]+)\*\*`, "../../README.md"))
+}
+
+func ended(id, tick int64, how outcome) *operation {
+	o := &operation{id: id}
+	o.answer.Store(&answer{outcome: how, tick: tick})
+	return o
+}
+
+func TestAReadMustShowTheLatestWrite(t *testing.T) {
+	writes := []*operation{ended(1, 2, unknown), ended(3, 4, succeeded), ended(5, 8, succeeded), ended(6, 7, succeeded), ended(9, 10, failed)}
+	for value, allowed := range map[int64]bool{0: false, 1: true, 3: false, 5: true, 6: true, 9: false, 99: false} {
+		require.Equal(t, allowed, isLatest(writes, value, 11) == nil, "the value %d", value)
+	}
+	require.NoError(t, isLatest(writes, 3, 6), "the read began before the later writes had returned")
+}
+
+func TestACollectionIsComparedWithItsWrites(t *testing.T) {
+	w := &world{}
+	c := &collection{w: w}
+	for i, how := range []outcome{succeeded, failed, unknown, succeeded} {
+		c.elements.add(&element{added: ended(int64(i+1), 10, how), level: variable.One})
+	}
+	c.elements.all()[3].removed.Store(ended(11, 12, succeeded))
+	all := w.acknowledgedBefore(never)
+	require.NoError(t, c.compare([]int64{1}, all))
+	require.NoError(t, c.compare([]int64{1, 3}, all))
+	for _, wrong := range [][]int64{nil, {1, 1}, {1, 2}, {1, 4}, {1, 99}} {
+		require.Error(t, c.compare(wrong, all), "%v", wrong)
+	}
+
+	w.diskLostAt.Store(20)
+	require.NoError(t, c.compare(nil, all), "a write at One may go with a disk")
+	c.elements.all()[0].level = variable.Majority
+	require.Error(t, c.compare(nil, all))
+}
