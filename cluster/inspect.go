@@ -504,5 +504,5 @@ func (r *Report) judge() {
 	}
 }
 
-// Healthy says that there are no problems: all silos serve. Background work and links from other regions may fail all the same, see [Report.Degraded].
+// Healthy says that there are no problems: all silos serve, and reach each other. Background work and links from other regions may fail all the same, see [Report.Degraded].
 func (r *Report) Healthy() bool { return len(r.Problems) == 0 }

@@ -38,12 +38,16 @@ import (
 //     move by load, logins cannot be checked, requests of friends fail, or its housekeeping fails.
 //     Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
+//   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has
+//     both addresses. This is also a problem. Each silo pings every other one every four seconds, and waits three seconds
+//     for the answer.
 //   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
 //     silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.
 //   - region: The link from that region is silent or paused, which is also a problem. Or the log for other regions has reached
 //     80 % of its bound, a global variable is in no build, or an erasure of another region cannot be carried out.
 type Trouble struct {
-	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo, zone or region.
+	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo, network,
+	// zone or region.
 	// Name is the declared name of what fails.
 	Area string `json:"area"`
 	Name string `json:"name"`
@@ -82,11 +86,23 @@ func (in *inspection) addTroubles(out *Report) {
 	}
 	wrongClock := slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.clockWrong })
 	for _, t := range trouble.Merge(all) {
+		if t.Area == trouble.AreaNetwork && !out.answers(t.Unreached()) {
+			continue // that silo is probably down, which the report says already
+		}
 		out.Troubles = append(out.Troubles, Trouble{t.Area, t.Name, t.What, t.Next, t.Cause, t.Count, heard.Add(-t.Age()).Round(time.Second).UTC(), t.Silos})
 		// The report has a sentence already for a wrong clock (wrongMachines), and for a link with a problem (addRegion).
 		ofClock := wrongClock && t.Area == wire.AreaSilo && t.Name == trouble.ClockName
-		if ofLink := t.Area == trouble.AreaRegion && out.Region.hasProblem(t.Name); !ofClock && !ofLink {
-			out.Warnings = append(out.Warnings, t.Headline()+". "+t.Advice())
+		ofLink := t.Area == trouble.AreaRegion && out.Region.hasProblem(t.Name)
+		switch sentence := t.Headline() + ". " + t.Advice(); {
+		case t.Area == trouble.AreaNetwork:
+			out.Problems = append(out.Problems, sentence)
+		case !ofClock && !ofLink:
+			out.Warnings = append(out.Warnings, sentence)
 		}
 	}
+}
+
+// answers says whether the silo at an address has answered the inspection.
+func (r *Report) answers(addr string) bool {
+	return slices.ContainsFunc(r.Silos, func(s SiloReport) bool { return s.Addr == addr && s.Silent == "" })
 }

@@ -50,6 +50,9 @@ const (
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
 
+// ServiceControlEcho is ServiceEcho on the channel Control. It must never get a handler.
+const ServiceControlEcho = actor.OnControl | 63
+
 // ViewIfLeased may follow the number of the client's membership in a request of ServiceView. It says that only a silo with a
 // lease may answer, because a silo that is cut off may not know of a newer membership. Silos of the first release ignore it.
 const ViewIfLeased byte = 1

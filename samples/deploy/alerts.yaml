@@ -34,6 +34,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The storage of {{ $labels.name }} fails. The command siloctl status has the cause."}
+      - alert: BrokenLink
+        expr: max by (job, name) (martinelli_trouble_seconds{area="network"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The link from silo {{ $labels.name }} is broken. Check firewalls and routes in both directions."}
       - alert: BackgroundWorkFails
         expr: max by (job, area, name) (martinelli_trouble_seconds{area!="dead letter"}) > 300
         labels: {severity: warning}

@@ -5,7 +5,7 @@
 // is polled in the background: providers, the lists of each saga, and the clocks of other silos.
 //
 // Troubles change neither a probe nor, without --strict, the exit code of siloctl status. An upgrade that waits for a healthy
-// cluster may be what mends them.
+// cluster may be what mends them. The exception is a broken link between silos, which makes the status unhealthy.
 //
 // Package silo makes one [Health] for each incarnation. The other parts register with Watch, Chore or Poll, and package
 // reports calls [Health.Examine].

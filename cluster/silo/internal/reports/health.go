@@ -13,10 +13,11 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// WatchHealth looks for troubles among the silos: stalled disks, zones that must not fail, and clocks that differ.
+// WatchHealth looks for troubles among the silos: broken links, stalled disks, zones that must not fail, and clocks that differ.
 func (s *Reporter) WatchHealth() {
 	s.Health.Watch(s.examineDisks)
 	s.Health.Watch(s.examineZones)
+	s.watchLinks()
 	s.pollClocks()
 }
 

@@ -57,6 +57,7 @@ type Config struct {
 type Reporter struct {
 	Config
 	undeclaredCount undeclaredCount
+	links           links
 	stalled         sync.Map // a *stallNotice for each view.SiloID that has sent any
 }
 

@@ -1,0 +1,17 @@
+package trouble
+
+import "strings"
+
+// AreaNetwork is the area of a silo that gets no answers from another silo.
+const AreaNetwork = "network"
+
+const linkSeparator = " to "
+
+// LinkName is the Name of a trouble of AreaNetwork, which the silo at the address from reports about the one at to.
+func LinkName(from, to string) string { return from + linkSeparator + to }
+
+// Unreached returns the address of the silo that does not answer, in a trouble of AreaNetwork.
+func (t Trouble) Unreached() string {
+	_, to, _ := strings.Cut(t.Name, linkSeparator)
+	return to
+}

@@ -1,0 +1,161 @@
+package reports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file finds broken links between silos. The failure detector cannot do that: it watches only three neighbours, and
+// is satisfied if any other silo reaches them. But calls always travel directly, so each silo pings every other one. A ping
+// needs both directions, so both silos report a link that is broken in only one.
+//
+// The Raft logs have their own port, which only their leaders need to reach. There, the heartbeats serve as pings.
+//
+// Silence is counted in rounds, so that neither a pause of this process nor a test's idle period adds to it.
+
+const (
+	// linkRound is the time between two rounds. A silo that does not answer is pinged in each, so a repair shows quickly.
+	linkRound = time.Second
+	// roundsPerPing is the number of rounds between two pings of a silo that answers.
+	roundsPerPing = 4
+	// brokenAfter is the number of silent rounds after which a link is reported. A dead silo is usually removed sooner.
+	brokenAfter = 10
+	// pingTimeout is how long an answer may take. A slower link counts as broken.
+	pingTimeout = 3 * time.Second
+)
+
+// links has the state of this silo's links to the others.
+type links struct {
+	mu    sync.Mutex
+	peers map[view.Run]*peerLink
+}
+
+// peerLink is the state of the link to one other silo. links.mu guards it.
+type peerLink struct {
+	addr       string
+	rounds     int   // since this link was first checked
+	unanswered int   // pings since the last answer
+	err        error // of the last ping that failed
+
+	logContact time.Time // see Reporter.logContacts
+	logSilent  int       // consecutive rounds in which logContact has not changed
+}
+
+// watchLinks checks the links until the incarnation ends.
+func (s *Reporter) watchLinks() {
+	s.Health.Watch(s.examineLinks)
+	s.Life.Go(func() { s.Life.Repeat(linkRound, s.checkLinks) })
+}
+
+// checkLinks runs one round. It does not wait for the pings.
+func (s *Reporter) checkLinks() {
+	contacts := s.logContacts()
+	s.links.mu.Lock()
+	defer s.links.mu.Unlock()
+	before := s.links.peers
+	s.links.peers = make(map[view.Run]*peerLink, len(before))
+	for _, m := range s.Self.Views.Current().Members {
+		// A silo that cannot reach the membership's leader is removed, and cannot join again. If it still answers
+		// heartbeats, it is running, and the leader reports the link.
+		contact, follows := contacts[m.ID]
+		running := m.Alive() || follows && time.Since(contact) < pingTimeout
+		if m.ID == s.Self.ID || !running {
+			continue
+		}
+		p := before[m.Run]
+		if p == nil {
+			p = &peerLink{addr: m.Addr}
+		}
+		s.links.peers[m.Run] = p
+
+		if follows && contact.Equal(p.logContact) {
+			p.logSilent++
+		} else {
+			p.logContact, p.logSilent = contact, 0
+		}
+		p.rounds++
+		if p.unanswered > 0 || p.rounds%roundsPerPing == 0 {
+			p.unanswered++
+			s.Life.Go(func() { s.links.note(p, s.ping(m.ID)) })
+		}
+	}
+}
+
+// logContacts returns when each follower last answered a heartbeat, if this silo leads the membership log or ledger 0. If it
+// leads both, the earlier time counts. The other ledgers describe their replicas in each report.
+func (s *Reporter) logContacts() map[view.SiloID]time.Time {
+	contacts := map[view.SiloID]time.Time{}
+	for _, group := range []*consensus.Group{s.Ledgers.MembershipLog, s.Ledgers.LedgerLog} {
+		if state, _ := group.Leadership(); !state.Self {
+			continue
+		}
+		members, _ := group.Members()
+		for _, m := range members.List {
+			id := view.SiloID(m.ID)
+			if other, known := contacts[id]; !known || m.LastContact.Before(other) {
+				contacts[id] = m.LastContact
+			}
+		}
+	}
+	return contacts
+}
+
+// ping tests both channels that calls depend on, since each has its own connections. The services have no handlers, so a
+// silo of any release refuses them at once, even while it starts or is overloaded. That refusal is the answer.
+func (s *Reporter) ping(to view.SiloID) error {
+	ctx, cancel := context.WithTimeout(s.Life.Context(), pingTimeout)
+	defer cancel()
+	for _, service := range []actor.Service{link.ServiceControlEcho, link.ServiceEcho} {
+		_, err := s.Self.Peers.With(service).Request(ctx, to, nil)
+		// A full queue of calls means overload, because the control channel has just answered.
+		overloaded := service == link.ServiceEcho && errors.As(err, new(*actor.LimitReached))
+		if err != nil && !strings.Contains(err.Error(), actor.Waits) && !overloaded {
+			return err
+		}
+	}
+	return nil
+}
+
+// note records the result of a ping.
+func (l *links) note(p *peerLink, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		p.err = err
+		return
+	}
+	p.unanswered = 0
+}
+
+// examineLinks reports each broken link.
+func (s *Reporter) examineLinks(f *wire.Findings) {
+	s.links.mu.Lock()
+	defer s.links.mu.Unlock()
+	for _, p := range s.links.peers {
+		t := wire.Trouble{
+			Area: trouble.AreaNetwork, Name: trouble.LinkName(s.Self.Addr, p.addr),
+			Next:  "Check firewalls and routes in both directions, for both ports. If that takes long, and the other silos are a majority, stop one of the two",
+			Since: time.Now().Add(-linkRound * time.Duration(max(p.unanswered, p.logSilent))),
+		}
+		switch {
+		case p.unanswered >= brokenAfter:
+			t.What, t.Cause = "requests get no answer, so calls between these silos fail", fmt.Sprint(p.err)
+		case p.logSilent >= brokenAfter:
+			t.What = "Raft heartbeats get no answer at the port after the silo's own"
+		default:
+			continue
+		}
+		f.Trouble(t)
+	}
+}
