@@ -159,6 +159,11 @@ func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Dur
 	if err := CheckID(id); err != nil {
 		return reply{}, err
 	}
+	// A closed replica refuses to wait, so it must not give out positions either. Otherwise a watcher would alternate between
+	// it and the next replica without a pause, and read the whole state each time.
+	if ts.lifetime.over() {
+		return reply{}, errClosed
+	}
 	limit, small := ts.cfg.Limit-overhead, r.stranger && !r.pages
 	answer, novelties, grown := ts.after(id, r.version, r.from, limit, small)
 	if grown != nil && !ts.table.deleted.has(id) {

@@ -52,6 +52,24 @@ func TestAWatchDoesNotGoBackAtAnotherReplica(t *testing.T) {
 	})
 }
 
+// A silo still takes requests while it closes its store. The watcher must not alternate between that replica and the next.
+func TestAWatchStaysAwayFromAClosedReplica(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		n := count.At(w.client(), "k")
+		require.NoError(t, n.Add(t.Context(), 10))
+		require.NoError(t, w.host(w.first(theCount)).Close())
+
+		var tail wire.Tail
+		ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Tail = &tail })
+		for range 4 {
+			_, err := n.Value(ctx)
+			require.NoError(t, err)
+		}
+		require.Equal(t, 1, w.served(opRead), "only the first step reads the whole state")
+	})
+}
+
 func TestASlowWatcherGetsSeveralChangesAsOne(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
