@@ -209,6 +209,8 @@ func (g *Group) request(ctx context.Context, decided uint64, submit request) err
 	case err := <-answer:
 		return err
 	case <-ctx.Done():
+	case <-g.failed:
+		return &InDoubt{Cause: g.machine.failure()}
 	case <-g.done:
 		return &InDoubt{Cause: raft.ErrRaftShutdown}
 	}

@@ -255,6 +255,7 @@ type Group struct {
 	state   Leadership
 	changed chan struct{} // closed when state is replaced
 
+	failed chan struct{} // see Failed
 	closed chan struct{} // closed when Close begins
 	halted chan struct{} // closed when raft has shut down
 	done   chan struct{} // closed when Close has ended
@@ -308,6 +309,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 		machine: newMachine(cfg.FSM), roster: roster,
 		changing: make(chan struct{}, 1),
 		changed:  make(chan struct{}),
+		failed:   make(chan struct{}),
 		closed:   make(chan struct{}),
 		halted:   make(chan struct{}),
 		done:     make(chan struct{}),
@@ -430,7 +432,8 @@ func (g *Group) fail(err error) {
 	if g.isClosed() {
 		return
 	}
-	g.net.release() // raft would go on telling the others that it leads
+	defer close(g.failed) // after Fatal, so that the owner learns the cause first
+	g.net.release()       // raft would go on telling the others that it leads
 	g.queue.abandon(err)
 	g.refresh()
 	g.log.Error("this replica of the log cannot go on", "error", err) // last: it may wait for the same disk
@@ -438,6 +441,10 @@ func (g *Group) fail(err error) {
 		g.cfg.Fatal(err)
 	}
 }
+
+// Failed is closed when this replica cannot go on: see Config.Fatal. Raft's main loop may then be blocked until Close
+// (raftLog.stop), so every wait for that loop must also end on this channel.
+func (g *Group) Failed() <-chan struct{} { return g.failed }
 
 // apply hands a batch to raft. Its future ends when raft has shut down, at the latest.
 func (g *Group) apply(batch []byte, patience time.Duration) raft.ApplyFuture {
@@ -531,14 +538,22 @@ func (g *Group) WaitApplied(ctx context.Context, position uint64) error {
 // that joins is ready once it has applied its own addition.
 func (g *Group) Ready() <-chan struct{} { return g.machine.caughtUp }
 
-// Snapshot takes a snapshot now and drops the log behind it, TrailingLogs kept.
+// Snapshot takes a snapshot now and drops the log behind it, TrailingLogs kept. If the replica cannot go on, it returns the
+// reason.
 func (g *Group) Snapshot() error {
 	g.stir()
-	err := endWith(g.raft.Snapshot(), g.halted).Error()
-	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return nil
+	taken := make(chan error, 1) // one: the caller may have stopped waiting
+	// The goroutine ends with raft at the latest.
+	go func() { taken <- endWith(g.raft.Snapshot(), g.halted).Error() }()
+	select {
+	case err := <-taken:
+		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+			return nil
+		}
+		return err
+	case <-g.failed:
+		return g.machine.failure()
 	}
-	return err
 }
 
 // Stats are figures for people and metrics.

@@ -103,7 +103,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 
 // begin starts an incarnation, and returns when it serves. After a failed step it closes what the steps before have opened.
 //
-// Besides the error of a step, two things end a start. A part may cancel ctx with a reason, through life.Halt or
+// Besides the error of a step, two things end a start. A part may cancel ctx with a reason, through life.Halt, life.Fail or
 // life.Refuse; lifetime.Halted returns that reason. Or the disk stalls: the steps run on a goroutine of their own, so that
 // begin need not wait for them then.
 func (s *server) begin(ctx context.Context) (_ *run, err error) {
@@ -114,7 +114,9 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	defer func() {
 		if err != nil {
 			// The directory is let go whatever happened; ctx may be over.
-			err = errors.Join(err, r.close(context.WithoutCancel(ctx)))
+			closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+			defer cancel()
+			err = errors.Join(err, r.close(closing))
 		}
 	}()
 	open := func(context.Context) error { return r.open(views) }

@@ -29,10 +29,11 @@ func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ct
 //
 //   - The silo has left: it hands over everything else.
 //   - The others have removed the incarnation: it hands over only its writes.
-//   - It is alone, cut off or out of time: it hands over nothing, and warns if other silos may lack writes.
+//   - It is alone, cut off or out of time, or its membership log has failed: it hands over nothing, and warns if other silos
+//     may lack writes.
 func (s *run) handOverAll(ctx context.Context) {
 	heard := s.self.Node.Clients() // how many requests each client has sent, by its address
-	s.membership.Leave(ctx)
+	s.membership.Leave(ctx, s.ledgers.MembershipLog.Failed())
 	// A leader that cannot step down is replaced a moment later.
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, (*consensus.Group).StepDown)
 	switch {

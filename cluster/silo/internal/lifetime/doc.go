@@ -5,7 +5,7 @@
 //
 //	Refuse   fails the start, and does nothing once the silo serves
 //	Halt     fails the start, or ends a silo that serves
-//	Fail     ends the silo, through silo.Silo.Failed
+//	Fail     is like Halt, but always logs the error and reports it through silo.Silo.Failed
 //
 // # Terms
 //

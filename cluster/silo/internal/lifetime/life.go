@@ -76,8 +76,12 @@ func (s *Life) Halt(err error) {
 // Refuse ends the start as Halt does, and does nothing once that has succeeded.
 func (s *Life) Refuse(err error) { s.abort(halted{err}) }
 
-// Fail ends the silo, because it could not keep its promises if it went on.
-func (s *Life) Fail(err error) { s.failed(err) }
+// Fail ends the silo, because it could not keep its promises if it went on. It also ends a start that is under way,
+// which might otherwise wait for the failed part for ever.
+func (s *Life) Fail(err error) {
+	s.Refuse(err)
+	s.failed(err)
+}
 
 // Repeat calls f now, and then periodically until the incarnation ends.
 func (s *Life) Repeat(every time.Duration, f func()) {

@@ -15,14 +15,15 @@ import (
 )
 
 // Package silo calls Leave when the silo stops or is drained. The machines do the work: they hand each slot over, and then
-// leave the view. Leave only waits for that, and recognises the two cases in which it cannot happen:
+// leave the view. Leave only waits for that, and recognises the three cases in which it cannot happen:
 //
 //  - No other silo is active, so nobody can take the slots. Leave returns when the others know that, or after togetherTime.
 //  - The silo has had no lease for longer than Times.Wait. It is cut off, and the others may remove it anyway.
+//  - Its replica of the membership log has failed, so it would never see the progress of its handover.
 
 // Leave gives everything away, and returns when the silo has left the view, when there is nobody who could
-// take anything, when the silo is cut off, or with ctx.
-func (m *Membership) Leave(ctx context.Context) {
+// take anything, when the silo is cut off, when logFailed is closed, or with ctx.
+func (m *Membership) Leave(ctx context.Context, logFailed <-chan struct{}) {
 	m.step(view.Stop{})
 	tick := time.NewTicker(m.tickEvery())
 	defer tick.Stop()
@@ -48,6 +49,8 @@ func (m *Membership) Leave(ctx context.Context) {
 		select {
 		case <-tick.C:
 		case <-m.left:
+			return
+		case <-logFailed:
 			return
 		case <-m.removed:
 			return
