@@ -12,7 +12,7 @@ import (
 )
 
 // This file has the last steps of bench disk, at the largest size. They compare the rate of purchases over 1,000 wallets
-// ("hot") and over all wallets ("uniform") with that of the last release, and with that of PostgreSQL. disk.go has the
+// ("hot") and over all wallets ("uniform") with that of release 811117a, and with that of PostgreSQL. disk.go has the
 // method.
 
 // buyAmong is one turn of purchases with any of so many wallets.
@@ -34,7 +34,7 @@ func (b *bench) coldPurchases(ctx context.Context, g *grown) error {
 		at    *store
 		among int
 		all   trades
-	}{{name: "hot, " + lastRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
+	}{{name: "hot, " + baseRelease, at: released, among: wallets}, {name: "hot", at: g.store, among: wallets}, {name: "uniform", at: g.store, among: g.wallets}}
 	for round := range 1 + diskRounds { // the first warms up
 		b.Say("purchases, round %d of %d", round, diskRounds)
 		for i := range sides {

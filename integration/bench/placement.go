@@ -23,13 +23,13 @@ import (
 type placement struct {
 	*bench
 	txnPlan
-	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of lastRelease.
+	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of baseRelease.
 	spread, placed, alone, released *store
 }
 
 var placementBenchmark = report.Benchmark{
 	Name: "bench placement", Results: "placement.json",
-	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + lastRelease + "; four minutes. It requires -tags faults.",
+	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + baseRelease + "; four minutes. It requires -tags faults.",
 	Parts: func(r *report.Run) []report.Part {
 		p := &placement{bench: newBench(r), txnPlan: txnPlan{rounds: report.Plan(r, 7, 1), turn: 1500 * time.Millisecond, accounts: fullTxn.accounts}}
 		return []report.Part{
@@ -98,7 +98,7 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 		p.alone.buying("one silo", peerClients, items, p.turn), peers[0], peers[1],
 		p.placed.buying("three silos, with the ledger", peerClients, items, p.turn),
 		p.spread.buying("three silos, spread", peerClients, items, p.turn),
-		p.released.buying("three silos of "+lastRelease, peerClients, items, p.turn),
+		p.released.buying("three silos of "+baseRelease, peerClients, items, p.turn),
 	})
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	p.AtLeast("purchases, with the ledger ÷ PostgreSQL with two standbys (goal: 3)", faster(placed, standbys), 1.25)
 	p.AtMost("the same, p99", ratio(placed.samples(), standbys.samples(), p99), 1)
 	p.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
-	p.AtLeast("purchases, spread ÷ "+lastRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
+	p.AtLeast("purchases, spread ÷ "+baseRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
 	p.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
 	return nil
 }
@@ -146,7 +146,7 @@ func (p *placement) transfers(ctx context.Context) error {
 			p.transferring(stores[i], name+", uniform", 0, ""), p.transferring(stores[i], name+", Zipf 1.5", skew, ""))
 	}
 	loads = append(loads, p.transferring(p.spread, "spread, Zipf 1.5", skew, ""),
-		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, lastRelease+", uniform", 0, ""))
+		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, baseRelease+", uniform", 0, ""))
 	all, err := p.compare(ctx, fmt.Sprintf("transfers without a plan, among %d accounts by %d clients", p.accounts, bankClients), "transfers/s", loads)
 	for i := 0; i < len(stores) && err == nil; i++ {
 		err = stores[i].checkAccounts(ctx, p.accounts)
@@ -160,7 +160,7 @@ func (p *placement) transfers(ctx context.Context) error {
 		p.AtMost(name+": Zipf 1.5, tries", 1+skewed.median(trade.aborts), 1.1)
 	}
 	p.Figure("spread: Zipf 1.5 ÷ uniform", faster(all[6], all[7]))
-	p.AtLeast("uniform transfers, spread ÷ "+lastRelease+" (goal: 1)", faster(all[7], all[8]), leastOfRelease)
+	p.AtLeast("uniform transfers, spread ÷ "+baseRelease+" (goal: 1)", faster(all[7], all[8]), leastOfRelease)
 	return nil
 }
 

@@ -13,10 +13,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
-// bench idle checks that idle silos wake less often than those of the last release, and that a crash takes no longer to mend.
+// bench idle checks that idle silos wake less often than those of release 811117a, and that a crash takes no longer to mend.
 //
 // A turn starts three silo processes, counts their context switches while nobody calls them, and then kills one. A pair is
-// a turn of this build and one of lastRelease. Each side goes first in every other pair.
+// a turn of this build and one of baseRelease. Each side goes first in every other pair.
 //
 // An outage depends on chance: on the age of the lease, and on the timers of an election. So it counts as longer only if
 // the ratio is more than two standard errors above 1.
@@ -34,7 +34,7 @@ type rested struct {
 
 var restBenchmark = report.Benchmark{
 	Name: "bench idle", Results: "idle.json",
-	About: "Measures three idle silos, and the outage when one is killed, beside " + lastRelease + "; five minutes. It requires Linux.",
+	About: "Measures three idle silos, and the outage when one is killed, beside " + baseRelease + "; five minutes. It requires Linux.",
 	Parts: func(r *report.Run) []report.Part { return []report.Part{{Measure: newBench(r).rest}} },
 }
 
@@ -48,7 +48,7 @@ func (b *bench) rest(ctx context.Context) error {
 		switches, cpu, outages []float64
 	}{
 		{name: "this build", launch: plainSilo},
-		{name: lastRelease, launch: b.releasedSilo()},
+		{name: baseRelease, launch: b.releasedSilo()},
 	}
 	own, earlier := &sides[0], &sides[1]
 	victims := []victim{leadsMembership, leadsLedger, leadsNothing}
@@ -77,8 +77,8 @@ func (b *bench) rest(ctx context.Context) error {
 	for _, side := range sides {
 		s.Rows = append(s.Rows, report.Row{side.name, report.Number(stats.Median(side.switches)), report.Percent(stats.Median(side.cpu)), report.Nanos(stats.Median(side.outages))})
 	}
-	b.AtMost("context switches of three idle silos ÷ "+lastRelease, stats.Median(own.switches)/stats.Median(earlier.switches), mostOfSwitches)
-	b.Figure("outage ÷ "+lastRelease, stats.GeometricMean(longer, 0))
+	b.AtMost("context switches of three idle silos ÷ "+baseRelease, stats.Median(own.switches)/stats.Median(earlier.switches), mostOfSwitches)
+	b.Figure("outage ÷ "+baseRelease, stats.GeometricMean(longer, 0))
 	b.AtMost("the same, less two standard errors", stats.GeometricMean(longer, -2), 1)
 	return nil
 }

@@ -27,7 +27,7 @@ import (
 // Each pass starts new clusters. It leaves out what is three standard errors from its bar already, so the time goes to the
 // close cases. What ends within two standard errors of its bar is called undecided.
 const (
-	lastRelease    = "811117a"
+	baseRelease    = "811117a"
 	tuningsTime    = 9 * time.Minute // after it, no further trial begins
 	usualTurn      = 150 * time.Millisecond
 	pairsAPass     = 6
@@ -179,15 +179,15 @@ func (b *bench) releasedSilo() rig.Launch {
 	return rig.Program([]string{b.releaseProgram(), child.Serve}, roleSilo, "")
 }
 
-func (b *bench) releaseProgram() string { return filepath.Join(b.Results, "bench-"+lastRelease) }
+func (b *bench) releaseProgram() string { return filepath.Join(b.Results, "bench-"+baseRelease) }
 
 // buildRelease builds this program as the release had it, unless an earlier run has.
 func (b *bench) buildRelease(ctx context.Context) error {
 	if _, err := os.Stat(b.releaseProgram()); err == nil {
 		return nil
 	}
-	b.Say("building %s", lastRelease)
-	if err := releases.Checkout(ctx, lastRelease, releases.Format, b.Dir); err != nil {
+	b.Say("building %s", baseRelease)
+	if err := releases.Checkout(ctx, baseRelease, releases.Format, b.Dir); err != nil {
 		return err
 	}
 	return child.Build(ctx, b.Dir, "./integration/bench", b.releaseProgram())
@@ -198,7 +198,7 @@ func (b *bench) sumTrials(all []*trial) {
 	s := &report.Section{
 		Title:   "throughput with a mechanism ÷ without it, on three silo processes",
 		Columns: report.Row{"tuning", "load", "clients", "a second", "pairs", "gain", "± 2 standard errors", ""},
-		Notes:   []string{blockNote, "The row " + release + " has the silos of " + lastRelease + " as its other side. The clients are of this build."},
+		Notes:   []string{blockNote, "The row " + release + " has the silos of " + baseRelease + " as its other side. The clients are of this build."},
 	}
 	b.Sections = append(b.Sections, s)
 	best := 0.0

@@ -22,7 +22,7 @@ type mechanism struct {
 	placed bool          // its silos place the shop with the ledger
 }
 
-// release names a pseudo-mechanism that compares this whole build ("on") with the silos of lastRelease ("off").
+// release names a pseudo-mechanism that compares this whole build ("on") with the silos of baseRelease ("off").
 const release = "release"
 
 func mechanisms() []mechanism {

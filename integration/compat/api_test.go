@@ -6,7 +6,6 @@ import (
 	"go/token"
 	"go/types"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -37,35 +36,21 @@ var promised = map[string][]string{
 
 // API lists what the checkout in dir promises, a line each:
 //
-//   - all that the packages for applications export;
-//   - the symbols of other packages that are named: see [Named];
+//   - all that the importable packages export, engines included;
 //   - every type of the module that those name;
 //   - the import paths of all packages, the commands with their subcommands and flags, the HTTP routes, and the directives
 //     of grainc.
 //
 // An interface that anybody can implement is one line, because a method more is a break there. A struct or an array that can be
 // compared has a line that says so, because an unexported field can end that.
-func API(dir string, named []string) ([]string, error) {
+func API(dir string) ([]string, error) {
 	l := lister{seen: map[types.Object]bool{}, lines: map[string]bool{}}
-	for folder, whole := range promised {
-		whole = slices.DeleteFunc(slices.Clone(whole), func(path string) bool { // a release lacks the packages of later ones
-			_, err := os.Stat(filepath.Join(dir, path))
-			return os.IsNotExist(err)
-		})
-		if len(whole) == 0 {
-			continue
-		}
-		some := map[string][]string{}
-		if folder == "." {
-			for _, symbol := range named {
-				path, name, qualified := strings.Cut(symbol, ".")
-				if !qualified {
-					path, name = wirePackage, symbol
-				}
-				some[path] = append(some[path], name)
-			}
-		}
-		if err := l.packages(filepath.Join(dir, folder), whole, some); err != nil {
+	byModule, err := libraries(dir)
+	if err != nil {
+		return nil, err
+	}
+	for root, folders := range byModule {
+		if err := l.packages(filepath.Join(dir, root), folders); err != nil {
 			return nil, err
 		}
 	}
@@ -75,15 +60,16 @@ func API(dir string, named []string) ([]string, error) {
 	return slices.Sorted(maps.Keys(l.lines)), nil
 }
 
-// packages lists all symbols of some packages of the module in dir, and some symbols of others.
-func (l *lister) packages(dir string, whole []string, some map[string][]string) error {
+// packages lists all symbols of some packages of the module in dir.
+func (l *lister) packages(dir string, folders []string) error {
 	var patterns []string
-	for _, path := range slices.AppendSeq(slices.Clone(whole), maps.Keys(some)) {
+	for _, path := range folders {
 		patterns = append(patterns, module+path)
 	}
 	// With NeedDeps the types come from the source, and nothing is compiled.
 	const mode = packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedTypes | packages.NeedTypesSizes
-	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, patterns...)
+	// Applications are built without the tags that GOFLAGS may have here.
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode, BuildFlags: []string{"-tags="}}, patterns...)
 	if err != nil {
 		return err
 	}
@@ -92,12 +78,8 @@ func (l *lister) packages(dir string, whole []string, some map[string][]string) 
 			return fmt.Errorf("load %s: %w", p.PkgPath, p.Errors[0])
 		}
 		scope := p.Types.Scope()
-		names := some[short(p.Types)]
-		if slices.Contains(whole, short(p.Types)) {
-			names = scope.Names()
-		}
-		for _, name := range names {
-			if o := scope.Lookup(name); o != nil && o.Exported() {
+		for _, name := range scope.Names() {
+			if o := scope.Lookup(name); o.Exported() {
 				l.object(o)
 			}
 		}

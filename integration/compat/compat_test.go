@@ -32,6 +32,7 @@ import (
 	fourth "github.com/martinelli-go/martinelli/integration/compat/testdata/format4/theatre"
 	fifth "github.com/martinelli-go/martinelli/integration/compat/testdata/format5/theatre"
 	sixth "github.com/martinelli-go/martinelli/integration/compat/testdata/format6/theatre"
+	seventh "github.com/martinelli-go/martinelli/integration/compat/testdata/format7/theatre"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
@@ -44,6 +45,7 @@ var programs = map[int]func(ctx context.Context, dir string) error{
 	4: fourth.Check,
 	5: fifth.Check,
 	6: sixth.Check,
+	7: seventh.Check,
 }
 
 func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.Caller) error) func(context.Context, string) error {
@@ -121,17 +123,12 @@ func TestNothingOfTheAPIIsGone(t *testing.T) {
 	lists, err := filepath.Glob("testdata/format*/api.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, lists)
-	var named []string
-	listed := map[string][]string{}
+	now, err := API("../..")
+	require.NoError(t, err)
 	for _, list := range lists {
 		b, err := os.ReadFile(list)
 		require.NoError(t, err)
 		lines := strings.Split(strings.TrimSpace(string(b)), "\n")
-		named, listed[list] = append(named, strings.Fields(lines[0])...), lines[1:]
-	}
-	now, err := API("../..", named)
-	require.NoError(t, err)
-	for list, lines := range listed {
 		gone := slices.DeleteFunc(lines, func(line string) bool {
 			_, found := slices.BinarySearch(now, line)
 			return found || slices.Contains(broken, line) || isWidened(line, now)
@@ -187,11 +184,9 @@ func TestMake(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, releases.Checkout(ctx, *makeCommit, *makeFormat, dir))
 	program := releases.Program(*makeFormat)
-	named, err := Named(dir)
+	lines, err := API(dir)
 	require.NoError(t, err)
-	lines, err := API(dir, named)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(root, program, "api.txt"), []byte(strings.Join(named, " ")+"\n"+strings.Join(lines, "\n")+"\n"), 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(root, program, "api.txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 
 	archive := filepath.Join(root, program, "directory.tar.gz")
 	if _, err := os.Stat(archive); err == nil {
@@ -200,10 +195,12 @@ func TestMake(t *testing.T) {
 	}
 	_, err = child.Run(ctx, dir, "go", "tool", "grainc", "./"+program+"/theatre")
 	require.NoError(t, err)
-	for _, name := range []string{"grain_gen.go", "grain_gen.lock"} {
-		b, err := os.ReadFile(filepath.Join(dir, program, "theatre", name))
+	generated, err := filepath.Glob(filepath.Join(dir, program, "theatre", "grain_gen*"))
+	require.NoError(t, err)
+	for _, file := range generated {
+		b, err := os.ReadFile(file)
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(root, program, "theatre", name), b, 0o644))
+		require.NoError(t, os.WriteFile(filepath.Join(root, program, "theatre", filepath.Base(file)), b, 0o644))
 	}
 	stored := t.TempDir()
 	_, err = child.Run(ctx, dir, "go", "build", "-buildvcs=false", "-o", "theatre", "./"+program+"/cmd")

@@ -5,11 +5,9 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +18,7 @@ import (
 const wirePackage = "grains/wire"
 
 // commands are those whose subcommands and flags are promised.
-var commands = []string{"codegen/grainc", "codegen/wasmc", "cluster/siloctl"}
+var commands = []string{"codegen/grainc", "codegen/martinelli", "codegen/wasmc", "cluster/siloctl"}
 
 // eachFile parses the Go files of a checkout whose paths are wanted, but for tests.
 func eachFile(dir string, wanted func(file string) bool, visit func(folder string, f *ast.File)) error {
@@ -159,99 +157,23 @@ func literal(e ast.Node) (string, bool) {
 	return s, err == nil
 }
 
-// Named lists the symbols of a checkout that are promised although their packages are not: those of package wire that
-// generated code uses, by their names, and those of engines that the manual names, as PATH.NAME.
-func Named(dir string) ([]string, error) {
-	declared := map[string]map[string]bool{} // by folder
-	emitted := map[string]bool{}
-	word := regexp.MustCompile(`[A-Z]\w*`)
-	generated := func(file string) bool { return path.Base(file) == "grain_gen.go" }
-	err := eachFile(dir, func(file string) bool { return ofFramework(file) || generated(file) }, func(folder string, f *ast.File) {
-		if declared[folder] == nil {
-			declared[folder] = map[string]bool{}
+// libraries returns the folders of all packages that other modules can import: those for applications, and the engines.
+// They are grouped by the folder of their module.
+func libraries(dir string) (map[string][]string, error) {
+	byModule := map[string][]string{}
+	err := eachFile(dir, ofFramework, func(folder string, f *ast.File) {
+		if !importable(folder) || f.Name.Name == "main" {
+			return
 		}
-		declare(declared[folder], f)
-		for n := range ast.Preorder(f) {
-			if s, ok := literal(n); ok && folder == "codegen/internal/emit" {
-				for _, w := range word.FindAllString(s, -1) {
-					emitted[w] = true
-				}
+		root := folder
+		for ; root != "."; root = path.Dir(root) {
+			if _, err := os.Stat(filepath.Join(dir, root, "go.mod")); err == nil {
+				break
 			}
-			if s, ok := n.(*ast.SelectorExpr); ok && !ofFramework(folder+"/") {
-				if of, ok := s.X.(*ast.Ident); ok && of.Name == "wire" {
-					emitted[s.Sel.Name] = true
-				}
-			}
+		}
+		if !slices.Contains(byModule[root], folder) {
+			byModule[root] = append(byModule[root], folder)
 		}
 	})
-	if err != nil {
-		return nil, err
-	}
-	named, err := inManual(dir, declared)
-	for name := range declared[wirePackage] {
-		for i := range name { // grainc puts some names together: Put and Int
-			if (i == 0 || emitted[name[:i]]) && emitted[name[i:]] {
-				named[name] = true
-			}
-		}
-	}
-	return slices.Sorted(maps.Keys(named)), err
-}
-
-// declare notes the exported names that a file declares.
-func declare(names map[string]bool, f *ast.File) {
-	note := func(all ...*ast.Ident) {
-		for _, name := range all {
-			if name.IsExported() {
-				names[name.Name] = true
-			}
-		}
-	}
-	ast.Inspect(f, func(n ast.Node) bool {
-		switch n := n.(type) {
-		case *ast.FuncDecl:
-			if n.Recv == nil {
-				note(n.Name)
-			}
-		case *ast.TypeSpec:
-			note(n.Name)
-		case *ast.ValueSpec:
-			note(n.Names...)
-		case *ast.File, *ast.GenDecl:
-			return true
-		}
-		return false
-	})
-}
-
-// inManual finds the symbols of engines in the pages for users. A name that a package for applications has, too, means
-// that one: several packages are called host.
-func inManual(dir string, declared map[string]map[string]bool) (map[string]bool, error) {
-	named := map[string]bool{}
-	pages, err := filepath.Glob(filepath.Join(dir, "docs", "*.md"))
-	if err != nil {
-		return named, err
-	}
-	symbol := regexp.MustCompile("`\\*?([a-z]+)\\.([A-Z]\\w*)")
-	for _, page := range append(pages, filepath.Join(dir, "README.md")) {
-		if slices.Contains([]string{"internals.md", "protocols.md", "tuning.md", "decisions.md", "tested.md"}, filepath.Base(page)) {
-			continue
-		}
-		b, err := os.ReadFile(page)
-		if err != nil {
-			return named, err
-		}
-		for _, m := range symbol.FindAllStringSubmatch(string(b), -1) {
-			has := func(folder string) bool { return path.Base(folder) == m[1] && declared[folder][m[2]] }
-			if slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(promised))...), has) {
-				continue
-			}
-			for folder := range declared {
-				if has(folder) && importable(folder) && ofFramework(folder+"/") {
-					named[folder+"."+m[2]] = true
-				}
-			}
-		}
-	}
-	return named, nil
+	return byModule, err
 }

@@ -22,12 +22,12 @@ import (
 
 // Release is the commit of the last release, and Format what it writes.
 const (
-	Release = "811117a"
-	Format  = 6
+	Release = "2c29b50"
+	Format  = 7
 )
 
 // Earlier are the commits of the releases before it. Their silos have to stop before one of this build starts.
-var Earlier = []string{"ea1da76", "2d1121a"}
+var Earlier = []string{"ea1da76", "2d1121a", "811117a"}
 
 // Wanted says whether tests may build releases, which takes minutes. If not, they skip with [NotWanted].
 func Wanted() bool { return os.Getenv("MARTINELLI_RELEASES") == "1" }
