@@ -182,7 +182,7 @@ package txn
 //   - pivot: a step after which a run is never compensated.
 //   - forgotten: deleted, after the saga's Keep or by Run.Delete.
 //   - page: a part of a list of runs; in inPage, a program that wasmc has built for a browser.
-//   - 811117a: an earlier release, whose silos may share the cluster and whose records are still read.
+//   - 811117a: an earlier release, whose records are still read.
 //   - turn: one execution of a grain's method. Other turns run while it waits in grains.Receive.
 //   - driver: the turn of the reminder that makes the steps, a sagaDriver.
 //   - build: the program that a silo runs. Silos of different builds may serve one run, one after the other.

@@ -45,7 +45,7 @@
 //   - segment: one file of raft-wal. Only the last, the tail, is appended to. A full one ends with an index and is sealed.
 //   - idle period: simulated time that a test lets pass while periodic work is suspended ([Config.Lull]).
 //   - the first release: the oldest release of Martinelli. Its data directories must still open. Releases are named by
-//     their commits: 811117a is the one before this.
+//     their commits: 2c29b50 is the one before this.
 //
 // # Inside a replica
 //

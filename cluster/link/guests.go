@@ -11,6 +11,7 @@ const (
 	ServiceRevoke = actor.OnControl | 61 // that a principal or a variable is to be authorized again
 )
 
-// GuestsVersion is the version by which a member shows that it has these services. Silos of 811117a look for it. Guests are
-// clients and devices.
+// GuestsVersion is the version by which a member shows that it has these services. Guests are clients and devices.
+//
+// Deprecated: All silos have these services, so members no longer show it.
 var GuestsVersion = view.Pair{Name: "guests", Value: "1"}

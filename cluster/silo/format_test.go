@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-const advice = "upgrade to 811117a first, or stop all silos"
+const advice = "upgrade to 2c29b50 first, or stop all silos"
 
 // A new store of a release before the last is refused, with advice.
 func TestAnOldBuildIsNotAdmitted(t *testing.T) {
@@ -51,7 +51,7 @@ func (i introduction) Introduce() actor.Introduction         { return actor.Intr
 func (introduction) Meet(actor.Introduction) ([]byte, error) { return nil, nil }
 func (introduction) Refused([]byte) error                    { return nil }
 
-// memberAt starts a node that introduces itself as a silo of a cluster: as one of 811117a, or as one of 2d1121a.
+// memberAt starts a node that introduces itself as a silo of a cluster: as one of 2c29b50, or as one of 2d1121a.
 func memberAt(t *testing.T, network *silo.Network, addr, cluster string, last bool) *actor.Node {
 	run, err := json.Marshal(consensus.Run{Store: addr, Number: 1, Addr: addr, KnowsZones: last})
 	require.NoError(t, err)
@@ -122,7 +122,7 @@ func TestASiloDoesNotStartBesideOneOfAnEarlierRelease(t *testing.T) {
 	network := silo.NewNetwork()
 	memberAt(t, network, "old:1", "theirs", false)
 	_, err := silo.Start(within(t, 30*time.Second), silo.Config{Advertise: "a:1", Join: "old:1", Network: network, Logger: slog.New(slog.DiscardHandler)})
-	require.ErrorContains(t, err, "silo old:1 has a release before 811117a")
+	require.ErrorContains(t, err, "silo old:1 has a release before 2c29b50")
 	require.ErrorContains(t, err, advice)
 }
 

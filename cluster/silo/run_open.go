@@ -167,7 +167,7 @@ func (s *run) found(ctx context.Context) error {
 	}
 	times, detector := s.config.times()
 	if s.membership, err = membership.New(membership.Config{
-		Member: s.asMember(), Times: times, UsualLease: s.config.usualLease(), Detector: detector, Founders: len(founders), Forget: s.config.Forget,
+		Member: s.asMember(), Times: times, Detector: detector, Founders: len(founders), Forget: s.config.Forget,
 		Now: membership.LeaseClock(s.self.Views.Lull), Views: s.self.Views, Node: s.self.Node, Log: s.self.Log,
 	}); err != nil {
 		return &ConfigError{"Grains", err.Error()}

@@ -194,7 +194,7 @@ func (s *run) serve(ctx context.Context) error {
 		return err
 	}
 	s.membership.CountFormat(s.ledgers.LedgerLog) // for the copies of the ledger
-	if err := cmp.Or(s.admission.Load().CheckUpgrade(ctx), lifetime.Halted(ctx)); err != nil {
+	if err := cmp.Or(s.self.CheckUpgrade(s.membership.HasCopy), lifetime.Halted(ctx)); err != nil {
 		return err
 	}
 	if err := s.hosts.CheckStates(ctx); err != nil {
@@ -225,6 +225,9 @@ func (s *run) serve(ctx context.Context) error {
 	// The standing gets each view a moment before s.self.Views does. Wait until that has the view in which this silo serves.
 	s.self.AwaitView(ctx, s.membership.Standing().Table().Number)
 	s.membership.CountFormat(s.ledgers.LedgerLog)
+	if err := s.self.CheckUpgrade(s.membership.HasCopy); err != nil { // an old silo may have joined at the same time
+		return err
+	}
 	// Older builds refuse the directory from now on. Before the silo served, its view may have been an old one.
 	driver.MarkFormat()
 	s.hosts.Regions.Start()

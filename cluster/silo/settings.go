@@ -11,7 +11,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
-	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
@@ -56,7 +55,6 @@ func (s *run) asMember() view.Member {
 			{Name: versions.SettingMessage, Value: strconv.Itoa(s.config.MaxMessage)},
 			{Name: view.BuildVersion, Value: versions.Module()},
 			view.FormatVersion(),
-			view.OldestVersion(),
 			builds.Shown,
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
 		},
@@ -65,7 +63,7 @@ func (s *run) asMember() view.Member {
 		m.Versions = append(m.Versions, view.DistantVersion(s.config.Lease))
 	}
 	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
-	m.Versions = append(m.Versions, reminder.CronVersion, link.GuestsVersion)
+	m.Versions = append(m.Versions, reminder.CronVersion)
 	if files.StoreIn(s.silo.kinds) != nil {
 		m.Versions = append(m.Versions, files.Version)
 	}

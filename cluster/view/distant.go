@@ -4,10 +4,6 @@ import "time"
 
 // An election between regions may outlast the usual lease, so silos with distant zones have a longer one. Silos get that setting
 // one by one. So a member shows its lease in a version, and every leader waits for that lease before it removes the member.
-// Leaders of earlier releases ignore the version. While one of them may lead, the member uses the usual lease.
-
-// distantFormat is the first Format whose leaders wait for the lease that a member shows.
-const distantFormat = 7
 
 const distantName = "distant"
 
@@ -23,12 +19,4 @@ func (m *Member) DistantLease() time.Duration {
 		}
 	}
 	return 0
-}
-
-// leaseIn is how long a renewal counts that is logged in a view.
-func (k *Keeper) leaseIn(t *Table) time.Duration {
-	if k.cfg.UsualLease > 0 && k.cfg.Format(t) < distantFormat {
-		return k.cfg.UsualLease
-	}
-	return k.cfg.Times.Lease
 }

@@ -31,23 +31,12 @@ func TestALeaderWaitsForTheLeaseThatAMemberShows(t *testing.T) {
 	require.True(t, r.removed(distant.Run))
 }
 
-func TestALeaseIsLongOnlyIfEveryLeaderWaitsForIt(t *testing.T) {
+func TestADistantMemberHoldsTheLeaseThatItShows(t *testing.T) {
 	t.Parallel()
-	const usual = 2500 * ms
 	m := distantMember(0)
-	keeper, err := NewKeeper(KeeperConfig{Member: m, Times: Times{Lease: longLease}, UsualLease: usual})
+	keeper, err := NewKeeper(KeeperConfig{Member: m, Times: Times{Lease: longLease}})
 	require.NoError(t, err)
 	k := &keeping{newLog(t), keeper, m.Run, time.Second}
-	earlier := member(1, 1)
-	earlier.Versions = []Pair{{formatName, "6"}}
-	k.put(Join{earlier})
 	k.serve()
-	require.Equal(t, k.now+usual, keeper.lease.Until())
-
-	upgraded := member(1, 2)
-	upgraded.Versions = []Pair{FormatVersion()}
-	k.step(k.put(Remove{earlier.Run, 0}, Join{upgraded}))
-	k.now += time.Second
-	k.step(k.put(Renew{[]Renewal{{k.run, uint64(k.now)}}}))
 	require.Equal(t, k.now+longLease, keeper.lease.Until())
 }

@@ -24,16 +24,18 @@ const Format = 7
 
 // Oldest is the Format of the last release. Silos run only beside those whose builds know it. What older ones have stored
 // still opens, so a table may list members with any format.
-const Oldest = 6
+const Oldest = 7
 
 // OldestVersion is the version by which a member shows that it runs beside no build with a format before Oldest.
+//
+// Deprecated: Members no longer show it. A silo states its format in the handshake.
 func OldestVersion() Pair { return Pair{"oldest", strconv.Itoa(Oldest)} }
 
 // TooOld says that a silo has a build with a format before Oldest.
 type TooOld struct{ Addr string }
 
 func (e *TooOld) Error() string {
-	return "silo " + e.Addr + " has a release before 811117a, and this release does not run beside it: upgrade to 811117a first, or stop all silos. If the others have this release already, stop only that silo"
+	return "silo " + e.Addr + " has a release before 2c29b50, and this release does not run beside it: upgrade to 2c29b50 first, or stop all silos. If the others have this release already, stop only that silo"
 }
 
 // FormatVersion is the version by which a member shows its Format.

@@ -95,14 +95,6 @@ func TestGatherWaitsForTheFormat(t *testing.T) {
 	format++
 	require.Equal(t, []Effect{Propose{[]Command{Gather{}}}}, lead.Step(2, Tick{}, nil))
 	require.Empty(t, lead.Step(3, Tick{}, nil))
-
-	format--
-	lead = NewLead(LeadConfig{Format: func(*Table) int { return format }}, 0, l.Current())
-	older := member(1, 1)
-	older.Versions = []Pair{{formatName, "6"}}
-	require.Len(t, lead.Step(1, Asked{Join{older}}, nil), 1)
-	format++
-	require.Empty(t, lead.Step(2, Tick{}, nil), "the Join of an older build is on its way")
 }
 
 // With four silos the two logs may have different voters.

@@ -1,7 +1,6 @@
 package view
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -70,9 +69,9 @@ type KeeperConfig struct {
 	// versions. See NewJoin for what is refused.
 	Member Member
 	Times  Times
-	// UsualLease is for a Member with a DistantVersion. It replaces Times.Lease while an earlier release may lead.
+	// Deprecated: UsualLease is ignored. Every leader waits for the lease that a member shows.
 	UsualLease time.Duration
-	// Format is as in LeadConfig.
+	// Deprecated: Format is ignored. It only decided when UsualLease applied.
 	Format func(*Table) int
 	// MaxSealed bounds the slots that are sealed at one time. More empties a silo in fewer rounds, and
 	// makes more grains wait for one that is slow to finish. Default 256.
@@ -121,9 +120,6 @@ func NewKeeper(cfg KeeperConfig) (*Keeper, error) {
 	if cfg.MaxSealed <= 0 {
 		cfg.MaxSealed = 256
 	}
-	if cfg.Format == nil {
-		cfg.Format = (*Table).Format
-	}
 	cfg.Times = cfg.Times.withDefaults()
 	k := &Keeper{cfg: cfg, join: join, lease: NewLease(cfg.Times), table: NewRegistry().Table(), sealed: map[Place]*sealing{}, hooks: switched()}
 	k.publish(true)
@@ -171,7 +167,7 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 func (k *Keeper) applied(now time.Duration, a Applied, out []Effect) (_ []Effect, resealed bool) {
 	for _, r := range a.Renewed {
 		if r.Run == k.join.Member.Run {
-			k.lease.grantFor(now, r.Mark, k.leaseIn(cmp.Or(a.Table, k.table)))
+			k.lease.Granted(now, r.Mark)
 		}
 	}
 	if a.Table == nil || a.Table.Number <= k.table.Number {

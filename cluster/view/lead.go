@@ -195,10 +195,6 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		if err := l.table.AdmitsAt(l.cfg.Format(l.table), c.Member.ID, c.Member.Format()); err != nil {
 			return append(out, Reject{c.Member.Run, err})
 		}
-		// The joiner does not know Gather, and the table shows that only when its Join is applied. Put Gather off.
-		if c.Member.Format() < GatherFormat {
-			l.gatherAt = l.now + gatherAfterOlder*l.cfg.Times.Retry
-		}
 		if occupied {
 			return append(out, Propose{[]Command{Remove{m.Run, l.records[m.Run].mark}, c}})
 		}
@@ -209,9 +205,6 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 	}
 	return out
 }
-
-// gatherAfterOlder is for how many retries Gather waits for the Join of an older build to be applied.
-const gatherAfterOlder = 10
 
 // gather proposes Gather, which places grains with their ledgers from then on (gather.go). It waits until a member has such
 // kinds, and the builds of all know the command.

@@ -79,10 +79,7 @@ func (l *Lease) Due(now time.Duration) (mark uint64, due bool) {
 // Granted takes the mark of a logged renewal of this incarnation. The lease runs from the moment when the silo
 // asked, not from now: the entry may have been on its way for any time, and the leader counts from when
 // it was logged.
-func (l *Lease) Granted(now time.Duration, mark uint64) { l.grantFor(now, mark, l.times.Lease) }
-
-// grantFor is Granted for a lease of that length: see Keeper.leaseIn.
-func (l *Lease) grantFor(now time.Duration, mark uint64, length time.Duration) {
+func (l *Lease) Granted(now time.Duration, mark uint64) {
 	if mark > uint64(max(now, 1)) {
 		return // not a mark of this incarnation's clock
 	}
@@ -90,7 +87,7 @@ func (l *Lease) grantFor(now time.Duration, mark uint64, length time.Duration) {
 	if l.hooks.fromReceipt.On() {
 		from = now
 	}
-	l.until = max(l.until, from+length)
+	l.until = max(l.until, from+l.times.Lease)
 }
 
 // End ends the lease: the incarnation was removed, or has left.

@@ -118,4 +118,3 @@ package natsserver
 //   - block: a file N.blk with messages of a stream. Later messages are in blocks with greater numbers.
 //   - Jsz: a server's report on JetStream. Its Meta describes the Raft group of all servers.
 //   - trouble: a lasting failure that siloctl status shows.
-//   - 811117a: an earlier release.

@@ -44,8 +44,6 @@ type serverSet struct {
 	Joining string `json:"joining,omitempty"`
 	// Leaving is the server that has become a spare, while the others still count its vote.
 	Leaving string `json:"leaving,omitempty"`
-	// Named says that the servers name their cluster to each other. They always do, but silos of 811117a read this field.
-	Named bool `json:"named,omitempty"`
 }
 
 var serverSetID = wire.NewID("martinelli.streams", "servers")
@@ -117,7 +115,6 @@ func (s *node) open() (g serverSet, replace func(serverSet) error, err error) {
 		err = json.Unmarshal(b, &g)
 	}
 	return g, func(g serverSet) error {
-		g.Named = true
 		b, err := json.Marshal(g)
 		if err != nil {
 			return err

@@ -224,7 +224,7 @@ func TestASpareTakesThePlaceOfItsNeighbour(t *testing.T) {
 	c.remove(a1)
 	require.Eventually(t, func() bool {
 		note, _, _ := c.Open(t.Context(), serverSetID)
-		return string(note) == `{"epoch":1,"servers":["b","c","a2"],"named":true}`
+		return string(note) == `{"epoch":1,"servers":["b","c","a2"]}`
 	}, 40*time.Second, 50*time.Millisecond)
 	a2.reads(t, "one")
 	stopAll(t, silos[1:]...)

@@ -14,7 +14,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -180,38 +179,4 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 		}
 		return
 	}
-}
-
-// CheckUpgrade keeps an upgrade from skipping a release. It refuses to start beside silos of 811117a while a silo from before
-// 811117a is still a member. The silos of 811117a would let that member in, and behave as its release does until then. Call it
-// before the incarnation joins. The error is a *view.TooOld.
-//
-// After a stop of all silos the table still lists their incarnations as alive. So only an incarnation that answers counts.
-func (s *Admission) CheckUpgrade(ctx context.Context) error {
-	others := slices.DeleteFunc(slices.Clone(s.Self.Views.Current().Members), func(m view.Member) bool { return m.ID == s.Self.ID })
-	old := slices.IndexFunc(others, func(m view.Member) bool {
-		return m.Format() < view.Oldest && (m.Alive() || m.Voter || s.Membership.HasCopy(m.ID))
-	})
-	if old < 0 || s.Self.HasServed {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
-	defer cancel()
-	var answered atomic.Bool
-	_ = lifetime.AtOnce(others, func(m view.Member) error { // an error says that the incarnation is not there
-		// A member that shows OldestVersion refuses the old silo itself, so it is not asked.
-		if !m.Alive() || slices.Contains(m.Versions, view.OldestVersion()) {
-			return nil
-		}
-		run := actor.Peer{Addr: m.Addr, Incarnation: m.Incarnation, Silo: true, Store: string(m.ID)}
-		_, err := s.Self.Node.RequestPeer(ctx, run, link.ServiceFounding, nil)
-		if err == nil {
-			answered.Store(true)
-		}
-		return err
-	})
-	if answered.Load() {
-		return &view.TooOld{Addr: others[old].Addr}
-	}
-	return nil
 }

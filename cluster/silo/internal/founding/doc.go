@@ -36,7 +36,6 @@
 //     it.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - 811117a is the commit of the previous release.
 //   - A group is a Raft group: that of the membership log, or that of ledger 0. A part of a store is its identity in the
 //     second.
 //   - A seed is an address that silo.Config.Join yields.

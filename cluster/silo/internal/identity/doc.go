@@ -1,5 +1,5 @@
 // Package identity is an incarnation as other nodes know it: its store, its number and its port. It notices when the store
-// is an old copy, or has been removed from the cluster.
+// is an old copy, or has been removed from the cluster, and it refuses silos whose release is too old.
 //
 // Package silo calls [Start] when it has locked the data directory. Nearly every other part gets the resulting [Self], and
 // reaches other nodes through it.
@@ -14,7 +14,7 @@
 //     silo has.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - 811117a is the commit of the previous release.
+//   - 2c29b50 is the commit of the previous release, and 811117a that of the one before it.
 //   - A mark is a note of how far an incarnation has come: a consensus.Run. The silo writes one into its store every two
 //     seconds, and tells the voters. A directory that lacks a mark which others know is an old copy.
 //   - The witnesses are the silos that the next start of this store asks about its marks.

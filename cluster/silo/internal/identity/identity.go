@@ -27,38 +27,28 @@ import (
 
 // identity implements actor.Identity. It introduces this silo's store on each connection, and checks the other side's.
 type identity struct {
-	store     *consensus.Store
-	life      *lifetime.Life
-	hasServed bool
-}
-
-// tooOld refuses a silo of a release before 811117a. A silo that meets one does not start. A silo that has served goes on
-// without it, also when it joins again as a new incarnation.
-func (i identity) tooOld(addr string) error {
-	err := &view.TooOld{Addr: addr}
-	if !i.hasServed {
-		i.life.Refuse(err)
-	}
-	return err
+	store    *consensus.Store
+	releases *releaseCheck
 }
 
 // Introduce implements actor.Identity.
 func (i identity) Introduce() actor.Introduction {
-	run, _ := json.Marshal(i.store.Run()) // numbers and texts
+	run, _ := json.Marshal(introduction{i.store.Run(), view.Format}) // numbers and texts
 	return actor.Introduction{Cluster: i.store.Cluster(), Store: i.store.ID(), Run: run}
 }
 
 // Meet implements actor.Identity.
 func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
-	var run consensus.Run
-	if len(other.Run) == 0 || json.Unmarshal(other.Run, &run) != nil || run.Store != other.Store {
+	var said introduction
+	if len(other.Run) == 0 || json.Unmarshal(other.Run, &said) != nil || said.Store != other.Store {
 		return nil, nil // a tool, which has no store
 	}
-	// KnowsZones is false for the releases before 811117a.
-	if !run.KnowsZones && other.Cluster != "" { // one without a cluster is told why when it asks to be admitted
-		return []byte("{}"), i.tooOld(run.Addr) // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
+	if other.Cluster != "" { // a silo without a cluster is checked when it asks to be admitted
+		if err := i.releases.meet(said); err != nil {
+			return []byte("{}"), err // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
+		}
 	}
-	err = i.store.Meet(run)
+	err = i.store.Meet(said.Run)
 	if old := (*consensus.OldCopy)(nil); errors.As(err, &old) {
 		refusal, _ = json.Marshal(old.Known)
 	}

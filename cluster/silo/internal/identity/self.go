@@ -35,14 +35,15 @@ type Self struct {
 	Peers link.Peers
 
 	life       *lifetime.Life
+	releases   *releaseCheck
 	dismissed  chan struct{}
 	dismissing sync.Once
 }
 
 // Start starts a node that introduces itself as the incarnation.
 func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
-	who := identity{c.Store, life, c.HasServed}
-	port.Identity, port.FirstRelease = who, who.tooOld
+	releases := &releaseCheck{store: c.Store, abortStart: life.Refuse, hasServed: c.HasServed}
+	port.Identity, port.FirstRelease = identity{c.Store, releases}, releases.tooOld
 	port.Advertise, port.Incarnation, port.Logger, port.Silo = c.Addr, c.Incarnation, c.Log, true
 	node, err := actor.Start(port)
 	if err != nil {
@@ -50,7 +51,7 @@ func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
 	}
 	s := &Self{
 		Config: c, ID: view.SiloID(c.Store.ID()), Node: node, Peers: link.Peers{Node: node, Views: c.Views},
-		life: life, dismissed: make(chan struct{}),
+		life: life, releases: releases, dismissed: make(chan struct{}),
 	}
 	life.Go(s.watchCopy)
 	return s, nil

@@ -17,16 +17,15 @@ import (
 
 // Config is what [Membership] depends on.
 type Config struct {
-	Member     view.Member // this incarnation, as it asks to be let in
-	Times      view.Times
-	UsualLease time.Duration // see view.KeeperConfig
-	Detector   view.DetectorConfig
-	Founders   int                  // how many; 0 if this silo is none of them
-	Forget     time.Duration        // how long nothing is heard of a store before it is taken for gone
-	Now        func() time.Duration // see LeaseClock
-	Views      *view.Holder
-	Node       *actor.Node
-	Log        *slog.Logger
+	Member   view.Member // this incarnation, as it asks to be let in
+	Times    view.Times
+	Detector view.DetectorConfig
+	Founders int                  // how many; 0 if this silo is none of them
+	Forget   time.Duration        // how long nothing is heard of a store before it is taken for gone
+	Now      func() time.Duration // see LeaseClock
+	Views    *view.Holder
+	Node     *actor.Node
+	Log      *slog.Logger
 }
 
 // Membership holds the machines of package view for one incarnation of a silo: the registry, which the log feeds,
@@ -82,7 +81,7 @@ func New(c Config) (*Membership, error) {
 		expelled:   map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
 	}
-	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times, UsualLease: c.UsualLease, Format: ms.formatOf})
+	keeper, err := view.NewKeeper(view.KeeperConfig{Member: c.Member, Times: c.Times})
 	if err != nil {
 		return nil, err
 	}

@@ -158,8 +158,8 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 // guessPairs is the number of variables and views up to which guess also tries to leave out two.
 const guessPairs = 100
 
-// KindNames returns the names whose hash a member shows. In 811117a each saga has three views, and the hashes of one
-// application must be equal in both releases.
+// KindNames returns the names whose hash a member shows. Each saga once had three views. Silos of 2c29b50 still count their
+// names, and the hashes of one application must be equal in both releases.
 func KindNames(kinds map[string]wire.Kind) (names []string) {
 	for name, k := range kinds {
 		names = append(names, name)

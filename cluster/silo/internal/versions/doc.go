@@ -14,7 +14,7 @@
 //     silos.
 //   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
 //     it.
-//   - 811117a is the commit of the previous release.
+//   - 2c29b50 is the commit of the previous release, and 811117a that of the one before it.
 //   - The versions of a member are the name-value pairs that it shows in the membership: view.Member.Versions. A setting is
 //     one of them.
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
