@@ -1,10 +1,17 @@
-# Everything here needs Go and make, the targets for WebAssembly and the web Node.js too; `make help` lists it.
+# Everything here needs Go and make, the targets for WebAssembly and the web Node.js too; `make help-all` lists it.
 .DEFAULT_GOAL := help
 GO ?= go
 
+MAIN_TARGETS := run demo-board demo-edge test test-all test-web lint generate simulate chaos bench check-release
+describe = awk -F ':.*\#\# ' '/^$(1):.*\#\# / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
 .PHONY: help
-help: ## list these targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## list the main targets
+	@$(foreach target,$(MAIN_TARGETS) help-all,$(call describe,$(target));)
+
+.PHONY: help-all
+help-all: ## list all targets
+	@$(call describe,[a-z0-9-]+)
 
 .PHONY: run
 run: ## run a wine shop on three silos on this machine, one of which is killed and restarted (under 90 s; ARGS=-h lists its flags)
@@ -513,7 +520,7 @@ experiments: ## run scenarios on many nodes, and draw them (ARGS=-h lists the fl
 	$(GO) run ./integration/experiments $(ARGS)
 
 .PHONY: graphs
-graphs: ## draw the standard experiments beside the last release, into integration/results/graphs/report.html (half a minute)
+graphs: ## draw the standard experiments beside the recorded ones, into integration/results/graphs/report.html (half a minute)
 	$(GO) run ./integration/experiments --standard --against integration/experiments/release.json --out integration/results/graphs $(ARGS)
 
 .PHONY: graphs-release
