@@ -45,7 +45,7 @@ func resolve(ctx context.Context, c grains.Caller, err error, again func(context
 		switch {
 		case err == nil:
 			return true, nil
-		case errors.Is(err, bank.ErrNoMoney), errors.Is(err, txn.ErrAborted), errors.Is(err, grains.ErrNotExecuted):
+		case errors.Is(err, bank.ErrNoMoney), errors.Is(err, txn.ErrAborted):
 			return false, nil
 		case !errors.Is(err, grains.ErrUnknown):
 			return false, err

@@ -181,7 +181,8 @@ func IDOf(err error) (ID, bool) {
 //
 // No reply is kept if the method's result is not the value of its [AtomicValue], if the client has more than 16 MiB of
 // newer replies, or after an erasure. If the repeated call cannot be made, the outcome is still unknown, and the error
-// has the same id.
+// has the same id. It is never a grains.ErrNotExecuted, even at a stopped silo or a closed client. A permanent refusal,
+// such as grains.ErrDenied, is returned as it is, and says nothing about the first call: ask [Outcome].
 //
 // If the method begins no block, and calls grains that do, the call is not repeated once one of those blocks has
 // committed. The error is then ErrReplyLost. Only a method with //grain:idempotent runs again.

@@ -207,7 +207,7 @@ func (t *turn) value(key any, above context.Context) any {
 		return t.activation.id()
 	case wire.WaiterKey, wire.TellerKey:
 		return t.activation
-	case wire.StreamKey, wire.ConsistencyKey:
+	case wire.StreamKey, wire.ConsistencyKey, wire.RetryKey:
 		return nil
 	case wire.OriginKey:
 		return t.callValues(above)

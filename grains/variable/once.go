@@ -90,7 +90,8 @@ func (h base) mutateOnce(ctx context.Context, o *Once, op []byte) error {
 	case refused && (!again || strings.Contains(err.Error(), refusedForGood)):
 		o.write.Silo = "" // no try under this id takes anything, so the next has a new id, and goes to any replica
 	case again && (errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind)):
-		return fmt.Errorf("variable %s: %w: the change may have been made before, and was not repeated: %v", h.id, wire.ErrUnknown, err)
+		why := wire.WithoutFate(err.Error())
+		return fmt.Errorf("variable %s: %w: the change may have been made before, and was not repeated: %s", h.id, wire.ErrUnknown, why)
 	}
 	return err
 }

@@ -203,7 +203,7 @@ func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, err
 	e := r.at()
 	if err := callCheckingDepth(ctx, e, r.id, c); err != nil {
 		var none R
-		return none, err
+		return none, unknownIfRetry(ctx, err, r.id, c)
 	}
 	if m.BindResult != nil {
 		return m.BindResult(e, c.result), nil

@@ -177,16 +177,3 @@ func TurnOf(ctx context.Context) ID {
 	id, _ := ctx.Value(TurnKey{}).(ID)
 	return id
 }
-
-type retryKey struct{}
-
-// WithRetry returns a context whose next call from outside is made under an id that was used before.
-func WithRetry(ctx context.Context, id BlockID) context.Context {
-	return context.WithValue(ctx, retryKey{}, id)
-}
-
-// RetryOf returns the id of WithRetry.
-func RetryOf(ctx context.Context) (BlockID, bool) {
-	id, ok := ctx.Value(retryKey{}).(BlockID)
-	return id, ok
-}

@@ -69,16 +69,7 @@ func (e Earlier) Judge(err error, to wire.ID, inv wire.Invocation, id wire.Block
 	if !errors.Is(err, wire.ErrNotExecuted) && !(e == Hidden && refused) {
 		return err
 	}
-	if !ok {
-		last = &wire.CallError{Method: inv.Method().Info().Name, Cause: err}
-	}
-	detail := "it may have run at an earlier try, and the last one failed"
-	for _, why := range []string{last.Detail, last.Cause.Error()} {
-		if why = wire.WithoutFate(why); why != "" {
-			detail += ": " + why
-		}
-	}
-	return &wire.CallError{To: to, Method: last.Method, Cause: wire.ErrUnknown, Call: id, Detail: detail, Ended: last.Ended}
+	return wire.StillUnknown(err, to, inv, id)
 }
 
 // isRefusal says whether a try was rejected before its method ran, for a reason that another try would meet too.

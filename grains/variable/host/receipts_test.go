@@ -36,7 +36,9 @@ func TestARepeatedWriteCountsOnce(t *testing.T) {
 		"lost reply": func(*testing.T, *world, int, func() error) {},
 		"power cut": func(t *testing.T, w *world, replica int, repeat func() error) {
 			w.kill(replica)
-			requireUnknown(t, repeat())
+			err := repeat()
+			requireUnknown(t, err)
+			require.NotContains(t, err.Error(), wire.ErrNotExecuted.Error())
 			w.start(replica)
 		},
 		"moved": func(_ *testing.T, w *world, replica int, _ func() error) { w.keep(1 - replica) },
