@@ -97,6 +97,9 @@ func (v *Visitor) once(caller context.Context, r *protocol.Request, hasID bool, 
 	default:
 		calling.None.Settle(v.ids, claim.ID, failure)
 	}
+	if ended == endedUndone && reply.Error != nil {
+		reply.Error = front.KeyUnused{Err: reply.Error}
+	}
 	return reply
 }
 
@@ -140,10 +143,15 @@ func (v *Visitor) claim(ctx, caller context.Context, r *protocol.Request, hasID 
 	if refusal != nil || claim.ID != request.ID {
 		v.ids.Answer(request.ID)
 	}
-	if refusal == nil && claim.Answer != nil {
+	switch {
+	case errors.Is(refusal, idempotency.ErrReused):
+		return nil, refusal
+	case refusal != nil:
+		return nil, front.KeyUnused{Err: refusal}
+	case claim.Answer != nil:
 		keeping.Replayed()
 	}
-	return claim, refusal
+	return claim, nil
 }
 
 func (v *Visitor) tryCall(ctx context.Context, r *protocol.Request, c *idempotency.Claim) (protocol.Reply, tryOutcome) {

@@ -36,6 +36,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		p := h.shown(explain(err))
+		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" { // to.Once may not be set yet
+			p = p.UnderKey()
+		}
 		h.Metrics.count(&to.Request, p)
 		writeProblem(w, r, p, &to)
 	}

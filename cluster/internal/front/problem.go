@@ -34,6 +34,8 @@ type Problem struct {
 	RetryAfter time.Duration
 	// Shown says that the caller may see all of Detail.
 	Shown bool
+
+	keyUnused bool // see KeyUnused
 }
 
 // The fates.
@@ -99,6 +101,25 @@ type Ran struct{ Err error }
 func (e Ran) Error() string { return e.Err.Error() }
 func (e Ran) Unwrap() error { return e.Err }
 
+// KeyUnused marks the error of a request whose idempotency key was looked up. No attempt under that key has had an effect.
+type KeyUnused struct{ Err error }
+
+func (e KeyUnused) Error() string { return e.Err.Error() }
+func (e KeyUnused) Unwrap() error { return e.Err }
+
+// UnderKey returns p as the problem of a request with an idempotency key. A silo that is stopping or overloaded refuses such a
+// request without looking the key up. An earlier attempt may have run, so the fate is unknown. A permanent refusal keeps its
+// fate, because clients would repeat the request after an unknown one.
+func (p *Problem) UnderKey() *Problem {
+	if p.Fate != NotRun || !p.Retry || p.keyUnused {
+		return p
+	}
+	unknown := *p
+	unknown.Fate = Unknown
+	unknown.Detail = wire.WithoutFate(p.Detail) + ". An earlier request with this idempotency key may have run, so use the same key"
+	return &unknown
+}
+
 var denied = Class{"Denied", 403}
 
 // causes explain errors. The first that fits counts.
@@ -132,6 +153,7 @@ func Explain(err error) *Problem {
 		return new(*p)
 	}
 	p := classify(err)
+	p.keyUnused = errors.As(err, new(KeyUnused))
 	if p.Status == denied.Status {
 		p.Reason = wire.DenialReason(err)
 	}

@@ -86,6 +86,16 @@ export function sessionChanged(): MartinelliError {
   return new MartinelliError({ code: "SessionChanged", message, fate: "not-run" });
 }
 
+/** The fate of one try alone. With `retry`, a silo's "unknown" is about earlier requests under the same idempotency key. */
+function fateOfTry({ fate, retry }: ErrorFields): ErrorFields["fate"] {
+  return retry && fate === "unknown" ? "not-run" : fate;
+}
+
+/** Says whether a request failed before a silo could look up its idempotency key. */
+function isKeyUnchecked({ code, fate, status }: ErrorFields): boolean {
+  return fate === "unknown" || !status || code === "BadStatus" || code === "Unauthenticated";
+}
+
 /** Decides whether one request is tried again, and keeps its fate over all tries. */
 class Tries {
   readonly #link: Link;
@@ -132,7 +142,7 @@ class Tries {
   async failed(thrown: unknown, hasResults = false): Promise<void> {
     const error = typed(thrown);
     this.#last = error;
-    if (error.fate === "unknown" || hasResults) {
+    if (fateOfTry(error) === "unknown" || hasResults) {
       this.#doubt ??= { began: this.#began, id: error.id };
       // The tries name different atomic blocks. The outcome of one block says nothing about the others, so the error gets no id.
       if (this.#doubt.id !== error.id) this.#doubt.id = undefined;
@@ -146,7 +156,8 @@ class Tries {
     // Report a timeout or a cancellation as such, unless the application has answered.
     const final: ErrorFields = this.signal.aborted && error.fate !== "run" ? this.#aborted() : error;
     // An earlier try may have taken effect, even if the last one did not run.
-    const fate = this.#doubt && final.fate === "not-run" ? "unknown" : final.fate;
+    const mayHaveRun = this.#doubt !== undefined || (typeof this.#policy.idempotencyKey === "string" && isKeyUnchecked(final));
+    const fate = mayHaveRun && final.fate !== "run" ? "unknown" : fateOfTry(final);
     const retry = final.retry && !this.#doubt;
     throw new MartinelliError({ ...final, message: final.message, fate, retry, id: (this.#doubt ?? error).id });
   }

@@ -87,6 +87,21 @@ for (const code of ["SessionChanged", "Closed"]) {
   });
 }
 
+test("a request under the caller's own key may have run before, and one under a new key has not", async (t) => {
+  const error = problem("OverQuota", "unknown", { status: 429, retry: true, retryAfter: 5 });
+  const fetch = () => Promise.resolve(Response.json(error, { status: 429, headers: { "Content-Type": "application/problem+json" } }));
+  const { client, silo, pass } = scripted(t, { timeout: 1000, fetch });
+  const deposit = (idempotencyKey: string | true) => client.grain(Account("a"), { idempotencyKey }).deposit(1n);
+  const both = (code: string) =>
+    Promise.all([assert.rejects(deposit("cart"), { code, fate: "unknown" }), assert.rejects(deposit(true), { code, fate: "not-run" })]);
+  const refused = both("Timeout");
+  await silo.welcome();
+  await silo.say({ id: (await silo.take("call")).id, error });
+  await Promise.all([refused, pass(1000)]);
+  client.close();
+  await both("Closed");
+});
+
 test("a timeout, a signal and close tell whether the request had left", async (t) => {
   const { client, silo, pass } = scripted(t, { timeout: 1000 });
   const account = client.grain(Account("a"));

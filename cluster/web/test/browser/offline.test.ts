@@ -131,7 +131,7 @@ test("without a silo, a removal of what the copy lacks fails, and a write with a
     app.writes.push(keyed());
     return keyed(200).catch((error: unknown) => (error as { fate: string }).fate);
   });
-  assert.equal(fate, "not-run");
+  assert.equal(fate, "unknown");
   world.mend();
   await tab.evaluate(() => Promise.all([...app.writes, app.client.offline.flush()]));
   await becomes(tab, () => app.client.offline.status.state, "online");

@@ -67,6 +67,19 @@ func TestKeys(t *testing.T) {
 	})
 }
 
+// A silo that refuses a request before it looks the key up cannot know whether an earlier attempt has run.
+func TestARefusedRepetitionStaysUnknown(t *testing.T) {
+	simulate(t, three, func(t *testing.T, w *world) {
+		const deposit = `POST /grains/web.Account/a/Deposit [5]`
+		stopped := w.at(0)
+		w.at(1).key("k").does(deposit + ` => 200 5`)
+		require.NoError(t, w.Stop(t.Context(), 0))
+		require.True(t, stopped.key("k").does(deposit+` => 503 Unavailable unknown`).problem.Retry)
+		w.at(1).key("k").does(deposit + ` => 200 5`)
+		stopped.does(deposit + ` => 503 Unavailable not-run`)
+	})
+}
+
 func TestARepetitionWaitsForAPlainMethod(t *testing.T) {
 	simulate(t, three, func(t *testing.T, w *world) {
 		impatient := w.at(0).key("k")
