@@ -227,11 +227,13 @@ func (*edited) TransferPlanned(context.Context, int64, []shop.AccountID) (int64,
 	return 0, errors.ErrUnsupported
 }
 
-func TestAMethodThatDoesMoreThanGraincSawKeepsItsTurn(t *testing.T) {
-	t.Parallel()
+// overlapsOfEdited makes concurrent calls of edited.Credit, and counts those that began beside another. With primed, a single
+// call comes first, in which the silo can notice the second block.
+func overlapsOfEdited(t *testing.T, options wire.KindOptions, primed bool) int64 {
+	editedOverlaps.Store(0)
 	synctest.Test(t, func(t *testing.T) {
 		kinds := slices.DeleteFunc(shop.Grains(), func(k grains.Kind) bool { return k.Name() == "shop.Account" })
-		stale := wire.NewKind("shop.Account", wire.KindOptions{BlockMethods: "Credit"}, func(*wire.Grain) *edited { return &edited{} }, shop.AccountMethods()...)
+		stale := wire.NewKind("shop.Account", options, func(*wire.Grain) *edited { return &edited{} }, shop.AccountMethods()...)
 		c, wallet := slowCommits(t, graintest.Config{Grains: append(kinds, stale)})
 		with, _ := c.View().Owner(shop.GetWallet(c, wallet).GrainID())
 		var account shop.Account
@@ -239,12 +241,22 @@ func TestAMethodThatDoesMoreThanGraincSawKeepsItsTurn(t *testing.T) {
 			account = shop.GetAccount(c, id)
 			at, _ = c.View().Owner(account.GrainID())
 		}
-		require.NoError(t, account.Credit(t.Context(), int64(wallet)))
+		if primed {
+			require.NoError(t, account.Credit(t.Context(), int64(wallet)))
+		}
 		var all sync.WaitGroup
 		for range 4 {
 			all.Go(func() { assert.NoError(t, account.Credit(t.Context(), int64(wallet))) })
 		}
 		all.Wait()
-		require.Zero(t, editedOverlaps.Load())
 	})
+	return editedOverlaps.Load()
+}
+
+func TestAMethodThatDoesMoreThanGraincSawKeepsItsTurn(t *testing.T) {
+	t.Parallel()
+	//lint:ignore SA1019 earlier releases generate this field
+	earlier := wire.KindOptions{BlockMethods: "Credit"}
+	require.Zero(t, overlapsOfEdited(t, earlier, false), "without the directive, no turn ends early")
+	require.Zero(t, overlapsOfEdited(t, wire.KindOptions{Pipelined: "Credit"}, true), "the silo has noticed the second block")
 }

@@ -73,16 +73,19 @@
 // silo turns serial execution on only while blocks often undo each other. So martinelli_block_lane_total may stay 0
 // while martinelli_block_retries_total is small.
 //
-// A grain takes its next call while its last block is being committed, if no program can notice:
+// An [Atomic] keeps its grain's turn until it has committed, so a grain's transactions commit one by one. With
+// //grain:pipelined above the implementation of a method, the grain takes its next call while that method's transaction
+// waits for serial execution or for its commit. grainc refuses the directive unless:
 //
 //   - The grain has only [State] fields.
 //   - The method uses its context only in "return txn.Atomic(ctx, …)" or AtomicValue, and has no defer or go. Checks of
-//     arguments may come first. Wrap errors inside the block's function. grainc lists such methods as BlockMethods.
-//   - The block changes only States: no variable, reminder, event or durable call.
-//   - The silo has no incoming interceptor, and the call is neither one-way nor background work.
+//     arguments may come first. Wrap errors inside the block's function.
 //
-// If the generated code is stale, other calls may run beside code that was added after the block. A silo notices only a
-// further use of the context. It then logs an error, and the method keeps its turn from then on.
+// The method still keeps its turn if the silo has an incoming interceptor, or the call is one-way or background work. It
+// keeps it during the commit if the transaction changes more than States: a variable, reminder, event or durable call.
+//
+// Code that follows the transaction in a pipelined method would run beside other calls. To add such code, remove the
+// directive and run grainc.
 //
 // A grain at which many blocks wait learns to release its lock early, when the call that changed it returns. The next
 // block builds on that change, and runs again if the first one fails. A block that is slow after such a call runs again

@@ -1,16 +1,13 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// A silo gives up the turn of these methods early. So none may be listed that runs anything after its block, or reads anything before.
-func TestMethodsThatAreOneBlock(t *testing.T) {
-	t.Parallel()
-	dir, _ := scratch(t)
-	write(t, `package p
+const blockMethods = `package p
 
 import (
 	"context"
@@ -76,8 +73,33 @@ func (g *x) Ranges(ctx context.Context) error {
 	return nil
 }
 func (g *x) Makes(ctx context.Context) error { return txn.Atomic(ctx, g, made(ctx)) }
-`, dir, "p.go")
+`
+
+// withPipelined returns blockMethods with the directive above some methods.
+func withPipelined(methods ...string) string {
+	source := blockMethods
+	for _, name := range methods {
+		head := "func (g *x) " + name + "("
+		source = strings.Replace(source, head, "//grain:pipelined\n"+head, 1)
+	}
+	return source
+}
+
+// A silo gives up the turn of a pipelined method early. So it may run nothing after its block, and read nothing before.
+func TestPipelinedMethods(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	write(t, withPipelined("Checks", "Value"), dir, "p.go")
 	code, _, errs := command(t, dir, ".")
 	require.Zero(t, code, errs)
-	require.Contains(t, read(t, dir, "grain_gen.go"), `KindOptions{WithLedger: true, BlockMethods: "Checks Plain Value"}`)
+	require.Contains(t, read(t, dir, "grain_gen.go"), `KindOptions{WithLedger: true, Pipelined: "Checks Value"}`, "Plain has no directive")
+
+	refused := []string{"After", "Before", "Defers", "Inner", "Makes", "Ranges"}
+	write(t, withPipelined(append(refused, "Plain")...), dir, "p.go")
+	code, _, errs = command(t, dir, ".")
+	require.NotZero(t, code)
+	require.NotContains(t, errs, "x.Plain")
+	for _, name := range refused {
+		require.Contains(t, errs, "method x."+name+" is //grain:pipelined, so it must")
+	}
 }

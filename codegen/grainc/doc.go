@@ -159,6 +159,8 @@
 //	//grain:reminder     a method that silos call by a schedule
 //	//grain:subscribe V  a method of an implementation: silos call it with the events of the stream that the
 //	                     variable V declares
+//	//grain:pipelined    a method of an implementation that is one atomic block: other calls of its grain run
+//	                     while the transaction waits to begin or to commit
 //	//grain:timeout 2h   a durable, reminder or subscribed method: its context ends so long after its turn began
 //	//grain:tries 5      such a method: after so many failed tries its work becomes a dead letter
 //	//grain:version 2    a grain interface, for people: errors about interfaces that cannot talk name it
@@ -350,6 +352,9 @@
 //	  method, or with a value that is none
 //	//grain:oneway with a result, a stream,          remove one
 //	  //grain:readonly or //grain:idempotent
+//	//grain:pipelined above a method that is more    remove it
+//	  than one atomic block, or in a grain with
+//	  other fields than txn.State
 //	//grain:worker above an implementation that      another grain for what it saves
 //	  saves something, or has a stream or a reminder
 //	//grain:place with an unknown word, or above a   ledger, local, least-loaded or label=gpu; remove one

@@ -358,6 +358,26 @@ type x struct {
 			"//grain:expire 99999d: write a duration between a second and 100 years",
 			"//grain:expire belongs directly above a txn.State or grains.State of a grain",
 		}},
+	{"pipelined", `type X interface {
+	grains.Keyed[string]
+	//grain:pipelined
+	M(ctx context.Context) error
+}
+type Y interface{ X }
+type x struct{ grains.Implements[X] }
+type y struct {
+	grains.Implements[Y]
+	cache int
+}
+//grain:pipelined
+func (*x) M(context.Context) error { return nil }
+//grain:pipelined
+func (*y) M(context.Context) error { return nil }`,
+		[]string{
+			"//grain:pipelined belongs directly above the implementation of a method",
+			"method x.M is //grain:pipelined, so it must use its context only in",
+			"method y.M is //grain:pipelined, but the field cache is not a txn.State",
+		}},
 	{"spelling", `type X interface {
 	grains.Keyed[string]
 	//grain:one-way

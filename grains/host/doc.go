@@ -141,7 +141,7 @@
 //
 // Four things make busy grains faster. None changes what the ledger validates.
 //
-//   - A method that is one block gives its turn up while it waits for serial execution or for its commit (oneblock.go).
+//   - A pipelined method gives its turn up while it waits for serial execution or for its commit (oneblock.go).
 //     A block that changes variables keeps the turn until the commit. The next turn could read them outside a block,
 //     and would miss the change.
 //   - After 32 blocks in a row have called a grain once and have not failed, the grain releases its lock when a block's

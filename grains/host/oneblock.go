@@ -10,11 +10,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Some methods are one atomic block and nothing else, in a grain that has only transactional state. No program can notice
-// if other calls run while such a block waits for serial execution, or for its commit. So its turn is given up early,
-// and comes back only if the method needs it again. That changes nothing about what is locked or validated.
+// With //grain:pipelined, an application declares that a method is one atomic block and nothing else, in a grain that has only
+// transactional state. Other calls may run while such a block waits for serial execution, or for its commit. So its turn is
+// given up early, and comes back only if the method needs it again. That changes nothing about what is locked or validated.
+// It requires a directive because a silo cannot tell whether a method's body is still the one that grainc has seen.
 //
-// grainc finds these methods (GrainKind.IsBlockMethod), and activation.perform marks their turns as isOneBlock. The
+// GrainKind.IsPipelined names these methods, and activation.perform marks their turns as isOneBlock. The
 // coordinator calls Queue before an attempt that has to wait for serial execution, which means for the blocks that it would
 // collide with. It calls Submitted before it waits for the commit. Queue takes the turn back, because the attempt needs it.
 // After Submitted the method usually returns without the turn. Any other turn is kept during both waits, and is marked as
@@ -29,7 +30,7 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 		return false
 	}
 	number := r.method.Info().Number
-	if !a.kind.IsBlockMethod(number) || !onlyStates(impl) {
+	if !a.kind.IsPipelined(number) || !onlyStates(impl) {
 		return false
 	}
 	_, stale := h.staleMethods.Load(methodOf{a.id().Kind(), number})
@@ -39,8 +40,8 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 // isOneBlock says whether the turn's method is one block, and has not been found to do more.
 func (t *turn) isOneBlock() bool { return t.marks.has(isOneBlock) && !t.marks.has(exceedsBlock) }
 
-// checkOneBlock comes before each use of a turn's context. A use outside of the turn's one block shows that the method
-// was changed after grainc ran. The method then gets its turn back, and keeps it in all later calls.
+// checkOneBlock comes before each call, transaction or other operation of a turn. One outside of the turn's one block shows
+// that a pipelined method was changed after grainc ran. The method then gets its turn back, and keeps it in all later calls.
 func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	inBlock := t.marks.has(blockBegan) && !t.marks.has(blockEnded)
 	if !t.isOneBlock() || inBlock || wire.BlockOf(ctx) != nil {
@@ -49,7 +50,7 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	t.marks.set(exceedsBlock)
 	info := t.method.Info()
 	if _, known := a.host.staleMethods.LoadOrStore(methodOf{a.id().Kind(), info.Number}, true); !known {
-		a.host.Logger.Error("the generated code says that a method is one atomic block, and it does more: run go generate. Other calls may have run during its turn",
+		a.host.Logger.Error("a method with //grain:pipelined does more than one atomic block: remove the directive, and run go generate. Other calls may have run during its turn",
 			"kind", a.id().Kind(), "method", info.Name)
 	}
 	a.gate.takeBack(t)

@@ -87,7 +87,7 @@ type GrainKind struct {
 	// Lookup is the kind whose states name these grains, nil if an erasure need not know of one.
 	Lookup *Lookup
 
-	blockMethods []uint32
+	pipelined []uint32
 
 	presence any // see Kind.Presence
 }
@@ -113,8 +113,16 @@ func (k *GrainKind) Method(number uint32) Handler {
 	return k.Methods[number]
 }
 
+// IsPipelined says whether Pipelined names the method with that number.
+func (k *GrainKind) IsPipelined(number uint32) bool { return slices.Contains(k.pipelined, number) }
+
 // IsBlockMethod says whether BlockMethods names the method with that number.
-func (k *GrainKind) IsBlockMethod(number uint32) bool { return slices.Contains(k.blockMethods, number) }
+//
+// Deprecated: Silos ignore BlockMethods. Use IsPipelined.
+func (k *GrainKind) IsBlockMethod(number uint32) bool {
+	m := k.Method(number)
+	return m != nil && slices.Contains(strings.Fields(k.BlockMethods), m.Info().Name)
+}
 
 // Spread returns k without the effect of //grain:place ledger. graintest.Explore uses it.
 func Spread(k Kind) Kind {
@@ -140,7 +148,11 @@ type KindOptions struct {
 	LeastLoadedOf int
 	// WithLedger keeps a grain on the silo that leads the ledger of its states.
 	WithLedger bool
-	// BlockMethods names the methods that use their context only to return the result of an atomic block, with spaces between them.
+	// Pipelined names the methods with //grain:pipelined, separated by spaces.
+	Pipelined string
+	// BlockMethods names the methods in which an earlier grainc saw only one atomic block.
+	//
+	// Deprecated: Silos ignore it, because those methods may have been edited since. Use //grain:pipelined.
 	BlockMethods string
 	// Group says which part of its key alone decides the slot of a grain.
 	Group Grouping
@@ -172,8 +184,8 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 			k.Methods = append(k.Methods, nil)
 		}
 		k.Methods[n] = m
-		if slices.Contains(strings.Fields(o.BlockMethods), info.Name) {
-			k.blockMethods = append(k.blockMethods, info.Number)
+		if slices.Contains(strings.Fields(o.Pipelined), info.Name) {
+			k.pipelined = append(k.pipelined, info.Number)
 		}
 	}
 	if k.Of != nil && k.Of.Kind != "" {

@@ -95,6 +95,7 @@ func (a *account) add(ctx context.Context, amount int64) (after int64, err error
 	return after, err
 }
 
+//grain:pipelined
 func (a *account) Deposit(ctx context.Context, amount int64) (int64, error) {
 	if amount == 0 {
 		return 0, &Refused{amount}
@@ -102,6 +103,7 @@ func (a *account) Deposit(ctx context.Context, amount int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (int64, error) { return a.add(ctx, amount) })
 }
 
+//grain:pipelined
 func (a *account) Transfer(ctx context.Context, to AccountID, amount int64, note string) (int64, error) {
 	if to == a.Key() {
 		return 0, ErrSelf
@@ -121,6 +123,7 @@ func (a *account) Transfer(ctx context.Context, to AccountID, amount int64, note
 	})
 }
 
+//grain:pipelined
 func (a *account) Balance(ctx context.Context) (int64, error) {
 	return txn.AtomicValue(ctx, a, a.balance.Read)
 }

@@ -296,7 +296,7 @@ func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutC
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("bank.Account", wire.KindOptions{BlockMethods: "Balance Deposit Transfer"}, func(at *wire.Grain) *account {
+		wire.NewKind("bank.Account", wire.KindOptions{Pipelined: "Balance Deposit Transfer"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl

@@ -297,13 +297,13 @@ func (g *standingOrder) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("bank.Account", wire.KindOptions{WithLedger: true, BlockMethods: "Deposit Pay"}, func(at *wire.Grain) *account {
+		wire.NewKind("bank.Account", wire.KindOptions{WithLedger: true}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Keep(at, 1, "owner", &impl.owner, &impl.owner.Value, codecString)
 			wire.Bind(at, 2, "book", &impl.book, codecBook)
 			return impl
 		}, &methodAccountRename, &methodAccountDeposit, &methodAccountPay, &methodAccountReceive, &methodAccountStatement),
-		wire.NewKind("bank.StandingOrder", wire.KindOptions{BlockMethods: "Pay Set"}, func(at *wire.Grain) *standingOrder {
+		wire.NewKind("bank.StandingOrder", wire.KindOptions{Pipelined: "Set"}, func(at *wire.Grain) *standingOrder {
 			impl := new(standingOrder)
 			wire.Bind(at, 1, "order", &impl.order, codecOrder)
 			wire.Bind(at, 2, "paid", &impl.paid, codecTimeTime)

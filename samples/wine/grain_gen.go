@@ -434,18 +434,18 @@ func (g *cellar) Key() WineID {
 // Grains returns everything in this package that a silo hosts.
 func Grains(labels Labels) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("wine.Picture", wire.KindOptions{BlockMethods: "Keep Release"}, func(at *wire.Grain) *picture {
+		wire.NewKind("wine.Picture", wire.KindOptions{}, func(at *wire.Grain) *picture {
 			impl := newPicture(labels)
 			wire.Bind(at, 1, "owners", &impl.owners, codecSliceOfUserID)
 			wire.Bind(at, 2, "jpeg", &impl.jpeg, codecBytes)
 			return impl
 		}, &methodPictureKeep, &methodPictureFetch, &methodPictureRelease),
-		wire.NewKind("wine.User", wire.KindOptions{WithLedger: true, BlockMethods: "Balance Deposit Purchase RemoveFavorite RemovePhoto"}, func(at *wire.Grain) *user {
+		wire.NewKind("wine.User", wire.KindOptions{WithLedger: true}, func(at *wire.Grain) *user {
 			impl := newUser(labels)
 			wire.Bind(at, 1, "wallet", &impl.wallet, codecWallet)
 			return impl
 		}, &methodUserRate, &methodUserRemoveFavorite, &methodUserUpload, &methodUserPhoto, &methodUserRemovePhoto, &methodUserDeposit, &methodUserBalance, &methodUserPurchase),
-		wire.NewKind("wine.Cellar", wire.KindOptions{WithLedger: true, BlockMethods: "Put Return Shelf Take"}, func(at *wire.Grain) *cellar {
+		wire.NewKind("wine.Cellar", wire.KindOptions{WithLedger: true}, func(at *wire.Grain) *cellar {
 			impl := new(cellar)
 			wire.Bind(at, 1, "shelf", &impl.shelf, codecShelf)
 			return impl

@@ -4,29 +4,45 @@ import (
 	"go/ast"
 	"go/types"
 	"slices"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file finds the grain methods whose only work with the cluster is "return txn.Atomic(ctx, …)". checker.impl calls it
-// for each implementation, and the names go into wire.KindOptions.BlockMethods. The analysis is conservative: a method that
-// it is not sure of is left out, and runs as any other method does.
+// This file checks //grain:pipelined, which lets a silo end a method's turn while its transaction waits. The method's only work
+// with the cluster must be "return txn.Atomic(ctx, …)". The analysis is conservative: it refuses a method that it is not sure
+// of. checker.impl calls it for each implementation, and the names go into wire.KindOptions.Pipelined.
 
-// blockMethods lists in m.BlockMethods the methods of a grain interface that m implements as one atomic block. A silo ends
-// the turn of such a method when the block is submitted. An implementation without states gets none.
-func (c *checker) blockMethods(m *Impl, of *types.Named) {
-	if c.p.Info == nil || len(m.States) == 0 {
-		return
-	}
+// pipelined lists in m.Pipelined the methods that have the directive, and reports those that must keep their turn.
+func (c *checker) pipelined(m *Impl, of *types.Named) {
 	for _, declared := range c.methods(of) {
 		o, _, _ := types.LookupFieldOrMethod(types.NewPointer(m.Type), false, declared.Pkg(), declared.Name())
 		f, ok := o.(*types.Func)
-		if !ok || f.Pkg() != c.p.Types || f.Signature().Params().Len() == 0 {
+		if !ok || !c.directives.has(f.Pos(), "//grain:", "pipelined") || c.p.Info == nil {
 			continue
 		}
-		if decl := declarationOf(c.p, f); decl != nil && decl.Body != nil && c.isOneBlock(decl.Body, f.Signature().Params().At(0)) {
-			m.BlockMethods = append(m.BlockMethods, f.Name())
+		decl, params := declarationOf(c.p, f), f.Signature().Params()
+		switch field := unguardedField(m); {
+		case field != nil:
+			c.report(f.Pos(), "method %s.%s is //grain:pipelined, but the field %s is not a txn.State, so no lock protects it from other calls: remove the directive or the field", m.Name, f.Name(), field.Name())
+		case decl == nil || decl.Body == nil || params.Len() == 0 || !c.isOneBlock(decl.Body, params.At(0)):
+			c.report(f.Pos(), "method %s.%s is //grain:pipelined, so it must use its context only in \"return txn.Atomic(ctx, …)\" or AtomicValue, without defer, go or a loop over an iterator: move its other work into the atomic block, or remove the directive", m.Name, f.Name())
+		default:
+			m.Pipelined = append(m.Pipelined, f.Name())
 		}
 	}
-	slices.Sort(m.BlockMethods)
+	slices.Sort(m.Pipelined)
+}
+
+// unguardedField returns a field of an implementation that transactions do not lock, or nil if there is none.
+func unguardedField(m *Impl) *types.Var {
+	for f := range m.Type.Underlying().(*types.Struct).Fields() {
+		_, isState := load.Is(f.Type(), txnPath, "State")
+		_, isImplements := load.Is(f.Type(), grainsPath, "Implements")
+		if !isState && !isImplements {
+			return f
+		}
+	}
+	return nil
 }
 
 // isOneBlock says whether a method uses its context only to return the result of a block, and leaves nothing to run after

@@ -73,7 +73,7 @@ func (c *checker) impl(t *types.TypeName) {
 	c.group(t, m)
 	c.stateless(t, m, of)
 	c.receivers(m, named)
-	c.blockMethods(m, of)
+	c.pipelined(m, of)
 	c.m.Impls = append(c.m.Impls, m)
 }
 

@@ -118,7 +118,7 @@ type Impl struct {
 	PreferLocal   bool
 	LeastLoadedOf int
 	WithLedger    bool
-	BlockMethods  []string // see wire.KindOptions
+	Pipelined     []string // see wire.KindOptions
 	Group         wire.Grouping
 }
 

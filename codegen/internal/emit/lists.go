@@ -134,8 +134,8 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.WithLedger {
 		options = append(options, "WithLedger: true")
 	}
-	if len(i.BlockMethods) > 0 {
-		options = append(options, fmt.Sprintf("BlockMethods: %q", strings.Join(i.BlockMethods, " ")))
+	if len(i.Pipelined) > 0 {
+		options = append(options, fmt.Sprintf("Pipelined: %q", strings.Join(i.Pipelined, " ")))
 	}
 	if i.Group != 0 {
 		options = append(options, fmt.Sprintf("Group: %d", i.Group))

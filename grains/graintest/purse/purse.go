@@ -30,6 +30,7 @@ type purse struct {
 	money txn.State[int64]
 }
 
+//grain:pipelined
 func (p *purse) Change(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, p, func(ctx context.Context) error {
 		return p.money.Update(ctx, func(m *int64) error {
@@ -41,6 +42,7 @@ func (p *purse) Change(ctx context.Context, amount int64) error {
 	})
 }
 
+//grain:pipelined
 func (p *purse) Pay(ctx context.Context, to, amount int64) error {
 	return txn.Atomic(ctx, p, func(ctx context.Context) error { return p.PayApart(ctx, to, amount) })
 }
@@ -52,6 +54,7 @@ func (p *purse) PayApart(ctx context.Context, to, amount int64) error {
 	return GetPurse(p, to).Change(ctx, amount)
 }
 
+//grain:pipelined
 func (p *purse) Holds(ctx context.Context) (int64, error) {
 	return txn.AtomicValue(ctx, p, p.money.Read)
 }

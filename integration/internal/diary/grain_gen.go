@@ -294,7 +294,7 @@ var DiaryLengthIndex = flow.Input[DiaryLengthRow]("diary.Diary.length")
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("diary.Diary", wire.KindOptions{BlockMethods: "Entries Note"}, func(at *wire.Grain) *diary {
+		wire.NewKind("diary.Diary", wire.KindOptions{}, func(at *wire.Grain) *diary {
 			impl := new(diary)
 			wire.Bind(at, 1, "entries", &impl.entries, codecSliceOfEntry)
 			wire.Bind(at, 2, "length", &impl.length, codecInt64)
@@ -308,7 +308,7 @@ func Grains() []grains.Kind {
 			}, &methodReaderHeard),
 			stream.HandleBy(News, "OnNews", (*reader).OnNews),
 		),
-		wire.NewKind("diary.Memo", wire.KindOptions{BlockMethods: "Update"}, func(at *wire.Grain) *memo {
+		wire.NewKind("diary.Memo", wire.KindOptions{}, func(at *wire.Grain) *memo {
 			impl := new(memo)
 			wire.Bind(at, 1, "updated", &impl.updated, codecString)
 			wire.ExpireSlot(&impl.updated, 3600000000000 /* 1h0m0s */)

@@ -70,6 +70,7 @@ type flag struct {
 	height txn.State[int64] //grain:indexed
 }
 
+//grain:pipelined
 func (f *flag) Raise(ctx context.Context, way Way) error {
 	return txn.Atomic(ctx, f, func(ctx context.Context) error {
 		switch way {

@@ -143,7 +143,7 @@ var FlagHeightIndex = flow.Input[FlagHeightRow]("errands.Flag.height")
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("errands.Flag", wire.KindOptions{BlockMethods: "Raise"}, func(at *wire.Grain) *flag {
+		wire.NewKind("errands.Flag", wire.KindOptions{Pipelined: "Raise"}, func(at *wire.Grain) *flag {
 			impl := new(flag)
 			wire.Bind(at, 1, "height", &impl.height, codecInt64)
 			return impl

@@ -252,7 +252,7 @@ func (g *desk) Key() string {
 func Grains(witness Witness) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
-			wire.NewKind("permissions.Desk", wire.KindOptions{BlockMethods: "Pay"}, func(at *wire.Grain) *desk {
+			wire.NewKind("permissions.Desk", wire.KindOptions{}, func(at *wire.Grain) *desk {
 				impl := newDesk(witness)
 				wire.Bind(at, 1, "paid", &impl.paid, codecInt64)
 				return impl

@@ -311,7 +311,7 @@ func (g *diary) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains(world World) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("sagas.Cell", wire.KindOptions{BlockMethods: "Add AddAll Get"}, func(at *wire.Grain) *cell {
+		wire.NewKind("sagas.Cell", wire.KindOptions{}, func(at *wire.Grain) *cell {
 			impl := new(cell)
 			wire.Bind(at, 1, "a", &impl.a, codecInt64)
 			wire.Bind(at, 2, "b", &impl.b, codecInt64)
@@ -322,7 +322,7 @@ func Grains(world World) []grains.Kind {
 			impl := newGate(world)
 			return impl
 		}, &methodGateAsk),
-		wire.NewKind("sagas.Diary", wire.KindOptions{BlockMethods: "Note Notes"}, func(at *wire.Grain) *diary {
+		wire.NewKind("sagas.Diary", wire.KindOptions{}, func(at *wire.Grain) *diary {
 			impl := newDiary(world)
 			wire.Bind(at, 1, "notes", &impl.notes, codecSliceOfString)
 			return impl

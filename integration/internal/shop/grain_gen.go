@@ -835,7 +835,7 @@ func (g *account) Key() AccountID {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("shop.Sheet", wire.KindOptions{BlockMethods: "Tally Write"}, func(at *wire.Grain) *sheet {
+		wire.NewKind("shop.Sheet", wire.KindOptions{}, func(at *wire.Grain) *sheet {
 			impl := new(sheet)
 			wire.Bind(at, 1, "text", &impl.text, codecBytes)
 			wire.Keep(at, 2, "saves", &impl.saves, &impl.saves.Value, codecInt64)
@@ -845,7 +845,7 @@ func Grains() []grains.Kind {
 			impl := new(counter)
 			return impl
 		}, &methodCounterAdd, &methodCounterEcho),
-		wire.NewKind("shop.List", wire.KindOptions{BlockMethods: "Append Read"}, func(at *wire.Grain) *list {
+		wire.NewKind("shop.List", wire.KindOptions{Pipelined: "Append Read"}, func(at *wire.Grain) *list {
 			impl := new(list)
 			wire.Bind(at, 1, "all", &impl.all, codecSliceOfInt64)
 			return impl
@@ -862,17 +862,17 @@ func Grains() []grains.Kind {
 			impl := new(driver)
 			return impl
 		}, &methodDriverRun),
-		wire.NewKind("shop.Wallet", wire.KindOptions{BlockMethods: "Buy Deposit Purse"}, func(at *wire.Grain) *wallet {
+		wire.NewKind("shop.Wallet", wire.KindOptions{Pipelined: "Buy Deposit Purse"}, func(at *wire.Grain) *wallet {
 			impl := new(wallet)
 			wire.Bind(at, 1, "purse", &impl.purse, codecPurse)
 			return impl
 		}, &methodWalletDeposit, &methodWalletPurse, &methodWalletBuy),
-		wire.NewKind("shop.Item", wire.KindOptions{BlockMethods: "Put Stock"}, func(at *wire.Grain) *item {
+		wire.NewKind("shop.Item", wire.KindOptions{Pipelined: "Put Stock"}, func(at *wire.Grain) *item {
 			impl := new(item)
 			wire.Bind(at, 1, "stock", &impl.stock, codecStock)
 			return impl
 		}, &methodItemPut, &methodItemStock, &methodItemTake),
-		wire.NewKind("shop.Account", wire.KindOptions{BlockMethods: "Balance Credit Transfer"}, func(at *wire.Grain) *account {
+		wire.NewKind("shop.Account", wire.KindOptions{Pipelined: "Balance Credit Transfer"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl

@@ -46,6 +46,7 @@ type list struct {
 	all txn.State[[]int64]
 }
 
+//grain:pipelined
 func (l *list) Read(ctx context.Context) (length int64, err error) {
 	return txn.AtomicValue(ctx, l, func(ctx context.Context) (int64, error) {
 		all, err := l.all.Read(ctx)
@@ -53,6 +54,7 @@ func (l *list) Read(ctx context.Context) (length int64, err error) {
 	})
 }
 
+//grain:pipelined
 func (l *list) Append(ctx context.Context, n int64) error {
 	return txn.Atomic(ctx, l, func(ctx context.Context) error {
 		return l.all.Update(ctx, func(all *[]int64) error {
@@ -196,16 +198,19 @@ type wallet struct {
 	purse txn.State[Purse]
 }
 
+//grain:pipelined
 func (w *wallet) Deposit(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, w, func(ctx context.Context) error {
 		return w.purse.Update(ctx, func(p *Purse) error { p.Balance += amount; return nil })
 	})
 }
 
+//grain:pipelined
 func (w *wallet) Purse(ctx context.Context) (Purse, error) {
 	return txn.AtomicValue(ctx, w, w.purse.Read)
 }
 
+//grain:pipelined
 func (w *wallet) Buy(ctx context.Context, item ItemID) (int64, error) {
 	var tries int64
 	return txn.AtomicValue(ctx, w, func(ctx context.Context) (int64, error) {
@@ -237,12 +242,14 @@ type item struct {
 	stock txn.State[Stock]
 }
 
+//grain:pipelined
 func (i *item) Put(ctx context.Context, pieces, price int64) error {
 	return txn.Atomic(ctx, i, func(ctx context.Context) error {
 		return i.stock.Update(ctx, func(s *Stock) error { s.Left += pieces; s.Price = price; return nil })
 	})
 }
 
+//grain:pipelined
 func (i *item) Stock(ctx context.Context) (Stock, error) {
 	return txn.AtomicValue(ctx, i, i.stock.Read)
 }

@@ -515,7 +515,7 @@ func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutC
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("tenants.Wallet", wire.KindOptions{BlockMethods: "Buy", Group: 1}, func(at *wire.Grain) *wallet {
+		wire.NewKind("tenants.Wallet", wire.KindOptions{Pipelined: "Buy", Group: 1}, func(at *wire.Grain) *wallet {
 			impl := new(wallet)
 			wire.Bind(at, 1, "cents", &impl.cents, codecInt64)
 			return impl

@@ -44,6 +44,7 @@ func (w *wallet) Add(ctx context.Context, cents int64) (sum int64, err error) {
 	return sum, err
 }
 
+//grain:pipelined
 func (w *wallet) Buy(ctx context.Context, item int64) error {
 	return txn.Atomic(ctx, w, func(ctx context.Context) error {
 		_, paid := w.Add(ctx, -1)

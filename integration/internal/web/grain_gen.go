@@ -646,7 +646,7 @@ func Grains() []grains.Kind {
 			impl := new(room)
 			return impl
 		}, &methodRoomEcho, &methodRoomWho, &methodRoomKnock, &methodRoomPoke, &methodRoomMail, &methodRoomFail, &methodRoomCount, &methodRoomJoin, &methodRoomSay),
-		wire.NewKind("web.Account", wire.KindOptions{BlockMethods: "Balance Deposit Purchase"}, func(at *wire.Grain) *account {
+		wire.NewKind("web.Account", wire.KindOptions{Pipelined: "Balance Deposit Purchase"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl

@@ -33,6 +33,7 @@ type account struct {
 	balance txn.State[int64]
 }
 
+//grain:pipelined
 func (a *account) Deposit(ctx context.Context, amount int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (after int64, err error) {
 		err = a.balance.Update(ctx, func(balance *int64) error {
@@ -47,6 +48,8 @@ func (a *account) Deposit(ctx context.Context, amount int64) (int64, error) {
 }
 
 // Purchase moves the price to the account that has the item's name.
+//
+//grain:pipelined
 func (a *account) Purchase(ctx context.Context, item string, price int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (int64, error) {
 		if item == "unicorn" {
@@ -59,6 +62,7 @@ func (a *account) Purchase(ctx context.Context, item string, price int64) (int64
 	})
 }
 
+//grain:pipelined
 func (a *account) Balance(ctx context.Context) (int64, error) {
 	return txn.AtomicValue(ctx, a, a.balance.Read)
 }

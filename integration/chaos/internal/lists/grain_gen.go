@@ -105,7 +105,7 @@ func (g *list) Key() Key {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("lists.List", wire.KindOptions{BlockMethods: "Append Read Walk"}, func(at *wire.Grain) *list {
+		wire.NewKind("lists.List", wire.KindOptions{Pipelined: "Append Read Walk"}, func(at *wire.Grain) *list {
 			impl := new(list)
 			wire.Bind(at, 1, "elements", &impl.elements, codecSliceOfInt64)
 			return impl

@@ -47,16 +47,18 @@ type List interface {
 	WalkPlanned(ctx context.Context, steps []Step) ([]Step, error)
 }
 
-// list has only a state, and Walk is one block, so its turns end at submission. Another field would leave that unchecked.
+// list has only a state, and Walk is pipelined, so its turns end at submission. Another field would leave that unchecked.
 type list struct {
 	grains.Implements[List]
 	elements txn.State[[]int64]
 }
 
+//grain:pipelined
 func (l *list) Read(ctx context.Context) ([]int64, error) {
 	return txn.AtomicValue(ctx, l, l.elements.Read)
 }
 
+//grain:pipelined
 func (l *list) Append(ctx context.Context, element int64) error {
 	return txn.Atomic(ctx, l, func(ctx context.Context) error { return l.add(ctx, element) })
 }
@@ -78,6 +80,7 @@ func (l *list) WalkPlanned(ctx context.Context, steps []Step) ([]Step, error) {
 	return txn.PlannedValue(ctx, l, plan, func(ctx context.Context) ([]Step, error) { return l.Walk(ctx, steps) })
 }
 
+//grain:pipelined
 func (l *list) Walk(ctx context.Context, steps []Step) ([]Step, error) {
 	return txn.AtomicValue(ctx, l, func(ctx context.Context) (done []Step, err error) {
 		for i, s := range steps {

@@ -159,7 +159,7 @@ var TaskDetailsIndex = flow.Input[TaskDetailsRow]("board.Task.details")
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("board.Task", wire.KindOptions{BlockMethods: "Plan"}, func(at *wire.Grain) *task {
+		wire.NewKind("board.Task", wire.KindOptions{}, func(at *wire.Grain) *task {
 			impl := new(task)
 			wire.Bind(at, 1, "details", &impl.details, codecDetails)
 			wire.KeepJournal(at, 2, "work", &impl.work, codecEffort, codecWork, (Effort).Fold)

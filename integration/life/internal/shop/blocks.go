@@ -41,6 +41,7 @@ type account struct {
 	rounds txn.State[[]int64]
 }
 
+//grain:pipelined
 func (a *account) Enter(ctx context.Context, round int64) (bool, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (isNew bool, err error) {
 		err = a.rounds.Update(ctx, func(all *[]int64) error {
@@ -71,6 +72,7 @@ func (a *account) Book(ctx context.Context, round, before int64) error {
 	})
 }
 
+//grain:pipelined
 func (a *account) Rounds(ctx context.Context) ([]int64, error) {
 	return txn.AtomicValue(ctx, a, a.rounds.Read)
 }
@@ -93,6 +95,7 @@ type desk struct {
 	rounds txn.State[[]int64]
 }
 
+//grain:pipelined
 func (d *desk) File(ctx context.Context, round int64) error {
 	return txn.Atomic(ctx, d, func(ctx context.Context) error {
 		if err := d.rounds.Update(ctx, entering(round)); err != nil {
@@ -102,6 +105,7 @@ func (d *desk) File(ctx context.Context, round int64) error {
 	})
 }
 
+//grain:pipelined
 func (d *desk) Rounds(ctx context.Context) ([]int64, error) {
 	return txn.AtomicValue(ctx, d, func(ctx context.Context) ([]int64, error) {
 		own, err := d.rounds.Read(ctx)
@@ -153,6 +157,7 @@ type archive struct {
 
 const pages = 2000
 
+//grain:pipelined
 func (a *archive) Mark(ctx context.Context, round int64) error {
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		return a.pages.Update(ctx, func(all *[]string) error {

@@ -2046,12 +2046,12 @@ var OrderSavedIndex = flow.Input[OrderSavedRow]("shop.Order.saved")
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("shop.Account", wire.KindOptions{BlockMethods: "Enter Rounds"}, func(at *wire.Grain) *account {
+		wire.NewKind("shop.Account", wire.KindOptions{Pipelined: "Enter Rounds"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodAccountEnter, &methodAccountBook, &methodAccountRounds),
-		wire.NewKind("shop.Desk", wire.KindOptions{WithLedger: true, BlockMethods: "File Rounds", Group: -1}, func(at *wire.Grain) *desk {
+		wire.NewKind("shop.Desk", wire.KindOptions{WithLedger: true, Pipelined: "File Rounds", Group: -1}, func(at *wire.Grain) *desk {
 			impl := new(desk)
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
@@ -2061,12 +2061,12 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodDrawerFile, &methodDrawerRounds),
-		wire.NewKind("shop.Archive", wire.KindOptions{BlockMethods: "Mark"}, func(at *wire.Grain) *archive {
+		wire.NewKind("shop.Archive", wire.KindOptions{Pipelined: "Mark"}, func(at *wire.Grain) *archive {
 			impl := new(archive)
 			wire.Bind(at, 1, "pages", &impl.pages, codecSliceOfString)
 			return impl
 		}, &methodArchiveMark, &methodArchiveMarked),
-		wire.NewKind("shop.Cubby", wire.KindOptions{BlockMethods: "Peek Swap"}, func(at *wire.Grain) *cubby {
+		wire.NewKind("shop.Cubby", wire.KindOptions{}, func(at *wire.Grain) *cubby {
 			impl := new(cubby)
 			wire.Bind(at, 1, "held", &impl.held, codecInt64)
 			wire.Keep(at, 2, "saved", &impl.saved, &impl.saved.Value, codecInt64)
@@ -2093,7 +2093,7 @@ func Grains() []grains.Kind {
 			wire.Keep(at, 1, "heard", &impl.heard, &impl.heard.Value, codecHeard)
 			return impl
 		}, &methodAuditorRounds),
-		wire.NewKind("shop.Voucher", wire.KindOptions{WithLedger: true, BlockMethods: "Rounds"}, func(at *wire.Grain) *voucher {
+		wire.NewKind("shop.Voucher", wire.KindOptions{WithLedger: true}, func(at *wire.Grain) *voucher {
 			impl := new(voucher)
 			wire.Bind(at, 1, "lasting", &impl.lasting, codecInt64)
 			wire.ExpireSlot(&impl.lasting, 315360000000000000 /* 87600h0m0s */)
@@ -2123,7 +2123,7 @@ func Grains() []grains.Kind {
 			}, &methodWorkerPlan, &methodWorkerCall, &methodWorkerTick),
 			stream.HandleBy(Parcels, "OnParcel", (*worker).OnParcel).Limited(wire.Limits{Timeout: 3000000000 /* 3s */, Tries: 2}),
 		),
-		wire.NewKind("shop.Notebook", wire.KindOptions{BlockMethods: "Lines Note"}, func(at *wire.Grain) *notebook {
+		wire.NewKind("shop.Notebook", wire.KindOptions{Pipelined: "Lines Note"}, func(at *wire.Grain) *notebook {
 			impl := new(notebook)
 			wire.Bind(at, 1, "lines", &impl.lines, codecSliceOfLine)
 			return impl
@@ -2159,7 +2159,7 @@ func Grains() []grains.Kind {
 			wire.Keep(at, 1, "listeners", &impl.listeners, &impl.listeners.Value, codecGrainsObserversOfListenerRef)
 			return impl
 		}, &methodRoomTake, &methodRoomSize, &methodRoomSay),
-		wire.NewKind("shop.Till", wire.KindOptions{BlockMethods: "Order"}, func(at *wire.Grain) *till {
+		wire.NewKind("shop.Till", wire.KindOptions{Pipelined: "Order"}, func(at *wire.Grain) *till {
 			impl := new(till)
 			wire.Bind(at, 1, "ordered", &impl.ordered, codecInt64)
 			return impl

@@ -46,6 +46,7 @@ type notebook struct {
 	lines txn.State[[]Line]
 }
 
+//grain:pipelined
 func (b *notebook) Note(ctx context.Context, round int64, key string) error {
 	return txn.Atomic(ctx, b, func(ctx context.Context) error {
 		return b.lines.Update(ctx, func(all *[]Line) error {
@@ -57,6 +58,7 @@ func (b *notebook) Note(ctx context.Context, round int64, key string) error {
 	})
 }
 
+//grain:pipelined
 func (b *notebook) Lines(ctx context.Context) ([]Line, error) {
 	return txn.AtomicValue(ctx, b, b.lines.Read)
 }

@@ -36,6 +36,7 @@ func (t *till) Charge(ctx context.Context, work string, round int64, _ []byte) e
 	return book(t, work, t.Key()).Note(ctx, ofClient(ctx, ofTenant(ctx, round)), grains.CallKey(ctx))
 }
 
+//grain:pipelined
 func (t *till) Order(ctx context.Context, round int64) error {
 	return txn.Atomic(ctx, t, func(ctx context.Context) error {
 		if last, err := t.ordered.Read(ctx); err != nil || last == round {

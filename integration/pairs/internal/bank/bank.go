@@ -34,6 +34,7 @@ type account struct {
 	balance txn.State[int64]
 }
 
+//grain:pipelined
 func (a *account) Change(ctx context.Context, by int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (now int64, err error) {
 		err = a.balance.Update(ctx, func(b *int64) error { *b += by; now = *b; return nil })
@@ -41,6 +42,7 @@ func (a *account) Change(ctx context.Context, by int64) (int64, error) {
 	})
 }
 
+//grain:pipelined
 func (a *account) Mint(ctx context.Context) error {
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		if _, err := a.Change(ctx, 1); err != nil {
@@ -50,6 +52,7 @@ func (a *account) Mint(ctx context.Context) error {
 	})
 }
 
+//grain:pipelined
 func (a *account) Give(ctx context.Context, to int64) error {
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		_, err := a.Change(ctx, -1)

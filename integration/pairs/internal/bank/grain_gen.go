@@ -94,7 +94,7 @@ func (g *account) Key() int64 {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("bank.Account", wire.KindOptions{BlockMethods: "Change Give Mint"}, func(at *wire.Grain) *account {
+		wire.NewKind("bank.Account", wire.KindOptions{Pipelined: "Change Give Mint"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl

@@ -243,7 +243,7 @@ func (g *job) Key() int64 {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("placed.Model", wire.KindOptions{Label: "gpu", BlockMethods: "Train"}, func(at *wire.Grain) *model {
+		wire.NewKind("placed.Model", wire.KindOptions{Label: "gpu", Pipelined: "Train"}, func(at *wire.Grain) *model {
 			impl := new(model)
 			wire.Bind(at, 1, "steps", &impl.steps, codecInt64)
 			return impl
@@ -252,7 +252,7 @@ func Grains() []grains.Kind {
 			impl := new(citizen)
 			return impl
 		}, &methodCitizenGreet),
-		wire.NewKind("placed.Session", wire.KindOptions{PreferLocal: true, BlockMethods: "Spend"}, func(at *wire.Grain) *session {
+		wire.NewKind("placed.Session", wire.KindOptions{PreferLocal: true}, func(at *wire.Grain) *session {
 			impl := new(session)
 			wire.Keep(at, 1, "saved", &impl.saved, &impl.saved.Value, codecInt64)
 			wire.Bind(at, 2, "spent", &impl.spent, codecInt64)

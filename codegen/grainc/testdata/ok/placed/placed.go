@@ -23,6 +23,7 @@ type model struct {
 	steps txn.State[int64]
 }
 
+//grain:pipelined
 func (m *model) Train(ctx context.Context, n int64) (int64, error) {
 	return txn.AtomicValue(ctx, m, func(ctx context.Context) (all int64, err error) {
 		return all, m.steps.Update(ctx, func(v *int64) error {

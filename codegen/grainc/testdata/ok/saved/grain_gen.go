@@ -457,7 +457,7 @@ func (g *shop) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("saved.Profile", wire.KindOptions{BlockMethods: "Pay"}, func(at *wire.Grain) *profile {
+		wire.NewKind("saved.Profile", wire.KindOptions{}, func(at *wire.Grain) *profile {
 			impl := new(profile)
 			wire.Keep(at, 1, "address", &impl.address, &impl.address.Value, codecAddress)
 			wire.Keep(at, 2, "visits", &impl.visits, &impl.visits.Value, codecMapOfStringToInt64)

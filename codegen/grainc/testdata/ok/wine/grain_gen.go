@@ -213,7 +213,7 @@ func (g *cellar) Key() Bottle {
 // Grains returns everything in this package that a silo hosts.
 func Grains(mail Mailer, cellar_ Auditor) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("wine.User", wire.KindOptions{BlockMethods: "Purchase"}, func(at *wire.Grain) *user {
+		wire.NewKind("wine.User", wire.KindOptions{}, func(at *wire.Grain) *user {
 			impl := newUser(mail, cellar_)
 			wire.Bind(at, 1, "wallet", &impl.wallet, codecWallet)
 			return impl

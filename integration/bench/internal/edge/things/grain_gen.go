@@ -82,7 +82,7 @@ func (g *till) Key() int64 {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("things.Till", wire.KindOptions{Label: "tills", BlockMethods: "Pay"}, func(at *wire.Grain) *till {
+		wire.NewKind("things.Till", wire.KindOptions{Label: "tills", Pipelined: "Pay"}, func(at *wire.Grain) *till {
 			impl := new(till)
 			wire.Bind(at, 1, "takings", &impl.takings, codecInt64)
 			return impl

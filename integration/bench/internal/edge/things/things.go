@@ -78,6 +78,7 @@ type till struct {
 
 func (t *till) Echo(_ context.Context, n int64) (int64, error) { return n, nil }
 
+//grain:pipelined
 func (t *till) Pay(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, t, func(ctx context.Context) error {
 		return t.takings.Update(ctx, func(sum *int64) error {

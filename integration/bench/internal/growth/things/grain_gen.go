@@ -82,7 +82,7 @@ func (g *cell) Key() Key {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("things.Cell", wire.KindOptions{BlockMethods: "Fill Set"}, func(at *wire.Grain) *cell {
+		wire.NewKind("things.Cell", wire.KindOptions{Pipelined: "Fill Set"}, func(at *wire.Grain) *cell {
 			impl := new(cell)
 			wire.Bind(at, 1, "number", &impl.number, codecInt64)
 			return impl

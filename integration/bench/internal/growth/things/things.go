@@ -49,12 +49,14 @@ type cell struct {
 	number txn.State[int64]
 }
 
+//grain:pipelined
 func (c *cell) Set(ctx context.Context, n int64) error {
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		return c.number.Update(ctx, func(now *int64) error { *now = n; return nil })
 	})
 }
 
+//grain:pipelined
 func (c *cell) Fill(ctx context.Context, cells int64) error {
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		for i := range Key(cells) {

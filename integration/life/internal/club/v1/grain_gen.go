@@ -117,7 +117,7 @@ func (g *member) Key() string {
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
-			wire.NewKind("club.Member", wire.KindOptions{BlockMethods: "Enter"}, func(at *wire.Grain) *member {
+			wire.NewKind("club.Member", wire.KindOptions{}, func(at *wire.Grain) *member {
 				impl := new(member)
 				wire.Bind(at, 1, "record", &impl.record, codecRecord)
 				wire.Keep(at, 2, "visits", &impl.visits, &impl.visits.Value, codecSliceOfInt64)

@@ -117,7 +117,7 @@ func (g *patron) Key() string {
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
 		stream.Subscribed(
-			wire.NewKind("club.Member", wire.KindOptions{BlockMethods: "Enter"}, func(at *wire.Grain) *patron {
+			wire.NewKind("club.Member", wire.KindOptions{}, func(at *wire.Grain) *patron {
 				impl := new(patron)
 				wire.Bind(at, 1, "record", &impl.record, migratedCodec1)
 				wire.Keep(at, 2, "stays", &impl.stays, &impl.stays.Value, codecSliceOfInt64)
