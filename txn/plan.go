@@ -20,6 +20,7 @@ type Plan []interface{ GrainID() grains.ID }
 //
 // The block gives up its grain's turn while it waits to begin, and while it is committed. Other calls may run there
 // meanwhile, so the method must expect its grain's fields to have changed when f begins and when Planned returns.
+// Planned returns only with the turn, so a slow call at its grain can delay it beyond the end of ctx.
 //
 // If the grain has no other fields than States, it is passed on too, at the first call after f has changed it. If f uses one
 // of them after that, it runs again. Name the grain itself in the plan to keep it until f returns.

@@ -376,7 +376,7 @@ func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Ve
 		x.failed = err
 		return x.abandon(branch, err)
 	}
-	return x.abandon(branch, nil)
+	return checkTakeover(ctx, x, x.abandon(branch, nil))
 }
 
 // attemptContext returns the context of an attempt. A wound ends it, unless the attempt is submitted.
