@@ -33,6 +33,11 @@ func (s *Keeper) ConfirmLogged() {
 		}
 		// Not the ledger's own position: what it has applied may still be on its way to the variables here.
 		at := s.Ledgers.FSM.Drained()
+		// Changes that arrive from now on may miss the handover, so the ledger must keep them.
+		if s.Membership.HasLeft() || s.Membership.WasRemoved() {
+			failing.Note(nil)
+			return
+		}
 		// Silos lists the stores that the ledger keeps changes for. Such a store sends nothing if the ledger keeps no change
 		// after its last confirmation. So an idle cluster appends no entries.
 		if known := slices.Contains(s.Ledgers.Ledger.Silos(), string(s.Self.ID)); at == 0 || known && (at == confirmed || !s.Ledgers.Ledger.Owes(confirmed)) {

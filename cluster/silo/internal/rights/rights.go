@@ -293,14 +293,24 @@ func (s *Rights) Examine(f *wire.Findings) {
 // noteTime is how long an incarnation that ends tries to say that it takes nothing any more.
 const noteTime = time.Second
 
-// NoteHandedOver notes that this incarnation has handed its writes over. If that fails, its rights wait for an administrator.
+// NoteHandedOver notes that this incarnation has handed its writes over. If that fails, it counts as crashed: its rights
+// wait for an administrator, and levels and backups need its store until that is removed.
 func (s *Rights) NoteHandedOver(ctx context.Context) {
-	if !s.hasBoundedCounter() || !s.Membership.SomebodyElse() {
+	if !s.Membership.SomebodyElse() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, noteTime)
 	defer cancel()
 	_, _ = s.changeRecord(ctx, ActorOf(s.Self.ID), func(e *record) { e.Rested = s.Self.Incarnation })
+}
+
+// HasHandedOver says whether a member is dead, and its last incarnation has handed its writes over.
+func (s *Rights) HasHandedOver(m view.Member) bool {
+	if m.Alive() {
+		return false
+	}
+	e, err := s.record(ActorOf(m.ID))
+	return err == nil && e.Rested == m.Incarnation
 }
 
 // Departed returns the stores that are no members any more, and that ledger 0 may let go now. Its leader asks periodically.
