@@ -188,7 +188,7 @@ func (s *run) found(ctx context.Context) error {
 		Replicas: link.Transport{Peers: s.self.Peers.With(link.ServiceReplicas)},
 		Repairs:  link.Transport{Peers: s.self.Peers.With(link.ServiceRepairs)}, RepairLimit: repairLimit,
 		Dir: s.config.dataDir().Below("variables"), FS: s.files(), Limit: s.config.MaxMessage + link.Overhead/2,
-		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail, CatchUp: s.catchUp,
+		Now: time.Now, Logger: s.self.Log, Fatal: s.life.Fail, CatchUp: s.catchUp, Retired: s.isRetired,
 		Zoned: s.markZoned, Heir: successor, Stores: ledger.Silos, FirstView: func() uint64 { return history.History().Founding().View },
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
@@ -215,6 +215,12 @@ func (s *run) found(ctx context.Context) error {
 		s.stores.Checked()
 	}
 	return s.restore.LoadVariables(ctx, s.variables)
+}
+
+// isRetired implements Config.Retired of the variables, which are opened before the logs that have the answer.
+func (s *run) isRetired(m view.Member) bool {
+	admin := s.admin.Load()
+	return admin != nil && admin.IsRetired(m)
 }
 
 // markZoned keeps builds without zones from the data directory, or lets them have it again. They refuse it before they open a

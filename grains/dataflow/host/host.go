@@ -63,6 +63,8 @@ type Config struct {
 	Variables Variables
 	// Stores returns the store ids of the cluster's data directories. Only these silos can come back. Nil stands for all.
 	Stores func() []string
+	// HasData says whether a dead member may have writes that no other has. If it is nil, only those count that were seen to die.
+	HasData func(view.Member) bool
 	// CrossingSuffix returns what ends the ID of a crossing that is recorded now. It may be nil.
 	CrossingSuffix func() string
 	// IsDeleted says whether a variable is deleted. It may be nil.

@@ -50,6 +50,11 @@ func (l *deadSilos) has(silo view.SiloID) bool {
 	return l.served[silo]
 }
 
+// crashed says whether a member has ended without handing its variables over, perhaps before this silo started.
+func (h *Host) crashed(m view.Member) bool {
+	return h.deadSilos.has(m.ID) || !m.Alive() && h.config.HasData != nil && h.config.HasData(m)
+}
+
 // mayReturn says whether a member's data directory still belongs to the cluster.
 func (h *Host) mayReturn(m view.Member) bool {
 	return h.config.Stores == nil || slices.Contains(h.config.Stores(), string(m.ID))
@@ -80,7 +85,7 @@ func (h *Host) reachable(kind string, unheard int) bool {
 		// A silo that is down, or still joins, is no replica once it has lost its vote.
 		former := !m.Keeps() && (k.Family || v.WouldBeReplica(wire.NewID(kind, ""), k.Replicas, m.ID))
 		// One that has left has handed over, unless it was the only replica.
-		if former && (copies == 1 || h.deadSilos.has(m.ID)) && h.mayReturn(m) {
+		if former && (copies == 1 || h.crashed(m)) && h.mayReturn(m) {
 			down = append(down, m.ID)
 		}
 	}

@@ -61,3 +61,17 @@ func TestAFamilyIsInReachWithoutOneZone(t *testing.T) {
 		require.Equal(t, want, h.reachable(kind.Name(), 0), dead)
 	}
 }
+
+func TestSilosThatCrashedBeforeTheStartAreOutOfReach(t *testing.T) {
+	t.Parallel()
+	kind := variable.CounterKindBy(variable.By[string](variable.Counter("counts", variable.Replicas(2))))
+	member := func(id view.SiloID, state view.State) view.Member {
+		return view.Member{Run: view.Run{ID: id}, State: state}
+	}
+	for _, crashed := range []bool{false, true} {
+		config := Config{Views: &view.Holder{}, HasData: func(view.Member) bool { return crashed }}
+		config.Views.Set(view.Frozen(1, nil, member("a", view.Active), member("b", view.Dead), member("c", view.Dead)))
+		h := &Host{Follower: &Follower{kinds: map[string]wire.Kind{kind.Name(): kind}}, config: config}
+		require.Equal(t, !crashed, h.reachable(kind.Name(), 0))
+	}
+}

@@ -78,13 +78,14 @@ func (ad *admitter) admission(ctx context.Context, t target, maker crdt.Actor) *
 	return a
 }
 
-// isMember says whether an actor is the ledger, or the store of a silo. One that is down counts while it keeps variables.
+// isMember says whether an actor is the ledger, or the store of a silo. One that is down counts while it keeps variables, or
+// may have writes that have not arrived.
 func (ad *admitter) isMember(actor crdt.Actor) bool {
 	if actor == ledger || actor == ad.cfg.Actor {
 		return true
 	}
 	v := ad.placement.Load().view
-	is := func(m view.Member) bool { return (m.Alive() || m.Keeps()) && ad.cfg.ActorOf(m.ID) == actor }
+	is := func(m view.Member) bool { return ad.cfg.ActorOf(m.ID) == actor && (m.Keeps() || ad.cfg.hasData(m)) }
 	return v != nil && ad.cfg.ActorOf != nil && slices.ContainsFunc(v.Members, is)
 }
 

@@ -6,17 +6,17 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// assemble makes a host and connects its parts. Open calls it, and then starts the goroutines. settled and seen come from
-// the store: the keepers with which this silo had last caught up, and what its variables depend on.
+// assemble makes a host and connects its parts. Open calls it, and then starts the goroutines. settled, past and seen come
+// from the store: the keepers with which this silo had last caught up, its history, and what its variables depend on.
 //
 // A part uses only parts that are made before it. Two functions lead back to the host: fail and readUnloaded.
-func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Host {
+func assemble(config Config, store storeRef, settled *view.Table, past *history, seen Seen) *Host {
 	h := &Host{
 		cfg: config, store: store, lifetime: newLifetime(), placement: &placementPointer{},
 		queue: newQueue(), position: &position{}, receipts: &receipts{}, watchers: &watchers{},
 	}
 	cfg, handoverDue := &h.cfg, newSignal()
-	h.placement.Store(&placement{self: cfg.Self})
+	h.placement.Store(&placement{self: cfg.Self, history: past})
 
 	// What is in memory, and how far the store has come.
 	h.table = newTable(h.readUnloaded)
@@ -50,7 +50,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
 		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due,
-		placement: h.placement, settled: settled, keepersChanged: newSignal(), wanted: make(chan wire.ID, maxWanted),
+		placement: h.placement, settled: settled, keepersChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, handoverDue: handoverDue,
@@ -59,6 +59,7 @@ func assemble(config Config, store storeRef, settled *view.Table, seen Seen) *Ho
 		cfg: cfg, placement: h.placement, table: h.table, queue: h.queue, position: h.position, bulk: bulk,
 		replicator: h.replicator, placer: h.placer,
 	}
+	h.collector = &collector{cfg: cfg, placement: h.placement, placer: h.placer, catchUp: h.catchUp}
 
 	// What writes the store.
 	h.unloader = &unloader{cfg: cfg, store: store, placement: h.placement, table: h.table, queue: h.queue, replicator: h.replicator}

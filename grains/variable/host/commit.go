@@ -141,6 +141,9 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		if e.keepers != nil {
 			_ = b.Set(keepersKey, e.keepers, nil)
 		}
+		if e.history != nil {
+			_ = b.Set(historyKey, e.history, nil)
+		}
 		if e.receipt != "" {
 			writeReceipt(b, c.receipts, e.receipt)
 		}

@@ -76,6 +76,9 @@ type Config struct {
 	// cluster's stores. If Heir is nil, no rights are reclaimed.
 	Heir   func(ctx context.Context, of crdt.Actor) (crdt.Actor, error)
 	Stores func() []string
+	// Retired says that nobody needs to wait for the variables of a dead member: it has handed them over, or its store was
+	// removed. If it is nil, no member is retired.
+	Retired func(view.Member) bool
 	// FirstView returns the number of the view with which a restored cluster began, and else zero. It may be nil.
 	FirstView func() uint64
 	// Logger gets the errors that no caller can be told; default slog.Default.

@@ -12,6 +12,8 @@
 //     variable it keeps an own record, such as its dot counter or its row of a counter.
 //   - A keeper is a silo that the membership places variables on: one that serves or still votes. A dead voter counts because
 //     it may come back with its data. A view is one version of the membership.
+//   - An epoch is consecutive views with the same keepers. A dead silo that is no keeper still has data, until it is retired:
+//     it has handed its variables over, or its store was removed.
 //   - The replicas of a variable are the keepers that the view ranks highest for it, up or down: the best of each zone,
 //     then the second best of each. A follower keeps a copy that no write waits for.
 //   - A novelty is the part of a delta that was new to a state.
@@ -79,6 +81,7 @@
 //	placer        placer.go       the placement: the view, the followers, and what is left to catch up with
 //	handover      handover.go     gives away the variables that this silo no longer keeps
 //	catchUp       catchup.go      fetches the variables that this silo has begun to keep
+//	collector     collector.go    fetches the writes of earlier epochs from all stores
 //	unloader      unload.go       takes unused variables out of memory
 //	committer     commit.go       writes batches, and compacts the logs of variables
 //	sessions      session.go      the stamps that this silo has made, and those that others have vouched for
@@ -137,7 +140,7 @@
 //   - The committer writes the batches. It alone changes the logs of declared variables, runs the unloader, removes
 //     deleted variables and calls watchers. Others have it do something by queue.betweenBatches.
 //   - One goroutine of the ledger calls ApplyAt, in the order of the log.
-//   - Host.ticks, the announcer, the handover, the catchUp and the auditor have one goroutine each.
+//   - Host.ticks, the announcer, the handover, the catchUp, the collector and the auditor have one goroutine each.
 //   - Each peer has one that sends its messages. It has one more while it gets pieces, and one while stamps wait for it.
 //
 // Close lets the committer empty the queue, then ends the other goroutines (lifetime.go), and then closes the store.
@@ -167,7 +170,9 @@
 // know zones, so other silos pass their requests on (standin.go).
 //
 // A level holds because the nearest replica first fetches what enough others have, and after a write waits until enough have
-// logged its state (level.go). A session token holds because a replica serves it only with the stamped states (session.go).
+// logged its state (level.go). After a change of the keepers it also asks the earlier replicas, and fails if a majority of them
+// is out of reach (history.go). A session token holds because a replica serves it only with the stamped states
+// (session.go).
 //
 // A directory that is an old copy is noticed. Its store would use the names of lost writes again, and other replicas would
 // drop the new ones. So each batch notes how far the ledger and each store had come, and messages between replicas carry the

@@ -26,6 +26,8 @@ type exchange struct {
 
 	remote *Client
 	bulk   *Client // for what is large
+
+	epoch viewRange // set only in the copy that makes the requests of a level
 }
 
 // consult fetches and logs what another silo has of a variable and this one lacks. hash is that of the state here; equal
@@ -33,7 +35,7 @@ type exchange struct {
 // if it has lost the state of one of the stamps.
 func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
 	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, demands: demands{level: level, stamps: stamps}}
-	answer, err := x.remote.ask(ctx, silo, r.append(nil))
+	answer, err := x.remote.ask(ctx, silo, x.epoch.encode(r))
 	// more says that the silo has another hash. Only then is the digest made.
 	if err != nil || !answer.more {
 		return err == nil, err
@@ -84,7 +86,7 @@ func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, 
 	for _, key := range keys {
 		r.items = append(r.items, item{key: key, hash: x.table.hash(wire.NewID(kind, key))})
 	}
-	answer, err := x.bulk.ask(ctx, silo, r.append(nil))
+	answer, err := x.bulk.ask(ctx, silo, x.epoch.encode(r))
 	if err != nil || len(answer.items) == 0 {
 		return err
 	}
@@ -103,7 +105,7 @@ func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, 
 // awaitDisk returns when all that a silo has joined is durable there. It sends an empty opDiffer, which the silo answers only
 // then.
 func (x *exchange) awaitDisk(ctx context.Context, silo view.SiloID, kind string) error {
-	_, err := x.bulk.ask(ctx, silo, request{op: opDiffer, kind: kind}.append(nil))
+	_, err := x.bulk.ask(ctx, silo, x.epoch.encode(request{op: opDiffer, kind: kind}))
 	return err
 }
 

@@ -18,6 +18,9 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Keepers", func() []byte {
 		return appendKeepers(nil, view.Frozen(9, nil, member("a", "x"), member("b", "y"), member("c", "z")))
 	}, decodeKeepers)
+	decodetest.Golden(t, "History", func() []byte {
+		return newHistory().with(view.Frozen(1, nil, member("a", "x"), member("b", "y"), member("c", "z"))).append(nil)
+	}, decodeHistory)
 	decodetest.Golden(t, "NoRights", putNoRights, decodeNoRights)
 	decodetest.Golden(t, "NotCounted", putNotCounted, decodeNotCounted)
 	decodetest.Golden(t, "NotEverywhere", putNotEverywhere, decodeNotEverywhere)

@@ -48,6 +48,7 @@ type Host struct {
 	announcer    *announcer
 	handover     *handover
 	catchUp      *catchUp
+	collector    *collector
 	auditor      *auditor
 	unloader     *unloader
 	committer    *committer
@@ -78,14 +79,18 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		return nil, err
 	}
 	var seen Seen
+	var past *history
 	settled, err := s.keepers()
 	if err == nil {
 		seen, err = s.seen()
 	}
+	if err == nil {
+		past, err = s.history()
+	}
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
-	h := assemble(cfg, storeRef{s}, settled, seen)
+	h := assemble(cfg, storeRef{s}, settled, past, seen)
 	if !cfg.OnTrial {
 		h.Trust()
 	}
@@ -100,7 +105,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 	if v := cfg.Views.Current(); v != nil {
 		h.placer.onView(v)
 	}
-	for _, loop := range []func(context.Context){h.ticks, h.announcer.run, h.handover.run, h.catchUp.run, h.auditor.run} {
+	for _, loop := range []func(context.Context){h.ticks, h.announcer.run, h.handover.run, h.catchUp.run, h.collector.run, h.auditor.run} {
 		h.lifetime.running.Go(func() { loop(h.lifetime.ctx) })
 	}
 	return h, nil

@@ -2,12 +2,14 @@ package host
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -17,6 +19,10 @@ import (
 // state. Two majorities share a replica, so a read at Majority sees each write that has succeeded at Majority. demands.go
 // calls both on the request's goroutine. exchange.go does the transfers: consult fetches from one silo, and equalise gives
 // to one.
+//
+// Majorities only intersect while the replicas stay the same. So all silos of a quorum must be in the coordinator's epoch,
+// and the coordinator begins again if that ends. It also consults the replicas of earlier epochs, as far as its history
+// requires (history.go). That finds their writes, and leaves no majority that still takes an earlier epoch for the present.
 
 const (
 	// consultTime bounds the wait for other replicas before a read or a write.
@@ -25,44 +31,104 @@ const (
 	spreadTime = 10 * time.Second
 )
 
-// quorum calls ask for all other replicas at once. It returns when enough have succeeded for the level, or too many have
-// failed. This silo counts as a success without a call.
-func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, ask func(context.Context, view.SiloID) error) error {
-	ctx, cancel := context.WithCancel(ctx) // ends the calls that are left
-	defer cancel()
-	all := t.replicas()
-	results := make(chan error, len(all)) // one for each: nobody waits to send
-	for _, m := range all {
-		switch {
-		case m.ID == x.cfg.Self:
-			results <- nil
-		case !m.Alive():
-			results <- fmt.Errorf("%s is down", m.Addr)
-		default:
-			go func() {
-				err := ask(ctx, m.ID)
-				if answered(err) {
-					err = fmt.Errorf("%s: %w", m.Addr, err)
-				} else if err != nil {
-					err = fmt.Errorf("%s does not answer", m.Addr)
-				}
-				results <- err
-			}()
-		}
+// errOtherEpoch says that the two silos of a request may not agree on the replicas.
+var errOtherEpoch = fmt.Errorf("the replicas are changing: %w", wire.ErrNotExecuted)
+
+// viewRange is the numbers of the first and the last view that a coordinator knows of its epoch. A request has them in before
+// and after, where earlier releases ignore them. The zero value demands nothing.
+type viewRange struct{ first, last uint64 }
+
+func (v viewRange) encode(r request) []byte {
+	r.before, r.after = v.first, v.last
+	return r.append(nil)
+}
+
+// checkEpoch refuses a request of a level, unless the coordinator's epoch shares a view with the present one here.
+func (p *placement) checkEpoch(r request) error {
+	if r.after == 0 || r.op != opConsult && r.op != opTake && r.op != opDiffer {
+		return nil
 	}
-	required := level.Of(len(all))
-	var failures []string
-	for done := 0; done < required; {
-		if len(all)-len(failures) < required {
-			return fmt.Errorf("the level requires %d of %d replicas (%s)", required, len(all), strings.Join(failures, "; "))
-		}
-		if err := <-results; err != nil {
-			failures = append(failures, err.Error())
-		} else {
-			done++
-		}
+	if e := p.history.present(); r.after < e.first || r.before > e.last.Number {
+		return errOtherEpoch
 	}
 	return nil
+}
+
+// quorumCall is what a coordinator does with one other silo. It must make its requests through x.
+type quorumCall func(ctx context.Context, x *exchange, silo view.SiloID) error
+
+// callInEpoch repeats a call while the other silo is in another epoch, or is still catching up. It stops when e has ended here.
+func (x *exchange) callInEpoch(ctx context.Context, e epoch, m view.Member, call quorumCall) error {
+	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
+		at, within := x.placement.Load(), *x
+		if !at.inEpoch(e) {
+			return errOtherEpoch
+		}
+		within.epoch = viewRange{e.first, at.view.Number}
+		err := call(ctx, &within, m.ID)
+		if err == nil {
+			return nil
+		}
+		if !answered(err) {
+			return fmt.Errorf("%s does not answer", m.Addr)
+		}
+		temporary := errors.Is(err, errOtherEpoch) || errors.As(err, new(*NotCounted))
+		if !temporary || !backoff.Sleep(ctx, pause) {
+			return fmt.Errorf("%s: %w", m.Addr, err)
+		}
+	}
+}
+
+// callUntil calls some silos at once. It returns those that have succeeded as soon as they are enough, and an error as soon
+// as too many have failed, or the epoch has ended. This silo counts as a success without a call.
+func (x *exchange) callUntil(ctx context.Context, t target, silos []view.Member, enough func([]view.SiloID) bool, call quorumCall) ([]view.SiloID, error) {
+	ctx, cancel := context.WithCancel(ctx) // ends the calls that are left
+	defer cancel()
+	type result struct {
+		silo view.SiloID
+		err  error
+	}
+	results := make(chan result, len(silos)) // one for each: nobody waits to send
+	present := t.at.history.present()
+	var succeeded, possible []view.SiloID
+	for _, m := range silos {
+		possible = append(possible, m.ID)
+		switch {
+		case m.ID == x.cfg.Self:
+			results <- result{m.ID, nil}
+		case !m.Alive():
+			results <- result{m.ID, fmt.Errorf("%s is down", m.Addr)}
+		default:
+			go func() { results <- result{m.ID, x.callInEpoch(ctx, present, m, call)} }()
+		}
+	}
+	var failures []string
+	for !enough(succeeded) {
+		if !enough(possible) {
+			return nil, errors.New(strings.Join(failures, "; "))
+		}
+		switch r := <-results; {
+		case !x.placement.Load().inEpoch(present):
+			return nil, errOtherEpoch
+		case r.err == nil:
+			succeeded = append(succeeded, r.silo)
+		default:
+			failures = append(failures, r.err.Error())
+			possible = slices.DeleteFunc(possible, func(silo view.SiloID) bool { return silo == r.silo })
+		}
+	}
+	return succeeded, nil
+}
+
+// quorum is callUntil for as many of the present replicas as a level requires.
+func (x *exchange) quorum(ctx context.Context, t target, level wire.Level, call quorumCall) ([]view.SiloID, error) {
+	all := t.replicas()
+	required := level.Of(len(all))
+	silos, err := x.callUntil(ctx, t, all, func(silos []view.SiloID) bool { return len(silos) >= required }, call)
+	if err != nil {
+		return nil, fmt.Errorf("the level requires %d of %d replicas (%w)", required, len(all), err)
+	}
+	return silos, nil
 }
 
 // fetchForLevel consults as many replicas as the level requires. It returns those whose states were equal to this one, or
@@ -71,10 +137,27 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 	if level == wire.One {
 		return nil, nil
 	}
+	for {
+		equal, err := x.fetchInEpoch(ctx, t, level)
+		if err == nil {
+			return equal, nil
+		}
+		if !errors.Is(err, errOtherEpoch) {
+			return nil, fmt.Errorf("variable %v: %v: %w", t.id, err, wire.ErrNotExecuted)
+		}
+		t.at = x.placement.Load()
+	}
+}
+
+// fetchInEpoch is one attempt of fetchForLevel. It fails with errOtherEpoch if the target's epoch has ended.
+func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
+	if t.at.view.Number < t.at.history.present().first {
+		return nil, fmt.Errorf("silo %s is starting, and does not know the replicas yet", x.cfg.Self)
+	}
 	var mu sync.Mutex
 	var equal []view.SiloID
 	hash := x.table.hash(t.id)
-	err := x.quorum(ctx, t, level, func(ctx context.Context, silo view.SiloID) error {
+	consulted, err := x.quorum(ctx, t, level, func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		same, err := x.consult(ctx, t, silo, level, hash)
 		mu.Lock()
 		defer mu.Unlock()
@@ -83,15 +166,38 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 		}
 		return err
 	})
-	if err != nil {
-		return nil, fmt.Errorf("variable %v: %v: %w", t.id, err, wire.ErrNotExecuted)
+	if err == nil {
+		err = x.fetchEarlierWrites(ctx, t, consulted)
 	}
-	if x.table.hash(t.id) != hash {
-		return nil, nil
+	if err != nil || x.table.hash(t.id) != hash {
+		return nil, err
 	}
 	mu.Lock()
 	defer mu.Unlock()
 	return slices.Clone(equal), nil
+}
+
+// fetchEarlierWrites consults more silos, if those that were consulted may lack a write of an earlier epoch.
+func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted []view.SiloID) error {
+	if t.at.history.settled() && t.hasBase() {
+		return nil
+	}
+	stores := x.cfg.storesWithData(t.at.view)
+	enough := func(silos []view.SiloID) bool { return t.hasEarlierWrites(silos, stores) }
+	if enough(append(consulted, x.cfg.Self)) {
+		return nil
+	}
+	_, err := x.callUntil(ctx, t, stores, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
+		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(t.id))
+		if answered(err) && errors.Is(err, wire.ErrNoSuchKind) { // its build does not have the variable
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("the level requires a majority of the earlier replicas too (%w): start the silos that are down, or remove them", err)
+	}
+	return nil
 }
 
 // serveConsult answers opConsult. The reply's more says that the state here has another hash than the asker's. Above the
@@ -122,11 +228,21 @@ func (x *exchange) spread(ctx context.Context, t target, level wire.Level, delta
 	}
 	ctx, cancel := context.WithTimeout(ctx, spreadTime)
 	defer cancel()
-	return x.quorum(ctx, t, level, func(ctx context.Context, silo view.SiloID) error {
+	id := t.id
+	give := func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		if len(delta) == 0 || !slices.Contains(equal, silo) {
-			return x.equalise(ctx, silo, t.id.Kind(), []string{t.id.Key()})
+			return x.equalise(ctx, silo, id.Kind(), []string{id.Key()})
 		}
-		_, err := x.remote.ask(ctx, silo, request{op: opTake, kind: t.id.Kind(), key: t.id.Key(), body: delta}.append(nil))
+		_, err := x.remote.ask(ctx, silo, x.epoch.encode(request{op: opTake, kind: id.Kind(), key: id.Key(), body: delta}))
 		return err
-	})
+	}
+	_, err := x.quorum(ctx, t, level, give)
+	for errors.Is(err, errOtherEpoch) {
+		// Fetching makes sure that the earlier replicas know the new epoch. Otherwise they could serve reads without the write.
+		t.at = x.placement.Load()
+		if _, err = x.fetchInEpoch(ctx, t, level); err == nil {
+			_, err = x.quorum(ctx, t, level, give)
+		}
+	}
+	return err
 }

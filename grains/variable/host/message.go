@@ -69,7 +69,7 @@ type request struct {
 	kinds       []string `pb:"6,limit=maxFollowed,roomy"`
 	resumed     bool     `pb:"7"`
 	before      uint64   `pb:"8"`  // of opAll and opSinceMany: the number of the last view before the change,
-	after       uint64   `pb:"9"`  // and of the first after it
+	after       uint64   `pb:"9"`  // and of the first after it; for a level, see viewRange
 	pages       bool     `pb:"11"` // of opRead: the answer may be a part of the state
 	version     uint64   `pb:"12"` // likewise: of which the reader has the first bytes, and how many
 	from        uint64   `pb:"13"`
@@ -193,6 +193,7 @@ var refusals = &wire.ErrorTable{Errors: []wire.ErrorEntry{
 	wire.ErrorStruct(2, wire.Codec[*NotCounted]{Append: putNotCounted, Decode: decodeNotCounted}),
 	wire.ErrorStruct(3, wire.Codec[*wire.NotEverywhere]{Append: putNotEverywhere, Decode: decodeNotEverywhere}),
 	wire.Sentinel(4, wire.ErrBehind), wire.Sentinel(5, wire.ErrSessionLost), wire.Sentinel(6, errHopeless),
+	wire.Sentinel(7, errOtherEpoch),
 }}
 
 // errorReply is an error that the other side answered with.

@@ -22,7 +22,11 @@ type placement struct {
 
 	keeperChanges []*keeperChange // with which this silo has yet to catch up: see newcomer.go
 	formerViews   []formerView    // oldest first
+	history       *history        // for levels; ahead of view while the membership log is replayed
 }
+
+// inEpoch says whether e is the present epoch of the history.
+func (p *placement) inEpoch(e epoch) bool { return p.history.present().first == e.first }
 
 // placementPointer has the present placement. Any goroutine loads it, and only the placer stores it.
 type placementPointer struct{ atomic.Pointer[placement] }

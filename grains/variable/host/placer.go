@@ -33,6 +33,7 @@ type placer struct {
 	handoverDue    signal       // to the handover: there may be something to hand over
 	announce       signal       // to the announcer: there may be something to announce
 	keepersChanged signal       // to the catchUp: there may be something to fetch
+	installed      signal       // to the collector: there is a new placement
 	wanted         chan wire.ID // to the catchUp: a variable that a caller waits for; capacity maxWanted
 }
 
@@ -60,6 +61,9 @@ func (pl *placer) onView(v *view.Table) {
 	}
 	if moved && old.view != nil {
 		next.epochs = newest(old.epochs, epoch{old.since, old.view}, maxEpochs)
+	}
+	if next.history = old.history.with(v); next.history != old.history {
+		pl.storeHistory(next.history, !next.inEpoch(old.history.present()))
 	}
 	next.keeperChanges = pl.keeperChangesAt(old, v)
 	pl.install(&next)
@@ -103,6 +107,7 @@ func (pl *placer) install(next *placement) {
 		pl.cfg.Zoned(zoned) // from the first view with zones, until this silo has caught up after the last
 	}
 	pl.placement.Store(next)
+	pl.installed.raise()
 	if len(next.keeperChanges) > 0 {
 		pl.keepersChanged.raise()
 		return
@@ -114,6 +119,11 @@ func (pl *placer) install(next *placement) {
 	}
 	pl.settled = next.view
 	_ = pl.queue.put(&entry{keepers: appendKeepers(nil, next.view)}, false) // or it is found again after a restart
+}
+
+// storeHistory queues a history for the store. If that fails, the older one there makes levels ask more silos after a restart.
+func (pl *placer) storeHistory(h *history, sync bool) {
+	_ = pl.queue.put(&entry{history: h.append(nil), noSync: !sync}, false)
 }
 
 // dropCaughtUp forgets the changes with which this silo has caught up.

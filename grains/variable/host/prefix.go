@@ -191,7 +191,10 @@ func (h *Host) Written(ctx context.Context, prefix wire.ID, after uint64) (keys 
 		return nil, errNoMembership
 	}
 	r := request{op: opPrefix, kind: prefix.Kind(), key: prefix.Key(), amount: math.MaxUint64, applied: after, emptied: true}
-	for _, m := range v.Keepers() {
+	for _, m := range v.Members {
+		if !m.Keeps() && !h.cfg.hasData(m) {
+			continue
+		}
 		some, err := h.lister.keysAt(ctx, m, k, r)
 		if err != nil {
 			return nil, err

@@ -146,7 +146,7 @@ func (h *Host) Lost(ctx context.Context, p Progress) (bool, error) {
 		return h.progress.lost(p.stamp()), nil
 	}
 	for _, m := range h.cfg.Views.Current().Members {
-		if uint64(nodeOf(m.ID)) != p.Store || !m.Alive() && !m.Keeps() {
+		if uint64(nodeOf(m.ID)) != p.Store || !m.Keeps() && !h.cfg.hasData(m) {
 			continue
 		}
 		answer, err := h.remote.ask(ctx, m.ID, request{op: opLost, demands: demands{stamps: []wire.Stamp{p.stamp()}}}.append(nil))

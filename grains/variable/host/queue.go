@@ -58,6 +58,7 @@ type entry struct {
 	flush       bool       // what is unlogged is to be written with it
 	wasUnlogged bool       // it was unlogged: its variable shows it, and watchers were told
 	keepers     []byte     // the record for keepersKey; nil: unchanged
+	history     []byte     // the record for historyKey; nil: unchanged
 	at          *placement // the placement by which this silo took it; nil: none was asked
 	handoverDue bool       // this silo does not hold the variable, whose replicas may lack the delta
 	done        chan error // told once; nil: nobody waits. Capacity 1.
@@ -72,7 +73,7 @@ type entry struct {
 	err           error
 }
 
-func (e *entry) size() int { return len(e.delta) + len(e.own) + len(e.keepers) + 64 }
+func (e *entry) size() int { return len(e.delta) + len(e.own) + len(e.keepers) + len(e.history) + 64 }
 
 func newQueue() *queue {
 	q := &queue{}

@@ -24,6 +24,7 @@ func (h *Host) ServeRequest(ctx context.Context, from view.SiloID, payload []byt
 	var answer reply
 	if err == nil {
 		answer, err = h.serve(ctx, from, r)
+		err = firstOf(h.placement.Load().checkEpoch(r), err) // afterwards: a write must have been logged within the epoch
 	}
 	if err == nil && r.op != opMutate {
 		err = h.table.err() // a variable that could not be read from the store has looked empty

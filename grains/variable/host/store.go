@@ -28,6 +28,7 @@ import (
 var (
 	metaKey       = []byte{0, 'a'}
 	keepersKey    = []byte{0, 'k'}
+	historyKey    = []byte{0, 'h'} // see history.go
 	unloadedKey   = []byte{0, 'r'} // a variable was unloaded once: all builds of the cluster compare by kind
 	variablesFrom = []byte{1}
 	variablesTo   = []byte{2}

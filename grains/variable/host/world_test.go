@@ -58,6 +58,7 @@ type world struct {
 	short atomic.Bool
 
 	ownZoneFirst bool
+	retired      func(view.Member) bool
 	firstView    uint64 // not zero in a cluster that was restored
 
 	mu    sync.Mutex
@@ -126,7 +127,7 @@ func (w *world) config(i int) Config {
 		Self: n.id, Incarnation: n.incarnation, Actor: crdt.Actor(100 + i), Views: w.views, Kinds: w.kinds,
 		Requests: wires{w, i, n.incarnation}, Replicas: wires{w, i, n.incarnation}, Repairs: repairs{wires{w, i, n.incarnation}},
 		IdleAfter: w.idle, Short: w.short.Load, OwnZoneFirst: w.ownZoneFirst, FirstView: func() uint64 { return w.firstView },
-		FS: n.fs, Dir: n.dir, Limit: w.limit, RepairLimit: w.limit * repairRoom,
+		FS: n.fs, Dir: n.dir, Limit: w.limit, RepairLimit: w.limit * repairRoom, Retired: w.retired,
 		Logger: slog.New(slog.NewTextHandler(testWriter{w}, nil)), Fatal: func(err error) { fatal <- err }, hooks: w.hooks,
 	}
 }
@@ -146,6 +147,15 @@ func (w *world) start(i int) *Host {
 func (w *world) startAll() (hosts []*Host) {
 	for i := range w.nodes {
 		hosts = append(hosts, w.start(i))
+	}
+	// The collectors of a new cluster must not carry the first writes of a test, nor add to its counts of requests.
+	if w.nodes[0].incarnation == 1 && len(w.cut) == 0 && !w.hooks.ignoreDemands.On() {
+		w.eventually("all histories are settled", func() bool {
+			return !slices.ContainsFunc(hosts, func(h *Host) bool { return !h.placement.Load().history.settled() })
+		})
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		clear(w.requests)
 	}
 	return hosts
 }

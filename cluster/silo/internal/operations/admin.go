@@ -67,6 +67,13 @@ func New(c Config) *Admin {
 	return &Admin{Config: c, purging: make(chan struct{}, 1)}
 }
 
+// IsRetired says that nobody needs to wait for the variables of a dead member: it has handed them over, or was removed.
+func (s *Admin) IsRetired(m view.Member) bool {
+	stores, _ := s.Ledgers.MembershipLog.Members()
+	_, member := stores.Find(string(m.ID))
+	return !member && stores.Version != 0 || s.Rights.HasHandedOver(m)
+}
+
 // drain has this silo leave.
 func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	table := s.Self.Views.Current()

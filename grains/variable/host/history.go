@@ -1,0 +1,154 @@
+package host
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A write at Majority is on a majority of the replicas of one epoch, and these keep their copies when they cease to be
+// replicas. The replicas of a later epoch may all lack it, because the membership replaces silos that are down without waiting
+// for their data. So a level needs a quorum of each earlier epoch too (level.go), until the collector has fetched the writes
+// of those epochs (collector.go). The history lists the epochs that are still needed.
+
+// maxHistory bounds the epochs of a history. It only grows that long while a store stays out of reach.
+const maxHistory = 64
+
+// history says where writes at Majority may be that this silo lacks. It is immutable. All but collected is stored.
+type history struct {
+	epochs []epoch // oldest first; the last is the present one
+	// complete says that no epoch is missing, and that this silo has the writes from before the first one, for the variables
+	// of which it was a replica in that epoch.
+	complete bool
+	// collected has the epoch in which the collector last fetched from each store.
+	collected map[view.SiloID]epoch
+}
+
+// newHistory returns the history of a cluster before its first view.
+func newHistory() *history { return &history{epochs: []epoch{{last: &view.Table{}}}, complete: true} }
+
+func (h *history) present() epoch { return h.epochs[len(h.epochs)-1] }
+
+// settled says that a quorum of the present replicas suffices for each variable of which this silo is a replica.
+func (h *history) settled() bool { return h.complete && len(h.epochs) == 1 }
+
+// with returns the history after a view. Views that are replayed after a start change nothing.
+func (h *history) with(v *view.Table) *history {
+	present, next := h.present(), *h
+	if v.Number <= present.last.Number {
+		return h
+	}
+	// A snapshot of the membership log skips views, which may have had any keepers.
+	skipped := v.Number > present.last.Number+1
+	if !skipped && v.SameKeepers(present.last) {
+		next.epochs = slices.Clone(h.epochs)
+		next.epochs[len(h.epochs)-1].last = v
+		return &next
+	}
+	next.epochs = newest(h.epochs, epoch{v.Number, v}, maxHistory)
+	if skipped || len(h.epochs) == maxHistory {
+		next.complete, next.collected = false, nil
+	}
+	return &next
+}
+
+// hasBase says that this silo has all writes of a variable at Majority that the epochs of its history do not account for.
+func (t target) hasBase() bool {
+	h := t.at.history
+	first := h.epochs[0]
+	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
+}
+
+// hasCollected says that this silo has what a store had of a variable when the view with that number began.
+func (t target) hasCollected(store view.SiloID, number uint64) bool {
+	e, ok := t.at.history.collected[store]
+	return ok && e.first >= number && isReplica(e.last, t.kind, t.id, t.at.self)
+}
+
+// hasEarlierWrites says whether this silo has each write of a variable that succeeded at Majority before the present epoch.
+// consulted are the silos that it has just fetched the variable from, and itself. stores are all that may have data.
+func (t target) hasEarlierWrites(consulted []view.SiloID, stores []view.Member) bool {
+	wasConsulted := func(m view.Member) bool { return slices.Contains(consulted, m.ID) }
+	unheard := func(members []view.Member, since uint64) (n int) {
+		for _, m := range members {
+			if !wasConsulted(m) && !t.hasCollected(m.ID, since) {
+				n++
+			}
+		}
+		return n
+	}
+	if stores = slices.DeleteFunc(slices.Clone(stores), wasConsulted); len(stores) == 0 {
+		return true
+	}
+	epochs := t.at.history.epochs
+	for i, e := range epochs[:len(epochs)-1] {
+		replicas := e.last.Replicas(t.id, t.kind.Replicas)
+		if unheard(replicas, epochs[i+1].first) > len(replicas)/2 {
+			return false
+		}
+	}
+	if t.hasBase() {
+		return true
+	}
+	// The replicas of other epochs are unknown. But a majority is at least two stores, unless there is only one replica.
+	missing := unheard(stores, epochs[0].first)
+	return missing == 0 || missing == 1 && t.kind.Replicas != 1
+}
+
+// append encodes a history. Each epoch is the number of its first view, followed by the keepers of its last.
+//
+//pb:message History - 1=complete,type=bool 2=first,type=[]uint64 3=keepers,type=[]Keepers
+func (h *history) append(b []byte) []byte {
+	b = wire.AppendBool(b, 1, h.complete)
+	for _, e := range h.epochs {
+		b = wire.AppendElement(wire.AppendUint(b, 2, e.first), 3, e.last, appendKeepers)
+	}
+	return b
+}
+
+func decodeHistory(b []byte) (*history, error) {
+	h := &history{}
+	var first uint64
+	err := wire.EachField(b, func(f wire.Field) (err error) {
+		switch f.Number {
+		case 1:
+			h.complete, err = f.Bool()
+		case 2:
+			first, err = f.Uint()
+		case 3:
+			var last *view.Table
+			last, err = wire.DecodeMessage(f, func(b []byte) (*view.Table, error) {
+				number, members, err := decodeKeepers(b)
+				return view.Frozen(number, nil, members...), err
+			})
+			h.epochs = append(h.epochs, epoch{first, last})
+		}
+		return err
+	})
+	if err == nil && len(h.epochs) == 0 {
+		err = errors.New("the history has no epoch")
+	}
+	return h, err
+}
+
+// history returns the stored history. A release that does not know the record leaves it as it is, so the views that such a
+// release has seen are later replayed, or count as skipped.
+func (s *store) history() (*history, error) {
+	b, closer, err := s.db.Get(historyKey)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return newHistory(), nil
+	}
+	var h *history
+	if err == nil {
+		defer closer.Close()
+		h, err = decodeHistory(b)
+	}
+	if err != nil {
+		return nil, &StoreError{Dir: s.dir, What: "cannot read the earlier replicas of variables", Err: err}
+	}
+	return h, nil
+}
