@@ -122,6 +122,8 @@ const (
 	orderEvery   = 200 * time.Millisecond // the pause between two polls or tries
 	// notNowLimit is how long silos may say that they cannot take an order now.
 	notNowLimit = 10 * time.Second
+	// handOverLimit is longer than a silo that has left tries to hand its variables over. Earlier releases do not report the end.
+	handOverLimit = 8 * time.Second
 )
 
 // Drain makes a silo, named by its address or its store's id, leave the cluster. The silo gives everything to the
@@ -143,8 +145,15 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 	if err := w.give(ctx, func() []string { return []string{w.silo.Addr} }, request); err != nil {
 		return err
 	}
+	lastAlive := time.Now()
 	return w.until(ctx, func(s SiloReport) string {
+		if s.State != stateDead {
+			lastAlive = time.Now()
+		}
 		switch {
+		// A removal of the store would cut the handover short.
+		case s.State == stateDead && s.Silent == "" && !s.handedOver && time.Since(lastAlive) < handOverLimit:
+			return "it hands its variables over"
 		// The silo has left the membership, but still runs, and votes in ledgers whose replicas another silo can take.
 		case s.State == stateDead && s.Silent == "" && s.ledgersToHandOver > 0:
 			return fmt.Sprintf("it hands %d ledgers over", s.ledgersToHandOver)

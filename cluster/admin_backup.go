@@ -195,8 +195,9 @@ func (b *backingUp) members(ctx context.Context) (incarnations []string, err err
 	return b.choose(r)
 }
 
-// choose sets b.addrs to the living silos, which all take part, and b.missing to the dead voters. It returns the ids and
-// incarnations of the living ones, sorted. After an error both lists stay, so that BackupEnd reaches each silo with a capture.
+// choose sets b.addrs to the living silos, which all take part, and b.missing to the dead ones that may have data: voters, and
+// those that have neither handed their variables over nor been removed. It returns the ids and incarnations of both, sorted.
+// After an error both lists stay, so that BackupEnd reaches each silo with a capture.
 func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 	if b.base != nil && b.base.Cluster != r.Cluster {
 		return nil, fmt.Errorf("cluster: backup: %w: %s is of cluster %s, and this is cluster %s: take a full backup", ErrBackupBase, b.options.Base, b.base.Cluster, r.Cluster)
@@ -205,8 +206,9 @@ func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 	for _, s := range r.Silos {
 		switch {
 		case s.State == stateDead || s.State == stateAbsent:
-			if s.Log == LogVoter {
+			if s.Log == LogVoter || s.State == stateDead && s.Log != LogNone && !s.handedOver {
 				missing = append(missing, s.Addr)
+				incarnations = append(incarnations, fmt.Sprint(s.ID, s.Incarnation, s.State))
 			}
 		case s.Silent != "":
 			return nil, b.refused(s.Addr, ErrUnreachable, "%s: wait until it answers, or until the others have found it dead", s.Silent)
@@ -250,7 +252,8 @@ func (b *backingUp) capture(ctx context.Context) error {
 		return late
 	}
 	b.taken = time.Now().UTC().Truncate(time.Second)
-	// A silo that has come meanwhile was not held, and what it had applied may have reached the others.
+	// A silo that has come meanwhile was not held, and what it had applied may have reached the others. One that has
+	// finished its handover meanwhile may have done so after the capture.
 	after, err := b.members(ctx)
 	if err == nil && !slices.Equal(before, after) {
 		err = b.refused("", ErrNotNow, "silos come and go")

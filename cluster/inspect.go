@@ -105,6 +105,7 @@ type SiloReport struct {
 	CallRate uint64 `json:"calls_per_second,omitempty"`
 
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
+	handedOver        bool // it is dead, and has given its variables to other silos
 	ledgersToHandOver int  // ledgers in which it votes, and an active silo could take its place
 }
 
@@ -373,7 +374,7 @@ func (in *inspection) report() *Report {
 	for _, m := range newest.Members {
 		s := SiloReport{
 			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
-			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
+			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr], handedOver: in.hasHandedOver(m.ID, m.Incarnation),
 		}
 		switch m.Log {
 		case link.Voter:
@@ -410,6 +411,18 @@ func (in *inspection) report() *Report {
 	in.addRegion(out)
 	in.addTroubles(out)
 	return out
+}
+
+// hasHandedOver says whether any silo knows that an incarnation has handed its variables over. The others may lag.
+func (in *inspection) hasHandedOver(id view.SiloID, incarnation uint64) bool {
+	for _, r := range in.reports {
+		for _, m := range r.Members {
+			if m.HandedOver && m.ID == id && m.Incarnation == incarnation {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // countsByKind returns nil for none.

@@ -2316,6 +2316,7 @@ func putReportMember(b []byte, v *ReportMember) []byte {
 		b = wire.Sealed(putLabel(b, &v.Labels[i]), len(b))
 	}
 	b = wire.AppendString(b, 10, string(v.Zone))
+	b = wire.AppendBool(b, 11, v.HandedOver)
 	return b
 }
 
@@ -2388,6 +2389,12 @@ func takeReportMember(b []byte, v *ReportMember) (err error) {
 				return bad
 			}
 			v.Zone = string(raw)
+		case 11:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.HandedOver = bool(raw)
 		}
 	}
 	return err

@@ -82,6 +82,7 @@ type ReportMember struct {
 	Labels      []view.Pair `pb:"9"`
 	Log         LogStanding `pb:"8,max=Voter"`
 	Zone        string      `pb:"10"`
+	HandedOver  bool        `pb:"11"` // it is dead, and has given its variables to other silos
 }
 
 // LogStanding is what a silo's store is in the log, as far as the silo that tells has applied it.

@@ -47,6 +47,7 @@ type Config struct {
 	Ahead          func(addr string) time.Duration // how wrong a simulated clock is; may be nil
 	LiveState      *LiveState
 	CallRate       func() uint64
+	HandedOver     func(view.Member) bool
 
 	// As in silo.Config.
 	MaxMessage int
@@ -101,6 +102,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		held, moving := v.Held(m.Run)
 		r.Members = append(r.Members, link.ReportMember{
 			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held, Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
+			HandedOver: s.HandedOver(m),
 		})
 	}
 	// Add the stores that have a replica of a log, but are not in the view.
