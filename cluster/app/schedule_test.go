@@ -203,6 +203,29 @@ func TestFailedBackupLeavesNothingAndDeletesNothing(t *testing.T) {
 	}
 }
 
+func TestScheduleTakesPartialBackupsWhileASiloIsDown(t *testing.T) {
+	const partial = "the last backup is partial"
+	onMock(t, func(m *mock) {
+		m.start()
+		pass(time.Hour)
+		m.change(func() {
+			m.during = func(_ context.Context, _ string, o cluster.BackupOptions) error {
+				if o.Partial {
+					return nil
+				}
+				return cluster.ErrIncomplete
+			}
+		})
+		pass(80 * time.Minute)
+		m.has("partial-20000101T020000Z 0000 0100", partial)
+		pass(50 * time.Minute)
+		m.has("partial-20000101T030702Z 0000 0100", partial, overdue)
+		m.change(func() { m.during = nil })
+		pass(10 * time.Minute)
+		m.has("0100 0317")
+	})
+}
+
 func TestNoBackupBeginsOnAFullDisk(t *testing.T) {
 	onMock(t, func(m *mock) {
 		m.free = 1e9

@@ -1,6 +1,7 @@
-// Package backups takes the backups of package app: by a schedule, or when a person asks. All are full backups, in one directory:
+// Package backups takes the backups of package app: by a schedule, or when a person asks. None is incremental, and all are in one directory:
 //
 //	scheduled-20260102T030000Z  by the schedule, which deletes it in time
+//	partial-20260103T030000Z    by the schedule, while a silo is down. The next backup of the schedule replaces it
 //	manual-20260102T141500Z     by a person, who deletes it
 //	.unfinished                 one that is being written or deleted. After a crash, the next backup removes it
 //	.lock                       held by the process that uses .unfinished
@@ -46,6 +47,7 @@ func DiskSpace(path string) (free, total uint64, err error) {
 
 const (
 	scheduled, manual = "scheduled", "manual"
+	partial           = "partial"
 	unfinished        = ".unfinished"
 )
 
@@ -102,7 +104,7 @@ func (d Directory) take(ctx context.Context, from Operator, kind string) (stored
 	}
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	_, err := from.Backup(ctx, d.unfinished(), cluster.BackupOptions{Progress: func(int64) {
+	_, err := from.Backup(ctx, d.unfinished(), cluster.BackupOptions{Partial: kind == partial, Progress: func(int64) {
 		if err := d.checkSpace(); err != nil {
 			abort(err)
 		}
@@ -137,9 +139,9 @@ func (d Directory) checkSpace() error {
 	return nil
 }
 
-// list returns the backups that the schedule has taken of one cluster up to a time, the newest first. Those of other clusters
+// list returns the backups of one kind and one cluster up to a time, the newest first. Those of other clusters
 // are left out: a silo that has started on an empty disk must not delete the backups of the lost one.
-func (d Directory) list(clusterID string, until time.Time) ([]stored, error) {
+func (d Directory) list(kind, clusterID string, until time.Time) ([]stored, error) {
 	entries, err := os.ReadDir(d.Path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -148,7 +150,7 @@ func (d Directory) list(clusterID string, until time.Time) ([]stored, error) {
 	for _, entry := range slices.Backward(entries) {
 		path := filepath.Join(d.Path, entry.Name())
 		m, err := backup.Read(path)
-		if err != nil || !entry.IsDir() || entry.Name() != nameOf(scheduled, m.Taken) {
+		if err != nil || !entry.IsDir() || entry.Name() != nameOf(kind, m.Taken) {
 			continue
 		}
 		if m.Cluster == clusterID && !m.Taken.After(until) {
@@ -158,10 +160,10 @@ func (d Directory) list(clusterID string, until time.Time) ([]stored, error) {
 	return all, nil
 }
 
-// prune deletes the scheduled backups up to newest, except the last keep of them and the bases of incremental backups. The
+// prune deletes the backups of a kind up to newest, except the last keep of them and the bases of incremental backups. The
 // directory is locked.
-func (d Directory) prune(clusterID string, newest stored, keep int) error {
-	all, err := d.list(clusterID, newest.taken)
+func (d Directory) prune(kind, clusterID string, newest stored, keep int) error {
+	all, err := d.list(kind, clusterID, newest.taken)
 	if err != nil || len(all) <= keep {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"sync"
 	"syscall"
@@ -82,7 +83,7 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 		s.standBy()
 		return lookEvery, nil
 	}
-	all, err := s.list(report.Cluster, time.Now()) // A backup from the future, by a wrong clock, would delay the next.
+	all, err := s.list(scheduled, report.Cluster, time.Now()) // A backup from the future, by a wrong clock, would delay the next.
 	if err != nil {
 		return 0, err
 	}
@@ -95,15 +96,42 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 	}
 	err = s.locked(func() error {
 		newest, err := s.take(ctx, admin, scheduled)
+		if errors.Is(err, cluster.ErrIncomplete) {
+			return s.takePartial(ctx, admin, report.Cluster, err)
+		}
 		if err != nil {
 			return err
 		}
 		last = newest.taken
 		s.Log.Info("a backup was taken and verified", "directory", newest.path)
-		s.pruning.Note(s.prune(report.Cluster, newest, s.Keep))
+		s.pruning.Note(errors.Join(s.prune(scheduled, report.Cluster, newest, s.Keep), s.prune(partial, report.Cluster, newest, 0)))
 		return nil
 	})
 	return s.expect(last), err
+}
+
+// errPartial says that the newest backup lacks the data of a silo.
+var errPartial = errors.New("only a partial backup was taken")
+
+// takePartial takes a partial backup after a complete one was refused, at most once in each interval. It deletes only earlier
+// partial ones. It always returns an error, so that the complete backup stays due. The directory is locked.
+func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID string, refusal error) error {
+	earlier, err := s.list(partial, clusterID, time.Now())
+	if err != nil {
+		return err
+	}
+	if len(earlier) == 0 || time.Since(earlier[0].taken) >= s.Every {
+		if err := os.RemoveAll(s.unfinished()); err != nil { // what the refused backup has left
+			return err
+		}
+		newest, err := s.take(ctx, admin, partial)
+		if err != nil {
+			return err
+		}
+		s.Log.Warn("a partial backup was taken and verified, because a silo is down", "directory", newest.path)
+		s.pruning.Note(s.prune(partial, clusterID, newest, 1))
+	}
+	return fmt.Errorf("%w: %w", errPartial, refusal)
 }
 
 // anotherBacksUp says whether the backups are the job of a silo other than the one at addr. Only one silo takes them,
@@ -145,6 +173,8 @@ func (s *Schedule) Examine(f *wire.Findings) {
 	}
 	if err := s.taking.Err(); errors.Is(err, errFull) || errors.Is(err, syscall.ENOSPC) {
 		s.taking.Report(f, trouble("the disk has no room for a backup", "Free some space in BACKUPS, or enlarge its disk"))
+	} else if errors.Is(err, errPartial) {
+		s.taking.Report(f, trouble("the last backup is partial", "Start the silos that are down, or remove them. The complete backups are kept meanwhile"))
 	} else {
 		s.taking.Report(f, trouble("the last backup has failed", "Bring all silos up, and see that this one may write to BACKUPS. Its log has the cause"))
 	}
