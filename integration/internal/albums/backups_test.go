@@ -1,6 +1,7 @@
 package albums
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -167,20 +168,45 @@ func TestABuildWithoutTheStoreProtectsItsFiles(t *testing.T) {
 	})
 }
 
+// backupSteps returns a function that sends single steps of a backup to the first silo.
+func (s *site) backupSteps() func(link.BackupRequest) *link.BackupReply {
+	node, err := actor.Start(actor.Config{Network: s.configs[0].Network.Messages, Addr: "steps:1", Logger: s.configs[0].Logger})
+	require.NoError(s, err)
+	s.Cleanup(func() { _ = node.Stop(context.Background()) })
+	return func(r link.BackupRequest) *link.BackupReply {
+		answer, err := node.Request(s.Context(), "a:7000", link.ServiceBackup, r.Append(nil))
+		require.NoError(s, err)
+		reply, err := link.DecodeBackupReply(answer)
+		require.NoError(s, err)
+		return reply
+	}
+}
+
+func TestEachPullOfAFileCanBeRepeated(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s, want := start(t, 1, silo.Config{}), string(noise(300<<10))
+		file, ask := put(t, s.silos[0], "k", want), s.backupSteps()
+		held := ask(link.BackupRequest{Op: link.BackupHold, Backup: 1})
+		ask(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position, KnowsFiles: true})
+		ask(link.BackupRequest{Op: link.BackupGoOn, Backup: 1})
+		defer ask(link.BackupRequest{Op: link.BackupEnd, Backup: 1})
+		got, pull := "", link.BackupRequest{Op: link.BackupFile, Backup: 1, File: file.Tag}
+		for end := false; !end; {
+			pull.Seq++
+			ask(pull) // this answer is lost
+			reply := ask(pull)
+			require.Equal(t, link.AdminOK, reply.Status, reply.Detail)
+			got, end = got+string(reply.Data), reply.End
+		}
+		require.True(t, got == want, "the bytes differ")
+	})
+}
+
 func TestAnEarlierSiloctlTakesNoBackupWithoutTheFiles(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s := start(t, 1, silo.Config{})
 		put(t, s.silos[0], "k", "bytes")
-		old, err := actor.Start(actor.Config{Network: s.configs[0].Network.Messages, Addr: "old:1", Logger: s.configs[0].Logger})
-		require.NoError(t, err)
-		defer old.Stop(t.Context())
-		ask := func(r link.BackupRequest) *link.BackupReply {
-			answer, err := old.Request(t.Context(), "a:7000", link.ServiceBackup, r.Append(nil))
-			require.NoError(t, err)
-			reply, err := link.DecodeBackupReply(answer)
-			require.NoError(t, err)
-			return reply
-		}
+		ask := s.backupSteps()
 		held := ask(link.BackupRequest{Op: link.BackupHold, Backup: 1})
 		require.Contains(t, ask(link.BackupRequest{Op: link.BackupCapture, Backup: 1, Position: held.Position}).Detail, "a siloctl of the silos' build")
 		ask(link.BackupRequest{Op: link.BackupEnd, Backup: 1})

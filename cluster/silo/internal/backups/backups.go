@@ -127,7 +127,10 @@ func (s *Backups) captureAt(ctx context.Context, id, pos uint64, leaders []strin
 		ledger.Release()
 		return err
 	}
-	c := &captured{id: id, pos: pos, files: map[string]*part{}, release: func() error { ledger.Release(); return stored.Release() }}
+	c := &captured{
+		id: id, pos: pos, files: map[string]*part{}, lastPulls: map[string]uint64{},
+		release: func() error { ledger.Release(); return stored.Release() },
+	}
 	// The hold may have run out while the snapshots were taken.
 	if held, _ := s.Ledgers.FSM.Gate.Holds(id); !held || s.Ledgers.Ledger.Pos() != pos {
 		return errors.Join(errLate, c.release())

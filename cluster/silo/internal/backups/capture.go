@@ -42,6 +42,8 @@ type captured struct {
 	writes  sync.WaitGroup   // of the parts
 	life    context.Context  // ends when the capture is dropped
 	cancel  func()
+
+	lastPulls map[string]uint64 // the number of the last pull of each finished file that took several
 }
 
 // part is one stream of bytes of a capture. seq is the number of the last pull, and last its answer.

@@ -46,7 +46,7 @@ func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 		reply, err = link.BackupReply{Status: link.AdminOK, End: true}, nil // The puller notices by the hash, unless the file is empty.
 	}
 	if err != nil || reply.End {
-		s.captures.endFile(r)
+		s.captures.endFile(r, err == nil)
 	}
 	return &reply, err
 }
@@ -60,15 +60,33 @@ func (b *captures) file(r *link.BackupRequest, write func(context.Context, io.Wr
 		return nil
 	}
 	if c.idle.Reset(BackupIdle); c.files[r.File] == nil && r.Seq == 1 {
-		c.files[r.File] = c.writingLazily(func(to io.Writer) error { return write(c.life, to) })
+		c.files[r.File] = withEmptyEnd(c.writingLazily(func(to io.Writer) error { return write(c.life, to) }))
+	}
+	if last, ended := c.lastPulls[r.File]; ended && c.files[r.File] == nil {
+		return &part{seq: last, last: link.BackupReply{Status: link.AdminOK, End: true}}
 	}
 	return c.files[r.File]
 }
 
-func (b *captures) endFile(r *link.BackupRequest) {
+// withEmptyEnd makes the last answer of a part empty, so that it can be repeated without keeping any bytes. A file that fits
+// into the first answer needs no second one, because repeating that pull reads the file again.
+func withEmptyEnd(p *part) *part {
+	read := p.next
+	p.next = func() ([]byte, bool, error) {
+		data, end, err := read()
+		return data, end && (p.seq == 0 || len(data) == 0), err
+	}
+	return p
+}
+
+// endFile frees the part of a file after its last pull.
+func (b *captures) endFile(r *link.BackupRequest, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.now != nil && b.now.id == r.Backup {
 		delete(b.now.files, r.File)
+		if succeeded && r.Seq > 1 {
+			b.now.lastPulls[r.File] = r.Seq
+		}
 	}
 }
