@@ -80,11 +80,13 @@ func (ss *sessions) stamp(ctx context.Context, t target, d demands) ([]wire.Stam
 	if ss.stampsRunOut() {
 		ss.committer.requireSync() // the next position has new ones
 	}
-	var err error
 	if !ss.committer.allDurable() {
-		err = ss.queue.durable(ctx)
+		// A stamp would replace the session's earlier ones, although a crash may still take their states from this store.
+		if err := ss.queue.durable(ctx); err != nil {
+			return nil, err
+		}
 	}
-	return []wire.Stamp{ss.nextStamp(t, v)}, err // after that, so that its position has what the session has seen
+	return []wire.Stamp{ss.nextStamp(t, v)}, nil // after that, so that its position has what the session has seen
 }
 
 // stampsRunOut says that half of the stamp numbers of the present position are used. A stamp's number is the store's count

@@ -218,3 +218,23 @@ func monotonic(t *testing.T, w *world, seed uint64) bool {
 	require.Greater(t, reads, 50)
 	return true
 }
+
+// The replica shows a write that it has received, but its disk stalls. A crash would take the write from it.
+func TestAFailedReadLeavesTheTokenAsItWas(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		resume := make(chan struct{})
+		defer close(resume)
+		go func() { _ = w.host(1).queue.betweenBatches(func() error { <-resume; return nil }) }()
+		time.Sleep(time.Second)
+		var session declare.Session
+		ctx, cancel := context.WithTimeout(declare.WithSession(t.Context(), &session), 5*time.Second)
+		defer cancel()
+		require.NoError(t, bag.On(w.on(0)).Add(ctx, "a"))
+		time.Sleep(time.Second)
+		before := session.Token()
+		_, err := bag.On(w.on(1)).Contains(ctx, "a")
+		require.ErrorContains(t, err, "waiting for the disk")
+		require.Equal(t, before, session.Token())
+	})
+}
