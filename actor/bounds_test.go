@@ -142,6 +142,21 @@ func TestStopCutsShortWhenItsContextEnds(t *testing.T) {
 	})
 }
 
+func TestFailEndsTheRequestsOfAPeerThatStillRuns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := pair(t, Config{}, Config{})
+		testServices(b)
+		ended := make(chan error, 1)
+		go func() { _, err := a.Request(t.Context(), "b", hang, nil); ended <- err }()
+		synctest.Wait()
+		b.Fail("a")
+		synctest.Wait()
+		require.Len(t, ended, 1)
+		require.ErrorIs(t, <-ended, ErrUnknown)
+	})
+}
+
 func TestFailEndsRequestsToThatPeerAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -259,7 +259,27 @@ func (n *Node) Fail(addr string) {
 	for ch := range channels {
 		n.transport.reset(addr, ch)
 		n.calls.fail(addr, ch, "the peer is gone", true)
-		n.served.cancelFrom(p, ch)
+		n.abandon(addr, p, ch)
+	}
+}
+
+// statusAbandoned answers a request that was cancelled while it was served. It lies outside the enum, because nodes of all
+// releases report such a status as ErrUnknown.
+const statusAbandoned Status = 100
+
+// abandon cancels the requests of a peer that are being served, and tells the peer. A new process may have its address already,
+// and there may be no connection to it whose loss would end its wait.
+func (n *Node) abandon(addr string, p *peer, ch Channel) {
+	var requests []*Envelope
+	n.served.cancelIf(func(k callKey, s *served) bool {
+		if k.peer != p || k.channel != ch {
+			return false
+		}
+		requests = append(requests, &Envelope{Id: k.id, Service: s.env.Service, Sender: addr, SenderIncarnation: k.incarnation})
+		return true
+	})
+	for _, r := range requests {
+		n.answer(r, &Envelope{Status: statusAbandoned})
 	}
 }
 

@@ -251,6 +251,8 @@ func (n *Node) reply(env *Envelope, from origin) {
 		}
 	case Status_STATUS_REQUEST_TOO_LARGE, Status_STATUS_REPLY_TOO_LARGE:
 		a.err = &TooLarge{Size: int(env.Size), Limit: int(env.Limit), Reply: env.Status == Status_STATUS_REPLY_TOO_LARGE}
+	case statusAbandoned:
+		a.err = c.error(ErrUnknown, "the peer took this node for gone, and cancelled the request", nil)
 	default:
 		a.err = c.error(ErrUnknown, "the answer's status is not known here: do all nodes run the same version?", nil)
 	}
