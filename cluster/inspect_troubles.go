@@ -35,7 +35,8 @@ import (
 //   - service: A silo.Service fails again and again, within ten minutes each time.
 //   - silo: Its clock is more than a second off, its disk does not answer, another silo has ended because its disk
 //     stalled, the rights of a removed silo to bounded counters are held back, a backup was restored twice, slots cannot
-//     move by load, logins cannot be checked, requests of friends fail, or its housekeeping fails.
+//     move by load, logins cannot be checked, requests of friends fail, or its housekeeping fails. Or the ledger elects
+//     no leader, which is also a problem.
 //     Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
 //   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has
@@ -93,8 +94,9 @@ func (in *inspection) addTroubles(out *Report) {
 		// The report has a sentence already for a wrong clock (wrongMachines), and for a link with a problem (addRegion).
 		ofClock := wrongClock && t.Area == wire.AreaSilo && t.Name == trouble.ClockName
 		ofLink := t.Area == trouble.AreaRegion && out.Region.hasProblem(t.Name)
+		leaderless := t.Area == wire.AreaSilo && t.Name == trouble.ElectionName && out.LedgerLeader == ""
 		switch sentence := t.Headline() + ". " + t.Advice(); {
-		case t.Area == trouble.AreaNetwork:
+		case t.Area == trouble.AreaNetwork, leaderless:
 			out.Problems = append(out.Problems, sentence)
 		case !ofClock && !ofLink:
 			out.Warnings = append(out.Warnings, sentence)

@@ -133,6 +133,21 @@ func TestABrokenLinkAtTheLogsPortIsReported(t *testing.T) {
 	})
 }
 
+// The membership log keeps its leader, so every silo stays active.
+func TestALedgerWithoutALeaderIsReported(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startLinkedSilos(t, 3)
+		for _, s := range c.silos[1:] {
+			require.NoError(t, s.serving.Load().ledgers.LedgerLog.Close())
+		}
+		time.Sleep(25 * time.Second)
+		problems := c.status().Problems
+		require.Len(t, problems, 1)
+		require.Contains(t, problems[0], "the ledger has no known leader")
+	})
+}
+
 // Without a majority, dead silos stay in the membership. The status must not blame the network for their silence.
 func TestDeadSilosAreNoBrokenLinks(t *testing.T) {
 	t.Parallel()

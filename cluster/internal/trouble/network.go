@@ -5,6 +5,9 @@ import "strings"
 // AreaNetwork is the area of a silo that gets no answers from another silo.
 const AreaNetwork = "network"
 
+// ElectionName is the Name of the trouble of a ledger that elects no leader.
+const ElectionName = "election"
+
 const linkSeparator = " to "
 
 // LinkName is the Name of a trouble of AreaNetwork, which the silo at the address from reports about the one at to.

@@ -13,12 +13,25 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// WatchHealth looks for troubles among the silos: broken links, stalled disks, zones that must not fail, and clocks that differ.
+// WatchHealth looks for troubles among the silos: broken links, a ledger without a leader, stalled disks, zones that must
+// not fail, and clocks that differ.
 func (s *Reporter) WatchHealth() {
 	s.Health.Watch(s.examineDisks)
 	s.Health.Watch(s.examineZones)
+	s.Health.Watch(s.examineLedger)
 	s.watchLinks()
 	s.pollClocks()
+}
+
+// examineLedger reports that ledger 0 has no leader although the membership log has one. The logs elect their leaders
+// separately, so all silos may keep their leases while nothing commits.
+func (s *Reporter) examineLedger(f *wire.Findings) {
+	if _, led := s.Ledgers.LedgerLog.Leader(); !led && s.Ledgers.MembershipLog.IsLeader() {
+		f.Trouble(wire.Trouble{
+			Area: wire.AreaSilo, Name: trouble.ElectionName, What: "the ledger has no known leader, so transactions cannot commit",
+			Next: "Start the silos that are down, and check that all silos reach each other at the port after their own",
+		})
+	}
 }
 
 // Unready says why the incarnation does not serve grains, and is nil if it does.
