@@ -112,7 +112,7 @@ func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 func (d *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if d.purges.Load() > 0 { // the end of a reused log has old records
 		if err := d.Remove(old); err != nil {
-			return nil, err
+			d.note("remove", old, err)
 		}
 		return d.Create(name, c)
 	}
@@ -271,6 +271,16 @@ func (f *written) SyncTo(n int64) (full bool, err error) {
 		return err
 	})
 	return full, err
+}
+
+// Stat hides a failure for a log too, because pebble asks for the size of one that it reuses.
+func (f *written) Stat() (vfs.FileInfo, error) {
+	info, err := f.File.Stat()
+	if err != nil && f.log != "" {
+		f.disk.note("stat", f.name, err)
+		return f.disk.memory.Stat(f.disk.dir) // The size only goes into pebble's metrics.
+	}
+	return info, err
 }
 
 // Close closes the file whatever has failed.

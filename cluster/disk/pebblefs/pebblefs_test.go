@@ -1,0 +1,46 @@
+package pebblefs
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+)
+
+// These are the steps with which pebble begins a new log. It panics if one returns an error.
+func TestPebbleSeesNoFailureWhileItReplacesALog(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		fails  errorfs.OpKind
+		purges int32
+	}{
+		"the removal during a purge":  {errorfs.OpRemove, 1},
+		"the creation during a purge": {errorfs.OpCreate, 1},
+		"the renaming":                {errorfs.OpReuseForWrite, 0},
+		"the size":                    {errorfs.OpFileStat, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			broken := false
+			on := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if broken && op.Kind == c.fails {
+					return errorfs.ErrInjected
+				}
+				return nil
+			}))
+			require.NoError(t, on.MkdirAll("db", 0o700))
+			files, err := Open(on, "db", func(error) {})
+			require.NoError(t, err)
+			old, err := files.Create("db/000001.log", vfs.WriteCategoryUnspecified)
+			require.NoError(t, err)
+
+			broken = true
+			files.purges.Store(c.purges)
+			_, err = old.Stat()
+			require.NoError(t, err)
+			_, err = files.ReuseForWrite("db/000001.log", "db/000002.log", vfs.WriteCategoryUnspecified)
+			require.NoError(t, err)
+			require.ErrorIs(t, files.Err(), errorfs.ErrInjected, "the owner must learn of the failure")
+		})
+	}
+}
