@@ -25,10 +25,24 @@ type Holdable interface{ ID() grains.ID }
 // of each: at once if it has them already, however old they are; see CatchUp. A node may hold 16,384 variables. It
 // makes room by releasing those that were only read.
 //
+// The copies of the variables survive a crash from then on, unless [Status.Storage] says otherwise. That may cost one sync of
+// the store, so pass many variables to one call.
+//
 // The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
 // grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable. A view
 // of [Node.Local] cannot be held: hold its variables.
 func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
+	if err := n.hold(ctx, all); err != nil || !n.writer.needsSync() {
+		return err
+	}
+	if err := n.writer.sync(ctx); errors.Is(err, ctx.Err()) { // The status reports a store that fails.
+		return err
+	}
+	return nil
+}
+
+// hold is Hold without the wait for the store.
+func (n *Node) hold(ctx context.Context, all []Holdable) error {
 	// Ask for all variables first, so that they are fetched together, or at the next contact. Then wait for each in turn.
 	var first error
 	n.step(func(m *device.Machine) {
@@ -88,7 +102,7 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 			}
 		})
 	}
-	return n.Hold(ctx, all...)
+	return n.hold(ctx, all) // The first change makes them durable.
 }
 
 // missing says that err may go away if the variable is fetched.

@@ -48,15 +48,16 @@ type writer struct {
 	ended chan struct{}
 	loop  writeLoop
 
-	mu      sync.Mutex
-	records []store.Record
-	changes []change
-	syncs   []chan error
-	timer   *time.Timer // runs while records wait
-	failure error       // of the last try to write them
-	writing bool        // records have been taken, and are not written yet
-	due     bool        // the timer has fired, so records are tried even after a failure
-	closed  bool
+	mu       sync.Mutex
+	records  []store.Record
+	changes  []change
+	syncs    []chan error
+	timer    *time.Timer // runs while records wait
+	failure  error       // of the last try to write them
+	writing  bool        // records have been taken, and are not written yet
+	due      bool        // the timer has fired, so records are tried even after a failure
+	closed   bool
+	unsynced bool // records were written, and no durable write has followed
 }
 
 // change is records that must be durable before done is told. Done has capacity 1.
@@ -133,6 +134,13 @@ func (w *writer) sync(ctx context.Context) error {
 	}
 }
 
+// needsSync reports whether a crash would lose records that the store could take.
+func (w *writer) needsSync() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.failure == nil && (w.unsynced || len(w.records) > 0)
+}
+
 // failed returns why copies are not stored now.
 func (w *writer) failed() error {
 	w.mu.Lock()
@@ -164,8 +172,14 @@ func (w *writer) run() {
 			records, w.records = w.records, nil
 		}
 		w.changes, w.syncs, w.due, w.writing = nil, nil, false, len(records) > 0
+		w.unsynced = w.unsynced || w.writing
 		w.mu.Unlock()
 		err := w.write(records, changes, last || len(syncs) > 0)
+		if err == nil && len(syncs)+len(changes) > 0 {
+			w.mu.Lock()
+			w.unsynced = false
+			w.mu.Unlock()
+		}
 		for _, done := range syncs {
 			done <- err
 		}

@@ -52,6 +52,16 @@ func TestADeviceKeepsItsChangesOverACrash(t *testing.T) {
 	})
 }
 
+func TestADeviceKeepsWhatItHoldsOverACrash(t *testing.T) {
+	withDevice(t, func(t *testing.T, c *graintest.Cluster, d *graintest.Device) {
+		require.NoError(t, bank.Sent.At(c, "alice").Add(variable.WithLevel(t.Context(), variable.All), 5))
+		require.NoError(t, d.Hold(t.Context(), bank.Sent.At(d, "alice")))
+		d.Disconnect()
+		d.Restart()
+		requireSent(t, d, 5)
+	})
+}
+
 func TestADeviceCatchesUp(t *testing.T) {
 	withDevice(t, func(t *testing.T, c *graintest.Cluster, d *graintest.Device) {
 		requireSent(t, d, 0)
