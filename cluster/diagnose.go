@@ -78,8 +78,8 @@ func (r *Report) wrongWith(s *SiloReport) string {
 	// Suspect is what the leader of the membership log thinks of the silo. Votes counts the silos that do not reach it.
 	unreached := s.Suspect != nil && others > 0 && s.Suspect.Votes >= others
 	switch {
-	// The silo has ended and has no vote. It is mentioned only if it is down while its store is still in the membership log.
-	case !s.expected() && !s.downWithoutVote():
+	// The silo has ended and has no vote. It is mentioned only while its store is still in the membership log.
+	case !s.expected() && !s.downWithoutVote() && !s.cutOff():
 		return ""
 	case s.State != stateUp && s.Silent == "":
 		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, and whether the other silos reach both of its ports", s.Addr, s.State, r.View)

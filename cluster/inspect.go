@@ -469,6 +469,12 @@ func (s *SiloReport) downWithoutVote() bool {
 	return !s.expected() && s.Log != LogNone && s.Silent != ""
 }
 
+// cutOff says that a silo runs, and has not learned that the others have found it dead. Calls at that silo fail.
+// One that shuts down gracefully also answers for a moment, but knows that it has left.
+func (s *SiloReport) cutOff() bool {
+	return s.State == stateDead && s.Log != LogNone && s.Silent == "" && s.View < s.Since
+}
+
 // judge finds the leader, and what is wrong.
 func (r *Report) judge() {
 	wrong := func(format string, args ...any) { r.Problems = append(r.Problems, fmt.Sprintf(format, args...)) }

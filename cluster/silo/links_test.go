@@ -162,3 +162,16 @@ func TestDeadSilosAreNoBrokenLinks(t *testing.T) {
 		require.NotContains(t, strings.Join(c.status().Problems, "\n"), "s0:1 to ")
 	})
 }
+
+// The others replace its vote, and need nothing of it. But it still runs, and its callers get errors.
+func TestASiloThatIsCutOffIsAProblemWithoutAVoteToo(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startLinkedSilos(t, 4)
+		for _, other := range []string{"s0:1", "s1:1", "s2:1"} {
+			c.network.Cut("s3:1", other)
+		}
+		time.Sleep(30 * time.Second)
+		require.Contains(t, strings.Join(c.status().Problems, "\n"), "silo s3:1 answers, but it is dead")
+	})
+}
