@@ -76,10 +76,12 @@ type account struct {
 	book txn.State[Book]
 }
 
+//grain:pipelined
 func (a *account) Run(ctx context.Context, t Transaction) (Receipt, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (Receipt, error) { return t.Perform(ctx, a) })
 }
 
+//grain:pipelined
 func (a *account) RunIdempotent(ctx context.Context, t Transaction) (Receipt, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (Receipt, error) { return t.Perform(ctx, a) })
 }
@@ -94,6 +96,7 @@ func (a *account) RunPlanned(ctx context.Context, t Transaction) (Receipt, error
 	return txn.PlannedValue(ctx, a, plan, func(ctx context.Context) (Receipt, error) { return t.Perform(ctx, a) })
 }
 
+//grain:pipelined
 func (a *account) Append(ctx context.Context, id, padding int64) (int64, error) {
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (position int64, err error) {
 		err = a.book.Update(ctx, func(b *Book) error {

@@ -851,7 +851,7 @@ var AccountBookIndex = flow.Input[AccountBookRow]("app.Account.book")
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("app.Account", wire.KindOptions{WithLedger: true, BlockMethods: "Append Read Run RunIdempotent"}, func(at *wire.Grain) *account {
+		wire.NewKind("app.Account", wire.KindOptions{WithLedger: true, Pipelined: "Append Run RunIdempotent"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "book", &impl.book, codecBook)
 			return impl
@@ -882,7 +882,7 @@ func Grains() []grains.Kind {
 			wire.ExpireSlot(&impl.committed, 3000000000 /* 3s */)
 			return impl
 		}, &methodTicketSet, &methodTicketGet),
-		wire.NewKind("app.Person", wire.KindOptions{BlockMethods: "Keep Secret"}, func(at *wire.Grain) *person {
+		wire.NewKind("app.Person", wire.KindOptions{}, func(at *wire.Grain) *person {
 			impl := new(person)
 			wire.Bind(at, 1, "secret", &impl.secret, codecString)
 			return impl
