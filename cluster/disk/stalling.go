@@ -9,7 +9,7 @@ import (
 
 // Stalling is a file system whose operations can be made to wait, as on a network volume that has lost its server. For tests.
 type Stalling struct {
-	observed
+	removals
 
 	mu     sync.Mutex
 	stalls []*stall
@@ -37,7 +37,7 @@ type stall struct {
 // NewStalling returns a file system that does what another does.
 func NewStalling(on FS) *Stalling {
 	s := &Stalling{}
-	s.observed = observed{on, s}
+	s.removals = removals{observed{on, s}, s.intercept}
 	return s
 }
 
@@ -69,20 +69,27 @@ func (s *Stalling) intercept(op Ops, path string) error {
 	return hook(op, path)
 }
 
+// removals intercepts the operations that observed passes through. It is a type of its own, so that a Stalling has these
+// methods as a value too.
+type removals struct {
+	observed
+	before func(op Ops, path string) error
+}
+
 // Remove implements FS.
-func (s *Stalling) Remove(name string) error {
-	if err := s.intercept(Names, name); err != nil {
+func (r removals) Remove(name string) error {
+	if err := r.before(Names, name); err != nil {
 		return err
 	}
-	return s.FS.Remove(name)
+	return r.FS.Remove(name)
 }
 
 // RemoveAll implements FS.
-func (s *Stalling) RemoveAll(name string) error {
-	if err := s.intercept(Names, name); err != nil {
+func (r removals) RemoveAll(name string) error {
+	if err := r.before(Names, name); err != nil {
 		return err
 	}
-	return s.FS.RemoveAll(name)
+	return r.FS.RemoveAll(name)
 }
 
 // Synced is how many syncs have begun.
