@@ -71,6 +71,10 @@ func (s *Backups) backUp(ctx context.Context, r *link.BackupRequest) (*link.Back
 	case link.BackupPrepare:
 		return reply, s.prepareArchive(ctx, r.Backup, reply)
 	case link.BackupHold:
+		// If all silos have just restarted, none has a position that covers what was committed, or knows all members.
+		if !lifetime.IsClosed(s.Ledgers.LedgerLog.Ready()) || !lifetime.IsClosed(s.Ledgers.MembershipLog.Ready()) {
+			return nil, errors.New("it is still replaying the cluster's logs: back up when it has started")
+		}
 		pos, ok := s.Ledgers.FSM.Gate.Hold(r.Backup, backupHold)
 		if !ok {
 			return nil, errors.New("another backup is being taken")
