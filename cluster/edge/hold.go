@@ -22,11 +22,11 @@ import (
 type Holdable interface{ ID() grains.ID }
 
 // Hold has the node keep variables and views up to date, and in its store, until Release. It returns when the node has a copy
-// of each: at once if it has them already, however old they are; see CatchUp. A node may hold 16,384 variables. It
+// of each, and asks no silo for those that it has, however old they are; see CatchUp. A node may hold 16,384 variables. It
 // makes room by releasing those that were only read.
 //
 // The copies of the variables survive a crash from then on, unless [Status.Storage] says otherwise. That may cost one sync of
-// the store, so pass many variables to one call.
+// the store, so pass many variables to one call. If ctx ends during that sync, Hold returns its error, and the node holds them.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
 // grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable. A view
@@ -35,7 +35,7 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	if err := n.hold(ctx, all); err != nil || !n.writer.needsSync() {
 		return err
 	}
-	if err := n.writer.sync(ctx); errors.Is(err, ctx.Err()) { // The status reports a store that fails.
+	if err := n.writer.sync(ctx); n.writer.failed() == nil { // Otherwise the status reports the failure.
 		return err
 	}
 	return nil
