@@ -6,23 +6,28 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"path"
 	"syscall"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
 // mount gives the next process of a node its disk.
 func (n *node) mount(d *silo.Disk) {
-	longestSync, crashes := n.w.micros("sync-us"), n.w.plan.On("crash-at-file")
+	longestSync, crashes, damaged := n.w.micros("sync-us"), n.w.plan.On("crash-at-file"), n.damaged
 	d.Intercept(func(op disk.Ops, name string) error {
 		switch {
 		case op == disk.Syncs:
 			time.Sleep(upTo(longestSync))
 		case op == disk.Names && crashes && n.disk.Load() == d:
 			n.mayCrashAt(name)
+		case op == disk.Everything && (damaged || n.disk.Load() != d) && path.Ext(name) == ".sst" && replay.Exact():
+			// Pebble repeats a failed read of a table until the silo has closed it. Without a delay, time would stand still.
+			time.Sleep(time.Millisecond)
 		case op == disk.Writes && n.full.Load():
 			n.writeFailed.Store(true)
 			return &fs.PathError{Op: "write", Path: name, Err: syscall.ENOSPC}
