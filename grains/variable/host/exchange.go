@@ -34,20 +34,27 @@ type exchange struct {
 // says that the other silo has the same. For a level above One, that silo must serve the variable as a replica. It refuses
 // if it has lost the state of one of the stamps.
 func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (equal bool, err error) {
+	answer, err := x.consultForReply(ctx, t, silo, level, hash, stamps...)
+	return err == nil && !answer.more, err
+}
+
+// consultForReply is consult, and returns the silo's reply to opConsult.
+func (x *exchange) consultForReply(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (reply, error) {
 	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, demands: demands{level: level, stamps: stamps}}
 	answer, err := x.remote.ask(ctx, silo, x.epoch.encode(r))
 	// more says that the silo has another hash. Only then is the digest made.
 	if err != nil || !answer.more {
-		return err == nil, err
+		return answer, err
 	}
 	r = request{op: opSince, kind: r.kind, key: r.key}
 	if v := x.table.get(t.id); v != nil {
 		r.body = v.Digest()
 	}
-	if answer, err = x.bulk.ask(ctx, silo, r.append(nil)); err != nil {
-		return false, err
+	delta, err := x.bulk.ask(ctx, silo, r.append(nil))
+	if err != nil {
+		return answer, err
 	}
-	return false, x.take(ctx, silo, t.kind, t.id, answer.body)
+	return answer, x.take(ctx, silo, t.kind, t.id, delta.body)
 }
 
 // relayBytes is the size up to which a delta of another replica is passed on. It may be a write whose sender dies next.

@@ -63,6 +63,18 @@ func (t target) hasBase() bool {
 	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
 }
 
+// baseView returns the number of a view, such that this silo has all writes of a variable at Majority from before that view's
+// epoch. It is 0 if there is none, and in the replies of earlier releases.
+func (t target) baseView() uint64 {
+	if !t.hasBase() {
+		return 0
+	}
+	return t.at.history.epochs[0].last.Number
+}
+
+// isBase says that a silo with that baseView has all writes that the epochs of this history do not account for.
+func (h *history) isBase(baseView uint64) bool { return h.complete && baseView >= h.epochs[0].first }
+
 // hasCollected says that this silo has what a store had of a variable when the view with that number began.
 func (t target) hasCollected(store view.SiloID, number uint64) bool {
 	e, ok := t.at.history.collected[store]
@@ -71,7 +83,8 @@ func (t target) hasCollected(store view.SiloID, number uint64) bool {
 
 // hasEarlierWrites says whether this silo has each write of a variable that succeeded at Majority before the present epoch.
 // consulted are the silos that it has just fetched the variable from, and itself. stores are all that may have data.
-func (t target) hasEarlierWrites(consulted []view.SiloID, stores []view.Member) bool {
+// fetchedBase says that isBase holds for one of the consulted silos.
+func (t target) hasEarlierWrites(consulted []view.SiloID, stores []view.Member, fetchedBase bool) bool {
 	wasConsulted := func(m view.Member) bool { return slices.Contains(consulted, m.ID) }
 	unheard := func(members []view.Member, since uint64) (n int) {
 		for _, m := range members {
@@ -91,12 +104,12 @@ func (t target) hasEarlierWrites(consulted []view.SiloID, stores []view.Member) 
 			return false
 		}
 	}
-	if t.hasBase() {
+	if fetchedBase || t.hasBase() {
 		return true
 	}
-	// The replicas of other epochs are unknown. But a majority is at least two stores, unless there is only one replica.
-	missing := unheard(stores, epochs[0].first)
-	return missing == 0 || missing == 1 && t.kind.Replicas != 1
+	// The replicas of other epochs are unknown, and any store may have the only copy: it was the only silo, or got the other
+	// copy in a handover. Retired stores count too, because they may have handed over to a store after that was collected.
+	return unheard(t.at.view.Members, epochs[0].first) == 0
 }
 
 // append encodes a history. Each epoch is the number of its first view, followed by the keepers of its last.

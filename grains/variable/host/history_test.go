@@ -159,3 +159,32 @@ func TestAListOfWrittenKeysNeedsADeadSiloWithoutAVote(t *testing.T) {
 		require.ErrorContains(t, err, "silo-3 is down")
 	})
 }
+
+func TestASiloThatHasSkippedViewsNeedsEveryStore(t *testing.T) {
+	t.Parallel()
+	for name, writers := range map[string][]int{"growth from one silo": {0}, "both copies merged by a handover": {0, 3}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 4, func(t *testing.T, w *world) {
+				w.keep(writers...)
+				time.Sleep(5 * time.Second)
+				w.close(1)
+				w.close(2)
+				require.NoError(t, count.At(w.on(0), "k").Add(atMajority(t), 1))
+				require.NoError(t, w.host(3).HandOver(t.Context()))
+				w.close(3)
+				w.close(0)
+				w.keep(0, 1, 2)
+				w.die(0, 3)
+				w.start(1)
+				w.start(2)
+				time.Sleep(5 * time.Second)
+				_, err := count.At(w.on(1), "k").Value(atMajority(t))
+				requireNotExecuted(t, err)
+
+				w.start(0)
+				time.Sleep(5 * time.Second)
+				counts(t, w.on(1), "k", 1)
+			}, func(w *world) { w.retired = func(m view.Member) bool { return m.ID == "store-3" } })
+		})
+	}
+}

@@ -183,14 +183,25 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 		return nil
 	}
 	stores := x.cfg.storesWithData(t.at.view)
-	enough := func(silos []view.SiloID) bool { return t.hasEarlierWrites(silos, stores) }
-	if enough(append(consulted, x.cfg.Self)) {
+	if t.hasEarlierWrites(append(consulted, x.cfg.Self), stores, false) {
 		return nil
 	}
+	// callUntil also asks whether the silos that have not answered yet can be enough. So each counts until it has answered.
+	var withoutBase sync.Map // of view.SiloID
+	mayHaveBase := func(silo view.SiloID) bool {
+		_, without := withoutBase.Load(silo)
+		return silo != x.cfg.Self && !without
+	}
+	enough := func(silos []view.SiloID) bool {
+		return t.hasEarlierWrites(silos, stores, slices.ContainsFunc(silos, mayHaveBase))
+	}
 	_, err := x.callUntil(ctx, t, stores, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
-		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(t.id))
+		answer, err := x.consultForReply(ctx, t, silo, wire.One, x.table.hash(t.id))
 		if answered(err) && errors.Is(err, wire.ErrNoSuchKind) { // its build does not have the variable
-			return nil
+			answer, err = reply{}, nil
+		}
+		if err == nil && !t.at.history.isBase(answer.version) {
+			withoutBase.Store(silo, true)
 		}
 		return err
 	})
@@ -216,7 +227,7 @@ func (h *Host) serveConsult(t target, r request) (reply, error) {
 	}
 	answer := reply{more: !h.table.has(t.id, r.hash)}
 	if t.at.view != nil {
-		answer.view = t.at.view.Number
+		answer.view, answer.version = t.at.view.Number, t.baseView()
 	}
 	return answer, nil
 }

@@ -167,7 +167,7 @@ type reply struct {
 	body     []byte       `pb:"2"`
 	items    page         `pb:"3,put=.append,get=page(b).whole,type=[]Item"`
 	more     bool         `pb:"4"`
-	version  uint64       `pb:"6"`                                               // of opRead: of the state of which body is a page; 0 where it is the whole state
+	version  uint64       `pb:"6"`                                               // of opRead: of the state of which body is a page; 0 where it is the whole state. Of opConsult: see baseView
 	answered bool         `pb:"7"`                                               // of opRead: body is the answer to the question
 	at       uint64       `pb:"5"`                                               // of opPrepare and opRead: the position of the ledger that the replica had applied; of opMutate, that of a global write
 	stamps   []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"` // for a session: one, or none if the variable is empty; for a global variable, those of the regions
