@@ -36,6 +36,7 @@ type mock struct {
 	mu       sync.Mutex
 	id       string
 	free     uint64
+	others   []cluster.SiloReport
 	during   func(ctx context.Context, dir string, o cluster.BackupOptions) error // when a backup is written
 	schedule *backups.Schedule
 }
@@ -58,7 +59,9 @@ func (m *mock) change(f func()) {
 func (m *mock) Close() error { return nil }
 
 func (m *mock) Inspect(context.Context, cluster.Inspection) (*cluster.Report, error) {
-	return &cluster.Report{Cluster: m.id}, nil
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return &cluster.Report{Cluster: m.id, Silos: m.others}, nil
 }
 
 func (m *mock) Backup(ctx context.Context, dir string, o cluster.BackupOptions) (*cluster.Backup, error) {
@@ -203,19 +206,37 @@ func TestFailedBackupLeavesNothingAndDeletesNothing(t *testing.T) {
 	}
 }
 
+const partial = "the last backup is partial"
+
+func onlyPartial(_ context.Context, _ string, o cluster.BackupOptions) error {
+	if o.Partial {
+		return nil
+	}
+	return cluster.ErrIncomplete
+}
+
+func TestTheNextSiloBacksUpWhileTheFirstIsDown(t *testing.T) {
+	onMock(t, func(m *mock) {
+		first := func(state string) []cluster.SiloReport {
+			return []cluster.SiloReport{{Addr: "first:1", State: state, Log: cluster.LogVoter, Labels: map[string]string{backups.Label: ""}}}
+		}
+		m.others, m.during = first("dead"), onlyPartial
+		m.start()
+		pass(4 * time.Minute)
+		m.has("")
+		pass(time.Minute)
+		m.has("partial-20000101T000500Z", partial)
+		m.change(func() { m.others, m.during = first("active"), nil })
+		pass(2 * time.Hour)
+		m.has("partial-20000101T000500Z")
+	})
+}
+
 func TestScheduleTakesPartialBackupsWhileASiloIsDown(t *testing.T) {
-	const partial = "the last backup is partial"
 	onMock(t, func(m *mock) {
 		m.start()
 		pass(time.Hour)
-		m.change(func() {
-			m.during = func(_ context.Context, _ string, o cluster.BackupOptions) error {
-				if o.Partial {
-					return nil
-				}
-				return cluster.ErrIncomplete
-			}
-		})
+		m.change(func() { m.during = onlyPartial })
 		pass(80 * time.Minute)
 		m.has("partial-20000101T020000Z 0000 0100", partial)
 		pass(50 * time.Minute)
@@ -285,7 +306,7 @@ func TestPruningDeletesOnlyItsOwn(t *testing.T) {
 	})
 }
 
-// Of three silos, b and c have a schedule. The job stays with b while it is down, and passes to c when b is removed.
+// Of three silos, b and c have a schedule. The job stays with b during a short outage, and passes to c when b is removed.
 func TestOneSiloOfAClusterBacksUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

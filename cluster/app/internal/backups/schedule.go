@@ -26,6 +26,8 @@ const Label = "backups"
 const (
 	// lookEvery is how often a schedule looks at the cluster, the directory and the clock. Each may change while it waits.
 	lookEvery = time.Minute
+	// takeOverAfter is how long the silo that backs up may be down before the next one does its job.
+	takeOverAfter = 5 * time.Minute
 	// firstPause and lastPause are the times between the tries of a backup that fails.
 	firstPause, lastPause = 2 * time.Second, 10 * time.Minute
 )
@@ -39,6 +41,7 @@ type Schedule struct {
 	Log     *slog.Logger
 
 	taking, pruning wire.Failing // whether the last backup, and the last deletion of old ones, have failed
+	othersDown      time.Time    // since when all silos that precede this one are down; only Run uses it
 
 	mu        sync.Mutex
 	last, due time.Time // both zero while another silo backs up; last is zero while there is no backup
@@ -79,7 +82,7 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	if anotherBacksUp(report, addr) {
+	if s.anotherBacksUp(report, addr) {
 		s.standBy()
 		return lookEvery, nil
 	}
@@ -136,12 +139,20 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 
 // anotherBacksUp says whether the backups are the job of a silo other than the one at addr. Only one silo takes them,
 // because two backups at a time abort each other. It is the first by address of those that have a schedule. A silo that is
-// down keeps the job until it is removed, so that a restart does not scatter the backups.
-func anotherBacksUp(r *cluster.Report, addr string) bool {
-	return slices.ContainsFunc(r.Silos, func(other cluster.SiloReport) bool {
+// down keeps the job for takeOverAfter, so that a restart does not scatter the backups.
+func (s *Schedule) anotherBacksUp(r *cluster.Report, addr string) bool {
+	before := slices.DeleteFunc(slices.Clone(r.Silos), func(other cluster.SiloReport) bool {
 		_, hasSchedule := other.Labels[Label]
-		return hasSchedule && other.Addr < addr && other.Log != cluster.LogNone
+		return !hasSchedule || other.Addr >= addr || other.Log == cluster.LogNone
 	})
+	if len(before) == 0 || slices.ContainsFunc(before, func(other cluster.SiloReport) bool { return other.State != "dead" }) {
+		s.othersDown = time.Time{}
+		return len(before) > 0
+	}
+	if s.othersDown.IsZero() {
+		s.othersDown = time.Now()
+	}
+	return time.Since(s.othersDown) < takeOverAfter
 }
 
 // expect notes the time of the newest backup, or zero, and returns how long it is until the next is due.
