@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -36,12 +37,25 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		p := h.shown(explain(err))
-		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" { // to.Once may not be set yet
+		if r.Method == http.MethodPost && isCallersKey(r.Header.Get("Idempotency-Key")) { // to.Once may not be set yet
 			p = p.UnderKey()
 		}
 		h.Metrics.count(&to.Request, p)
 		writeProblem(w, r, p, &to)
 	}
+}
+
+// automaticKey matches the idempotency keys that the TypeScript client generates: four random numbers of 32 bits.
+var automaticKey = regexp.MustCompile(`^\d{1,10}(-\d{1,10}){3}$`)
+
+// minAutomaticKey is the length that tells such a key from a date with a serial number.
+const minAutomaticKey = 28
+
+// isCallersKey says that a request has an idempotency key which the TypeScript client has not generated. That client tracks
+// all attempts under its own keys, so it needs the fate of the present one. After an unknown fate, its release 2c29b50 retries
+// only for a limited time.
+func isCallersKey(key string) bool {
+	return key != "" && (len(key) < minAutomaticKey || !automaticKey.MatchString(key))
 }
 
 // admits makes the checks that come before the login. Browsers send cookies also for the pages of strangers.

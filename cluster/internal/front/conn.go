@@ -240,9 +240,6 @@ func (c *Conn) answer(r *Request, result []byte, err error) {
 	if err != nil && p == nil {
 		p = Explain(err)
 	}
-	if p != nil && r.Once != "" && c.config.Data.KeepsKeys {
-		p = p.UnderKey()
-	}
 	if c.config.Ended != nil {
 		c.config.Ended(r, p)
 	}

@@ -107,7 +107,7 @@ type KeyUnused struct{ Err error }
 func (e KeyUnused) Error() string { return e.Err.Error() }
 func (e KeyUnused) Unwrap() error { return e.Err }
 
-// UnderKey returns p as the problem of a request with an idempotency key. A silo that is stopping or overloaded refuses such a
+// UnderKey returns p as the problem of an HTTP request with an idempotency key. A silo that is stopping or overloaded refuses such a
 // request without looking the key up. An earlier attempt may have run, so the fate is unknown. A permanent refusal keeps its
 // fate, because clients would repeat the request after an unknown one.
 func (p *Problem) UnderKey() *Problem {

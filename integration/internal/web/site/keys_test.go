@@ -77,6 +77,9 @@ func TestARefusedRepetitionStaysUnknown(t *testing.T) {
 		require.True(t, stopped.key("k").does(deposit+` => 503 Unavailable unknown`).problem.Retry)
 		w.at(1).key("k").does(deposit + ` => 200 5`)
 		stopped.does(deposit + ` => 503 Unavailable not-run`)
+		// The TypeScript client tracks the attempts under a key that it has generated.
+		stopped.key("3735928559-48879-2882400001-305419896").does(deposit + ` => 503 Unavailable not-run`)
+		stopped.key("2027-01-02-17").does(deposit + ` => 503 Unavailable unknown`)
 	})
 }
 

@@ -267,7 +267,7 @@ func TestAWriteThatIsStoppedBeforeItsTurnIsNotMade(t *testing.T) {
 			> {"id":2,"op":"write","name":"likes","key":"k","body":{"increment":10},"once":"b"}
 			> {"id":2,"op":"stop"}
 			{"id":1,"result":null}
-			2 Unavailable unknown
+			2 Unavailable not-run
 			> {"id":3,"op":"read","name":"likes","key":"k"}
 			{"id":3,"result":1}`)
 	})
