@@ -36,6 +36,9 @@ var (
 	ErrWrongList   = errors.New("it cannot found a cluster with that list")
 )
 
+// ErrNotHandedOver says that a drained silo has left the cluster, but may have the only copy of some writes to variables.
+var ErrNotHandedOver = errors.New("it has left without handing its variables over")
+
 // causes are by the status that a silo answers with.
 var causes = map[link.AdminStatus]error{
 	link.AdminDenied: ErrNotOperator, link.AdminLater: ErrNotNow, link.AdminUnknown: ErrUnknownSilo, link.AdminAlone: ErrOnlySilo,
@@ -123,16 +126,16 @@ const (
 	// notNowLimit is how long silos may say that they cannot take an order now.
 	notNowLimit = 10 * time.Second
 	// handOverLimit is longer than a silo that has left tries to hand its variables over. Earlier releases do not report the end.
-	handOverLimit = 8 * time.Second
+	handOverLimit = 10 * time.Second
 )
 
 // Drain makes a silo, named by its address or its store's id, leave the cluster. The silo gives everything to the
 // others, and its process ends as after SIGTERM (see silo.ErrLeft). Drain returns when the silo is dead in the
 // membership and holds nothing. Meanwhile it calls progress, which may be nil. The store may come back until it is
-// removed. A silo that is already dead counts as drained.
+// removed. A silo that is already dead counts as drained, even if it has crashed or its handover has failed.
 //
 // Errors: *NoSilo; *Refused with ErrUnknownSilo, ErrUnreachable (remove the silo when the others have found it dead),
-// ErrOnlySilo, ErrNotNow while it joins, ErrNotOperator; *Unfinished.
+// ErrOnlySilo, ErrNotNow while it joins, ErrNotOperator; *Unfinished; ErrNotHandedOver (start the silo, and drain it again).
 func (o *Operator) Drain(ctx context.Context, name string, progress func(Progress)) error {
 	w := siloOrder{Operator: o, order: "drain", name: name, progress: progress}
 	if err := w.find(ctx); err != nil || w.silo.State == stateDead {
@@ -145,14 +148,15 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 	if err := w.give(ctx, func() []string { return []string{w.silo.Addr} }, request); err != nil {
 		return err
 	}
-	lastAlive := time.Now()
-	return w.until(ctx, func(s SiloReport) string {
+	lastAlive, lacksHandover := time.Now(), false
+	err := w.until(ctx, func(s SiloReport) string {
+		lacksHandover = s.lacksHandover()
 		if s.State != stateDead {
 			lastAlive = time.Now()
 		}
 		switch {
 		// A removal of the store would cut the handover short.
-		case s.State == stateDead && s.Silent == "" && !s.handedOver && time.Since(lastAlive) < handOverLimit:
+		case s.State == stateDead && !s.handedOver && (s.Silent == "" || lacksHandover) && time.Since(lastAlive) < handOverLimit:
 			return "it hands its variables over"
 		// The silo has left the membership, but still runs, and votes in ledgers whose replicas another silo can take.
 		case s.State == stateDead && s.Silent == "" && s.ledgersToHandOver > 0:
@@ -163,6 +167,10 @@ func (o *Operator) Drain(ctx context.Context, name string, progress func(Progres
 		}
 		return fmt.Sprintf("it is %s and holds %d slots", s.State, s.Slots)
 	}, nil)
+	if err == nil && lacksHandover {
+		return fmt.Errorf("cluster: drain %s: %w. Removing it now may lose writes: start it, and drain it again", name, ErrNotHandedOver)
+	}
+	return err
 }
 
 // Remove removes a store, named by its id or by its silo's address, from the cluster for good: its directory can

@@ -46,7 +46,7 @@ type Report struct {
 	// Problems says what keeps the cluster from being healthy, one sentence each. It is empty if the cluster is
 	// healthy.
 	Problems []string `json:"problems"`
-	// Warnings says what will become a problem if nobody does anything: a disk that fills, or a dead silo whose vote is not
+	// Warnings says what will become a problem if nobody does anything: a disk that fills, or a drained silo whose vote is not
 	// missed. It also says what the report lacks, and has a sentence for each of the Troubles.
 	Warnings []string `json:"warnings,omitempty"`
 	// Troubles is the background work that fails, the oldest first. Silos of older releases report none.
@@ -106,6 +106,7 @@ type SiloReport struct {
 
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
 	handedOver        bool // it is dead, and has given its variables to other silos
+	handoverUnknown   bool // handedOver means nothing, because earlier releases do not report it
 	ledgersToHandOver int  // ledgers in which it votes, and an active silo could take its place
 }
 
@@ -234,6 +235,7 @@ type inspection struct {
 	clocks  map[string]trouble.Clock
 	heard   map[string]time.Time // when each has answered
 	cluster string               // the first one's
+	table   *view.Table          // see askReleases
 }
 
 func newInspection(node *actor.Node, what Inspection) *inspection {
@@ -258,6 +260,7 @@ func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	}
 	in.askAll(ctx)
 	in.catchUp(ctx)
+	in.askReleases(ctx)
 	return nil
 }
 
@@ -374,7 +377,8 @@ func (in *inspection) report() *Report {
 	for _, m := range newest.Members {
 		s := SiloReport{
 			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
-			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr], handedOver: in.hasHandedOver(m.ID, m.Incarnation),
+			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
+			handedOver: in.hasHandedOver(m.ID, m.Incarnation), handoverUnknown: in.isHandoverUnknown(m.ID),
 		}
 		switch m.Log {
 		case link.Voter:
@@ -411,18 +415,6 @@ func (in *inspection) report() *Report {
 	in.addRegion(out)
 	in.addTroubles(out)
 	return out
-}
-
-// hasHandedOver says whether any silo knows that an incarnation has handed its variables over. The others may lag.
-func (in *inspection) hasHandedOver(id view.SiloID, incarnation uint64) bool {
-	for _, r := range in.reports {
-		for _, m := range r.Members {
-			if m.HandedOver && m.ID == id && m.Incarnation == incarnation {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // countsByKind returns nil for none.
@@ -499,7 +491,7 @@ func (r *Report) judge() {
 		}
 		switch says := r.wrongWith(&s); {
 		case says == "":
-		case s.downWithoutVote() && !lacksVoter: // the others have all votes, as after scaling down
+		case s.downWithoutVote() && !lacksVoter && !s.lacksHandover(): // the others have all votes and data, as after scaling down
 			r.Warnings = append(r.Warnings, says)
 		default:
 			r.Problems = append(r.Problems, says)

@@ -44,7 +44,7 @@ func TestProblems(t *testing.T) {
 			[]string{"silo c is behind: it has version 4 of the membership, the newest is 5. If this lasts, see whether the other silos reach both of its ports"}},
 		"half is no majority": {[]SiloReport{with("a", leads), with("b", down)},
 			[]string{"silo b is dead: refused. Start it, or remove it for good: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others"}},
-		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { down(s); s.Log = LogNonVoter }),
+		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { down(s); s.Log, s.handedOver = LogNonVoter, true }),
 			with("c", func(s *SiloReport) { down(s); s.State, s.Log = stateAbsent, LogNonVoter })}, nil},
 		"two are down, and one of them votes": {[]SiloReport{with("a", leads), fine("b"), with("c", down), with("d", func(s *SiloReport) { down(s); s.Log = LogNonVoter })},
 			[]string{"silo c is dead: refused. Start it, or remove it for good: siloctl remove c", "silo d is dead: refused. Start it, or remove it for good: siloctl remove d"}},
@@ -65,7 +65,7 @@ func TestProblems(t *testing.T) {
 
 func TestADeadSiloWithoutAVoteIsNamed(t *testing.T) {
 	t.Parallel()
-	r := &Report{View: 5, Silos: []SiloReport{fine("a"), {ID: "b", Addr: "b", State: stateDead, Log: LogNonVoter, Silent: "refused"}}}
+	r := &Report{View: 5, Silos: []SiloReport{fine("a"), {ID: "b", Addr: "b", State: stateDead, Log: LogNonVoter, Silent: "refused", handedOver: true}}}
 	r.Silos[0].Leads = true
 	r.judge()
 	require.True(t, r.Healthy())
@@ -158,4 +158,25 @@ func TestAPartialBackupNeedsALivingSilo(t *testing.T) {
 	_, err = b.choose(&Report{Silos: []SiloReport{dead}})
 	require.ErrorIs(t, err, ErrNotNow)
 	require.Equal(t, []string{"a"}, b.addrs, "the end of the backup still goes there")
+}
+
+func TestASiloThatAnEarlierReleaseHasDrainedIsNoProblem(t *testing.T) {
+	t.Parallel()
+	this, earlier := []view.Pair{view.FormatVersion()}, []view.Pair{view.FormatVersion(), {Name: "oldest", Value: "6"}}
+	for name, c := range map[string]struct {
+		living, dead []view.Pair
+		healthy      bool
+	}{
+		"both report handovers":    {this, this, false},
+		"the dead silo does not":   {this, earlier, true},
+		"the living silo does not": {earlier, this, true},
+	} {
+		in := newInspection(nil, Inspection{})
+		in.silent["b"] = "refused"
+		in.reports["a"] = &link.Report{Silo: "a", Leads: true, Members: []link.ReportMember{
+			{ID: "a", Addr: "a", State: stateUp, Log: link.Voter}, {ID: "b", Addr: "b", State: stateDead, Log: link.NonVoter},
+		}}
+		in.table = view.Frozen(1, nil, view.Member{Run: view.Run{ID: "a"}, Versions: c.living}, view.Member{Run: view.Run{ID: "b"}, Versions: c.dead})
+		require.Equal(t, c.healthy, in.report().Healthy(), name)
+	}
 }

@@ -160,7 +160,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.self.Views.Subscribe(watcher.Moved)
 	driver := membership.NewDriver(membership.DriverConfig{
 		Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
-		Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.ledgers.Needs,
+		Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.ledgers.Needs, HandedOver: s.rights.HasHandedOver,
 		Require: func(format int) {
 			if err := s.self.Store.Require(format); err != nil {
 				s.life.Fail(consensus.DiskError(s.config.DataDir, err))
@@ -190,12 +190,12 @@ func (s *run) serve(ctx context.Context) error {
 	if err := trial.Pass(ctx, s.past, stores); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}
-	// From here on, ledger 0 keeps the changes of variables until this store has confirmed them too.
-	if err := s.keeper.ConfirmFirst(ctx); err != nil {
-		return err
-	}
 	s.membership.CountFormat(s.ledgers.LedgerLog) // for the copies of the ledger
 	if err := cmp.Or(s.self.CheckUpgrade(s.membership.HasCopy), lifetime.Halted(ctx)); err != nil {
+		return err
+	}
+	// From here on, ledger 0 keeps the changes of variables until this store has confirmed them too.
+	if err := s.keeper.ConfirmFirst(ctx); err != nil {
 		return err
 	}
 	if err := s.hosts.CheckStates(ctx); err != nil {

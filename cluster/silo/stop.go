@@ -61,13 +61,17 @@ const unspreadWrites = "some writes to variables may be on this silo's disk alon
 
 // handOverWrites brings other replicas the writes to variables that they lack. The incarnation takes no writes after it.
 func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	handing, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if err := s.variables.HandOver(ctx); err != nil {
+	if err := s.variables.HandOver(handing); err != nil {
 		s.self.Log.Warn(unspreadWrites, "error", err)
 		return
 	}
-	s.rights.NoteHandedOver(ctx)
+	noting, cancel := withinHalf(ctx, min(limit, noteTime))
+	defer cancel()
+	if err := s.rights.NoteHandedOver(noting); err != nil {
+		s.self.Log.Warn("the handover of variables could not be recorded, so this silo counts as crashed until it has served again", "error", err)
+	}
 }
 
 // handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
@@ -160,6 +164,9 @@ const (
 
 // partingTime is how long a silo that leaves tries to hand over its writes to variables, and then its votes.
 const partingTime = 5 * time.Second
+
+// noteTime is how long a silo tries to record its handover in ledger 0, which may have to elect a leader first.
+const noteTime = 3 * time.Second
 
 // removedPartingTime is partingTime for an incarnation that was removed. It is short, because the next incarnation waits for it.
 const removedPartingTime = 1500 * time.Millisecond

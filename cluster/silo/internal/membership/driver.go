@@ -30,6 +30,8 @@ type DriverConfig struct {
 	Departed func() []string
 	// Needed says why one of several ledgers cannot do without a store.
 	Needed func(context.Context, view.SiloID) error
+	// HandedOver says whether a dead member has handed its variables over.
+	HandedOver func(view.Member) bool
 	// Require makes builds refuse the data directory that do not know a format.
 	Require func(format int)
 }

@@ -166,10 +166,20 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 		e.Servers = append(e.Servers, view.Server{ID: id, Addr: s.Addr, Voting: s.Voter})
 	}
 	if c, ok := e.Next(); ok {
-		m.Change(ctx, group, c, members.Version)
+		if m.Change(ctx, group, c, members.Version) && group == d.MembershipLog && c.Op == view.RemoveServer {
+			d.warnOfLostWrites(e.Table, c.ID)
+		}
 		return
 	}
 	d.handLead(group, members, e)
+}
+
+// warnOfLostWrites logs the removal of a store that has not handed its variables over, unless an administrator has ordered it.
+func (d *Driver) warnOfLostWrites(table *view.Table, id view.SiloID) {
+	if removed, known := table.Member(id); known && !d.Membership.isExpelled(id) && !d.HandedOver(removed) {
+		d.Membership.log.Warn("a silo was removed after Config.Forget without a handover: writes to variables that only it has are lost",
+			"store", string(id), "address", removed.Addr)
+	}
 }
 
 // Change changes a group's members as was decided from a version of them, and says whether that has worked.

@@ -15,6 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
@@ -290,18 +291,19 @@ func (s *Rights) Examine(f *wire.Findings) {
 	}
 }
 
-// noteTime is how long an incarnation that ends tries to say that it takes nothing any more.
-const noteTime = time.Second
+// notePause is the time between two attempts of NoteHandedOver.
+const notePause = 100 * time.Millisecond
 
-// NoteHandedOver notes that this incarnation has handed its writes over. If that fails, it counts as crashed: its rights
-// wait for an administrator, and levels and backups need its store until that is removed.
-func (s *Rights) NoteHandedOver(ctx context.Context) {
-	if !s.Membership.SomebodyElse() {
-		return
+// NoteHandedOver notes that this incarnation has handed its writes over, and retries until ctx ends. If that fails, it counts
+// as crashed: its rights wait for an administrator, and levels and backups need its store until that is removed.
+func (s *Rights) NoteHandedOver(ctx context.Context) error {
+	for s.Membership.SomebodyElse() {
+		_, err := s.changeRecord(ctx, ActorOf(s.Self.ID), func(e *record) { e.Rested = s.Self.Incarnation })
+		if err == nil || !backoff.Sleep(ctx, notePause) {
+			return err
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, noteTime)
-	defer cancel()
-	_, _ = s.changeRecord(ctx, ActorOf(s.Self.ID), func(e *record) { e.Rested = s.Self.Incarnation })
+	return nil
 }
 
 // HasHandedOver says whether a member is dead, and its last incarnation has handed its writes over.
