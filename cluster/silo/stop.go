@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -44,12 +45,18 @@ func (s *run) handOverAll(ctx context.Context) {
 			heard = s.self.Node.Clients()
 			backoff.Sleep(ctx, silenceTime)
 		}
-		s.handOverWrites(ctx, partingTime)
+		var noting sync.WaitGroup
+		defer noting.Wait()
+		if s.handOverWrites(ctx, partingTime) {
+			noting.Go(func() { s.noteHandedOver(ctx, noteTime) }) // concurrently, so that the waits for a leader do not add up
+		}
 		s.handOverVotes(ctx)
 		s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
 		s.awaitClients(ctx, heard)
 	case s.membership.WasRemoved():
-		s.handOverWrites(ctx, removedPartingTime)
+		if s.handOverWrites(ctx, removedPartingTime) {
+			s.noteHandedOver(ctx, removedPartingTime)
+		}
 	case s.membership.SomebodyElse() && !s.variables.Synced():
 		s.self.Log.Warn(unspreadWrites, "error", cmp.Or(context.Cause(ctx), errCutOff))
 	}
@@ -60,16 +67,21 @@ var errCutOff = errors.New("it cannot reach a majority of the silos")
 const unspreadWrites = "some writes to variables may be on this silo's disk alone: keep its directory until it has served again"
 
 // handOverWrites brings other replicas the writes to variables that they lack. The incarnation takes no writes after it.
-func (s *run) handOverWrites(ctx context.Context, limit time.Duration) {
-	handing, cancel := context.WithTimeout(ctx, limit)
+func (s *run) handOverWrites(ctx context.Context, limit time.Duration) (succeeded bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if err := s.variables.HandOver(handing); err != nil {
+	if err := s.variables.HandOver(ctx); err != nil {
 		s.self.Log.Warn(unspreadWrites, "error", err)
-		return
+		return false
 	}
-	noting, cancel := withinHalf(ctx, min(limit, noteTime))
+	return true
+}
+
+// noteHandedOver records in ledger 0 that handOverWrites has succeeded.
+func (s *run) noteHandedOver(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if err := s.rights.NoteHandedOver(noting); err != nil {
+	if err := s.rights.NoteHandedOver(ctx); err != nil {
 		s.self.Log.Warn("the handover of variables could not be recorded, so this silo counts as crashed until it has served again", "error", err)
 	}
 }
