@@ -164,27 +164,31 @@ func TestASiloThatHasSkippedViewsNeedsEveryStore(t *testing.T) {
 	t.Parallel()
 	for name, writers := range map[string][]int{"growth from one silo": {0}, "both copies merged by a handover": {0, 3}} {
 		t.Run(name, func(t *testing.T) {
+			var joined atomic.Bool // before that, the cluster does without the nodes 1 and 2
 			simulate(t, 4, func(t *testing.T, w *world) {
-				w.keep(writers...)
-				time.Sleep(5 * time.Second)
+				key := w.keyOn(0, 1, 2)
 				w.close(1)
 				w.close(2)
-				require.NoError(t, count.At(w.on(0), "k").Add(atMajority(t), 1))
+				w.keep(writers...)
+				w.die(1, 2)
+				time.Sleep(5 * time.Second)
+				require.NoError(t, count.At(w.on(0), key).Add(atMajority(t), 1))
 				require.NoError(t, w.host(3).HandOver(t.Context()))
 				w.close(3)
 				w.close(0)
+				joined.Store(true)
 				w.keep(0, 1, 2)
 				w.die(0, 3)
 				w.start(1)
 				w.start(2)
 				time.Sleep(5 * time.Second)
-				_, err := count.At(w.on(1), "k").Value(atMajority(t))
+				_, err := count.At(w.on(1), key).Value(atMajority(t))
 				requireNotExecuted(t, err)
 
 				w.start(0)
 				time.Sleep(5 * time.Second)
-				counts(t, w.on(1), "k", 1)
-			}, func(w *world) { w.retired = func(m view.Member) bool { return m.ID == "store-3" } })
+				counts(t, w.on(1), key, 1)
+			}, func(w *world) { w.retired = func(m view.Member) bool { return m.ID == "store-3" || !joined.Load() } })
 		})
 	}
 }
