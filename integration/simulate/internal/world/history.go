@@ -125,9 +125,14 @@ const patience = 150 * time.Second
 
 // eventually repeats f until it succeeds, and fails the checker if that takes longer than patience.
 func (h *history) eventually(checker string, f func(ctx context.Context) error) {
+	h.eventuallyWithin(checker, 20*time.Second, f)
+}
+
+// eventuallyWithin is eventually with another timeout for each attempt.
+func (h *history) eventuallyWithin(checker string, timeout time.Duration, f func(ctx context.Context) error) {
 	for began := time.Now(); ; time.Sleep(200*time.Millisecond + time.Since(began)/4) {
 		last := time.Since(began) > patience
-		err := h.within("the checker "+checker, 20*time.Second, f)
+		err := h.within("the checker "+checker, timeout, f)
 		if err == nil {
 			if time.Since(began) > 30*time.Second {
 				h.count("more than 30 s for " + checker)

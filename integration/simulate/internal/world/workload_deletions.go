@@ -88,7 +88,8 @@ func startErasure(w *world) workload {
 		check: func() {
 			for _, e := range erasures.all() {
 				if e.outcome() != succeeded {
-					w.eventually("erasure", func(ctx context.Context) error { return erase(ctx, e.key) })
+					// One silo after another rewrites its files, which takes long on slow disks.
+					w.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return erase(ctx, e.key) })
 				}
 				w.searchDisks(e.key, e.secret)
 				w.everywhere("erasure", func(ctx context.Context, c grains.Caller) error { return isGone(ctx, c, e.key) })
