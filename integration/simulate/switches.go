@@ -17,7 +17,7 @@ const switchSeeds = 300
 
 // steering has, for each safety check, the draws that need it, and the checkers that may notice its lack.
 var steering = map[faults.Fault]struct{ draws, checkers string }{
-	faults.Lease:     {"activations=1 partition=1 keys=8", "activations"},
+	faults.Lease:     {"activations=1 partition=1 keys=8 lease-ms=1500 silence-ms=600 distant-zones=0 seconds=15", "activations"},
 	faults.Wait:      {"activations=1 partition=1 keys=8 lease-ms=8000 silence-ms=600", "activations"},
 	faults.Ownership: {"activations=1 one-way=1 stop=1 cut-client=1 keys=8", "activations"},
 	faults.Epoch:     {"activations=1 one-way=1 keys=8 lease-ms=1500 silence-ms=600", "fencing"},
