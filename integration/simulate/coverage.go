@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -24,7 +23,6 @@ var engines = []string{
 
 // reportCoverage merges the counters of all seeds into one profile, and adds the share of each package to the results.
 func (r *runner) reportCoverage(results *report.Report) error {
-	defer os.RemoveAll(r.coverage)
 	file := filepath.Join(r.out, "coverage.out")
 	if output, err := exec.Command("go", "tool", "covdata", "textfmt", "-i", r.coverage, "-o", file).CombinedOutput(); err != nil {
 		return fmt.Errorf("merge the coverage counters: %w: %s", err, output)

@@ -33,7 +33,7 @@ func parseFlags() (o options) {
 	flag.IntVar(&o.seeds, "seeds", 200, "the number of seeds to run")
 	flag.Uint64Var(&o.from, "from", 0, "the first seed (default: a random one)")
 	flag.DurationVar(&o.duration, "for", 0, "search for this long, whatever --seeds says")
-	flag.Uint64Var(&o.run.Seed, "seed", 0, "replay this seed, and print its history")
+	flag.Uint64Var(&o.run.Seed, "seed", 0, "replay this seed, which is 1 or more, and print its history")
 	flag.StringVar(&o.run.Overrides, "set", "", `override draws, as in "silos=4 faults=0 partition=1"`)
 	flag.Uint64Var(&o.run.Schedule, "schedule", 0, "run the same plan with another timing")
 	flag.StringVar(&o.run.Without, "without", "", fmt.Sprint("switch one of these safety checks off: ", faults.All))
@@ -44,8 +44,8 @@ func parseFlags() (o options) {
 	flag.BoolVar(&o.switches, "switches", false, "test the checkers: each safety check that is switched off must make a seed fail")
 	flag.BoolVar(&o.cover, "cover", false, "measure statement coverage; seeds of such a build replay only with --cover")
 	flag.BoolVar(&o.json, "json", false, "print the bars as JSON")
-	flag.StringVar(&o.binary, "binary", "", "run this earlier build, a copy of seed.test from --out")
-	flag.StringVar(&o.out, "out", "integration/results/simulate", "the directory for the build, and for the histories of failures")
+	flag.StringVar(&o.binary, "binary", "", "keep the build in this file, or use it if it exists, so that seeds replay after the code has changed")
+	flag.StringVar(&o.out, "out", "integration/results/simulate", "the directory for the histories of failures")
 	flag.Parse()
 	if o.from == 0 {
 		o.from = 1 + rand.Uint64N(1e9)
@@ -79,7 +79,12 @@ func simulate(ctx context.Context, o options) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	r, err := newRunner(ctx, o)
+	scratch, err := os.MkdirTemp("", "simulate-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	r, err := newRunner(ctx, o, scratch)
 	if err != nil {
 		return err
 	}
@@ -106,7 +111,7 @@ func simulate(ctx context.Context, o options) error {
 	if slices.ContainsFunc(results.Bars, func(b report.Bar) bool { return !b.OK }) {
 		return errors.New("a bar is not met")
 	}
-	return nil
+	return context.Cause(ctx)
 }
 
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

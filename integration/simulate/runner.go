@@ -22,16 +22,22 @@ const module = "github.com/martinelli-go/martinelli/"
 // runner runs each seed in a process of its own, because exact replay requires one thread and no garbage collection.
 type runner struct {
 	binary, out string
+	flags       string // those that a replay needs too
+	twice       bool
 	coverage    string // the directory of the counters; empty without --cover
 }
 
-func newRunner(ctx context.Context, o options) (*runner, error) {
+// newRunner builds the simulator into scratch, so that a replay does not replace the binary of a search that is running.
+func newRunner(ctx context.Context, o options, scratch string) (*runner, error) {
 	out, err := filepath.Abs(o.out)
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{out: out}
-	if r.binary, err = filepath.Abs(cmp.Or(o.binary, filepath.Join(out, "seed.test"))); err != nil {
+	r := &runner{out: out, twice: o.twice}
+	if o.twice {
+		r.flags += " --twice"
+	}
+	if r.binary, err = filepath.Abs(cmp.Or(o.binary, filepath.Join(scratch, "seed.test"))); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(out, 0o755); err != nil {
@@ -39,13 +45,14 @@ func newRunner(ctx context.Context, o options) (*runner, error) {
 	}
 	flags := []string{"-tags=faults"}
 	if o.cover {
-		if r.coverage, err = os.MkdirTemp(out, "coverage-"); err != nil {
-			return nil, err
-		}
+		r.coverage, r.flags = scratch, r.flags+" --cover"
 		flags = append(flags, "-cover", "-coverpkg="+module+strings.Join(engines, ","+module))
 	}
 	if o.binary != "" {
-		return r, nil
+		r.flags += " --binary " + r.binary
+		if _, err := os.Stat(r.binary); err == nil {
+			return r, nil
+		}
 	}
 	progress("building the simulator")
 	err = replay.Build(ctx, module+"integration/simulate/internal/world", r.binary, flags...)
@@ -67,8 +74,8 @@ type finished struct {
 func (f finished) failed() bool { return f.Checker != "" }
 
 // command returns the command that replays the run.
-func (f finished) command() string {
-	args := fmt.Sprint("--seed ", f.Seed)
+func (r *runner) command(f finished) string {
+	args := fmt.Sprint("--seed ", f.Seed, r.flags)
 	if f.Schedule != 0 {
 		args += fmt.Sprint(" --schedule ", f.Schedule)
 	}
@@ -84,8 +91,8 @@ func (f finished) command() string {
 // longestRun is the real time after which a seed counts as endless. A seed usually takes a few seconds.
 const longestRun = 5 * time.Minute
 
-// run returns an error only if the seed could not be tried, or ctx has ended.
-func (r *runner) run(ctx context.Context, run plan.Run) (finished, error) {
+// runOnce returns an error only if the seed could not be tried, or ctx has ended.
+func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	f := finished{Run: run}
 	request, err := json.Marshal(run)
 	if err != nil {
@@ -103,6 +110,9 @@ func (r *runner) run(ctx context.Context, run plan.Run) (finished, error) {
 	f.history, err = cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return f, cmp.Or(ctx.Err(), err)
+	}
+	if cmd.ProcessState.ExitCode() < 0 && limited.Err() == nil {
+		return f, fmt.Errorf("seed %d was ended from outside (%w); if memory is short, lower --jobs", run.Seed, err)
 	}
 	f.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	if f.Result = resultOf(f.history); limited.Err() != nil {
@@ -125,13 +135,13 @@ func resultOf(history []byte) (result plan.Result) {
 	return plan.Result{Checker: "panics", Detail: cmp.Or(string(crashLine.Find(history)), "the process has ended without a result")}
 }
 
-// runTwice fails a run whose repetition has another trace.
-func (r *runner) runTwice(ctx context.Context, run plan.Run) (finished, error) {
-	first, err := r.run(ctx, run)
-	if err != nil {
+// run runs a seed. With --twice, it fails if a repetition has another trace.
+func (r *runner) run(ctx context.Context, run plan.Run) (finished, error) {
+	first, err := r.runOnce(ctx, run)
+	if err != nil || !r.twice {
 		return first, err
 	}
-	second, err := r.run(ctx, run)
+	second, err := r.runOnce(ctx, run)
 	if first.Trace != second.Trace {
 		first.Checker, first.Detail = "replay", fmt.Sprintf("two runs have the traces %s and %s", first.Trace, second.Trace)
 		first.history = append(first.history, second.history...)
@@ -152,6 +162,6 @@ func (r *runner) replay(ctx context.Context, run plan.Run) error {
 func (r *runner) announce(f finished, suffix string) error {
 	file := filepath.Join(r.out, fmt.Sprint(f.Seed, suffix, ".txt"))
 	drawn, err := plan.Draw(f.Seed, f.Overrides)
-	progress("seed %d fails the checker %q: %.600s\n  plan:    %v\n  history: %s\n  replay:  %s", f.Seed, f.Checker, f.Detail, drawn, file, f.command())
+	progress("seed %d fails the checker %q: %.600s\n  plan:    %v\n  history: %s\n  replay:  %s", f.Seed, f.Checker, f.Detail, drawn, file, r.command(f))
 	return errors.Join(err, os.WriteFile(file, f.history, 0o644))
 }

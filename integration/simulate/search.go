@@ -23,14 +23,10 @@ type findings struct {
 	failures []finished // without their histories
 }
 
-// search runs consecutive seeds. If ctx ends, it returns what it has found so far.
-func (r *runner) search(ctx context.Context, o options) (*findings, error) {
+// search runs consecutive seeds, until endsAt accepts a failure. If ctx ends, it returns what it has found so far.
+func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bool) (*findings, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	run := r.run
-	if o.twice {
-		run = r.runTwice
-	}
 	var next atomic.Uint64
 	var workers sync.WaitGroup
 	began, results, errs := time.Now(), make(chan finished), make([]error, o.jobs)
@@ -40,14 +36,14 @@ func (r *runner) search(ctx context.Context, o options) (*findings, error) {
 			for i := next.Add(1) - 1; isDue(i); i = next.Add(1) - 1 {
 				one := o.run
 				one.Seed = o.from + i
-				f, err := run(ctx, one)
+				f, err := r.run(ctx, one)
 				if ctx.Err() != nil {
 					return
 				}
 				if err == nil && f.failed() {
 					err = r.announce(f, "")
 				}
-				if errs[job] = err; err != nil || f.failed() && !o.keepGoing {
+				if errs[job] = err; err != nil || f.failed() && endsAt(f) {
 					cancel()
 				}
 				results <- f
@@ -85,7 +81,7 @@ func collect(results <-chan finished) *findings {
 
 func (r *runner) searchAndReport(ctx context.Context, o options, results *report.Report) error {
 	progress("searching from seed %d", o.from)
-	found, err := r.search(ctx, o)
+	found, err := r.search(ctx, o, func(finished) bool { return !o.keepGoing })
 	if err != nil || found.seeds == 0 {
 		return cmp.Or(err, errors.New("no seed has run"))
 	}
@@ -101,7 +97,7 @@ func (r *runner) searchAndReport(ctx context.Context, o options, results *report
 		}
 		failures := results.Section("failures", report.Row{"checker", "replay"})
 		for _, f := range found.failures {
-			failures.Rows = append(failures.Rows, report.Row{f.Checker, f.command()})
+			failures.Rows = append(failures.Rows, report.Row{f.Checker, r.command(f)})
 		}
 	}
 	results.Figure("seeds", float64(found.seeds))

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
@@ -19,7 +20,7 @@ func shrink(failure finished, run func(plan.Run) (finished, error)) (finished, e
 	if err != nil {
 		return failure, err
 	}
-	names := drawn.Shrinkable()
+	names := slices.DeleteFunc(drawn.Shrinkable(), func(name string) bool { return name == "silos" && drawn[name] < plan.Simplest(name) })
 	for i, name := range names {
 		progress("shrinking, step %d of %d: %s=%d", i+1, len(names), name, plan.Simplest(name))
 		simpler := failure.Run

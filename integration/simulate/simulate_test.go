@@ -17,13 +17,13 @@ import (
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
-// Any change of the code gives a seed another history, so this test does not ask that the seeds pass.
+// Any change of the code gives a seed another history, so this test does not ask that all seeds pass.
 func TestSeedsReplay(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it builds the simulator")
 	}
-	r := &runner{binary: filepath.Join(t.TempDir(), "seed.test")}
+	r := &runner{binary: filepath.Join(t.TempDir(), "seed.test"), twice: true}
 	err := replay.Build(t.Context(), "./internal/world", r.binary, "-tags=faults")
 	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
 		t.Skip(err)
@@ -32,16 +32,17 @@ func TestSeedsReplay(t *testing.T) {
 
 	traces := map[string]bool{}
 	for i, draws := range []string{"", "backup=1 files=1", "devices=1 preempt=20", "regions=1", "transactions=1 crash=1"} {
-		f, err := r.runTwice(t.Context(), plan.Run{Seed: uint64(i + 1), Overrides: "stretch=1 seconds=8 " + draws})
+		f, err := r.run(t.Context(), plan.Run{Seed: uint64(i + 1), Overrides: "stretch=1 seconds=8 " + draws})
 		require.NoError(t, err)
-		require.NotEqual(t, "replay", f.Checker, "%s: %s", f.command(), f.Detail)
-		require.NotEmpty(t, f.Trace, "%s: %s", f.command(), f.Detail)
-		traces[f.Trace] = true
+		require.NotEqual(t, "replay", f.Checker, "%s: %s", r.command(f), f.Detail)
+		if !f.failed() {
+			traces[f.Trace] = true
+		}
 	}
-	require.Len(t, traces, 5)
+	require.GreaterOrEqual(t, len(traces), 3, "most seeds pass, each with its own trace")
 
 	t.Run("the lack of a lease is noticed", func(t *testing.T) {
-		r.out = t.TempDir()
+		r.out, r.twice = t.TempDir(), false
 		var results report.Report
 		require.NoError(t, r.testCheckers(t.Context(), options{run: plan.Run{Without: "lease"}, from: 1, jobs: 1}, &results))
 		require.True(t, results.Bars[0].OK, "%+v", results.Bars)

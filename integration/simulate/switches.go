@@ -36,15 +36,14 @@ func (r *runner) testCheckers(ctx context.Context, o options, results *report.Re
 		}
 		progress("searching without the check %q", check)
 		draws := "workloads=0 faults=0 silos=3 ledgers=0 stretch=1 permanent=0 " + steering[check].draws + " " + o.run.Overrides
+		isExpected := func(f finished) bool { return slices.Contains(strings.Fields(steering[check].checkers), f.Checker) }
 		found, err := r.search(ctx, options{
 			run: plan.Run{Without: string(check), Overrides: strings.TrimSpace(draws)}, from: o.from, seeds: switchSeeds, jobs: o.jobs,
-		})
+		}, isExpected)
 		if err != nil || ctx.Err() != nil {
 			return cmp.Or(err, ctx.Err())
 		}
-		noticed := slices.ContainsFunc(found.failures, func(f finished) bool {
-			return slices.Contains(strings.Fields(steering[check].checkers), f.Checker)
-		})
+		noticed := slices.ContainsFunc(found.failures, isExpected)
 		results.Require(fmt.Sprintf("seeds until the lack of %q is noticed", check), float64(found.seeds), fmt.Sprint("<= ", switchSeeds), noticed)
 	}
 	return nil

@@ -53,8 +53,9 @@ type Transaction struct {
 
 // Receipt is what a transaction has seen.
 type Receipt struct {
-	Reads []Book // one for each step that reads
-	Sold  int64  // the result of Transaction.Validate
+	Reads    []Book // one for each step that reads
+	Position int64  // at which it has appended to the book of its first account
+	Sold     int64  // the result of Transaction.Validate
 }
 
 // Account has a book. The Run methods differ only in how the silos execute them.
@@ -156,6 +157,7 @@ func (t Transaction) step(ctx context.Context, c grains.Caller, s Step, r *Recei
 	if err != nil || s.Key != t.Steps[0].Key {
 		return err
 	}
+	r.Position = position
 	if t.Validate {
 		if r.Sold, err = Sold.At(c, s.Key).Value(txn.Validate(ctx)); err != nil {
 			return err

@@ -54,6 +54,7 @@ func release(ctx context.Context, c grains.Caller, o *Order) error {
 	return err
 }
 
+// pay sometimes fails after it has had its effect, as if the answer were lost.
 func pay(ctx context.Context, _ grains.Caller, o *Order) error {
 	if Paid.record(o.ID, grains.CallKey(ctx)) == 1 && o.ID%4 == 0 {
 		return ErrDeclined
@@ -62,9 +63,10 @@ func pay(ctx context.Context, _ grains.Caller, o *Order) error {
 }
 
 func refund(ctx context.Context, _ grains.Caller, o *Order) error {
-	if Refunded.record(o.ID, grains.CallKey(ctx)) == 1 && o.ID%3 == 0 {
+	if RefundTried.record(o.ID, grains.CallKey(ctx)) == 1 && o.ID%3 == 0 {
 		return ErrDeclined
 	}
+	Refunded.record(o.ID, grains.CallKey(ctx))
 	return nil
 }
 

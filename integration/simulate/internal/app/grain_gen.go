@@ -40,7 +40,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "app.Account", Fingerprint: 0xe8121049ac1255dc, Lineage: 0xe8121049ac1255dc}
+var interfaceAccount = wire.Interface{Kind: "app.Account", Fingerprint: 0x36a09f229a1af302, Lineage: 0xe8121049ac1255dc}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "app.Account",
@@ -1082,6 +1082,7 @@ func GrainSchema() *wire.Schema {
 			}},
 			"Receipt": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Reads", Type: "[]Book"},
+				{Number: 3, Name: "Position", Type: "int64"},
 				{Number: 2, Name: "Sold", Type: "int64"},
 			}},
 			"Step": {Class: "struct", Fields: []wire.FieldSchema{
@@ -1221,11 +1222,14 @@ func cloneTransaction(v Transaction) Transaction {
 	return v
 }
 
-func _(v *Receipt) { type runGoGenerate Receipt; _ = runGoGenerate{v.Reads, v.Sold} } // fails if there is a new field
+func _(v *Receipt) { type runGoGenerate Receipt; _ = runGoGenerate{v.Reads, v.Position, v.Sold} } // fails if there is a new field
 
 func appendReceipt(b []byte, v *Receipt) []byte {
 	for i := range v.Reads {
 		b = wire.Sealed(appendBook(append(b, 0x0a, 0), &v.Reads[i]), len(b)+2)
+	}
+	if v.Position != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Position))
 	}
 	if v.Sold != 0 {
 		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Sold))
@@ -1235,6 +1239,7 @@ func appendReceipt(b []byte, v *Receipt) []byte {
 
 var fieldsOfReceipt = wire.Fields{
 	{0x0a, "Receipt.Reads"},
+	{0x18, "Receipt.Position"},
 	{0x10, "Receipt.Sold"},
 }
 
@@ -1247,6 +1252,8 @@ func readReceipt(b []byte, v *Receipt) error {
 		case 0x0a: // Receipt.Reads
 			v.Reads = wire.More(&r, v.Reads)
 			r.Fail(readBook(r.Message(), &v.Reads[len(v.Reads)-1]))
+		case 0x18: // Receipt.Position
+			v.Position = wire.ReadInt[int64](&r)
 		case 0x10: // Receipt.Sold
 			v.Sold = wire.ReadInt[int64](&r)
 		default:

@@ -14,7 +14,7 @@ type Effect struct {
 // The effects.
 var (
 	SaveRan, MailTried, MailSent, Rang Effect
-	Paid, Refunded                     Effect
+	Paid, RefundTried, Refunded        Effect
 	Triggered, Crossed                 Effect
 	Told, Received                     Effect
 )

@@ -31,7 +31,7 @@ var Settings = map[string][]int{
 	"calls":           {0, 0, 0, 0, 16},
 	"max-message":     {0, 0, 0, 128 << 10},
 	"state-cache":     {0, 4000, 400_000},
-	"idle-ms":         {0, 0, 300, 3000},
+	"idle-ms":         {0, 0, 50, 300, 3000},
 	"balance-ms":      {0, 0, 0, 500},
 	"region-log":      {0, 0, 4000},         // a short log makes regions catch up by states
 	"placed-percent":  {0, 0, 100, 100, 66}, // the share of processes that obey //grain:place ledger
@@ -40,8 +40,8 @@ var Settings = map[string][]int{
 	// The machines. Each duration is the upper bound of a random one.
 	"latency-us": {0, 300, 2000, 10_000},
 	"sync-us":    {0, 500, 5000, 20_000},
-	"preempt":    {0, 20, 200, 2000}, // a goroutine yields at one in this many allocations and channel operations
-	"preempt-ms": {0, 0, 1, 30},      // some of those that yield also sleep
+	"preempt":    {0, 20, 200, 2000},    // a goroutine yields at one in this many allocations and channel operations
+	"preempt-ms": {0, 0, 0, 1, 30, 100}, // some of those that yield also sleep
 
 	// The load.
 	"keys":            {2, 4, 8},
@@ -92,6 +92,7 @@ func Draw(seed uint64, overrides string) (Plan, error) {
 			p[names[random.IntN(len(names))]] = 1
 		}
 	}
+	p.stayWithinGuarantees() // Turning one draw off must not bring back those that it has excluded.
 	for word := range strings.FieldsSeq(overrides) {
 		name, text, _ := strings.Cut(word, "=")
 		value, err := strconv.Atoi(text)
@@ -107,6 +108,9 @@ func Draw(seed uint64, overrides string) (Plan, error) {
 			return nil, fmt.Errorf("%s must be at least 1", name)
 		default:
 			p[name] = value
+			if value > 0 && preventsHandover(name) {
+				p["remove"] = 0
+			}
 		}
 	}
 	p.stayWithinGuarantees()
@@ -132,11 +136,15 @@ func (p Plan) stayWithinGuarantees() {
 	if p.On("remove") {
 		// A silo that cannot hand its writes over must not be removed. The fault lose-disk covers that case.
 		for _, name := range Faults {
-			if !slices.Contains([]string{"remove", "join", "backup", "cut-client", "reset"}, name) {
+			if preventsHandover(name) {
 				p[name] = 0
 			}
 		}
 	}
+}
+
+func preventsHandover(name string) bool {
+	return slices.Contains(Faults, name) && !slices.Contains([]string{"remove", "join", "backup", "cut-client", "reset"}, name)
 }
 
 func (p Plan) set(value int, names ...string) {

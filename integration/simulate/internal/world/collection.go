@@ -85,7 +85,7 @@ func (w *world) newText(key string) *collection {
 			if err != nil {
 				return err
 			}
-			err = errors.New("the editor does not show the word yet")
+			err = fmt.Errorf("the editor does not show the word yet: %w", app.ErrDeclined)
 			if at := strings.Index(editor.Value(), word(id)); at >= 0 {
 				err = editor.Splice(at, len(word(id)), "")
 			}
@@ -138,7 +138,7 @@ func (c *collection) compare(got []int64, mustShow visible) error {
 		case times == 0 && mustShow(e, e.added) && (removed == nil || removed.outcome() == failed):
 			return fmt.Errorf("it lacks %v (removal: %v)", e.added, removed)
 		case times > 0 && removed != nil && mustShow(e, removed):
-			return fmt.Errorf("it lacks %v, after %v", removed, e.added)
+			return fmt.Errorf("it still shows %v, after %v", e.added, removed)
 		}
 	}
 	if known < len(got) {

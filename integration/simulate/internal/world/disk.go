@@ -28,7 +28,7 @@ func (n *node) mount(d *silo.Disk) {
 		case op == disk.Everything && (damaged || n.disk.Load() != d) && path.Ext(name) == ".sst" && replay.Exact():
 			// Pebble repeats a failed read of a table until the silo has closed it. Without a delay, time would stand still.
 			time.Sleep(time.Millisecond)
-		case op == disk.Writes && n.full.Load():
+		case op == disk.Writes && n.full.Load() > 0:
 			n.writeFailed.Store(true)
 			return &fs.PathError{Op: "write", Path: name, Err: syscall.ENOSPC}
 		}
@@ -96,8 +96,8 @@ func (f fault) stallDisk() {
 }
 
 func (f fault) fillDisk() {
-	f.a.full.Store(true)
-	defer f.a.full.Store(false)
+	f.a.full.Add(1)
+	defer f.a.full.Add(-1)
 	f.hold(f.duration)
 }
 
@@ -117,6 +117,6 @@ func (f fault) endangerDisk(how ending) {
 	}
 	if status.Healthy() && voters >= 3 && store != "" && f.faulty.Err() == nil && !f.diskAtRisk.Swap(true) {
 		f.a.store = store
-		f.a.tell(order{how: how, downtime: f.duration})
+		f.diskAtRisk.Store(f.a.tell(order{how: how, downtime: f.duration}))
 	}
 }

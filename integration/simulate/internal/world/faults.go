@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -56,16 +57,19 @@ func (w *world) causeFaults() {
 		if w.plan.Value("stretch") > 1 && oneIn(2) {
 			duration += 30 * time.Second
 		}
-		w.work.Go(func() { w.cause(w.faulty, pick(chosen...), pick(w.main, pick(w.sites...)), duration) })
+		w.work.Go(func() { w.newFault(w.faulty, pick(w.main, pick(w.sites...)), duration).cause(pick(chosen...)) })
 	}
 	<-w.faulty.Done()
 }
 
-func (w *world) cause(until context.Context, kind string, s *site, duration time.Duration) {
+func (w *world) newFault(until context.Context, s *site, duration time.Duration) fault {
 	nodes := s.nodes()
-	f := fault{world: w, site: s, a: pick(nodes...), b: pick(nodes...), duration: duration, until: until}
-	w.note("* fault %s at %s and %s for %v", kind, f.a.addr, f.b.addr, duration)
-	w.count("fault " + kind)
+	return fault{world: w, site: s, a: pick(nodes...), b: pick(nodes...), duration: duration, until: until}
+}
+
+func (f fault) cause(kind string) {
+	f.note("* fault %s at %s and %s for %v", kind, f.a.addr, f.b.addr, f.duration)
+	f.count("fault " + kind)
 	faultKinds[kind](f)
 }
 
@@ -83,13 +87,21 @@ func (f fault) status() (status *cluster.Report) {
 	return status
 }
 
-func (f fault) crashLeader() {
+// leader returns the leader of one of the two logs, or else the fault's first node.
+func (f fault) leader() *node {
 	status := f.status()
-	leader := pick(status.Leader, status.LedgerLeader)
+	addr := pick(status.Leader, status.LedgerLeader)
 	for _, n := range f.site.nodes() {
-		if n.addr == leader && f.until.Err() == nil {
-			n.tell(order{how: byCrash, downtime: f.duration})
+		if n.addr == addr {
+			return n
 		}
+	}
+	return f.a
+}
+
+func (f fault) crashLeader() {
+	if n := f.leader(); f.until.Err() == nil {
+		n.tell(order{how: byCrash, downtime: f.duration})
 	}
 }
 
@@ -118,7 +130,13 @@ func (f fault) remove() {
 		return
 	}
 	f.a.leaving.Store(true)
-	f.eventually("removal", func(ctx context.Context) error { return f.site.admin.Drain(ctx, f.a.addr, nil) })
+	f.eventually("removal", func(ctx context.Context) error {
+		err := f.site.admin.Drain(ctx, f.a.addr, nil)
+		if errors.Is(err, cluster.ErrNotHandedOver) { // No fault of this plan prevents a handover.
+			f.fail("removal", "%v", err)
+		}
+		return err
+	})
 	f.a.remove()
 	f.count("a silo is taken away")
 }
@@ -134,7 +152,7 @@ func (f fault) upgrade() {
 		if n.upgraded.Swap(second) == second {
 			continue
 		}
-		f.note("* %s gets the second build: %v", n.addr, second)
+		f.note("* %s is %s", n.addr, map[bool]string{true: "upgraded", false: "rolled back"}[second])
 		n.tell(order{how: gracefully, timeout: shutdownTimeout})
 		for back := false; !back; back = n.serving.Load() != nil {
 			if !f.hold(100 * time.Millisecond) {

@@ -16,13 +16,14 @@ type network struct {
 	mu        sync.Mutex
 	extra     map[link]time.Duration
 	heldUntil map[link]time.Time
+	lasting   map[string]int // how many overlapping faults have cut a link or paused a node
 }
 
 // link is one direction between two addresses.
 type link struct{ from, to string }
 
 func newNetwork(latency time.Duration) *network {
-	n := &network{Network: silo.NewNetwork(), latency: latency, extra: map[link]time.Duration{}, heldUntil: map[link]time.Time{}}
+	n := &network{Network: silo.NewNetwork(), latency: latency, extra: map[link]time.Duration{}, heldUntil: map[link]time.Time{}, lasting: map[string]int{}}
 	n.Delay(n.delayOf)
 	return n
 }
@@ -45,16 +46,28 @@ func (n *network) slow(l link, d time.Duration) {
 func (n *network) holdBack(l link, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.heldUntil[l] = time.Now().Add(d)
+	n.heldUntil[l] = time.Now().Add(max(d, time.Until(n.heldUntil[l])))
+}
+
+// track counts a fault that begins or ends, and returns how many of that name last now.
+func (n *network) track(name string, change int) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lasting[name] += change
+	return n.lasting[name]
 }
 
 // cut loses all messages between two addresses, and breaks their connections when it heals.
 func (n *network) cut(a, b string) (heal func()) {
+	name := min(a, b) + " " + max(a, b)
+	n.track(name, 1)
 	n.Cut(a, b)
 	return func() {
-		n.Messages.Reset(a, b)
-		n.Messages.Reset(b, a)
-		n.Heal(a, b)
+		if n.track(name, -1) == 0 {
+			n.Heal(a, b)
+			n.Messages.Reset(a, b)
+			n.Messages.Reset(b, a)
+		}
 	}
 }
 
@@ -119,9 +132,13 @@ func (f fault) slowLink() {
 }
 
 func (f fault) pause() {
-	f.site.network.Pause(f.a.addr)
-	defer f.site.network.Resume(f.a.addr)
+	n := f.site.network
+	n.track(f.a.addr, 1)
+	n.Pause(f.a.addr)
 	f.hold(f.duration)
+	if n.track(f.a.addr, -1) == 0 {
+		n.Resume(f.a.addr)
+	}
 }
 
 // reset breaks many connections within a moment.

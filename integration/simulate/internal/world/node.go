@@ -26,7 +26,7 @@ type node struct {
 	leaving  atomic.Bool             // the silo does not restart after a drain
 	retired  atomic.Bool
 
-	full        atomic.Bool  // writes fail with ENOSPC
+	full        atomic.Int64 // while any fault fills the disk, writes fail with ENOSPC
 	writeFailed atomic.Bool  // one did, in the present process
 	fileCrashes atomic.Int64 // how often crash-at-file has struck
 	damaged     bool         // a bit of the disk was flipped; only the supervisor uses it
@@ -81,6 +81,9 @@ func (n *node) tell(o order) bool {
 func (n *node) supervise() {
 	for !n.retired.Load() {
 		o := n.runProcess()
+		if n.retired.Load() {
+			return
+		}
 		switch o.how {
 		case withDiskLoss:
 			n.replaceDisk(o.downtime)

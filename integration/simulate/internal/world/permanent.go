@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
 // reportWithin is how long the status may take to show a fault.
@@ -21,31 +23,42 @@ func (w *world) checkPermanentFault() {
 	lasting, heal := context.WithCancel(context.Background())
 	defer w.work.Wait()
 	defer heal()
-	w.work.Go(func() {
-		w.cause(lasting, pick("cut", "cut", "one-way", "one-way", "partition", "pause"), w.main, reportWithin+3*timeout)
-	})
+	f, kind := w.newFault(lasting, w.main, reportWithin+3*timeout), pick("cut", "cut", "one-way", "one-way", "slow-link", "partition", "pause", "pause")
+	f.a = pick(f.a, f.leader())
+	for f.b == f.a && len(w.main.nodes()) > 1 {
+		f.b = pick(w.main.nodes()...)
+	}
+	w.work.Go(func() { f.cause(kind) })
 	time.Sleep(reportWithin)
+	if kind == "pause" && len(w.main.nodes()) >= 3 {
+		w.verify("availability", w.within("a transaction and a write at Majority", timeout, func(ctx context.Context) error {
+			return w.probeAt(ctx, w.main.client, variable.Majority)
+		}))
+	}
 
 	var failures list[error]
+	var successes atomic.Int64
 	var probing sync.WaitGroup
 	for _, at := range slices.Repeat(w.main.places(), probes) {
 		probing.Go(func() {
 			time.Sleep(upTo(time.Second))
 			err := w.within("a probe", timeout, func(ctx context.Context) error { return w.probe(ctx, at.Caller) })
-			if err != nil && !errors.Is(err, grains.ErrOverloaded) {
+			if err == nil {
+				successes.Add(1)
+			} else if !errors.Is(err, grains.ErrOverloaded) {
 				failures.add(fmt.Errorf("at %s: %w", at.name, err))
 			}
 		})
 	}
 	probing.Wait()
-	if len(failures.all()) == 0 {
+	if len(failures.all()) == 0 && successes.Load() > 0 {
 		w.count("work goes on under a permanent fault")
 		return
 	}
-	problem := w.within("the status", timeout, w.main.healthy)
-	if problem == nil {
-		w.fail("status", "the status is healthy, but %d probes have failed, such as this one: %v", len(failures.all()), failures.all()[0])
+	status := f.status()
+	if status.Healthy() || len(status.Silos) == 0 && len(w.main.nodes()) > 1 {
+		w.fail("status", "%d probes have succeeded, and the status has the problems %q. Probes have failed with %v", successes.Load(), status.Problems, failures.all())
 	}
-	w.note("the status says: %v", problem)
+	w.note("the status says: %q", status.Problems)
 	w.count("the status shows a permanent fault")
 }

@@ -13,6 +13,7 @@ import (
 
 // startBackground makes durable calls, and sets reminders.
 func startBackground(w *world) workload {
+	const period = 2 * time.Second
 	var mails, reminders, recurring list[*operation]
 	w.repeat(1, 500*time.Millisecond, func() {
 		o := w.begin("mail")
@@ -23,28 +24,30 @@ func startBackground(w *world) workload {
 		o, when := w.begin("remind"), grains.In(time.Second+upTo(4*time.Second))
 		reminders.add(o)
 		if oneIn(15) {
-			when = grains.Each(2 * time.Second)
+			when = grains.Each(period)
 			recurring.add(o)
 		}
 		w.do(o, func(ctx context.Context, c grains.Caller) error {
 			return app.SetPostRing(ctx, app.GetPost(c, o.id), when)
 		})
 	})
-	return workload{check: func() {
+	keepTicking := func(_ context.Context, _ grains.Caller, readAt int64) error {
 		ticks := map[int64]int{}
 		for _, o := range recurring.all() {
 			ticks[o.id] = app.Rang.Times(o.id)
 		}
+		time.Sleep(period)
+		for _, o := range recurring.all() {
+			if o.succeededBefore(readAt) && app.Rang.Times(o.id) == ticks[o.id] {
+				return fmt.Errorf("a recurring reminder has stopped: %v", o)
+			}
+		}
+		return nil
+	}
+	return workload{checkRestored: keepTicking, check: func() {
 		w.awaitEffects("background", &mails, &app.MailSent)
 		w.awaitEffects("background", &reminders, &app.Rang)
-		w.eventually("background", func(context.Context) error {
-			for _, o := range recurring.all() {
-				if o.outcome() == succeeded && app.Rang.Times(o.id) == ticks[o.id] {
-					return fmt.Errorf("a recurring reminder has stopped: %v", o)
-				}
-			}
-			return nil
-		})
+		w.eventually("background", func(ctx context.Context) error { return keepTicking(ctx, w.main.client, never) })
 	}}
 }
 
@@ -109,7 +112,7 @@ func (r sagaRun) check(ctx context.Context, c grains.Caller, steps books, readAt
 	}
 	paid, refunded := app.Paid.Distinct(id), app.Refunded.Distinct(id)
 	isRestored := readAt != never // The outside world has then seen two clusters.
-	if !isRestored && (paid > 1 || refunded > 1 || max(0, paid-refunded) != delivered) {
+	if !isRestored && (paid > 1 || app.RefundTried.Distinct(id) > 1 || max(0, paid-refunded) != delivered) {
 		return fmt.Errorf("the run has paid with %d keys, refunded with %d and delivered %d times", paid, refunded, delivered)
 	}
 	if !r.start.succeededBefore(readAt) {

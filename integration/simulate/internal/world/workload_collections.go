@@ -89,7 +89,7 @@ func (c *collection) writeAtLevel() {
 	}
 }
 
-// readAtLevel checks that a read shows each write whose level, together with its own, is more than all replicas.
+// readAtLevel checks that a read shows each write whose quorum overlaps its own.
 func (c *collection) readAtLevel() {
 	level := pick(variable.One, variable.Majority, variable.Majority, variable.All)
 	o := c.w.begin("read %s with level %v", c.name, level)
@@ -144,6 +144,8 @@ func (u *tokenUser) read(c *collection) {
 	for _, e := range c.elements.all() {
 		if slices.Contains(got, e.added.id) {
 			u.seen[e.added] = true
+		} else if u.seen[e.added] && o.outcome() == succeeded {
+			u.seen[e.removed.Load()] = true
 		}
 	}
 }

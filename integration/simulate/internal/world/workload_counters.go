@@ -70,6 +70,16 @@ func startCounters(w *world) workload {
 	})
 	return workload{checkRestored: counted.checkRestored, check: func() {
 		counted.check()
+		w.everywhere("counters", func(ctx context.Context, c grains.Caller) error {
+			for key := range hits {
+				here, err := app.Hits.At(c, key).Value(ctx)
+				there, clientErr := app.Hits.At(w.main.client, key).Value(ctx)
+				if err != nil || clientErr != nil || here != there {
+					return cmp.Or(err, clientErr, fmt.Errorf("%s is %d here, and %d at the client", key, here, there))
+				}
+			}
+			return nil
+		})
 		w.awaitEffects("processes", &ballots, &app.Crossed)
 	}}
 }
@@ -88,9 +98,17 @@ func startStock(w *world) workload {
 	w.repeat(2, 300*time.Millisecond, func() {
 		o := w.begin("take")
 		takes.add(o)
-		w.doOnce(o, func(ctx context.Context, c grains.Caller, once *variable.Once) error {
-			return app.Stock.On(c).TakeOnce(ctx, once, 1)
-		})
+		if oneIn(2) {
+			w.do(o, func(ctx context.Context, c grains.Caller) error { return app.Stock.On(c).Take(ctx, 1) })
+		} else {
+			w.doOnce(o, func(ctx context.Context, c grains.Caller, once *variable.Once) error {
+				return app.Stock.On(c).TakeOnce(ctx, once, 1)
+			})
+		}
+		taken, _ := w.bounds(takes.all(), never)
+		if _, supplied := w.bounds(supplies.all(), never); taken > batch*supplied {
+			w.fail("bounded-counters", "%d were taken, and at most %d supplied", taken, batch*supplied)
+		}
 	})
 	counted := w.checkedBy("bounded-counters", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		leastIn, mostIn := w.bounds(supplies.all(), readAt)

@@ -69,11 +69,14 @@ func startErasure(w *world) workload {
 		if !w.do(w.begin("keep %s", key), func(ctx context.Context, c grains.Caller) error { return app.GetPerson(c, key).Keep(ctx, secret) }) {
 			return
 		}
+		if found, _ := w.searchDisks(secret); len(found) > 0 {
+			w.count("a secret is found before its erasure")
+		}
 		w.hold(upTo(2 * time.Second))
 		o := w.begin("erase %s", key)
 		erasures.add(erasure{o, key, secret})
 		if w.finish(o, "admin", w.within(o.what, 20*time.Second, func(ctx context.Context) error { return erase(ctx, key) })) {
-			w.searchDisks(key, secret)
+			w.note("the disks were searched for the secret of %s: %v", key, w.checkErased(key, secret))
 		}
 	})
 	isGone := func(ctx context.Context, c grains.Caller, key string) error {
@@ -91,7 +94,7 @@ func startErasure(w *world) workload {
 					// One silo after another rewrites its files, which takes long on slow disks.
 					w.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return erase(ctx, e.key) })
 				}
-				w.searchDisks(e.key, e.secret)
+				w.eventually("erasure", func(context.Context) error { return w.checkErased(e.key, e.secret) })
 				w.everywhere("erasure", func(ctx context.Context, c grains.Caller) error { return isGone(ctx, c, e.key) })
 			}
 		},
@@ -106,17 +109,26 @@ func startErasure(w *world) workload {
 	}
 }
 
-func (w *world) searchDisks(key, secret string) {
+// searchDisks returns the files of all silos that have a text. It may fail while a silo removes files.
+func (w *world) searchDisks(text string) (found []string, err error) {
 	for _, n := range w.main.nodes() {
 		if n.leaving.Load() { // The administrator destroys the directory of a removed silo.
 			continue
 		}
-		found, err := n.disk.Load().Search(dataDir, secret)
-		if err != nil {
-			w.note("the disk of %s cannot be searched now: %v", n.addr, err)
+		names, searchErr := n.disk.Load().Search(dataDir, text)
+		for _, name := range names {
+			found = append(found, n.addr+" "+name)
 		}
-		if len(found) > 0 {
-			w.fail("erasure", "%s still has the secret of %s in %v", n.addr, key, found)
-		}
+		err = errors.Join(err, searchErr)
 	}
+	return found, err
+}
+
+// checkErased returns an error if it could not search all disks.
+func (w *world) checkErased(key, secret string) error {
+	found, err := w.searchDisks(secret)
+	if len(found) > 0 {
+		w.fail("erasure", "the secret of %s is still in %v", key, found)
+	}
+	return err
 }

@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -121,9 +124,16 @@ func (d *device) step() {
 	}
 }
 
+// crash cuts the power of the device while it may be storing a group.
 func (d *device) crash() {
 	d.note("* %s crashes", d.name)
+	var writing sync.WaitGroup
+	writing.Go(d.writeGroup)
+	for range rand.IntN(6) {
+		runtime.Gosched()
+	}
 	d.store.Crash()
+	writing.Wait()
 	wasOffline := d.offline.Load()
 	d.setOffline(true)
 	d.note("* %s has closed: %v", d.name, d.node.Close())
@@ -164,11 +174,13 @@ func (d *device) shows(c *collection) (ids []int64) {
 func (d *device) increment() {
 	o := d.begin("count on a device")
 	d.counts.add(o)
-	d.write(o, func(ctx context.Context) error { return app.Hits.At(d.node, deviceKey).Add(ctx, 1) })
+	if !d.write(o, func(ctx context.Context) error { return app.Hits.At(d.node, deviceKey).Add(ctx, 1) }) {
+		d.fail("devices", "a write needs no silo, but %v", o)
+	}
 }
 
-// group adds an id to two sets at once. Whichever is read second must have all that the first had.
-func (d *device) group() {
+// writeGroup adds an id to two sets at once.
+func (d *device) writeGroup() {
 	e := d.left.beginAdd("in a group", variable.Majority)
 	d.right.elements.add(e)
 	d.write(e.added, func(ctx context.Context) error {
@@ -176,6 +188,11 @@ func (d *device) group() {
 			return errors.Join(d.left.add(ctx, d.node, e.added.id), d.right.add(ctx, d.node, e.added.id))
 		})
 	})
+}
+
+// group writes a group, and reads both sets. Whichever is read second must have all that the first had.
+func (d *device) group() {
+	d.writeGroup()
 	order := pick([]*collection{d.left, d.right}, []*collection{d.right, d.left})
 	first, second := d.shows(order[0]), d.shows(order[1])
 	for _, id := range first {
@@ -204,11 +221,14 @@ func (l *devices) check(all []*device) {
 			l.eventually("devices", func(ctx context.Context) error { return c.expect(ctx, d.node, final) })
 		}
 	}
-	least, most := l.bounds(l.counts.all(), never)
+	if left, right := all[0].shows(l.left), all[0].shows(l.right); !slices.Equal(left, right) {
+		l.fail("groups", "the groups have added %v to one set, and %v to the other", left, right)
+	}
+	want := int64(len(l.counts.all()))
 	for _, d := range all {
 		l.eventually("devices", func(ctx context.Context) error {
-			if n, err := app.Hits.At(d.node, deviceKey).Value(ctx); err != nil || n < least || n > most {
-				return cmp.Or(err, fmt.Errorf("%s shows the count %d, which should be between %d and %d", d.name, n, least, most))
+			if n, err := app.Hits.At(d.node, deviceKey).Value(ctx); err != nil || n != want {
+				return cmp.Or(err, fmt.Errorf("%s shows the count %d, which should be %d", d.name, n, want))
 			}
 			return nil
 		})

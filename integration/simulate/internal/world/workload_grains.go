@@ -111,17 +111,21 @@ func startJournals(w *world) workload {
 	appends, keys := w.writesByKey(), []string{"k0", pick(w.keys()...)}
 	batchOf := func(o *operation) int { return []int{1, 3, 30}[o.id%3] }
 	read := func(ctx context.Context, c grains.Caller, key string, readAt int64) (total app.Total, _ error) {
-		times := map[int64]int{}
+		times, newestBefore, newest := map[int64]int{}, map[int64]int64{}, int64(0)
 		for id, err := range app.GetDiary(c, key).Events(ctx) {
 			if err != nil {
 				return total, err
 			}
 			times[id]++
+			newestBefore[id], newest = newest, max(newest, id)
 			total = total.Fold(id)
 		}
 		for _, o := range appends[key].all() {
 			if times[o.id]%batchOf(o) != 0 {
 				w.fail("journals", "the journal has %d of the %d events of %v", times[o.id], batchOf(o), o)
+			}
+			if o.succeededBefore(newestBefore[o.id]) {
+				w.fail("journals", "the journal has the later event %d before those of %v", newestBefore[o.id], o)
 			}
 			w.verify("journals", o.tookEffect(times[o.id]/batchOf(o), readAt))
 		}

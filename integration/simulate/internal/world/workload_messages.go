@@ -1,7 +1,9 @@
 package world
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -12,7 +14,8 @@ import (
 // startMessages makes one-way calls, notifies an observer, and publishes events in transactions.
 func startMessages(w *world) workload {
 	var told, published list[*operation]
-	observer, stop, err := app.ObserveListener(w.main.client, &listener{w: w, last: map[int64]int64{}})
+	heard := &listener{w: w, last: map[int64]int64{}}
+	observer, stop, err := app.ObserveListener(w.main.client, heard)
 	w.verify("messages", err)
 	w.repeat(1, 300*time.Millisecond, func() {
 		o := w.begin("tell")
@@ -39,6 +42,17 @@ func startMessages(w *world) workload {
 		for _, o := range told.all() {
 			w.verify("messages", o.tookEffect(app.Told.Times(o.id), 0)) // It need not arrive.
 		}
+		w.eventually("messages", func(ctx context.Context) error { // Without faults, both arrive.
+			id, to := w.tick(), app.GetSubscriber(w.main.client, "k0")
+			err := errors.Join(to.Tell(ctx, id), to.Notify(ctx, observer, id))
+			time.Sleep(500 * time.Millisecond)
+			heard.mu.Lock()
+			defer heard.mu.Unlock()
+			if app.Told.Times(id) == 0 || heard.last[id] == 0 {
+				return cmp.Or(err, errors.New("a one-way call or a notification has not arrived"))
+			}
+			return nil
+		})
 		w.awaitEffects("streams", &published, &app.Received)
 	}}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -44,14 +45,22 @@ func startRegions(w *world) workload {
 		w.note("* the region %s is connected", s.name)
 		w.regionLinks.isolate(nil)
 	})
-	isConsistent := func(ctx context.Context, c grains.Caller, _ int64) error {
-		_, err := w.readComments(ctx, c, comments)
-		return err
+	hasOwnWrites := func(ctx context.Context, c grains.Caller, s *site, readAt int64) error {
+		got, err := w.readComments(ctx, c, comments)
+		if err != nil {
+			return err
+		}
+		return comments.compare(got, func(_ *element, write *operation) bool {
+			return write.succeededBefore(readAt) && strings.HasPrefix(write.answer.Load().place, s.name)
+		})
 	}
-	return workload{checkRestored: isConsistent, check: func() {
+	restored := func(ctx context.Context, c grains.Caller, readAt int64) error {
+		return hasOwnWrites(ctx, c, w.main, readAt)
+	}
+	return workload{checkRestored: restored, check: func() {
 		comments.awaitConvergence("regions", w.sites...)
 		for _, s := range w.sites {
-			w.eventually("regions", func(ctx context.Context) error { return isConsistent(ctx, s.client, never) })
+			w.eventually("regions", func(ctx context.Context) error { return hasOwnWrites(ctx, s.client, s, never) })
 		}
 	}}
 }

@@ -90,6 +90,9 @@ func (l *transactions) write() {
 	}
 	l.finish(t.operation, at.name, err)
 	l.made.add(t)
+	if way == "caller-begins" && t.Sale && t.hasReceipt() {
+		l.readOwnSale(at, t)
+	}
 	if key := t.Steps[0].Key; oneIn(40) {
 		l.do(l.begin("deactivate %s", key), func(ctx context.Context, c grains.Caller) error { return app.GetAccount(c, key).Deactivate(ctx) })
 	}
@@ -111,6 +114,18 @@ func (t *transaction) run(ctx context.Context, c grains.Caller, way string) (err
 		t.receipt = &receipt
 	}
 	return err
+}
+
+// readOwnSale checks that the node that has committed a transaction reads its writes at once.
+func (l *transactions) readOwnSale(at *place, t *transaction) {
+	var shown bool
+	o := l.begin("read-sale %d", t.id)
+	if l.doAt(at, o, func(ctx context.Context, c grains.Caller) (err error) {
+		shown, err = app.Sales.At(c, t.Steps[0].Key).Contains(ctx, t.id)
+		return err
+	}) && !shown {
+		l.fail("variable-reads", "%v, but it lacks %v", o, t.operation)
+	}
 }
 
 // retry repeats a call in doubt, perhaps after its silo has shut down.

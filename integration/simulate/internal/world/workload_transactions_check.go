@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/internal/listappend"
@@ -45,6 +46,7 @@ func (l *transactions) check() {
 	}
 	l.checkView(app.SaleCounts, sales)
 	l.checkView(app.BookSizes, final)
+	l.checkPlacement()
 	l.eventually("recovery", func(ctx context.Context) error { // No lock has stayed behind.
 		t := app.Transaction{ID: l.tick()}
 		for _, key := range l.keys() {
@@ -64,6 +66,28 @@ func (l *transactions) checkRestored(ctx context.Context, c grains.Caller, readA
 	return l.checkVariables(ctx, c, restored)
 }
 
+// checkPlacement waits until the accounts are active only at the leader of the ledger, if all silos place them there.
+func (l *transactions) checkPlacement() {
+	if l.plan.Value("placed-percent") < 100 || l.plan.On("ledgers") {
+		return
+	}
+	l.eventually("placement", func(ctx context.Context) error {
+		if _, err := l.readBooks(ctx, l.main.client, l.keys()...); err != nil {
+			return err
+		}
+		status, err := l.main.admin.Inspect(ctx, cluster.Inspection{Grains: true})
+		if err != nil {
+			return err
+		}
+		for _, s := range status.Silos {
+			if n := s.Grains["app.Account"]; (n > 0) != s.LeadsLedger {
+				return fmt.Errorf("%s has %d accounts, and %s leads the ledger", s.Addr, n, status.LedgerLeader)
+			}
+		}
+		return nil
+	})
+}
+
 // checkAtomicity checks that each transaction is in all its books or in none, as its caller was told.
 func (l *transactions) checkAtomicity(in books, readAt int64) error {
 	for _, t := range l.made.all() {
@@ -78,6 +102,9 @@ func (l *transactions) checkAtomicity(in books, readAt int64) error {
 		}
 		if slices.Min(times) != slices.Max(times) || t.Decline && times[0] > 0 {
 			return fmt.Errorf("its books have this transaction %v times: %v", times, t.operation)
+		}
+		if i := slices.Index(in[t.Steps[0].Key], t.id); i >= 0 && t.hasReceipt() && int(t.receipt.Position) != i {
+			return fmt.Errorf("it is at position %d, but its reply says %d: %v", i, t.receipt.Position, t.operation)
 		}
 		if err := t.tookEffect(times[0], readAt); err != nil {
 			return err

@@ -122,11 +122,15 @@ func (w *world) bootstrap() {
 
 // probe makes a transaction and a write at the level All, under keys that no workload uses.
 func (w *world) probe(ctx context.Context, c grains.Caller) error {
+	return w.probeAt(ctx, c, variable.All)
+}
+
+func (w *world) probeAt(ctx context.Context, c grains.Caller, level variable.Level) error {
 	key := fmt.Sprint("probe-", w.tick())
 	if _, err := app.GetAccount(c, key).Append(ctx, 1, 0); err != nil {
 		return err
 	}
-	return app.Hits.At(c, key).Add(variable.WithLevel(ctx, variable.All), 1)
+	return app.Hits.At(c, key).Add(variable.WithLevel(ctx, level), 1)
 }
 
 // checkLeaks fails if a goroutine outlives the silos, the clients and the devices.
