@@ -59,7 +59,6 @@ func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 	isolateTempDir(t)
 	// SetGlobalRandom refuses a parallel test, even if it is the only one. It needs its T only for that check and to undo the seeding.
 	cryptotest.SetGlobalRandom(new(testing.T), seed)
-	time.Sleep(time.Millisecond) // lets the goroutines outside the bubble run until they block
 	begin(seed, mib<<20, outOfMemory)
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() {
