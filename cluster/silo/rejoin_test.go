@@ -102,7 +102,7 @@ func TestASiloThatWasReplacedFillsNoLog(t *testing.T) {
 		require.Positive(t, lines.Swap(0))
 		time.Sleep(time.Minute)
 		require.LessOrEqual(t, lines.Load(), int64(3))
-		require.Contains(t, strings.Join(f.report().Warnings, "\n"), "silo silo-2:1 is dead: another silo is there")
+		require.Contains(t, strings.Join(f.report().Problems, "\n"), "silo silo-2:1 is dead: another silo is there")
 	})
 }
 

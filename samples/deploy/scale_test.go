@@ -129,6 +129,17 @@ func (s *statefulSet) stop(pods ...int) {
 	}
 }
 
+// remove removes a store as soon as the others have found its silo dead.
+func (s *statefulSet) remove(store string) {
+	config := cluster.Config{Silos: manifest(s.T)["MARTINELLI_SILOS"], Network: s.network.Messages, Listen: "siloctl:1"}
+	admin, err := cluster.Operate(s.within(), config, "")
+	require.NoError(s, err)
+	defer admin.Close()
+	require.EventuallyWithT(s, func(t *assert.CollectT) {
+		require.NoError(t, admin.Remove(s.within(), store, false, nil))
+	}, forget/2, 500*time.Millisecond)
+}
+
 // settle waits until the cluster is healthy, and all pods serve and vote. It returns their stores by ordinal.
 func (s *statefulSet) settle() map[int]string {
 	s.Helper()
@@ -188,6 +199,7 @@ func TestScaling(t *testing.T) {
 				s.network.Kill(s.pods[4].Addr())
 				s.stop(4)
 				s.start(map[int]byte{5: 7})
+				s.remove(second[4]) // It has handed nothing over, so the status is not healthy until then.
 				third := s.settle()
 				require.NotEqual(t, second[4], third[5])
 

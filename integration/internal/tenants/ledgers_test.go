@@ -136,6 +136,7 @@ func TestEachSiloHoldsAPartOfAllThatGrainsStore(t *testing.T) {
 			require.InDelta(t, 10, count("Renew", n), 1, n)
 			require.Positive(t, count("Mail", n), n)
 		}
+		require.NoError(t, r.operator.Remove(r.ctx, "silo-5:7000", false, nil)) // A full backup needs every silo that may have data.
 		for _, c := range []*rig{r, r.restored(0, kinds), r.restored(4, kinds)} {
 			c.requirePopulation()
 			require.Equal(t, "The 0: 4950 4950 300", must(theatre.GetShow(c.silos[0], "0").Describe(r.ctx)))
