@@ -115,13 +115,15 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 	return stamps, nil
 }
 
-// readAs calls read once the state here meets the demands. It also waits a moment for the ledger's position after, but reads
-// even if that does not come. It returns the stamps for the session, and the position of the ledger that the state shows.
+// readAs calls read once the state here meets the demands. It also waits a moment for the ledger's position after: see
+// awaitOwnCommit. It returns the stamps for the session, and the position of the ledger that the state shows.
 func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, read func() error) (_ []wire.Stamp, at uint64, _ error) {
 	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, 0, err
 	}
-	h.position.await(ctx, after)
+	if err := h.awaitOwnCommit(ctx, t.id, after); err != nil {
+		return nil, 0, err
+	}
 	at = h.position.now()
 	if _, err := h.satisfy(ctx, t, d); err != nil {
 		return nil, at, err

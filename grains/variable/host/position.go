@@ -105,6 +105,15 @@ func (h *Host) behind(ctx context.Context, id wire.ID, after uint64) error {
 	return fmt.Errorf("variable %v: silo %s has not applied yet what was committed before the atomic block: %w", id, h.cfg.Self, wire.ErrNotExecuted)
 }
 
+// awaitOwnCommit waits for the position at which the caller has changed a variable. After lagTime the silo counts as cut off
+// from the ledger, and serves what it has. If ctx ends sooner, the call must fail, or it would miss the caller's own write.
+func (h *Host) awaitOwnCommit(ctx context.Context, id wire.ID, pos uint64) error {
+	if h.position.await(ctx, pos) || ctx.Err() == nil {
+		return nil
+	}
+	return fmt.Errorf("variable %v: waiting for silo %s to apply an earlier commit: %w: %w", id, h.cfg.Self, wire.ErrNotExecuted, ctx.Err())
+}
+
 // recentCommits is which variables this node's blocks have changed lately, and at which position of the ledger. So a caller
 // that has committed a block reads what it did. It keeps the last maxRecent, for recentTime: a replica that lacks them after
 // that is cut off from the ledger, and goes on serving what it has.

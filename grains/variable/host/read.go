@@ -44,6 +44,9 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		return advance(how.Tail, id, func(r request) (reply, error) { return h.trails.tail(ctx, id, r, tailTime) }, read)
 	}, func() (err error) {
 		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+		if ctx.Err() != nil && h.remote.recent.of(id) > 0 { // the copy here may lack the commit that the replica was waiting for
+			return err
+		}
 		// No replica has served the read. A follower's copy will do for a plain read, which demands no level and no session.
 		if err != nil && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
 			return h.readHere(k, id, use)
