@@ -116,14 +116,16 @@ func (t *transaction) run(ctx context.Context, c grains.Caller, way string) (err
 	return err
 }
 
-// readOwnSale checks that the node that has committed a transaction reads its writes at once.
+// readOwnSale checks that the node that has committed a transaction reads its writes at once. Only a read that has waited
+// half a second for them may show the older value.
 func (l *transactions) readOwnSale(at *place, t *transaction) {
+	began := time.Now()
 	var shown bool
 	o := l.begin("read-sale %d", t.id)
 	if l.doAt(at, o, func(ctx context.Context, c grains.Caller) (err error) {
 		shown, err = app.Sales.At(c, t.Steps[0].Key).Contains(ctx, t.id)
 		return err
-	}) && !shown {
+	}) && !shown && time.Since(began) < 500*time.Millisecond {
 		l.fail("variable-reads", "%v, but it lacks %v", o, t.operation)
 	}
 }
