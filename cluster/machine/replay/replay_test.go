@@ -26,8 +26,8 @@ import (
 )
 
 var (
-	allocatedAtStart = fmt.Errorf("an object of %d", 1)
-	kept             [][]byte
+	errAllocatedAtStart = fmt.Errorf("an object of %d", 1)
+	kept                [][]byte
 )
 
 // TestChild is the process that the other tests start.
@@ -83,7 +83,7 @@ func printTrace(t *testing.T) {
 		})
 	}
 	workers.Wait()
-	fmt.Printf("trace %x %d %p\n", trace.Sum(nil), replay.Steps(), allocatedAtStart)
+	fmt.Printf("trace %x %d %p\n", trace.Sum(nil), replay.Steps(), errAllocatedAtStart)
 }
 
 func child(ctx context.Context, binary, role string, env ...string) *exec.Cmd {
