@@ -82,9 +82,10 @@ func (t target) hasCollected(store view.SiloID, number uint64) bool {
 }
 
 // hasEarlierWrites says whether this silo has each write of a variable that succeeded at Majority before the present epoch.
+// The level All also needs the writes at One, which a single replica may have.
 // consulted are the silos that it has just fetched the variable from, and itself. stores are all that may have data.
 // fetchedBase says that isBase holds for one of the consulted silos.
-func (t target) hasEarlierWrites(consulted []view.SiloID, stores []view.Member, fetchedBase bool) bool {
+func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, stores []view.Member, fetchedBase bool) bool {
 	wasConsulted := func(m view.Member) bool { return slices.Contains(consulted, m.ID) }
 	unheard := func(members []view.Member, since uint64) (n int) {
 		for _, m := range members {
@@ -100,7 +101,7 @@ func (t target) hasEarlierWrites(consulted []view.SiloID, stores []view.Member, 
 	epochs := t.at.history.epochs
 	for i, e := range epochs[:len(epochs)-1] {
 		replicas := e.last.Replicas(t.id, t.kind.Replicas)
-		if unheard(replicas, epochs[i+1].first) > len(replicas)/2 {
+		if n := unheard(replicas, epochs[i+1].first); n > len(replicas)/2 || n > 0 && level == wire.All {
 			return false
 		}
 	}

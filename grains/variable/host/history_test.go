@@ -77,6 +77,29 @@ func TestALevelNeedsAMajorityOfTheEarlierReplicas(t *testing.T) {
 	}
 }
 
+func TestTheLevelAllNeedsEveryEarlierReplica(t *testing.T) {
+	t.Parallel()
+	simulate(t, 4, func(t *testing.T, w *world) {
+		key, atAll := w.keyOn(0, 1, 2), declare.WithLevel(t.Context(), wire.All)
+		time.Sleep(5 * time.Second)
+		w.partition(0)
+		require.NoError(t, count.At(w.on(0), key).Add(t.Context(), 1))
+		w.die(0)
+		time.Sleep(5 * time.Second)
+		_, err := count.At(w.on(1), key).Value(atAll)
+		requireNotExecuted(t, err)
+		requireNotExecuted(t, count.At(w.on(1), key).Add(atAll, 1)) // A read at One behind the partition would lack it.
+		counts(t, w.on(1), key, 0)
+
+		w.partition()
+		w.tell(0, true)
+		time.Sleep(5 * time.Second)
+		n, err := count.At(w.on(1), key).Value(atAll)
+		require.NoError(t, err)
+		require.EqualValues(t, 1, n)
+	})
+}
+
 // No silo becomes a replica here, so none catches up.
 func TestAMajorityReadShowsAWriteAfterTheReplicasHaveShrunk(t *testing.T) {
 	t.Parallel()

@@ -167,7 +167,7 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		return err
 	})
 	if err == nil {
-		err = x.fetchEarlierWrites(ctx, t, consulted)
+		err = x.fetchEarlierWrites(ctx, t, level, consulted)
 	}
 	if err != nil || x.table.hash(t.id) != hash {
 		return nil, err
@@ -178,12 +178,12 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 }
 
 // fetchEarlierWrites consults more silos, if those that were consulted may lack a write of an earlier epoch.
-func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted []view.SiloID) error {
+func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, level wire.Level, consulted []view.SiloID) error {
 	if t.at.history.settled() && t.hasBase() {
 		return nil
 	}
 	stores := x.cfg.storesWithData(t.at.view)
-	if t.hasEarlierWrites(append(consulted, x.cfg.Self), stores, false) {
+	if t.hasEarlierWrites(level, append(consulted, x.cfg.Self), stores, false) {
 		return nil
 	}
 	// callUntil also asks whether the silos that have not answered yet can be enough. So each counts until it has answered.
@@ -193,7 +193,7 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 		return silo != x.cfg.Self && !without
 	}
 	enough := func(silos []view.SiloID) bool {
-		return t.hasEarlierWrites(silos, stores, slices.ContainsFunc(silos, mayHaveBase))
+		return t.hasEarlierWrites(level, silos, stores, slices.ContainsFunc(silos, mayHaveBase))
 	}
 	_, err := x.callUntil(ctx, t, stores, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		answer, err := x.consultForReply(ctx, t, silo, wire.One, x.table.hash(t.id))
@@ -206,7 +206,7 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted [
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("the level requires a majority of the earlier replicas too (%w): start the silos that are down, or remove them", err)
+		return fmt.Errorf("the level applies to the earlier replicas too (%w): start the silos that are down, or remove them", err)
 	}
 	return nil
 }
