@@ -168,6 +168,10 @@ func (s *subscriber) take(limit int) (b []byte) {
 
 // serveNews answers opNews. The first request begins the subscriber, and later ones wait for its news.
 func (subs *subscribers) serveNews(ctx context.Context, r request) (reply, error) {
+	// A closed replica refuses to wait, so it must not take subscribers either. Devices would fetch from it in a busy loop.
+	if subs.lifetime.over() {
+		return reply{}, errClosed
+	}
 	if !r.resumed {
 		subs.subscribe(r.version)
 		return reply{}, nil

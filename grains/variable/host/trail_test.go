@@ -142,3 +142,14 @@ func TestASessionWaitsOnlyForSmallAnswers(t *testing.T) {
 		require.Equal(t, 1+4+2, w.served(opTail))
 	})
 }
+
+// A lost interest makes devices fetch the variable again at once, so they would ask the closed replica in a busy loop.
+func TestAnInterestStaysAwayFromAClosedReplica(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		closed := w.host(0)
+		require.NoError(t, closed.Close())
+		_, err := closed.subscribers.serveNews(t.Context(), request{op: opNews, version: 1})
+		require.ErrorIs(t, err, errClosed)
+	})
+}
