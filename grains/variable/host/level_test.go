@@ -18,11 +18,8 @@ func TestAReadShowsAWriteIfTheirLevelsOverlap(t *testing.T) {
 				w.partition(2)
 			}
 			require.NoError(t, bag.On(w.on(0)).Add(declare.WithLevel(t.Context(), c.write), "a"))
-			for i := range 3 {
-				w.kill(i)
-			}
+			w.restartAfterPowerCut()
 			w.partition()
-			w.startAll()
 			if c.read != wire.All {
 				w.kill(0)
 			}

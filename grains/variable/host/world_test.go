@@ -134,13 +134,32 @@ func (w *world) config(i int) Config {
 
 // start opens the host of a node, and then says that it is up.
 func (w *world) start(i int) *Host {
+	h := w.reopen(i)
+	w.tell(i, true)
+	return h
+}
+
+// restartAfterPowerCut crashes and starts all nodes, so that none skips a view. A real silo replays those that it has missed.
+func (w *world) restartAfterPowerCut() {
+	for i := range w.nodes {
+		w.crash(i, 0)
+	}
+	for i := range w.nodes {
+		w.reopen(i)
+	}
+	for i := range w.nodes {
+		w.tell(i, true)
+	}
+}
+
+// reopen opens the host of a node's next incarnation; the view does not know.
+func (w *world) reopen(i int) *Host {
 	w.nodes[i].incarnation++
 	h, err := Open(context.Background(), w.config(i))
 	require.NoError(w.t, err)
 	w.mu.Lock()
 	w.nodes[i].host = h
 	w.mu.Unlock()
-	w.tell(i, true)
 	return h
 }
 
