@@ -11,8 +11,8 @@ import (
 //
 // ApplyAt first lets unlogged.keep take as many deltas as may stay unjoined, and queues the others. It leaves out the deltas
 // of variables that this silo does not hold, and notes that for the machine (omit), so that other replicas do not take them
-// for applied here. Two cases keep such a delta all the same, and hand it over later: see isReplaying and
-// placement.heldLately.
+// for applied here. Three cases keep such a delta all the same, and hand it over later: see isReplaying,
+// placement.heldLately and placement.standsBy.
 
 // Apply takes deltas that were made elsewhere, and are durable there. Those of variables that this silo holds are joined in
 // order, and then sent to other replicas as if they were written here. Apply returns when they are queued; Durable waits for
@@ -41,7 +41,7 @@ func (h *Host) ApplyAt(pos uint64, deltas []Delta) error {
 		if !holds && pos > 0 {
 			h.unlogged.omit(pos, d.Variable.Kind())
 		}
-		if !holds && !h.isReplaying(at) && !at.heldLately(k, d.Variable) {
+		if !holds && !h.isReplaying(at) && !at.heldLately(k, d.Variable) && !at.standsBy(d.Variable) {
 			continue
 		}
 		err := CheckID(d.Variable)

@@ -290,7 +290,9 @@ func TestWhatIsReplayedIsKeptWhateverOldViewsSay(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		w.hooks.trustOldViews = faults.Switch(trust)
 		members := w.views.Current().Members
-		w.views.Set(view.Frozen(2, nil))
+		other := members[1]
+		other.State = view.Active
+		w.views.Set(view.Frozen(2, nil, other))
 		node := w.nodes[0]
 		node.incarnation++
 		h, err := Open(t.Context(), w.config(0))

@@ -59,6 +59,21 @@ func (p *placement) heldLately(k *wire.VariableKind, id wire.ID) bool {
 	})
 }
 
+// standsBy says whether this silo must keep the ledger's deltas for a variable of which it is no replica, because no replica
+// is active. The replicas may never apply them: they are leaving or down, or a new cluster has none yet. The first active silo
+// in the variable's order keeps them then, or every silo if none is active.
+func (p *placement) standsBy(id wire.ID) bool {
+	isActive := func(m view.Member) bool { return m.State == view.Active }
+	if !slices.ContainsFunc(p.view.Members, isActive) {
+		return true
+	}
+	if !slices.ContainsFunc(p.view.Members, func(m view.Member) bool { return m.Keeps() && !isActive(m) }) {
+		return false // the usual case, which needs no sorting
+	}
+	all := p.view.Replicas(id, wire.Everywhere)
+	return all[slices.IndexFunc(all, isActive)].ID == p.self
+}
+
 // holds says whether a variable is kept on this silo. Before the first view it may be.
 func (p *placement) holds(k *wire.VariableKind, id wire.ID) bool {
 	return p.view == nil || isReplica(p.view, k, id, p.self) || p.isFollowing(p.self, id)
