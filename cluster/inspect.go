@@ -461,10 +461,11 @@ func (s *SiloReport) downWithoutVote() bool {
 	return !s.expected() && s.Log != LogNone && s.Silent != ""
 }
 
-// cutOff says that a silo runs, and has not learned that the others have found it dead. Calls at that silo fail.
-// One that shuts down gracefully also answers for a moment, but knows that it has left.
+// cutOff says that a silo runs, although the others have found it dead. It has not learned that, or it has started again and
+// is not admitted. Calls at that silo fail. One that shuts down gracefully also answers for a moment, but knows that it has
+// left, and has handed its variables over.
 func (s *SiloReport) cutOff() bool {
-	return s.State == stateDead && s.Log != LogNone && s.Silent == "" && s.View < s.Since
+	return s.State == stateDead && s.Log != LogNone && s.Silent == "" && (s.View < s.Since || s.lacksHandover())
 }
 
 // judge finds the leader, and what is wrong.
