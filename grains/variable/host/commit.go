@@ -176,13 +176,13 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 	if !mustSync {
 		c.unsynced.Store(true)
 		if b.Empty() {
-			return firstOf(storeOf(c.store).err(), b.Close())
+			return firstOf(storeOf(c.store).writeError(), b.Close())
 		}
 		writeSeen(b, c.dependencies, false)
 		return storeOf(c.store).commit(b, pebble.NoSync)
 	}
 	if b.Empty() && !c.unsynced.Load() {
-		return firstOf(storeOf(c.store).err(), b.Close())
+		return firstOf(storeOf(c.store).writeError(), b.Close())
 	}
 	c.unsynced.Store(false)
 	// If this store has made a write of the batch (original), the Seen names that write. Other silos learn of it only after

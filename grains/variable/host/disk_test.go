@@ -216,3 +216,15 @@ func TestMemoryOfTheStoreIsBounded(t *testing.T) {
 	}, 10*time.Second, time.Millisecond)
 	require.NoError(t, s.close())
 }
+
+// The disk may fail during a compaction, and the next batch may have nothing to write.
+func TestAFailureInTheBackgroundIsAStoreError(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		h := w.host(0)
+		storeOf(h.store).fail(errors.New("the disk is gone"))
+		require.Error(t, h.queue.betweenBatches(func() error { return nil }))
+		require.ErrorAs(t, <-w.nodes[0].fatal, new(*StoreError))
+		w.crash(0, 0)
+	})
+}

@@ -160,11 +160,7 @@ func openStore(cfg Config) (*store, error) {
 		return nil, &StoreError{Dir: cfg.Dir, What: "cannot open", Err: err}
 	}
 	s.db = db
-	err = s.claim(cfg.Actor)
-	if failure := s.err(); err == nil && failure != nil {
-		err = s.cannotWrite(failure)
-	}
-	if err != nil {
+	if err := firstOf(s.claim(cfg.Actor), s.writeError()); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	return s, nil
@@ -279,17 +275,24 @@ func (s *store) under(from pebble.Reader, prefix []byte, f func(id wire.ID, what
 
 // commit writes a batch, and with pebble.Sync everything before it, durably.
 func (s *store) commit(b *pebble.Batch, o *pebble.WriteOptions) error {
-	err := s.err()
-	if err == nil {
-		err = b.Commit(o)
+	if err := s.writeError(); err != nil {
+		return err
 	}
-	if err == nil {
-		err = s.err()
-	}
-	if err != nil {
+	if err := b.Commit(o); err != nil {
 		return s.cannotWrite(err)
 	}
+	if err := s.writeError(); err != nil {
+		return err
+	}
 	return b.Close()
+}
+
+// writeError returns a *StoreError once the disk has failed, perhaps in pebble's background work.
+func (s *store) writeError() error {
+	if err := s.err(); err != nil {
+		return s.cannotWrite(err)
+	}
+	return nil
 }
 
 func (s *store) cannotWrite(err error) error {
