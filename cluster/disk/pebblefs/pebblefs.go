@@ -24,6 +24,9 @@ import (
 // and since nothing reaches the disk after the failure, what is found there when the database is opened again
 // is what was written up to some moment, and all that was acknowledged.
 //
+// The last steps of pebble.Open must not fail either: it would return without stopping its background work, which then
+// panics. They rename a file and list the directory.
+//
 // Failures to read, to lock and to make the directory are pebble's to handle, and told to it.
 type FS struct {
 	vfs.FS
@@ -179,11 +182,25 @@ func (d *FS) Link(old, name string) error {
 
 // Rename implements vfs.FS. After a failure it works in memory, and says that it did it.
 func (d *FS) Rename(old, name string) error {
-	if d.failed() {
-		_ = d.memory.Rename(old, name)
-		return nil
+	if !d.failed() {
+		err := d.FS.Rename(old, name)
+		if err == nil {
+			return nil
+		}
+		d.note("rename", old, err)
 	}
-	return d.FS.Rename(old, name)
+	_ = d.memory.Rename(old, name)
+	return nil
+}
+
+// List implements vfs.FS. If the database's directory cannot be listed, it notes the failure, and lists what is in memory.
+func (d *FS) List(dir string) ([]string, error) {
+	names, err := d.FS.List(dir)
+	if err != nil && dir == d.dir {
+		d.note("list", dir, err)
+		return d.memory.List(dir)
+	}
+	return names, err
 }
 
 // Remove implements vfs.FS. After a failure it works in memory, and says that it did it.

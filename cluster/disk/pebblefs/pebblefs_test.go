@@ -1,8 +1,10 @@
 package pebblefs
 
 import (
+	"sync/atomic"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
@@ -41,6 +43,44 @@ func TestPebbleSeesNoFailureWhileItReplacesALog(t *testing.T) {
 			_, err = files.ReuseForWrite("db/000001.log", "db/000002.log", vfs.WriteCategoryUnspecified)
 			require.NoError(t, err)
 			require.ErrorIs(t, files.Err(), errorfs.ErrInjected, "the owner must learn of the failure")
+		})
+	}
+}
+
+// Opening flushes the old log, which starts background work. That work panics if pebble.Open then returns an error.
+func TestPebbleSeesNoFailureAtTheEndOfOpening(t *testing.T) {
+	t.Parallel()
+	for name, fails := range map[string]errorfs.OpKind{"renaming": errorfs.OpRename, "listing": errorfs.OpList} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewMem()
+			db, err := pebble.Open("db", &pebble.Options{FS: mem})
+			require.NoError(t, err)
+			require.NoError(t, db.Set([]byte("key"), []byte("value"), pebble.Sync))
+			require.NoError(t, db.Close())
+
+			var flushed atomic.Bool
+			files, err := Open(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpCreate && isTable(op.Path) {
+					flushed.Store(true)
+				}
+				if flushed.Load() && op.Kind == fails {
+					return errorfs.ErrInjected
+				}
+				return nil
+			})), "db", func(error) {})
+			require.NoError(t, err)
+			db, err = pebble.Open("db", &pebble.Options{FS: files})
+			require.NoError(t, err)
+			require.ErrorIs(t, files.Err(), errorfs.ErrInjected, "the owner must learn of the failure")
+			require.NoError(t, db.Close())
+
+			db, err = pebble.Open("db", &pebble.Options{FS: mem})
+			require.NoError(t, err)
+			value, closer, err := db.Get([]byte("key"))
+			require.NoError(t, err)
+			require.Equal(t, "value", string(value))
+			require.NoError(t, closer.Close())
+			require.NoError(t, db.Close())
 		})
 	}
 }
