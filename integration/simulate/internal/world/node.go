@@ -161,7 +161,8 @@ func (n *node) afterFailure(err error) order {
 		}
 	case n.writeFailed.Load() && (ofVariables || errors.As(err, new(*consensus.DiskFailed))):
 		n.w.count("a silo ends on a full disk")
-	case n.damaged && (ofVariables || errors.As(err, new(*consensus.Damaged))):
+	// Damage to the last writes before a power cut shows only in comparison with the other silos.
+	case n.damaged && (ofVariables || errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*consensus.MixedCopies))):
 		n.w.count("a silo finds damage")
 		return order{how: withDiskLoss}
 	default:
