@@ -126,7 +126,7 @@ func (f fault) remove() {
 		return
 	}
 	defer f.site.maintenance.Unlock()
-	if len(f.site.nodes()) < 3 || f.a.index == 0 || f.within("the status", 10*time.Second, f.site.healthy) != nil {
+	if len(f.site.nodes()) < 3 || f.a.index == 0 || f.a.leaving.Load() || f.within("the status", 10*time.Second, f.site.healthy) != nil {
 		return
 	}
 	f.a.leaving.Store(true)
