@@ -209,15 +209,24 @@ func (e Electorate) mayDemote(id SiloID) bool {
 // smaller, so that the log survives more failures. When all silos stop, all keep their votes, so that any majority can start
 // again.
 func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
-	living := len(s.serving) + len(s.leaving)
+	voters := len(s.serving) + len(s.leaving) + len(s.dead)
+	living := voters - len(slices.DeleteFunc(slices.Clone(s.dead), e.isRestarting))
 	// A majority of n voters is n/2 + 1.
-	helps := len(s.serving) > 0 && living/2 != (living+len(s.dead))/2
+	helps := len(s.serving) > 0 && living/2 != voters/2
 	for _, v := range s.dead {
-		if (helps || e.gone(v.ID)) && e.mayDemote(v.ID) {
+		if (helps && !e.isRestarting(v) || e.gone(v.ID)) && e.mayDemote(v.ID) {
 			return VoterChange{Op: DemoteVoter, ID: v.ID}, true
 		}
 	}
 	return VoterChange{}, false
+}
+
+// isRestarting says that a voter that is dead in the view is coming back: it answers, and the leader has not been active since
+// before its death. A silo that has just left an active leader answers too, but only until it has passed its vote on.
+func (e Electorate) isRestarting(v Server) bool {
+	m, _ := e.Table.Member(v.ID)
+	leader, _ := e.Table.Member(e.Leader)
+	return e.answers(v.ID) && !e.gone(v.ID) && (leader.State != Active || m.Since < leader.Since)
 }
 
 // demote takes the vote from those that leave, once there are others, and from those that are too many.

@@ -288,3 +288,21 @@ func TestAForgottenVoterLosesItsVote(t *testing.T) {
 	c.gone["forgotten-x"] = true
 	require.Equal(t, []string{"demote x", "remove x"}, c.settle())
 }
+
+// After a simultaneous stop any majority can start again, and must still survive the loss of one disk when all are back.
+func TestVotersKeepTheirVotesWhileAllSilosRestart(t *testing.T) {
+	t.Parallel()
+	for name, leader := range map[string]int{"the first that is back leads": 0, "one that is still starting leads": 1} {
+		c := newMembershipLog(t, 3)
+		for n := range 3 {
+			c.join(n, 1)
+		}
+		for n := range 3 {
+			c.put(Remove{Run: member(n, 1).Run})
+		}
+		c.leader, c.lagging[member(2, 1).ID] = leader, true
+		c.join(0, 2)
+		change, changes := c.electorate().Next()
+		require.False(t, changes, "%s: %v", name, change)
+	}
+}
