@@ -3,6 +3,7 @@ package cluster
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,10 @@ var ErrIncomplete = errors.New("a silo that keeps variables is down")
 // ErrBackupBase says that the base of an incremental backup is missing, damaged, replaced, or of another cluster.
 var ErrBackupBase = backup.ErrBase
 
+// ErrLostFile is the Cause of a [*Refused] if the bytes of some stored files are missing, damaged or unreadable. The backup is
+// finished nevertheless: it has everything else, and can be restored.
+var ErrLostFile = backup.ErrLostFile
+
 // errOldBuild is the Cause of a [*Refused] if a silo's build cannot tell whether a backup would be consistent.
 var errOldBuild = errors.New("its build cannot tell whether a backup is consistent")
 
@@ -53,7 +58,7 @@ type Backup = backup.Manifest
 type BackupOptions struct {
 	// Partial takes a backup although silos that keep variables are dead. It lacks what they alone have: writes that
 	// reached no other replica, and variables with one replica. If the silos' own NATS servers do not serve, it lacks all that
-	// they keep, and Backup.HasStreams is false. It also leaves out stored files whose bytes are missing or damaged.
+	// they keep, and Backup.HasStreams is false. Stored files whose bytes are lost cause no [ErrLostFile].
 	Partial bool
 	// WithoutFiles leaves out the bytes of all files of package grains/files. A restored cluster lists them, and cannot read them.
 	WithoutFiles bool
@@ -88,8 +93,9 @@ const backupTries = 8
 // restored with any number of ledgers.
 //
 // Errors: ErrBackupBase; *NoSilo; *Refused with ErrIncomplete, ErrUnreachable if a silo is alive in the membership but does not
-// answer, ErrNotNow if no silo is up or the silos do not stay at a common position, ErrNotOperator. All silos must have this
-// build.
+// answer, ErrNotNow if no silo is up or the silos do not stay at a common position, ErrNotOperator, or files.ErrStorage if
+// the storage of files has been failing for two minutes. With ErrLostFile it also returns the finished backup, whose
+// Stored.Lost lists what it lacks. All silos must have this build.
 func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions) (_ *Backup, err error) {
 	b := &backingUp{Operator: o, options: options, id: rand.Uint64()}
 	if options.Base != "" {
@@ -130,13 +136,15 @@ func (o *Operator) Backup(ctx context.Context, dir string, options BackupOptions
 		return nil, err
 	}
 	m := Backup{Cluster: b.cluster, Taken: b.taken, Position: b.position, Silos: b.addrs, Missing: b.missing}
-	if m.Stored, err = b.files(ctx, w); err != nil {
-		return nil, err
+	var lost error
+	if m.Stored, lost = b.files(ctx, w); lost != nil && !errors.Is(lost, ErrLostFile) {
+		return nil, lost
 	}
 	if err := w.Finish(m); err != nil {
 		return nil, err
 	}
-	return backup.Read(dir)
+	finished, err := backup.Read(dir)
+	return finished, cmp.Or(err, lost)
 }
 
 // keepEvery is a quarter of the time for which a silo keeps a capture that nobody pulls.

@@ -3,10 +3,13 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
 // The last step of Operator.Backup (admin_backup.go). The backup's ledger has a record of each stored file. The bytes of the
@@ -43,8 +46,12 @@ func (b *backingUp) files(ctx context.Context, w *backup.Writer) (*backup.Stored
 		_, err := io.Copy(to, &pull{b: b, ctx: ctx, addr: b.filesAt, request: link.BackupRequest{Op: link.BackupFile, File: name}})
 		return err
 	})
-	if errors.Is(err, backup.ErrLostFile) {
-		err = b.refused(b.filesAt, err, "check Config.Files, upload the file again, delete it, or take a partial backup, without it")
+	if errors.Is(err, ErrLostFile) {
+		err = b.refused(b.filesAt, err, "the backup has everything else, and can be restored. Upload those files again, delete them, or copy their bytes from an earlier backup")
+	} else if refused, is := errors.AsType[*Refused](err); is {
+		if detail, is := strings.CutPrefix(refused.Detail, seam.ErrStorage.Error()+": "); is {
+			refused.Cause, refused.Detail = fmt.Errorf("%w: %w", refused.Cause, seam.ErrStorage), detail
+		}
 	}
 	return stored, err
 }

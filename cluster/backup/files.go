@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/zeebo/xxh3"
@@ -32,6 +33,9 @@ const filesDir = "files"
 // filesAtOnce is how many files are copied or checked at a time.
 const filesAtOnce = 8
 
+// namedKeys is how many keys of lost files an error names.
+const namedKeys = 10
+
 // ErrLostFile says that the cluster has a file whose bytes are missing or damaged.
 var ErrLostFile = errors.New("the bytes of a file are missing or damaged")
 
@@ -41,7 +45,7 @@ type Stored struct {
 	Count int64 `json:"count"`
 	Bytes int64 `json:"bytes"`
 	New   int64 `json:"new"`
-	// Lost are the sorted names of the bytes that a partial backup did not find.
+	// Lost are the sorted names of the bytes that were missing, damaged or unreadable when the backup was taken.
 	Lost []string `json:"lost,omitempty"`
 	// LeftOut says that the backup has the records of the files, and none of their bytes.
 	LeftOut bool `json:"leftOut,omitempty"`
@@ -64,7 +68,7 @@ func (c *Chain) eachRecord(f func(wire.ID, seam.Record) error) error {
 			r, err := seam.DecodeRecord(w.Value)
 			all.Go(func() error {
 				_, isLost := slices.BinarySearch(c.Stored.Lost, r.Name)
-				if err = cmp.Or(err, seam.CheckName(r.Name)); err != nil || isLost {
+				if err = cmp.Or(err, seam.CheckName(r.Name)); err != nil || isLost || failed.Err() != nil {
 					return err
 				}
 				return f(w.Key.Grain, r)
@@ -165,7 +169,9 @@ func (w *Writer) HasFiles() (bool, error) {
 }
 
 // WriteFiles stores the bytes of each file that the backup's ledger has and no base has. It comes after the ledger is written.
-// Fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. A partial backup goes on after that.
+// Fetch is called from several goroutines, and returns ErrLostFile if it finds no bytes. WriteFiles goes on after that, and
+// lists the name in Stored.Lost. Unless the backup is partial, it then returns an ErrLostFile that names the first keys. The
+// backup can still be finished after that error.
 func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) error) (*Stored, error) {
 	c, err := w.written()
 	if err != nil {
@@ -173,6 +179,7 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) 
 	}
 	var mu sync.Mutex
 	var all Stored
+	var lostKeys []string
 	err = w.fillFiles(c, func(id wire.ID, r seam.Record) (err error) {
 		name, isNew := filepath.Join(filesDir, r.Name), w.base.holder(r.Name) == nil
 		if isNew {
@@ -183,11 +190,11 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) 
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
-		case errors.Is(err, ErrLostFile) && partial:
-			all.Lost = append(all.Lost, r.Name)
-			return os.Remove(filepath.Join(w.dir, name))
 		case errors.Is(err, ErrLostFile):
-			return fmt.Errorf("%w: key %.100q of %s", ErrLostFile, id.Key(), id.Kind())
+			if all.Lost = append(all.Lost, r.Name); len(lostKeys) < namedKeys {
+				lostKeys = append(lostKeys, fmt.Sprintf("key %.100q of %s", id.Key(), id.Kind()))
+			}
+			return os.Remove(filepath.Join(w.dir, name))
 		case isNew:
 			all.New += int64(r.Size)
 		}
@@ -195,8 +202,18 @@ func (w *Writer) WriteFiles(partial bool, fetch func(name string, to io.Writer) 
 		return err
 	})
 	slices.Sort(all.Lost)
-	return &all, err
+	if err != nil || partial || len(all.Lost) == 0 {
+		return &all, err
+	}
+	slices.Sort(lostKeys)
+	if more := len(all.Lost) - len(lostKeys); more > 0 {
+		lostKeys = append(lostKeys, fmt.Sprintf("and %d more", more))
+	}
+	return &all, fmt.Errorf("%w: %s", ErrLostFile, strings.Join(lostKeys, ", "))
 }
+
+// HoldsFile says whether the directory of a backup has the bytes of a name, or may have them because it cannot be read.
+func HoldsFile(dir, name string) bool { return (&Chain{dir: dir}).holder(name) != nil }
 
 // EachFile calls f with the record and the path of each file of a backup that Prepare has made, from several goroutines.
 func EachFile(dir string, f func(r seam.Record, path string) error) error {

@@ -17,7 +17,8 @@ const backupHelp = `A backup holds the transactional state of all grains, all va
 Config.States keeps it elsewhere), reminders, and durable calls that wait, as they are at one moment. So it does
 with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
 not hold what other servers keep, what grains keep only in memory, nor which silos there are.
-It does hold the files of all stores, also those in a bucket.
+It does hold the files of all stores, also those in a bucket. If the bytes of some are lost, the command saves
+everything else, names them, and exits with 1, or with 0 if --partial is given.
 The cluster goes on meanwhile; atomic blocks wait for some milliseconds. All silos must be up, unless --partial is
 given. DIR holds all data of the cluster: protect it like the silos' data directories.
 

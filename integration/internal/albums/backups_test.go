@@ -126,14 +126,19 @@ func TestARestoredClusterHasItsOwnCopy(t *testing.T) {
 	})
 }
 
-func TestOnlyAPartialBackupLacksAFile(t *testing.T) {
+func TestABackupSavesWhatExistsAndNamesLostFiles(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		s, dir := start(t, 1, silo.Config{}), t.TempDir()
 		put(t, s.silos[0], "kept", "kept bytes")
 		lost := put(t, s.silos[0], "lost", "lost bytes")
 		require.NoError(t, os.Remove(holding(t, s.configs[0].DataDir, "lost bytes")[0]))
-		_, err := s.operator.Backup(t.Context(), t.TempDir(), cluster.BackupOptions{})
+		rest := t.TempDir()
+		_, err := s.operator.Backup(t.Context(), rest, cluster.BackupOptions{})
+		require.ErrorIs(t, err, cluster.ErrLostFile)
 		require.ErrorContains(t, err, `key "lost" of files:photos`)
+		saved, err := cluster.VerifyBackup(rest)
+		require.NoError(t, err)
+		require.Equal(t, &backup.Stored{Count: 1, Bytes: 10, New: 10, Lost: []string{lost.Tag}}, saved.Stored)
 		require.Equal(t, backup.Stored{LeftOut: true}, s.backUp(t.TempDir(), cluster.BackupOptions{WithoutFiles: true}))
 
 		// A build without the stores, as after a rollback, still backs their files up.

@@ -3,10 +3,13 @@ package backups
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
 // This file lets a backup pull the bytes of stored files (package grains/files). They are not captured: each is read from
@@ -30,21 +33,21 @@ func (s *Backups) describeFiles(r *link.BackupRequest, reply *link.BackupReply) 
 // pullFile answers link.BackupFile.
 func (s *Backups) pullFile(r *link.BackupRequest) (*link.BackupReply, error) {
 	p := s.captures.file(r, func(ctx context.Context, to io.Writer) error {
-		content, err := s.Files.Storage.Get(ctx, r.File, 0)
-		if err != nil {
-			return err
+		switch err := s.Files.Storage.BackUp(ctx, to, r.File); {
+		case err == nil, errors.Is(err, fs.ErrNotExist): // The puller notices missing bytes by the hash, unless the file is empty.
+			return nil
+		case errors.Is(err, files.ErrUnreadable):
+			s.Self.Log.Warn("a backup leaves out a file that cannot be read", "name", r.File, "error", err)
+			return nil
+		default:
+			// The puller recognizes the prefix. The cause is not wrapped, because a part takes any io.EOF for its end.
+			return fmt.Errorf("%w: %v", seam.ErrStorage, err)
 		}
-		defer content.Close()
-		_, err = io.Copy(to, content)
-		return err
 	})
 	if p == nil {
 		return nil, errors.New("this silo has nothing for that backup any more")
 	}
 	reply, err := p.answer(r)
-	if errors.Is(err, fs.ErrNotExist) {
-		reply, err = link.BackupReply{Status: link.AdminOK, End: true}, nil // The puller notices by the hash, unless the file is empty.
-	}
 	if err != nil || reply.End {
 		s.captures.endFile(r, err == nil)
 	}

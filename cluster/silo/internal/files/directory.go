@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
 )
@@ -26,7 +27,8 @@ type Directory struct {
 	FS   disk.FS
 	Path string
 
-	making sync.Mutex // of directories, so that nobody uses one before it is durable
+	making  sync.Mutex   // of directories, so that nobody uses one before it is durable
+	claimed atomic.Int64 // the bytes that running uploads may write before they check the disk again
 }
 
 func (d *Directory) pathOf(name string) string { return d.FS.PathJoin(d.Path, name) }
@@ -71,20 +73,32 @@ func (d *Directory) Put(ctx context.Context, name string, content io.Reader, _ i
 func (d *Directory) fill(f disk.File, content io.Reader) error {
 	buffer := make([]byte, writeBytes)
 	for size := int64(0); ; {
-		if u, err := d.FS.GetDiskUsage(d.Path); err == nil && u.AvailBytes < min(u.TotalBytes/spareShare, mostSpare) {
-			return fmt.Errorf("the disk of %s has only %d bytes left, which files do not take. Make room", d.Path, u.AvailBytes)
-		}
-		n, err := io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, flushBytes), buffer)
+		n, err := d.writePiece(f, content, buffer)
 		if err != nil {
 			return err
 		}
-		if size += n; n < flushBytes {
+		if size += n; n < writeBytes {
 			return f.Sync()
 		}
-		if _, err := f.SyncTo(size); err != nil {
-			return err
+		if size%flushBytes == 0 {
+			if _, err := f.SyncTo(size); err != nil {
+				return err
+			}
 		}
 	}
+}
+
+var errNoRoom = errors.New("the disk is nearly full")
+
+// writePiece copies up to writeBytes, if the disk has room for them and for the pieces of all other uploads. A piece is
+// claimed before the disk is asked, and until it is written. So the claims or the disk's usage always include it.
+func (d *Directory) writePiece(f disk.File, content io.Reader, buffer []byte) (int64, error) {
+	claimed := uint64(d.claimed.Add(writeBytes))
+	defer d.claimed.Add(-writeBytes)
+	if u, err := d.FS.GetDiskUsage(d.Path); err == nil && u.AvailBytes < min(u.TotalBytes/spareShare, mostSpare)+claimed {
+		return 0, fmt.Errorf("%w: %s has only %d bytes left, which files do not take. Make room", errNoRoom, d.Path, u.AvailBytes)
+	}
+	return io.CopyBuffer(struct{ io.Writer }{f}, io.LimitReader(content, writeBytes), buffer)
 }
 
 // link stores the durable file at the path from under a name, by a hard link. That requires both to be on one disk.

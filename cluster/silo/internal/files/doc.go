@@ -3,6 +3,7 @@
 //
 // Package silo makes one [Files] for each incarnation. The logic of uploads and downloads is in a seam.Host, which package
 // grains/files supplies. [Files] gives that host its records in the ledger (ledger.go) and a [Storage] for the bytes.
+// The Storage adds timeouts (timeout.go), and resumes transfers (transfer.go).
 // [Directory] is the provider for a file system.
 //
 // # Terms

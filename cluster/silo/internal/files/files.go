@@ -28,7 +28,7 @@ var Version = view.Pair{Name: "files", Value: "1"}
 
 const (
 	sweepEvery = time.Minute
-	// askTime is how long another silo may take to say which names it uses.
+	// askTime is how long another silo may take to say which names it uses, and the provider to show its marker.
 	askTime = 5 * time.Second
 )
 
@@ -80,9 +80,7 @@ func (s *Files) Check(ctx context.Context) error {
 	if s.Host == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTime)
-	defer cancel()
-	if elsewhere, is := errors.AsType[*Elsewhere](s.Storage.ping(ctx)); is {
+	if elsewhere, is := errors.AsType[*Elsewhere](s.Storage.check(ctx)); is {
 		return elsewhere
 	}
 	return nil
@@ -94,6 +92,12 @@ func (s *Files) Start() {
 		return
 	}
 	s.Health.Watch(s.Host.Examine)
+	s.Health.Watch(func(f *wire.Findings) {
+		s.Storage.timeouts.stalls.Report(f, wire.Trouble{
+			Area: wire.AreaProvider, Name: "files", What: "transfers stall at the storage of files",
+			Next: "Check the load of the servers or the disk of Config.Files, and the network between them and this silo",
+		})
+	})
 	s.Health.Poll(health.ExamineEvery, wire.Trouble{
 		Area: wire.AreaProvider, Name: "files", What: "the storage of files does not answer, so nothing is uploaded or downloaded",
 		Next: "See whether the servers or the disk of Config.Files work, and whether this silo reaches them",

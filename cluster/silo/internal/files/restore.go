@@ -10,6 +10,9 @@ import (
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 )
 
+// restoreAttempts is how often a restore sends one file. The pauses between them add up to half a minute.
+const restoreAttempts = 10
+
 // Restore gives the cluster its own copy of the files of the backup in a directory. It can be repeated.
 func (s *Storage) Restore(ctx context.Context, dir string) error {
 	ctx = makingFolder(ctx)
@@ -21,11 +24,16 @@ func (s *Storage) Restore(ctx context.Context, dir string) error {
 		if d, is := s.provider.(*Directory); is && d.link(ctx, path, name) == nil {
 			return nil
 		}
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		return errors.Join(s.provider.Put(ctx, name, f, int64(r.Size)), f.Close())
+		return retry(ctx, restoreAttempts, func() (outcome, error) {
+			f, err := os.Open(path)
+			if err != nil {
+				return final, err
+			}
+			err = s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
+				return s.provider.Put(w, name, watchedReader{newUpload(f), w, w}, int64(r.Size))
+			})
+			return failed, errors.Join(err, f.Close())
+		})
 	})
 	if err != nil {
 		return fmt.Errorf("silo: founding a cluster from a backup: its files: %w", err)

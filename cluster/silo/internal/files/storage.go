@@ -19,7 +19,8 @@ import (
 )
 
 // Storage wraps the provider of the bytes. It puts the cluster's id before each name, and checks the marker before it uses
-// the provider. So a silo with a wrong Config.Files fails, and does not take missing bytes for deleted files.
+// the provider. So a silo with a wrong Config.Files fails, and does not take missing bytes for deleted files. Its
+// methods as a seam.Provider are in transfer.go.
 
 // markerKey is the record with the whole name of the cluster's marker: a small object that is stored before the first file. A
 // provider without it is not the one that has the files. A restored cluster inherits the record, and replaces it.
@@ -41,6 +42,7 @@ type Storage struct {
 	cluster  string
 	ledger   blocks.Directory
 	marked   atomic.Bool // the last ping that was answered has found the marker
+	timeouts timeouts
 }
 
 // marker is empty until the cluster stores its first file.
@@ -98,8 +100,8 @@ func (s *Storage) ping(ctx context.Context) error {
 	switch {
 	case err == nil:
 		s.marked.Store(true)
-		_, _ = io.Copy(io.Discard, content) // So its connection serves the next request.
-		return content.Close()
+		_, err = io.Copy(io.Discard, content) // A server may send its headers and then stall.
+		return errors.Join(err, content.Close())
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	case marker != "":
@@ -109,11 +111,14 @@ func (s *Storage) ping(ctx context.Context) error {
 	return nil
 }
 
-// at calls use with the provider's name for some bytes. It returns an [*Elsewhere] if the provider lacks the marker.
+// check is a ping that ends after askTime, even if the provider ignores its context.
+func (s *Storage) check(ctx context.Context) error {
+	return s.timeouts.run(ctx, askTime, func(w *watchdog) error { return s.ping(w) })
+}
+
+// at calls use with the provider's name for some bytes. It returns an [*Elsewhere] if the provider lacks the marker. The
+// caller has checked the name with seam.CheckName.
 func (s *Storage) at(ctx context.Context, name string, use func(name string) error) error {
-	if err := seam.CheckName(name); err != nil {
-		return err
-	}
 	if !s.marked.Load() {
 		if err := s.mark(ctx); err != nil {
 			return err
@@ -127,28 +132,4 @@ func (s *Storage) at(ctx context.Context, name string, use func(name string) err
 		return cmp.Or(s.ping(ctx), err)
 	}
 	return err
-}
-
-// Put implements seam.Provider.
-func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size int64) error {
-	return s.at(ctx, name, func(name string) error { return s.provider.Put(ctx, name, content, size) })
-}
-
-// Get implements seam.Provider.
-func (s *Storage) Get(ctx context.Context, name string, offset int64) (content io.ReadCloser, err error) {
-	err = s.at(ctx, name, func(name string) (err error) {
-		content, err = s.provider.Get(ctx, name, offset)
-		return err
-	})
-	return content, err
-}
-
-// Delete implements seam.Provider.
-func (s *Storage) Delete(ctx context.Context, name string) error {
-	return s.at(ctx, name, func(name string) error { return s.provider.Delete(ctx, name) })
-}
-
-// KeepsDeleted implements seam.Provider.
-func (s *Storage) KeepsDeleted(ctx context.Context) (bool, error) {
-	return s.provider.KeepsDeleted(ctx)
 }

@@ -1,0 +1,229 @@
+package files
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
+)
+
+// This file moves bytes to and from the provider. A read that breaks off or stalls resumes at its offset, which is safe
+// because a name never gets other bytes. An upload is repeated only until the provider takes its first byte: the content is
+// a stream, so from then on only the provider can resend a part.
+
+const (
+	// A transfer fails after idleTime without progress, or after maxAttempts failures without progress.
+	idleTime, maxAttempts = time.Minute, 5
+	// backupIdleTime replaces both for a backup, which has more work to lose and no waiting user.
+	backupIdleTime = 2 * time.Minute
+	// requestIdleTime is when a read gives up one request and makes the next.
+	requestIdleTime = 20 * time.Second
+	// A provider may buffer an upload, and shows no progress while it sends that buffer. So it gets one more second for each
+	// slowestRate bytes that it has taken, up to maxSendTime.
+	slowestRate, maxSendTime = 32 << 10, 4 * time.Minute
+	// The exponential backoff between attempts has these bounds.
+	firstBackoff, maxBackoff = 100 * time.Millisecond, 10 * time.Second
+	// readAhead is how many bytes a download reads before its client asks for them.
+	readAhead = 64 << 10
+)
+
+// outcome says how retry goes on after an attempt has failed.
+type outcome int
+
+const (
+	failed     outcome = iota // try again after a pause
+	progressed                // try again at once, and count the attempts anew
+	final                     // give up
+)
+
+// retry calls attempt until it succeeds, fails for good, has failed so often in a row, or ctx ends. It returns the last error.
+func retry(ctx context.Context, attempts int, attempt func() (outcome, error)) error {
+	for failures := 0; ; {
+		next, err := attempt()
+		if err == nil || next == final || isPermanent(err) || ctx.Err() != nil {
+			return err
+		}
+		if next == progressed {
+			failures = 0
+		} else if failures++; failures == attempts || !backoff.Sleep(ctx, backoff.Doubled(firstBackoff, failures-1, maxBackoff)) {
+			return err
+		}
+	}
+}
+
+// isPermanent says whether another attempt is useless, or unsafe because the last one may still write.
+func isPermanent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.As(err, new(*Elsewhere)) ||
+		errors.Is(err, errNoRoom) || errors.Is(err, errBlocked)
+}
+
+// Put implements seam.Provider.
+func (s *Storage) Put(ctx context.Context, name string, content io.Reader, size int64) error {
+	if err := seam.CheckName(name); err != nil {
+		return err
+	}
+	from := newUpload(content)
+	defer from.isBegun() // After a cancellation, this waits for a read of the content that is under way.
+	return s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
+		return retry(w, maxAttempts, func() (outcome, error) {
+			attempt, end := context.WithCancel(w)
+			err := s.at(w, name, func(name string) error { return s.provider.Put(w, name, watchedReader{from, attempt, w}, size) })
+			if end(); from.isBegun() {
+				return final, err
+			}
+			return failed, err
+		})
+	})
+}
+
+// upload is the content that the attempts of one upload share.
+type upload struct {
+	// turn is the lock of the other fields: the HTTP client of a provider may still read when Put has returned. It is a channel,
+	// because simulated time would stand still while somebody waits for a mutex.
+	turn    chan struct{}
+	content io.Reader
+	begun   bool
+	taken   int64
+}
+
+func newUpload(content io.Reader) *upload {
+	return &upload{turn: make(chan struct{}, 1), content: content}
+}
+
+func (u *upload) isBegun() bool {
+	u.turn <- struct{}{}
+	defer func() { <-u.turn }()
+	return u.begun
+}
+
+// watchedReader reads an upload until an attempt ends. Each read counts as progress.
+type watchedReader struct {
+	*upload
+	attempt  context.Context
+	watchdog *watchdog
+}
+
+func (r watchedReader) Read(p []byte) (int, error) {
+	r.turn <- struct{}{}
+	defer func() { <-r.turn }()
+	if err := context.Cause(r.attempt); err != nil {
+		return 0, err
+	}
+	r.watchdog.pause()
+	n, err := r.content.Read(p)
+	r.begun, r.taken = true, r.taken+int64(n)
+	r.watchdog.restart(min(time.Duration(r.taken/slowestRate)*time.Second, maxSendTime))
+	return n, err
+}
+
+// Get implements seam.Provider. The errors of the provider come from Read. A goroutine reads until Close, or until ctx ends.
+func (s *Storage) Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
+	if err := seam.CheckName(name); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	from, to := io.Pipe()
+	context.AfterFunc(ctx, func() { to.CloseWithError(context.Cause(ctx)) })
+	go func() { to.CloseWithError(s.copy(ctx, to, name, offset, idleTime, maxAttempts)) }()
+	return download{from, cancel}, nil
+}
+
+type download struct {
+	io.Reader
+	cancel func()
+}
+
+func (d download) Close() error {
+	d.cancel()
+	return nil
+}
+
+// ErrUnreadable says that the provider works, but keeps failing for the bytes of one name.
+var ErrUnreadable = errors.New("the storage works, but cannot read the file")
+
+// BackUp writes the bytes of a name to a backup. The error matches fs.ErrNotExist or [ErrUnreadable] if only those bytes are
+// affected. A provider that was abandoned may still write after BackUp has returned, so to should be a pipe.
+func (s *Storage) BackUp(ctx context.Context, to io.Writer, name string) error {
+	if err := seam.CheckName(name); err != nil {
+		return err
+	}
+	err := s.copy(ctx, to, name, 0, backupIdleTime, math.MaxInt)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && ctx.Err() == nil && s.check(ctx) == nil {
+		return fmt.Errorf("%w: %w", ErrUnreadable, err)
+	}
+	return err
+}
+
+// copy writes the bytes of a name from an offset on. It fails after a time, or a number of attempts, without progress.
+func (s *Storage) copy(ctx context.Context, to io.Writer, name string, offset int64, limit time.Duration, attempts int) error {
+	buffer := make([]byte, readAhead)
+	return s.timeouts.run(ctx, limit, func(transfer *watchdog) error {
+		return retry(transfer, attempts, func() (outcome, error) {
+			request := s.timeouts.watch(transfer, requestIdleTime)
+			defer request.stop()
+			var content io.ReadCloser
+			err := s.at(request, name, func(name string) (err error) {
+				content, err = s.provider.Get(request, name, offset)
+				return err
+			})
+			if err != nil {
+				return failed, request.explain(err)
+			}
+			defer content.Close()
+			watched := &watchedWriter{to: to, watchdogs: []*watchdog{transfer, request}}
+			n, err := io.CopyBuffer(watched, content, buffer)
+			switch offset += n; {
+			case watched.err != nil:
+				return final, watched.err
+			case n > 0:
+				return progressed, request.explain(err)
+			}
+			return failed, request.explain(err)
+		})
+	})
+}
+
+// watchedWriter takes the bytes of one request. Each write counts as progress.
+type watchedWriter struct {
+	to        io.Writer
+	watchdogs []*watchdog
+	err       error
+}
+
+func (w *watchedWriter) Write(p []byte) (n int, _ error) {
+	for _, each := range w.watchdogs {
+		each.pause()
+		defer each.restart(0)
+	}
+	n, w.err = w.to.Write(p)
+	return n, w.err
+}
+
+// Delete implements seam.Provider.
+func (s *Storage) Delete(ctx context.Context, name string) error {
+	if err := seam.CheckName(name); err != nil {
+		return err
+	}
+	return s.timeouts.run(ctx, idleTime, func(w *watchdog) error {
+		return s.at(w, name, func(name string) error { return s.provider.Delete(w, name) })
+	})
+}
+
+// KeepsDeleted implements seam.Provider.
+func (s *Storage) KeepsDeleted(ctx context.Context) (bool, error) {
+	var keeps bool
+	err := s.timeouts.run(ctx, idleTime, func(w *watchdog) (err error) {
+		keeps, err = s.provider.KeepsDeleted(w)
+		return err
+	})
+	if err != nil { // An abandoned call may still set keeps.
+		return false, err
+	}
+	return keeps, nil
+}
