@@ -401,6 +401,7 @@ func TestAScheduledBackupRestoresAStoredFile(t *testing.T) {
 	m.stop()
 
 	require.NoError(t, os.RemoveAll(m.env["DATA"]))
+	require.NoError(t, os.MkdirAll(filepath.Join(m.env["DATA"], "lost+found"), 0o700)) // as on a new volume
 	_, err = m.run("restore", m.scheduled()[0])
 	require.NoError(t, err)
 	m.start()

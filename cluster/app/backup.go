@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/internal/findings"
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -71,11 +73,11 @@ func (s *settings) backUp(ctx context.Context, out io.Writer) error {
 	}
 	defer admin.Close()
 	path, err := s.directory().TakeManual(ctx, admin)
-	if err != nil {
+	if path == "" {
 		return err
 	}
-	_, err = fmt.Fprintln(out, path)
-	return err
+	_, unprinted := fmt.Fprintln(out, path)
+	return errors.Join(err, unprinted)
 }
 
 // verify is the command verify.
@@ -91,10 +93,10 @@ func verify(dir string, out io.Writer) error {
 // restore is the command restore.
 func (s *settings) restore(dir string, out io.Writer) error {
 	data := s.Silo.DataDir
-	if there, _ := os.ReadDir(data); len(there) > 0 { // RestoreBackup refuses it too, with advice for siloctl.
+	b, err := cluster.RestoreBackup(dir, data)
+	if errors.Is(err, backup.ErrNotEmpty) { // Its own advice is for siloctl.
 		return fmt.Errorf("%s is not empty, and a restore overwrites nothing. Stop the server, move that directory away, and restore again", data)
 	}
-	b, err := cluster.RestoreBackup(dir, data)
 	if err == nil {
 		err = osfile.SyncDir(filepath.Join(data, ".."))
 	}
@@ -106,5 +108,12 @@ func (s *settings) restore(dir string, out io.Writer) error {
 }
 
 func describe(b *cluster.Backup) string {
-	return fmt.Sprintf("a backup of cluster %s, taken %s", b.Cluster, b.Taken.Format(time.RFC3339))
+	text := fmt.Sprintf("a backup of cluster %s, taken %s", b.Cluster, b.Taken.Format(time.RFC3339))
+	switch s := b.Stored; {
+	case s != nil && s.LeftOut:
+		text += ", without the bytes of files"
+	case s != nil && len(s.Lost) > 0:
+		text += fmt.Sprintf(", without the lost bytes of %d of its files", len(s.Lost))
+	}
+	return text
 }

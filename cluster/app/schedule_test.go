@@ -21,6 +21,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/files"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -32,6 +34,8 @@ type mock struct {
 	*testing.T
 	dir  string
 	stop func()
+	// operate connects to the cluster, which by default is the mock itself.
+	operate func(context.Context) (backups.Operator, error)
 
 	mu       sync.Mutex
 	id       string
@@ -45,6 +49,7 @@ func onMock(t *testing.T, test func(*mock)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := &mock{T: t, dir: filepath.Join(t.TempDir(), "backups"), id: "first", free: 50e9, stop: func() {}}
+		m.operate = func(context.Context) (backups.Operator, error) { return m, nil }
 		defer func() { m.stop() }()
 		test(m)
 	})
@@ -96,7 +101,7 @@ func (m *mock) start() {
 	m.stop()
 	m.schedule = &backups.Schedule{
 		Directory: m.directory(), Every: time.Hour, Keep: 2, Log: slog.New(slog.DiscardHandler),
-		Operate: func(context.Context) (backups.Operator, error) { return m, nil },
+		Operate: m.operate,
 	}
 	ctx, cancel := context.WithCancel(m.Context())
 	var running sync.WaitGroup
@@ -252,6 +257,79 @@ func TestNoBackupBeginsOnAFullDisk(t *testing.T) {
 		m.free = 1e9
 		m.start()
 		m.has("", full)
+	})
+}
+
+func TestALowerKeepMakesRoomOnAFullDisk(t *testing.T) {
+	onMock(t, func(m *mock) {
+		for range 4 {
+			m.write(filepath.Join(m.dir, time.Now().UTC().Format("scheduled-20060102T150405Z")), time.Now(), nil)
+			pass(time.Hour)
+		}
+		m.free = 1e9
+		m.start()
+		m.has("0200 0300", full)
+		pass(20 * time.Minute)
+		m.has("0200 0300", full)
+	})
+}
+
+func TestScheduleSavesTheRestWhileTheStorageOfFilesIsDown(t *testing.T) {
+	for name, silosDown := range map[string]bool{"alone": false, "and a silo": true} {
+		t.Run(name, func(t *testing.T) {
+			onMock(t, func(m *mock) {
+				m.during = func(_ context.Context, _ string, o cluster.BackupOptions) error {
+					if silosDown && !o.Partial {
+						return cluster.ErrIncomplete
+					} else if !o.WithoutFiles {
+						return files.ErrStorage
+					}
+					return nil
+				}
+				m.start()
+				m.has("partial-20000101T000000Z", partial+", and has no files")
+				m.change(func() { m.during = nil })
+				pass(time.Minute)
+				m.has("0000")
+			})
+		})
+	}
+}
+
+func TestScheduleGoesOnAfterAFileIsLostAndKeepsItsLastCopy(t *testing.T) {
+	onMock(t, func(m *mock) {
+		photos, bucket, network, quiet := files.Of("photos", files.Limits{}), t.TempDir(), silo.NewNetwork(), slog.New(slog.DiscardHandler)
+		s, err := silo.Start(m.Context(), silo.Config{
+			Grains: []grains.Kind{photos.Kind()}, Files: silo.FilesIn(bucket), Network: network, Advertise: "silo:1", Logger: quiet,
+		})
+		require.NoError(m, err)
+		defer s.Stop(m.Context())
+		defer func() { m.stop() }()
+		m.operate = func(ctx context.Context) (backups.Operator, error) {
+			return cluster.Operate(ctx, cluster.Config{Silos: "silo:1", Listen: "operator:1", Network: network.Messages, Logger: quiet}, "")
+		}
+		info, err := photos.At(s, "ada").Put(m.Context(), strings.NewReader("a portrait"), files.Options{})
+		require.NoError(m, err)
+		backUp := func() { // by a restart when one is due
+			m.stop()
+			network.Advance(time.Hour + time.Minute)
+			m.start()
+			pass(5 * time.Second)
+		}
+		backUp()
+		paths, err := filepath.Glob(filepath.Join(bucket, "*", info.Tag))
+		require.NoError(m, err)
+		require.NoError(m, os.Remove(paths[0]))
+		for range 3 {
+			backUp()
+		}
+		m.start()
+		pass(time.Second)
+		m.has("0101 0303 0404", "the last backup lacks files whose bytes are lost")
+
+		require.NoError(m, photos.At(s, "ada").Delete(m.Context()))
+		backUp()
+		m.has("0404 0505")
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
@@ -117,10 +118,18 @@ func vacant(dir string) error {
 		return err
 	}
 	there, err := os.ReadDir(dir)
-	if err == nil && len(there) > 0 {
-		err = fmt.Errorf("%s is not empty: name a new directory", dir)
+	if err == nil && slices.ContainsFunc(there, isContent) {
+		err = fmt.Errorf("%s %w: name a new directory", dir, ErrNotEmpty)
 	}
 	return err
+}
+
+// ErrNotEmpty says that a backup or a restore was given a directory with contents. Its text follows the directory's path.
+var ErrNotEmpty = errors.New("is not empty")
+
+// isContent is false for the directories that file systems put into the root of a new volume: ext4, NetApp and ZFS.
+func isContent(e os.DirEntry) bool {
+	return !e.IsDir() || !slices.Contains([]string{"lost+found", ".snapshot", ".zfs"}, e.Name())
 }
 
 // Write stores the bytes that fill writes as one file of the backup, durably. An incremental backup stores only their

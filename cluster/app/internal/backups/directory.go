@@ -1,7 +1,7 @@
 // Package backups takes the backups of package app: by a schedule, or when a person asks. None is incremental, and all are in one directory:
 //
 //	scheduled-20260102T030000Z  by the schedule, which deletes it in time
-//	partial-20260103T030000Z    by the schedule, while a silo is down. The next backup of the schedule replaces it
+//	partial-20260103T030000Z    by the schedule, while a silo or the storage of files is down. The next backup of the schedule replaces it
 //	manual-20260102T141500Z     by a person, who deletes it
 //	.unfinished                 one that is being written or deleted. After a crash, the next backup removes it
 //	.lock                       held by the process that uses .unfinished
@@ -11,6 +11,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,10 +61,11 @@ func nameOf(kind string, taken time.Time) string {
 	return kind + taken.UTC().Format("-20060102T150405Z")
 }
 
-// TakeManual takes a backup that the schedule neither counts nor deletes, and returns its path.
+// TakeManual takes a backup that the schedule neither counts nor deletes, and returns its path. It also returns the path
+// with a cluster.ErrLostFile.
 func (d Directory) TakeManual(ctx context.Context, from Operator) (path string, err error) {
 	err = d.locked(func() error {
-		b, err := d.take(ctx, from, manual)
+		b, err := d.take(ctx, from, manual, cluster.BackupOptions{})
 		path = b.path
 		return err
 	})
@@ -95,35 +97,46 @@ func (d Directory) unfinished() string { return filepath.Join(d.Path, unfinished
 type stored struct {
 	path  string
 	taken time.Time
+	files backup.Stored
 }
 
-// take writes a backup, reads it back, and names it. The directory is locked.
-func (d Directory) take(ctx context.Context, from Operator, kind string) (stored, error) {
+func storedAt(path string, m *backup.Manifest) stored {
+	b := stored{path: path, taken: m.Taken}
+	if m.Stored != nil {
+		b.files = *m.Stored
+	}
+	return b
+}
+
+// take writes a backup, reads it back, and names it. It returns the backup with a cluster.ErrLostFile too. The directory is
+// locked.
+func (d Directory) take(ctx context.Context, from Operator, kind string, options cluster.BackupOptions) (stored, error) {
 	if err := d.checkSpace(); err != nil {
 		return stored{}, err
 	}
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	_, err := from.Backup(ctx, d.unfinished(), cluster.BackupOptions{Partial: kind == partial, Progress: func(int64) {
+	options.Progress = func(int64) {
 		if err := d.checkSpace(); err != nil {
 			abort(err)
 		}
-	}})
+	}
+	_, lost := from.Backup(ctx, d.unfinished(), options)
 	if ctx.Err() != nil {
 		return stored{}, context.Cause(ctx)
 	}
-	if err != nil {
-		return stored{}, err
+	if lost != nil && !errors.Is(lost, cluster.ErrLostFile) {
+		return stored{}, lost
 	}
 	m, err := cluster.VerifyBackup(d.unfinished())
 	if err != nil {
 		return stored{}, err
 	}
-	b := stored{filepath.Join(d.Path, nameOf(kind, m.Taken)), m.Taken}
+	b := storedAt(filepath.Join(d.Path, nameOf(kind, m.Taken)), m)
 	if err := os.Rename(d.unfinished(), b.path); err != nil {
 		return stored{}, err
 	}
-	return b, osfile.SyncDir(d.Path)
+	return b, cmp.Or(osfile.SyncDir(d.Path), lost)
 }
 
 // checkSpace keeps a backup from filling a disk that the silo may share. It fails if less than a tenth of the disk and less
@@ -154,14 +167,14 @@ func (d Directory) list(kind, clusterID string, until time.Time) ([]stored, erro
 			continue
 		}
 		if m.Cluster == clusterID && !m.Taken.After(until) {
-			all = append(all, stored{path, m.Taken})
+			all = append(all, storedAt(path, m))
 		}
 	}
 	return all, nil
 }
 
-// prune deletes the backups of a kind up to newest, except the last keep of them and the bases of incremental backups. The
-// directory is locked.
+// prune deletes the backups of a kind up to newest, except the last keep of them, the bases of incremental backups, and
+// the last copies of files that newest lacks. The directory is locked.
 func (d Directory) prune(kind, clusterID string, newest stored, keep int) error {
 	all, err := d.list(kind, clusterID, newest.taken)
 	if err != nil || len(all) <= keep {
@@ -172,7 +185,11 @@ func (d Directory) prune(kind, clusterID string, newest stored, keep int) error 
 		return err
 	}
 	var failed error
+	needed := lastCopies(all, newest.files)
 	for _, old := range all[keep:] {
+		if needed[old.path] {
+			continue
+		}
 		info, err := os.Stat(old.path)
 		if err == nil && !slices.ContainsFunc(bases, func(base os.FileInfo) bool { return os.SameFile(base, info) }) {
 			err = d.remove(old.path)
@@ -180,6 +197,23 @@ func (d Directory) prune(kind, clusterID string, newest stored, keep int) error 
 		failed = errors.Join(failed, err)
 	}
 	return failed
+}
+
+// lastCopies returns the paths of the newest backups that have the files which a backup lacks. all has the newest first.
+func lastCopies(all []stored, of backup.Stored) map[string]bool {
+	paths := map[string]bool{}
+	keepFirst := func(has func(stored) bool) {
+		if i := slices.IndexFunc(all, has); i >= 0 {
+			paths[all[i].path] = true
+		}
+	}
+	if of.LeftOut {
+		keepFirst(func(b stored) bool { return !b.files.LeftOut })
+	}
+	for _, name := range of.Lost {
+		keepFirst(func(b stored) bool { return backup.HoldsFile(b.path, name) })
+	}
+	return paths
 }
 
 // remove renames a backup before it deletes the files, so that a crash leaves no partial backup under a proper name.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -43,13 +44,14 @@ type Schedule struct {
 	taking, pruning wire.Failing // whether the last backup, and the last deletion of old ones, have failed
 	othersDown      time.Time    // since when all silos that precede this one are down; only Run uses it
 
-	mu        sync.Mutex
-	last, due time.Time // both zero while another silo backs up; last is zero while there is no backup
+	mu   sync.Mutex
+	last stored    // zero while there is no backup, or another silo backs up
+	due  time.Time // zero while another silo backs up
 }
 
 // Run follows the schedule on the silo at addr, until ctx ends.
 func (s *Schedule) Run(ctx context.Context, addr string) {
-	s.expect(time.Time{})
+	s.expect(stored{})
 	for pause := firstPause; ; {
 		wait, err := s.backUpIfDue(ctx, addr)
 		switch {
@@ -90,30 +92,36 @@ func (s *Schedule) backUpIfDue(ctx context.Context, addr string) (time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	var last time.Time
+	var last stored
 	if len(all) > 0 {
-		last = all[0].taken
+		last = all[0]
 	}
 	if wait := s.expect(last); wait > 0 {
 		return wait, nil
 	}
 	err = s.locked(func() error {
-		newest, err := s.take(ctx, admin, scheduled)
-		if errors.Is(err, cluster.ErrIncomplete) {
+		if len(all) > s.Keep { // as after Keep was lowered, which may be the only way to make room
+			s.pruning.Note(s.prune(scheduled, report.Cluster, last, s.Keep))
+		}
+		newest, err := s.take(ctx, admin, scheduled, cluster.BackupOptions{})
+		switch {
+		case errors.Is(err, cluster.ErrIncomplete), errors.Is(err, seam.ErrStorage):
 			return s.takePartial(ctx, admin, report.Cluster, err)
-		}
-		if err != nil {
+		case errors.Is(err, cluster.ErrLostFile):
+			s.Log.Warn("a backup was taken and verified, but lacks some files", "directory", newest.path, "error", err)
+		case err != nil:
 			return err
+		default:
+			s.Log.Info("a backup was taken and verified", "directory", newest.path)
 		}
-		last = newest.taken
-		s.Log.Info("a backup was taken and verified", "directory", newest.path)
+		last = newest
 		s.pruning.Note(errors.Join(s.prune(scheduled, report.Cluster, newest, s.Keep), s.prune(partial, report.Cluster, newest, 0)))
 		return nil
 	})
 	return s.expect(last), err
 }
 
-// errPartial says that the newest backup lacks the data of a silo.
+// errPartial says that the newest backup lacks the data of a silo, or the bytes of all files.
 var errPartial = errors.New("only a partial backup was taken")
 
 // takePartial takes a partial backup after a complete one was refused, at most once in each interval. It deletes only earlier
@@ -127,11 +135,15 @@ func (s *Schedule) takePartial(ctx context.Context, admin Operator, clusterID st
 		if err := os.RemoveAll(s.unfinished()); err != nil { // what the refused backup has left
 			return err
 		}
-		newest, err := s.take(ctx, admin, partial)
+		options := cluster.BackupOptions{Partial: true, WithoutFiles: errors.Is(refusal, seam.ErrStorage)}
+		newest, err := s.take(ctx, admin, partial, options)
+		if errors.Is(err, seam.ErrStorage) && !options.WithoutFiles { // A silo and the storage are both down.
+			return s.takePartial(ctx, admin, clusterID, errors.Join(refusal, err))
+		}
 		if err != nil {
 			return err
 		}
-		s.Log.Warn("a partial backup was taken and verified, because a silo is down", "directory", newest.path)
+		s.Log.Warn("a partial backup was taken and verified", "directory", newest.path, "cause", refusal)
 		s.pruning.Note(s.prune(partial, clusterID, newest, 1))
 	}
 	return fmt.Errorf("%w: %w", errPartial, refusal)
@@ -155,13 +167,13 @@ func (s *Schedule) anotherBacksUp(r *cluster.Report, addr string) bool {
 	return time.Since(s.othersDown) < takeOverAfter
 }
 
-// expect notes the time of the newest backup, or zero, and returns how long it is until the next is due.
-func (s *Schedule) expect(last time.Time) time.Duration {
+// expect notes the newest backup, which may be zero, and returns how long it is until the next is due.
+func (s *Schedule) expect(last stored) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch now := time.Now(); {
-	case !last.IsZero():
-		s.due = last.Add(s.Every)
+	case !last.taken.IsZero():
+		s.due = last.taken.Add(s.Every)
 	case s.due.IsZero() || s.due.After(now):
 		s.due = now
 	}
@@ -174,7 +186,7 @@ func (s *Schedule) standBy() {
 	s.pruning.Note(nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.due = time.Time{}, time.Time{}
+	s.last, s.due = stored{}, time.Time{}
 }
 
 // Examine reports the troubles of the schedule, and the age of its newest backup. It waits for no disk.
@@ -183,7 +195,9 @@ func (s *Schedule) Examine(f *wire.Findings) {
 		return wire.Trouble{Area: wire.AreaService, Name: Label, What: what, Next: next}
 	}
 	if err := s.taking.Err(); errors.Is(err, errFull) || errors.Is(err, syscall.ENOSPC) {
-		s.taking.Report(f, trouble("the disk has no room for a backup", "Free some space in BACKUPS, or enlarge its disk"))
+		s.taking.Report(f, trouble("the disk has no room for a backup", "Lower BACKUP_KEEP, free some space in BACKUPS, or enlarge its disk"))
+	} else if errors.Is(err, errPartial) && errors.Is(err, seam.ErrStorage) {
+		s.taking.Report(f, trouble("the last backup is partial, and has no files", "Repair the storage of Config.Files. The complete backups are kept meanwhile"))
 	} else if errors.Is(err, errPartial) {
 		s.taking.Report(f, trouble("the last backup is partial", "Start the silos that are down, or remove them. The complete backups are kept meanwhile"))
 	} else {
@@ -198,7 +212,13 @@ func (s *Schedule) Examine(f *wire.Findings) {
 		overdue.Cause = fmt.Sprintf("it was due at %s", s.due.UTC().Format(time.RFC3339))
 		f.Trouble(overdue)
 	}
-	if !s.last.IsZero() {
-		f.Figure("martinelli_backup_age_seconds", "The age of the newest scheduled backup, on the silo that takes them.", time.Since(s.last).Seconds())
+	if lost := s.last.files.Lost; len(lost) > 0 {
+		lacking := trouble("the last backup lacks files whose bytes are lost",
+			"Upload them again, delete them, or copy their bytes from an earlier backup. The log names their keys. The next backup checks again")
+		lacking.Count, lacking.Cause = len(lost), s.last.path+" lists their names in backup.json"
+		f.Trouble(lacking)
+	}
+	if !s.last.taken.IsZero() {
+		f.Figure("martinelli_backup_age_seconds", "The age of the newest scheduled backup, on the silo that takes them.", time.Since(s.last.taken).Seconds())
 	}
 }
