@@ -279,7 +279,7 @@ func TestErase(t *testing.T) {
 		require.Contains(t, siloctl(exitUsage, "erase", "Account", "ada", "bob", "--yes"), "a kind before each key")
 		require.Contains(t, siloctl(exitUnhealthy, "erase", "Account", "ada", "Acount", "bob", "--yes"), "Nothing was deleted")
 		requireBalance(t, s, "ada", 5)
-		require.Regexp(t, `(?s)ada\W+1.*bob\W+0.*Erased from.*Not erased: devices`, siloctl(exitHealthy, "erase", "Account", "ada", "Account", "\x1bbob", "--yes"))
+		require.Regexp(t, `(?s)ada\W+1.*bob\W+0.*Erased from.*Not erased: devices.*soft delete`, siloctl(exitHealthy, "erase", "Account", "ada", "Account", "\x1bbob", "--yes"))
 		requireBalance(t, s, "ada", 0)
 		require.Contains(t, siloctl(exitHealthy, "erase", "Account", "ada", "--yes", "--drop-calls", "--json"), `"erased": true`)
 	})

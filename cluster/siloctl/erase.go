@@ -31,7 +31,7 @@ The exit code is 0 only if all silos have done it. Otherwise the command says wh
 
 ` + notErased + "\n"
 
-const notErased = "Not erased: devices that stay offline, the keys and events of streams in the files of NATS, copies in other grains, older backups and exports, and directories of removed silos."
+const notErased = "Not erased: devices that stay offline, the keys and events of streams in the files of NATS, copies in other grains, older backups and exports, files that a bucket's soft delete retains, and directories of removed silos."
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
