@@ -7,6 +7,7 @@
 //	s3:ListBucket, s3:ListBucketMultipartUploads, s3:GetBucketVersioning   on the bucket
 //
 // Without s3:ListBucket, S3 answers a request for an absent object as if it were denied. An upload holds up to 8 MiB of memory.
+// An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables that by default, for seven days.
 // Several clusters can share a bucket: the names of a cluster's objects begin with its id.
 package s3
 
@@ -71,9 +72,14 @@ func New(c Config) (*Bucket, error) {
 	if c.Credentials == nil && (c.AccessKey == "" || c.SecretKey == "") {
 		return nil, errors.New("s3: Config has no keys. Set AccessKey and SecretKey, or Credentials")
 	}
+	if c.Transport == nil {
+		if c.Transport, err = minio.DefaultTransport(at.Scheme == "https"); err != nil {
+			return nil, fmt.Errorf("s3: %w", err)
+		}
+	}
 	client, err := minio.NewCore(at.Host, &minio.Options{
 		Creds: cmp.Or(c.Credentials, credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")), Secure: at.Scheme == "https",
-		Region: c.Region, Transport: c.Transport, MaxRetries: tries,
+		Region: c.Region, Transport: uploadTimeout{c.Transport}, MaxRetries: tries,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("s3: %w", err)
@@ -112,7 +118,16 @@ func (b *Bucket) Get(ctx context.Context, name string, offset int64) (io.ReadClo
 	if offset > 0 {
 		options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	content, _, _, err := b.client.GetObject(ctx, b.name, b.objectOf(name), options)
+	content, _, header, err := b.client.GetObject(ctx, b.name, b.objectOf(name), options)
+	switch {
+	case offset > 0 && minio.ToErrorResponse(err).Code == minio.InvalidRange: // A read has resumed after the last byte.
+		return http.NoBody, nil
+	case offset > 0 && err == nil && header.Get("Content-Range") == "": // HTTP allows a server or a proxy to ignore the range.
+		if _, err = io.CopyN(io.Discard, content, offset); err != nil && err != io.EOF {
+			return nil, b.failed("reading "+name, errors.Join(err, content.Close()))
+		}
+		return content, nil
+	}
 	return content, b.failed("reading "+name, err)
 }
 

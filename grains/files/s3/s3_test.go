@@ -9,12 +9,14 @@ import (
 	"io/fs"
 	"log/slog"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -37,6 +39,64 @@ func TestWrongConfigsAreRefused(t *testing.T) {
 	} {
 		_, err := New(c)
 		require.ErrorContains(t, err, why)
+	}
+}
+
+// transport answers requests without a network.
+type transport func(*http.Request) (*http.Response, error)
+
+func (f transport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+func behind(t *testing.T, f transport) *Bucket {
+	return open(t, Config{Endpoint: "https://127.0.0.1:1", Bucket: "files", Region: "us-east-1", AccessKey: "a", SecretKey: "s", Transport: f})
+}
+
+func answer(status int, body string) (*http.Response, error) {
+	header := http.Header{"Last-Modified": {time.Now().UTC().Format(http.TimeFormat)}}
+	return &http.Response{StatusCode: status, Header: header, Body: io.NopCloser(strings.NewReader(body))}, nil
+}
+
+func TestAStalledUploadIsRepeatedAndASlowOneIsNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests []string
+		b := behind(t, func(r *http.Request) (*http.Response, error) {
+			defer r.Body.Close()
+			var got bytes.Buffer
+			defer func() { requests = append(requests, got.String()) }()
+			for {
+				if _, err := io.CopyN(&got, r.Body, 2); err != nil {
+					return answer(http.StatusOK, "")
+				}
+				pause := time.After(uploadIdleTime - time.Second)
+				if len(requests) == 0 {
+					pause = nil
+				}
+				select {
+				case <-pause:
+				case <-r.Context().Done():
+					return nil, context.Cause(r.Context())
+				}
+			}
+		})
+		require.NoError(t, b.Put(t.Context(), "c/n", bytes.NewBufferString("a portrait"), 10))
+		require.Equal(t, []string{"a ", "a portrait"}, requests)
+	})
+}
+
+func TestAResumedReadHasOnlyTheRest(t *testing.T) {
+	for name, c := range map[string]struct {
+		status     int
+		body, want string
+	}{
+		"the range is ignored": {http.StatusOK, "a portrait", "portrait"},
+		"nothing is left":      {http.StatusRequestedRangeNotSatisfiable, "<Error><Code>InvalidRange</Code></Error>", ""},
+	} {
+		b := behind(t, func(*http.Request) (*http.Response, error) { return answer(c.status, c.body) })
+		content, err := b.Get(t.Context(), "c/n", 2)
+		require.NoError(t, err, name)
+		got, err := io.ReadAll(content)
+		require.NoError(t, errors.Join(err, content.Close()), name)
+		require.Equal(t, c.want, string(got), name)
 	}
 }
 
