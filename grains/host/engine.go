@@ -93,6 +93,10 @@ func (a *activation) pin(ctx context.Context, t *turn) error {
 // Mutate implements wire.Engine. It records the operation in ctx's block, if there is one. It fails if a block is open
 // in the turn and ctx is not that block's.
 func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+	// A block that began outside of any turn, as in a saga's Call, is like one of the silo. Atomic checks for the grain at its end.
+	if wire.BlockOf(ctx) != nil && turnOf(ctx) == nil {
+		return a.host.Engine.Mutate(ctx, variable, op)
+	}
 	// With nil, it is no error that ctx is in no block: in is nil then.
 	t, in, err := a.branchIn(ctx, nil)
 	if err != nil {
