@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 )
 
 // APIConfig says what the handler of [Silo.API] serves, and to whom. Only Serve is required.
@@ -36,8 +37,9 @@ func (s *Silo) API(who func(*http.Request) (principal string, err error), config
 	srv := serverOf(s)
 	srv.warnUnguarded("api", "caller")
 	srv.prefixes.Store(config.Prefix, nil)
+	_, inDirectory := srv.config.Files.(*files.Directory)
 	return api.New(who, config, api.Silo{
 		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.door,
-		Region: srv.regionForAPI(),
+		Region: srv.regionForAPI(), FilesOnDisk: inDirectory || srv.config.Files == nil,
 	})
 }

@@ -8,7 +8,7 @@
 // The ledger has a small record for each file. The bytes are in the DataDir of a single silo, or at the [Provider] of
 // silo.Config.Files. They are streamed, and never held in memory as a whole.
 //
-// Silos and their grains use this package. Other programs and pages use Silo.API, which serves a store at /files/NAME/KEY.
+// Silos, grains and actions use this package. Other programs and pages use Silo.API, which serves a store at /files/NAME/KEY.
 //
 // # Permissions
 //
@@ -18,9 +18,10 @@
 // # Rare cases
 //
 //   - A slow transfer keeps the login with which it began. Revoke ends it, and Recheck does not.
-//   - An upload of unknown size reserves Limits.Size of the quota while it runs, or all that is left.
+//   - An upload of unknown size reserves 1 MiB of the quota, and then up to twice what it has received.
 //   - A request for several ranges gets the whole file.
 //   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A read of a range cannot.
+//     So a silo that has found a wrong hash checks the whole file before it sends any part of it by HTTP again.
 //   - A dropped store keeps its files, also in backups. To erase one of them, a silo must have some store.
 package files
 

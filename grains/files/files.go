@@ -51,7 +51,7 @@ func Of(name string, limits Limits) Store[string] { return Store[string]{name, l
 // By gives a store keys of another type. K is any type that the key of a grain may have.
 func By[K comparable](s Store[string]) Store[K] { return Store[K](s) }
 
-// At returns the file of a key, whose text has 1 to 1,024 bytes. It makes no call. The caller is a silo or a grain.
+// At returns the file of a key, whose text has 1 to 1,024 bytes. It makes no call. The caller is a silo, a grain or an action.
 func (s Store[K]) At(c grains.Caller, key K) File {
 	return File{wire.Of(c), wire.NewID(seam.Prefix+s.name, wire.MustKeyCodec[K]().Text(key))}
 }

@@ -60,6 +60,8 @@ type Silo struct {
 	Region     func() Region        // is nil without global variables, and returns nil while the silo does not serve
 	Logger     *slog.Logger
 	Metrics    *Metrics
+	// FilesOnDisk says that uploads are streamed to a directory, so that they take little memory.
+	FilesOnDisk bool
 }
 
 type handler struct {

@@ -19,8 +19,8 @@ import (
 
 const (
 	fileMethods = "GET, HEAD, PUT, DELETE"
-	// A transfer counts as fileMemory bytes of its principal's memory. An upload adds its size, up to uploadMemory: a provider may
-	// hold so much.
+	// A transfer counts as fileMemory bytes of its principal's memory. An upload adds its size, up to uploadMemory, because
+	// a bucket's client may hold so much. One to a directory adds nothing.
 	fileMemory, uploadMemory = 256 << 10, 8 << 20
 	// fileWork is how many bytes of a file cost the silo as much as one of a message.
 	fileWork = 16
@@ -97,7 +97,11 @@ func (c *caller) file(w http.ResponseWriter, r *http.Request, rest string, to *r
 	if err != nil {
 		return err
 	}
-	release, err := c.visitor.Hold(fileMemory + int(min(uint64(r.ContentLength), uploadMemory))) // An unknown length is -1.
+	memory := fileMemory
+	if !c.FilesOnDisk {
+		memory += int(min(uint64(r.ContentLength), uploadMemory)) // An unknown length is -1.
+	}
+	release, err := c.visitor.Hold(memory)
 	if err != nil {
 		return err
 	}

@@ -5,11 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/iotest"
@@ -32,6 +35,12 @@ func (p pipes) Accept() (net.Conn, error) {
 		return c, nil
 	}
 	return nil, net.ErrClosed
+}
+
+func (p pipes) dial(context.Context, string, string) (net.Conn, error) {
+	near, far := net.Pipe()
+	p <- far
+	return near, nil
 }
 
 func (p pipes) Close() error { close(p); return nil }
@@ -61,11 +70,7 @@ func serve(t *testing.T, served ...string) *web {
 	api := w.silo.API(who, silo.APIConfig{Serve: served, Origins: []string{"https://friend.example"}, MaxBody: 100, Timeout: time.Second})
 	server, listener := &http.Server{Handler: api, ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second}, make(pipes)
 	go func() { _ = server.Serve(listener) }()
-	w.client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
-		near, far := net.Pipe()
-		listener <- far
-		return near, nil
-	}}}
+	w.client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: listener.dial}}
 	t.Cleanup(func() {
 		require.NoError(t, server.Close())
 		time.Sleep(time.Second) // the server lingers after an unread body
@@ -135,7 +140,13 @@ func TestRangesAndConditions(t *testing.T) {
 
 		w.want(412, put, "x", "If-None-Match", "*")
 		w.want(400, put, "x", "Content-Range", "bytes 0-0/10")
-		w.want(200, put, "x", "If-Match", `"other", `+etag)
+		before := stored.Time.Add(-time.Second).Format(http.TimeFormat)
+		w.want(412, put, "x", "If-Unmodified-Since", before)
+		w.want(412, remove, "", "If-Unmodified-Since", before)
+		w.want(200, put, "x", "If-Match", `"other", `+etag, "If-Unmodified-Since", before)
+		header, _ = w.want(200, get, "")
+		w.want(200, put, "x", "If-Unmodified-Since", header.Get("Last-Modified"))
+		w.want(200, put, "x", "If-Unmodified-Since", "no date")
 		w.want(412, remove, "", "If-Match", etag)
 		w.want(204, remove, "")
 		w.want(404, get, "")
@@ -147,15 +158,18 @@ func TestNoDownloadRunsAsAPage(t *testing.T) {
 		w := serve(t, "*")
 		const plain = "application/octet-stream"
 		for given, want := range map[string][2]string{
-			"image/png":                   {"image/png", "inline"},
-			"text/plain; charset=utf-8":   {"text/plain; charset=utf-8", "attachment"},
-			`image/png; x=",text/html"`:   {"image/png", "inline"},
-			"image/svg+xml":               {plain, "attachment"},
-			"text/html":                   {plain, "attachment"},
-			"text/javascript":             {plain, "attachment"},
-			"video/x+xml":                 {plain, "attachment"},
-			"multipart/x-mixed-replace":   {plain, "attachment"},
-			"application/x-never-seen-it": {plain, "attachment"},
+			"image/png":                                     {"image/png", "inline"},
+			"text/plain; charset=utf-8":                     {"text/plain; charset=utf-8", "attachment"},
+			`image/png; x=",text/html"`:                     {"image/png", "inline"},
+			"video/webm;codecs=vp8,opus":                    {"video/webm", "attachment"},
+			"video/mp4; codecs=avc1.42001f, mp4a.40.2; x=y": {"video/mp4; x=y", "attachment"},
+			"image/png;x=,text/html":                        {"image/png", "inline"},
+			"image/svg+xml":                                 {plain, "attachment"},
+			"text/html":                                     {plain, "attachment"},
+			"text/javascript":                               {plain, "attachment"},
+			"video/x+xml":                                   {plain, "attachment"},
+			"multipart/x-mixed-replace":                     {plain, "attachment"},
+			"application/x-never-seen-it":                   {plain, "attachment"},
 		} {
 			w.want(201, "PUT /files/photos/ada/a%22%0D%0Ab", "<script>alert(1)</script>", "Content-Type", given)
 			header, _ := w.want(200, "GET /files/photos/ada/a%22%0D%0Ab", "")
@@ -207,6 +221,74 @@ func TestRequestsThatAreRefused(t *testing.T) {
 		require.NoError(t, err)
 		_, err = io.ReadAll(response.Body)
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "damaged bytes never arrive whole")
+		_, answer = w.want(500, "GET /files/photos/ada/1", "", "Range", "bytes=786432-")
+		require.Contains(t, answer, "FileDamaged", "nor in two parts")
+		for _, path := range holding(t, w.bucket.dir, mebibyte[:1<<20-1]) {
+			require.NoError(t, os.WriteFile(path, []byte(mebibyte), 0o600))
+		}
+		header, answer = w.want(200, "GET /files/photos/ada/1", "")
+		require.True(t, answer == mebibyte, "the file was repaired")
+		require.Equal(t, "1048576", header.Get("Martinelli-File-Size"))
+	})
+}
+
+// unsized is middleware that drops the Content-Length, as compression does.
+type unsized struct{ http.ResponseWriter }
+
+func (u unsized) WriteHeader(status int) {
+	u.Header().Del("Content-Length")
+	u.ResponseWriter.WriteHeader(status)
+}
+
+type unwrapping struct{ unsized }
+
+func (u unwrapping) Unwrap() http.ResponseWriter { return u.ResponseWriter }
+
+func TestAFailedDownloadIsAborted(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		b, content := newBucket(t), string(noise(1<<20))
+		s := graintest.StartWith(t, graintest.Config{Grains: Grains(), Files: b}).Silo(0)
+		api := s.API(func(*http.Request) (string, error) { return "ada", nil }, silo.APIConfig{Serve: []string{"photos"}})
+		for name, middleware := range map[string]http.HandlerFunc{
+			"without Unwrap": func(w http.ResponseWriter, r *http.Request) { api.ServeHTTP(unsized{w}, r) },
+			"with recovery": func(w http.ResponseWriter, r *http.Request) {
+				defer func() { _ = recover() }()
+				api.ServeHTTP(unwrapping{unsized{w}}, r)
+			},
+		} {
+			for _, version := range []int{1, 2} {
+				put(t, s, "k", content)
+				require.NoError(t, os.Truncate(holding(t, b.dir, content)[0], 1<<19))
+				var protocols http.Protocols
+				protocols.SetHTTP1(version == 1)
+				protocols.SetUnencryptedHTTP2(version == 2)
+				server, listener := &http.Server{Handler: middleware, Protocols: &protocols}, make(pipes)
+				go func() { _ = server.Serve(listener) }()
+				response, err := (&http.Client{Transport: &http.Transport{Protocols: &protocols, DialContext: listener.dial}}).Get("http://silo/files/photos/k")
+				require.NoError(t, err)
+				require.Equal(t, []int{200, version}, []int{response.StatusCode, response.ProtoMajor})
+				_, err = io.ReadAll(response.Body)
+				assert.Error(t, err, "%s, HTTP/%d", name, version)
+				require.NoError(t, errors.Join(response.Body.Close(), server.Close()))
+			}
+		}
+	})
+}
+
+// A directory buffers little, so these do not take the memory of their principal.
+func TestManyLargeUploadsAtOnce(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s := graintest.Start(t, 1, Grains()).Silo(0)
+		api := s.API(func(*http.Request) (string, error) { return "ada", nil }, silo.APIConfig{Serve: []string{"scans"}})
+		var all sync.WaitGroup
+		for i := range 90 {
+			all.Go(func() { // An upload of unknown length counts like the largest.
+				w := httptest.NewRecorder()
+				api.ServeHTTP(w, httptest.NewRequest("PUT", fmt.Sprint("/files/scans/ada,", i), slow{strings.NewReader("bytes")}))
+				assert.Equal(t, 201, w.Code, w.Body)
+			})
+		}
+		all.Wait()
 	})
 }
 

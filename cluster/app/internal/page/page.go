@@ -13,6 +13,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -107,7 +108,25 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Content-Security-Policy", "frame-ancestors 'self'")
 	header.Set("ETag", h.etags[sent])
-	http.ServeContent(w, r, name, time.Time{}, f)
+	content := &watchedFile{ReadSeeker: f}
+	http.ServeContent(w, r, name, time.Time{}, content)
+	if content.failed.Load() { // Over HTTP/2, a browser would take the part for the whole file, and cache it.
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// watchedFile remembers that a read has failed, which http.ServeContent does not report.
+type watchedFile struct {
+	io.ReadSeeker
+	failed atomic.Bool // several ranges are read on another goroutine
+}
+
+func (f *watchedFile) Read(p []byte) (int, error) {
+	n, err := f.ReadSeeker.Read(p)
+	if err != nil && err != io.EOF {
+		f.failed.Store(true)
+	}
+	return n, err
 }
 
 // find returns the file that answers a request. A path that is no file is taken for a client-side route, and gets

@@ -1,6 +1,8 @@
 package page
 
 import (
+	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -63,6 +65,36 @@ func TestWhichFileAnswers(t *testing.T) {
 	}
 	require.Equal(t, "text/html; charset=utf-8", ask(h, "GET", "/lists/7").Header().Get("Content-Type"))
 	require.Equal(t, http.StatusMethodNotAllowed, ask(h, "POST", "/lists/7").Code)
+}
+
+// failing is a file system whose files cannot be read once broken is set.
+type failing struct {
+	fstest.MapFS
+	broken *bool
+}
+
+type unreadable struct {
+	fs.File
+	io.Seeker
+}
+
+func (unreadable) Read([]byte) (int, error) { return 0, fs.ErrInvalid }
+
+func (f failing) Open(name string) (fs.File, error) {
+	file, err := f.MapFS.Open(name)
+	if err == nil && *f.broken {
+		file = unreadable{file, file.(io.Seeker)}
+	}
+	return file, err
+}
+
+func TestAFailedReadAbortsTheResponse(t *testing.T) {
+	t.Parallel()
+	files := failing{fstest.MapFS{index: {Data: []byte("the page")}}, new(bool)}
+	h, err := New(files)
+	require.NoError(t, err)
+	*files.broken = true
+	require.PanicsWithValue(t, http.ErrAbortHandler, func() { ask(h, "GET", "/") })
 }
 
 func TestCompressedTwin(t *testing.T) {

@@ -36,6 +36,14 @@ type reader struct {
 
 // Open implements seam.Host.
 func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.Info, error) {
+	r, info, err := h.open(ctx, id)
+	if err != nil {
+		return nil, info, err
+	}
+	return r, info, nil
+}
+
+func (h *Host) open(ctx context.Context, id wire.ID) (*reader, seam.Info, error) {
 	done := func() {}
 	// The block may run several times, and only the name of its last try stays in use.
 	record, err := h.find(ctx, id, func(r seam.Record) {
@@ -50,6 +58,23 @@ func (h *Host) Open(ctx context.Context, id wire.ID) (io.ReadSeekCloser, seam.In
 	r.ctx, r.cancel = h.whileSiloLives(ctx)
 	context.AfterFunc(r.ctx, done)
 	return r, infoOf(record), nil
+}
+
+// recheck reads and rewinds a file whose bytes this silo has found to be wrong, and fails unless they were repaired. Clients
+// resume a failed download with a range, whose hash cannot be checked. They would get the rest of the wrong bytes.
+func (r *reader) recheck(pace func(bytes int)) error {
+	if _, found := r.corrupt.Load(r.record.Name); !found {
+		return nil
+	}
+	for buffer := make([]byte, sentAtOnce); r.offset < int64(r.record.Size); {
+		n, err := r.Read(buffer)
+		if pace(n); err != nil {
+			return err
+		}
+	}
+	r.corrupt.Delete(r.record.Name)
+	_, err := r.Seek(0, io.SeekStart)
+	return err
 }
 
 func (r *reader) Read(p []byte) (int, error) {
@@ -67,6 +92,9 @@ func (r *reader) Read(p []byte) (int, error) {
 	// The bytes are damaged: their hash is wrong, they end early, or the provider has none.
 	case isLast && r.hash != nil && sumOf(r.hash) != r.record.Sum, !isLast && err == io.EOF, errors.Is(err, fs.ErrNotExist):
 		r.damaged.Store(&damage{r.id, time.Now()})
+		if !errors.Is(err, fs.ErrNotExist) {
+			r.corrupt.Store(r.record.Name, nil)
+		}
 		r.err = fmt.Errorf("%s: %w. Upload it again", fileLabel(r.id), seam.ErrDamaged)
 	case !isLast && err != nil:
 		r.err = r.failed(r.ctx, err)

@@ -32,6 +32,7 @@ type Host struct {
 	mu   sync.Mutex
 	uses map[string]int // how many uploads and downloads use each name
 
+	corrupt              sync.Map // the names whose bytes were wrong or too few; see reader.recheck
 	failing              wire.Failing
 	damaged              atomic.Pointer[damage]
 	uploaded, downloaded atomic.Int64 // bytes
@@ -137,6 +138,10 @@ func (h *Host) find(ctx context.Context, id wire.ID, seen func(seam.Record)) (r 
 
 // Delete implements seam.Host.
 func (h *Host) Delete(ctx context.Context, id wire.ID, allows seam.Condition) error {
+	return h.deleteIf(ctx, id, onTag(allows))
+}
+
+func (h *Host) deleteIf(ctx context.Context, id wire.ID, allows condition) error {
 	if _, err := h.storeOf(ctx, id); err != nil {
 		return err
 	}
@@ -148,7 +153,7 @@ func (h *Host) Delete(ctx context.Context, id wire.ID, allows seam.Condition) er
 }
 
 // delete returns the record that the file had, if any.
-func (h *Host) delete(ctx context.Context, id wire.ID, allows seam.Condition) (old seam.Record, err error) {
+func (h *Host) delete(ctx context.Context, id wire.ID, allows condition) (old seam.Record, err error) {
 	err = h.change(ctx, func(v *values) (err error) {
 		if old, err = v.replaceable(id, allows); err == nil && old.Name != "" {
 			v.release(id, old)

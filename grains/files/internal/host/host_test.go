@@ -23,6 +23,7 @@ import (
 // world is a ledger and a provider, for one goroutine. Its silos never hear that a name is in use, as if they were cut off.
 // The tests in integration/internal/albums have real silos.
 type world struct {
+	store  *seam.Store
 	values ledger
 	bytes  map[string][]byte
 	// stored is called after each Put, and committed after each change, whose error it gives.
@@ -30,7 +31,7 @@ type world struct {
 	committed func() error
 	// unfinished is until when scans show nothing, as if the blocks were only prepared.
 	unfinished time.Time
-	deleting   sync.Mutex // the host deletes several objects at once
+	deleting   sync.Mutex // the host deletes several objects at once, each with a change
 }
 
 type ledger map[wire.ID][]byte
@@ -69,10 +70,12 @@ var photo = wire.NewID("files:photos", "k")
 
 func newWorld(t *testing.T) (*world, seam.Host) {
 	w := &world{values: ledger{}, bytes: map[string][]byte{}, stored: func() {}, committed: func() error { return nil }}
-	store := &seam.Store{Size: 100, Quota: 1 << 20, CheckKey: func(string) error { return nil }}
+	w.store = &seam.Store{Size: 100, Quota: 1 << 20, CheckKey: func(string) error { return nil }}
 	return w, New(seam.Silo{
-		Life: t.Context(), Provider: w, Kinds: map[string]wire.Kind{photo.Kind(): wire.NewFilesKind(photo.Kind(), store)},
+		Life: t.Context(), Provider: w, Kinds: map[string]wire.Kind{photo.Kind(): wire.NewFilesKind(photo.Kind(), w.store)},
 		Change: func(_ context.Context, f func(seam.Values) error) error {
+			w.deleting.Lock()
+			defer w.deleting.Unlock()
 			draft := maps.Clone(w.values)
 			if err := f(draft); err != nil {
 				return err
@@ -194,4 +197,35 @@ func TestEmptyFilesFillTheQuota(t *testing.T) {
 		require.NoError(t, putEmpty(key))
 	}
 	require.ErrorIs(t, putEmpty(-1), seam.ErrQuota)
+}
+
+// readerFunc calls a function between two parts of some content.
+type readerFunc func()
+
+func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
+
+func TestAnUploadOfUnknownSizeReservesAsItsBytesArrive(t *testing.T) {
+	w, h := newWorld(t)
+	w.store.Size, w.store.Quota = 100<<20, 5<<20
+	used := func() int64 {
+		n, err := h.Used(t.Context(), photo.Kind(), "ada")
+		require.NoError(t, err)
+		return n
+	}
+	upload := func(key string, parts ...io.Reader) error {
+		_, err := h.Put(t.Context(), wire.NewID(photo.Kind(), key), io.MultiReader(parts...), seam.Upload{Size: -1, Owner: "ada", Counted: true})
+		return err
+	}
+	zeros := func(n int) io.Reader { return bytes.NewReader(make([]byte, n)) }
+	require.NoError(t, upload("a", zeros(1<<20), readerFunc(func() {
+		require.EqualValues(t, 1<<20, used())
+		require.NoError(t, upload("b", zeros(1<<20)))
+	}), zeros(1), readerFunc(func() { require.EqualValues(t, 3<<20+2, used()) }), zeros(2<<20-1)))
+	require.EqualValues(t, 4<<20, used())
+
+	require.ErrorIs(t, upload("c", zeros(1<<20+1)), seam.ErrQuota)
+	require.ErrorIs(t, upload("a", zeros(4<<20+1)), seam.ErrQuota)
+	swept := readerFunc(func() { require.NoError(t, h.Sweep(t.Context())) })
+	require.ErrorIs(t, upload("a", swept, zeros(2<<20)), wire.ErrNotExecuted, "a new reservation does not revive an abandoned upload")
+	require.NoError(t, h.Sweep(t.Context()))
 }

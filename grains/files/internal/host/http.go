@@ -27,7 +27,7 @@ func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request)
 	case http.MethodPut:
 		return h.servePut(w, r, q)
 	case http.MethodDelete:
-		err := h.Delete(r.Context(), q.ID, conditionOf(r.Header))
+		err := h.deleteIf(r.Context(), q.ID, conditionOf(r.Header))
 		if err == nil {
 			w.WriteHeader(http.StatusNoContent)
 		}
@@ -38,8 +38,8 @@ func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request)
 
 func etagOf(tag string) string { return `"` + tag + `"` }
 
-// conditionOf reads If-Match and If-None-Match, as RFC 9110 has them in section 13.1.
-func conditionOf(header http.Header) seam.Condition {
+// conditionOf reads If-Match, If-Unmodified-Since and If-None-Match, as RFC 9110 has them in section 13.1.
+func conditionOf(header http.Header) condition {
 	lists := func(field string, etags ...string) bool {
 		for listed := range strings.SplitSeq(strings.Join(header[field], ","), ",") {
 			if slices.Contains(etags, strings.TrimSpace(listed)) {
@@ -48,8 +48,13 @@ func conditionOf(header http.Header) seam.Condition {
 		}
 		return false
 	}
-	return func(tag string) bool {
-		matches := header["If-Match"] == nil || tag != "" && lists("If-Match", "*", etagOf(tag))
+	since, noDate := http.ParseTime(header.Get("If-Unmodified-Since"))
+	return func(r seam.Record) bool {
+		tag := r.Name
+		matches := noDate != nil || !r.Time.Truncate(time.Second).After(since)
+		if header["If-Match"] != nil {
+			matches = tag != "" && lists("If-Match", "*", etagOf(tag))
+		}
 		return matches && (tag == "" || !lists("If-None-Match", "*", etagOf(tag), "W/"+etagOf(tag)))
 	}
 }
@@ -63,8 +68,8 @@ func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) 
 	body := &requestBody{Request: q, from: r.Body, control: http.NewResponseController(w)}
 	ctx, stop := body.watch(r.Context())
 	info, replaced, err := h.put(ctx, q.ID, body, seam.Upload{
-		Size: r.ContentLength, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true, Allows: conditionOf(r.Header),
-	})
+		Size: r.ContentLength, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true,
+	}, conditionOf(r.Header))
 	stop()
 	_ = body.control.SetWriteDeadline(time.Now().Add(stallTime)) // The server's WriteTimeout may have passed.
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"mime"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -30,11 +31,16 @@ var dispositions = map[string]string{
 const sentAtOnce = 256 << 10
 
 func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) error {
-	content, info, err := h.Open(r.Context(), q.ID)
+	content, info, err := h.open(r.Context(), q.ID)
 	if err != nil {
 		return err
 	}
 	defer content.Close()
+	if r.Method == http.MethodGet {
+		if err := content.recheck(q.Pace); err != nil {
+			return err
+		}
+	}
 	if strings.Contains(r.Header.Get("Range"), ",") { // Each range would cost a request to the provider.
 		r = r.Clone(r.Context())
 		r.Header.Del("Range")
@@ -45,8 +51,21 @@ func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) 
 	if to.failure != nil && !to.begun {
 		return to.failure
 	}
-	to.begin() // After a failure the body is shorter than its Content-Length, which tells the client.
+	if to.begin(); to.failure != nil {
+		abort(w, r)
+	}
 	return nil
+}
+
+// abort ends a response that has begun, so that the client sees an error. Returning from the handler would not do: browsers
+// accept a short body over HTTP/2, and middleware that compresses removes the Content-Length.
+func abort(w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	_ = control.Flush() // Without the status, a proxy would repeat the request.
+	// A deadline in the past resets the stream, or breaks the connection. It is preferred because middleware may recover a panic.
+	if control.SetWriteDeadline(time.Unix(1, 0)) != nil && r.Context().Value(http.ServerContextKey) != nil {
+		panic(http.ErrAbortHandler)
+	}
 }
 
 func headerOf(key string, info seam.Info) http.Header {
@@ -65,6 +84,8 @@ func headerOf(key string, info seam.Info) http.Header {
 		"X-Content-Type-Options":  {"nosniff"},
 		"Cache-Control":           {"private, no-cache"}, // The rules are asked before each use of a copy.
 		"Etag":                    {etagOf(info.Tag)},
+		// Some proxies hide an aborted response, and those that compress drop the Content-Length. So clients check this size.
+		"Martinelli-File-Size": {strconv.FormatInt(info.Size, 10)},
 	}
 }
 

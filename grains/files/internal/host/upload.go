@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"mime"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -21,13 +22,15 @@ import (
 // An upload runs on its caller's goroutine, in three steps. reserve commits a note for a new random name, and takes room in
 // the owner's quota. write streams the bytes to the provider. commit replaces the note by the file's record, and releases
 // the bytes of the old file. If write or commit fails, put removes the bytes, or leaves them to the sweep, which finds them
-// by their note.
+// by their note. An upload of unknown size reserves more room as its bytes arrive.
 
 const (
 	// maxType bounds a media type, in bytes.
 	maxType = 255
 	// plainBytes is the media type of a file that names none.
 	plainBytes = "application/octet-stream"
+	// firstRoom is how much of a quota an upload of unknown size reserves at first. It then doubles that whenever it needs more.
+	firstRoom = 1 << 20
 	// undoTime is how long an upload that has failed tries to remove its bytes. Then it leaves them to the sweep.
 	undoTime = 10 * time.Second
 )
@@ -38,28 +41,26 @@ type upload struct {
 	seam.Upload
 	id      wire.ID
 	store   *seam.Store
+	allows  condition
 	name    string
 	account string // empty unless it is Counted
 }
 
 // Put implements seam.Host.
 func (h *Host) Put(ctx context.Context, id wire.ID, content io.Reader, u seam.Upload) (seam.Info, error) {
-	info, _, err := h.put(ctx, id, content, u)
+	info, _, err := h.put(ctx, id, content, u, onTag(u.Allows))
 	return info, err
 }
 
-func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described seam.Upload) (_ seam.Info, replaced bool, _ error) {
-	u, err := h.newUpload(ctx, id, described)
+func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described seam.Upload, allows condition) (_ seam.Info, replaced bool, _ error) {
+	u, err := h.newUpload(ctx, id, described, allows)
 	if err != nil {
 		return seam.Info{}, false, err
 	}
 	ctx, cancel := h.whileSiloLives(ctx)
 	defer cancel()
 	defer h.use(u.name)()
-	room, err := u.reserve(ctx)
-	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
-		err = fmt.Errorf("%s: the upload could not begin: %s: %w", fileLabel(id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
-	}
+	room, err := u.reserve(ctx, 0)
 	if err != nil {
 		return seam.Info{}, false, err
 	}
@@ -80,10 +81,10 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 	return infoOf(r), old.Name != "", nil
 }
 
-func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload) (_ *upload, err error) {
+func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload, allows condition) (_ *upload, err error) {
 	var random [16]byte
 	_, _ = rand.Read(random[:]) // It cannot fail.
-	u := &upload{Host: h, Upload: described, id: id, name: seam.NewName(random)}
+	u := &upload{Host: h, Upload: described, id: id, allows: allows, name: seam.NewName(random)}
 	if u.store, err = h.storeOf(ctx, id); err != nil {
 		return nil, err
 	}
@@ -97,9 +98,15 @@ func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload)
 	return u, err
 }
 
+// unquoted matches a parameter of a media type whose value has no quotes.
+var unquoted = regexp.MustCompile(`(;\s*[\w-]+=)([^";]+)`)
+
 // normalType returns a media type in one spelling, which is safe in a header.
 func normalType(given string) (string, error) {
 	base, parameters, err := mime.ParseMediaType(given)
+	if errors.Is(err, mime.ErrInvalidMediaParameter) { // Browsers omit the quotes, as in video/webm;codecs=vp8,opus.
+		base, parameters, err = mime.ParseMediaType(unquoted.ReplaceAllString(given, `$1"$2"`))
+	}
 	if normal := mime.FormatMediaType(base, parameters); err == nil && strings.Contains(base, "/") && normal != "" && len(normal) <= maxType {
 		return normal, nil
 	}
@@ -111,37 +118,55 @@ func (u *upload) tooLarge() error {
 }
 
 func (u *upload) overQuota() error {
-	return fmt.Errorf("%s: %w of %d bytes. Delete some first. A deleted file counts while a download or a backup reads it", fileLabel(u.id), seam.ErrQuota, u.store.Quota)
+	return fmt.Errorf("%s: %w of %d bytes. Delete some first. Running uploads count too, "+
+		"and so does a deleted file while a download or a backup reads it", fileLabel(u.id), seam.ErrQuota, u.store.Quota)
 }
 
-// reserve commits the note of the upload, and returns how many bytes the file may have.
+func (u *upload) takenForDead() error {
+	return fmt.Errorf("%s: another silo has taken the upload for dead. Try again: %w", fileLabel(u.id), wire.ErrNotExecuted)
+}
+
+// reserve commits the note of the upload, and returns how many bytes the file may have. Received is zero at first. A later
+// call extends the reservation to at least so many bytes.
 //
 // The file that is replaced does not count against the upload. The quota still holds whichever uploads commit: the last of them
-// to begin has counted all others in full.
-func (u *upload) reserve(ctx context.Context) (room int64, err error) {
+// to reserve has counted all others in full.
+func (u *upload) reserve(ctx context.Context, received int64) (room int64, err error) {
 	err = u.change(ctx, func(v *values) error {
-		old, err := v.replaceable(u.id, u.Allows)
+		n := v.note(u.name)
+		if received > 0 && !isRunning(n) {
+			return u.takenForDead()
+		}
+		old, err := v.replaceable(u.id, u.allows)
 		if err != nil {
 			return err
 		}
-		if room = u.Size; room < 0 { // the size is unknown, so reserve the most that a file may have
+		if room = u.Size; room < 0 {
 			room = u.store.Size
 		}
 		if u.Counted && u.store.Quota >= 0 {
-			left := u.store.Quota - v.used(u.account)
+			left := u.store.Quota - v.used(u.account) + int64(n.Reserved)
 			if old.Counted && old.Owner == u.Owner {
 				left += chargeOf(int64(old.Size))
 			}
-			if chargeOf(u.Size) > left {
+			if chargeOf(max(u.Size, received)) > left {
 				return u.overQuota()
 			}
-			room = min(room, left)
+			if u.Size < 0 {
+				room = min(room, left, max(firstRoom, 2*received))
+			}
 		}
 		v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(room))})
 		return nil
 	})
+	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
+		err = fmt.Errorf("%s: the upload could not reserve its room: %s: %w", fileLabel(u.id), wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+	}
 	return room, err
 }
+
+// isRunning says whether the upload of a note may still commit.
+func isRunning(n seam.Note) bool { return n.File != "" && n.Abandoned.IsZero() }
 
 // write stores the bytes, and returns their record.
 func (u *upload) write(ctx context.Context, content io.Reader, room int64) (seam.Record, error) {
@@ -168,11 +193,10 @@ func sumOf(h *xxh3.Hasher) string { return fmt.Sprintf("%x", h.Sum128().Bytes())
 // commit replaces the note by the record. It returns the record that the key had before, if any.
 func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Record, err error) {
 	err = u.change(ctx, func(v *values) error {
-		n := v.note(u.name)
-		if n.File == "" || !n.Abandoned.IsZero() {
-			return fmt.Errorf("%s: another silo has taken the upload for dead. Try again: %w", fileLabel(u.id), wire.ErrNotExecuted)
+		if !isRunning(v.note(u.name)) {
+			return u.takenForDead()
 		}
-		old, err := v.replaceable(u.id, u.Allows)
+		old, err := v.replaceable(u.id, u.allows)
 		if err != nil {
 			return err
 		}
@@ -188,7 +212,7 @@ func (u *upload) commit(ctx context.Context, r seam.Record) (replaced seam.Recor
 }
 
 // uploadReader is the content of an upload as the provider reads it. It counts and hashes the bytes, and fails if there are
-// more than room.
+// more than it can reserve room for.
 type uploadReader struct {
 	*upload
 	ctx     context.Context
@@ -215,16 +239,17 @@ func (m *uploadReader) Read(p []byte) (int, error) {
 		m.err = &wire.Invalid{What: "the size of a file", Value: fmt.Sprint(m.Size), Reason: "its content has another", Example: "the exact size or none"}
 	case m.size > m.store.Size:
 		m.err = m.tooLarge()
-	case m.size > m.room:
-		m.err = m.overQuota()
 	case err != nil && err != io.EOF: // A provider may take a bare io.ErrUnexpectedEOF for the end.
 		m.err = fmt.Errorf("reading %s: %w", fileLabel(m.id), err)
-	default:
-		_, _ = m.hash.Write(p[:n]) // It cannot fail.
-		m.err = err
-		return n, err
+	case m.size > m.room:
+		m.room, m.err = m.reserve(m.ctx, m.size)
 	}
-	return 0, m.err
+	if m.err != nil {
+		return 0, m.err
+	}
+	_, _ = m.hash.Write(p[:n]) // It cannot fail.
+	m.err = err
+	return n, err
 }
 
 // close refuses further reads. It returns why the content has failed, if it has.

@@ -64,10 +64,17 @@ func (v *values) record(id wire.ID) seam.Record {
 	return r
 }
 
+// condition says whether a file may be replaced or deleted. Its record has no Name if there is no file. Nil allows all.
+type condition func(seam.Record) bool
+
+func onTag(allows seam.Condition) condition {
+	return func(r seam.Record) bool { return allows == nil || allows(r.Name) }
+}
+
 // replaceable is record, with an error unless the condition holds.
-func (v *values) replaceable(id wire.ID, allows seam.Condition) (seam.Record, error) {
+func (v *values) replaceable(id wire.ID, allows condition) (seam.Record, error) {
 	r := v.record(id)
-	if allows != nil && !allows(r.Name) {
+	if allows != nil && !allows(r) {
 		return r, fmt.Errorf("%s: %w. Look at it again", fileLabel(id), seam.ErrChanged)
 	}
 	return r, nil
