@@ -273,6 +273,7 @@ var house = []struct {
 	{path: "integration/release"},
 	{path: "integration/firsthour"},
 	{path: "integration/compiled"},
+	{path: "integration/internal/albums/callers"},
 	{path: "integration/internal/albums"},
 	{path: "integration/internal/diary"},
 	{path: "integration/internal/mishaps"},

@@ -7,6 +7,16 @@ import (
 )
 
 // Observe implements wire.ObserverHost.
+func (e *Engine) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+	return e.Observers.Observe(hear)
+}
+
+// Tell implements wire.ObserverHost.
+func (e *Engine) Tell(ctx context.Context, to wire.ObserverRef, t wire.Told) error {
+	return e.Observers.Tell(ctx, to, t)
+}
+
+// Observe implements wire.ObserverHost.
 func (d *Door) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
 	e, err := d.enter()
 	if err != nil {

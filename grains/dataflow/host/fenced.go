@@ -3,8 +3,11 @@ package host
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 
+	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -89,6 +92,9 @@ func (t *turn) Caller() wire.Engine {
 }
 
 // fenced is the silo's engine, but its calls, writes and blocks fail once the silo has lost the run's key or its lease.
+//
+// Embedding hides the optional methods of that engine, which other packages find by type assertion. So each is forwarded
+// here or in deleted.go. TestEachCallerWithEachCapability in integration/internal/albums lists them.
 type fenced struct {
 	engine
 	turn *turn
@@ -120,4 +126,67 @@ func (f fenced) Revoke(ctx context.Context, principal string) error {
 		return err
 	}
 	return wire.Revoke(ctx, f.engine, principal)
+}
+
+// MaxChange is for wire.MaxChangeOf.
+func (f fenced) MaxChange() int { return wire.MaxChangeOf(f.engine) }
+
+// Events is for wire.EventsOf. Without a log, a stream is used through Call, which then reports the lost key.
+func (f fenced) Events() wire.EventLog {
+	if f.turn.may() != nil {
+		return nil
+	}
+	return wire.EventsOf(f.engine)
+}
+
+// Observe implements wire.ObserverHost.
+func (f fenced) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(), err error) {
+	host, ok := f.engine.(wire.ObserverHost)
+	if !ok {
+		return ref, nil, fmt.Errorf("observing: %w", wire.ErrUnsupported)
+	}
+	return host.Observe(hear)
+}
+
+// Tell implements wire.ObserverHost. Only grains and services call observers.
+func (fenced) Tell(context.Context, wire.ObserverRef, wire.Told) error { return wire.ErrUnsupported }
+
+// FileHost implements seam.Hosting.
+func (f fenced) FileHost() (seam.Host, error) {
+	host, err := seam.HostOf(f.engine)
+	if err != nil {
+		return nil, err
+	}
+	return fencedFiles{host, f.turn.job.p.name, f.turn.may}, nil
+}
+
+// fencedFiles changes no file once the silo has lost the run's key or its lease.
+type fencedFiles struct {
+	seam.Host
+	process string
+	may     func() error
+}
+
+// Put implements seam.Host.
+func (f fencedFiles) Put(ctx context.Context, id wire.ID, content io.Reader, u seam.Upload) (info seam.Info, err error) {
+	err = f.change(id, u.Allows, func(allows seam.Condition) (err error) {
+		u.Allows = allows
+		info, err = f.Host.Put(ctx, id, content, u)
+		return err
+	})
+	return info, err
+}
+
+// Delete implements seam.Host.
+func (f fencedFiles) Delete(ctx context.Context, id wire.ID, allows seam.Condition) error {
+	return f.change(id, allows, func(allows seam.Condition) error { return f.Host.Delete(ctx, id, allows) })
+}
+
+// change adds the fence to the condition of a change. That is checked in the transaction, so also at the end of a long upload.
+func (f fencedFiles) change(id wire.ID, allows seam.Condition, do func(seam.Condition) error) error {
+	err := do(func(tag string) bool { return f.may() == nil && (allows == nil || allows(tag)) })
+	if lost := f.may(); lost != nil && errors.Is(err, seam.ErrChanged) {
+		return fmt.Errorf("process %s changes file %s: %w", f.process, id, lost)
+	}
+	return err
 }
