@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -37,7 +36,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		p := h.shown(explain(err))
-		if r.Method == http.MethodPost && isCallersKey(r.Header.Get("Idempotency-Key")) { // to.Once may not be set yet
+		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // to.Once may not be set yet
 			p = p.UnderKey()
 		}
 		h.Metrics.count(&to.Request, p)
@@ -45,17 +44,25 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// automaticKey matches the idempotency keys that the TypeScript client generates: four random numbers of 32 bits.
-var automaticKey = regexp.MustCompile(`^\d{1,10}(-\d{1,10}){3}$`)
+// minLegacyKey is the length that tells a generated key from a date with a serial number.
+const minLegacyKey = 28
 
-// minAutomaticKey is the length that tells such a key from a date with a serial number.
-const minAutomaticKey = 28
-
-// isCallersKey says that a request has an idempotency key which the TypeScript client has not generated. That client tracks
-// all attempts under its own keys, so it needs the fate of the present one. After an unknown fate, its release 2c29b50 retries
-// only for a limited time.
-func isCallersKey(key string) bool {
-	return key != "" && (len(key) < minAutomaticKey || !automaticKey.MatchString(key))
+// hasLegacyKey recognizes an idempotency key that release 2c29b50 of the TypeScript client has generated. That client needs the
+// fate of the present attempt, because after an unknown one it retries only for a limited time. Later clients need no exception.
+//
+// Nothing marks such a key, so this matches all that is known: four numbers of 32 bits without leading zeros, sent by fetch.
+// Browsers send Origin with each POST, and Node.js sends Sec-Fetch-Mode.
+func hasLegacyKey(r *http.Request) bool {
+	key := r.Header.Get("Idempotency-Key")
+	if len(key) < minLegacyKey || strings.Count(key, "-") != 3 || r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Mode") == "" {
+		return false
+	}
+	for part := range strings.SplitSeq(key, "-") {
+		if n, err := strconv.ParseUint(part, 10, 32); err != nil || strconv.FormatUint(n, 10) != part {
+			return false
+		}
+	}
+	return true
 }
 
 // admits makes the checks that come before the login. Browsers send cookies also for the pages of strangers.
@@ -79,7 +86,7 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 	header.Set("Access-Control-Allow-Origin", origin)
 	header.Set("Access-Control-Allow-Credentials", "true")
 	if r.Method != http.MethodOptions {
-		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, Martinelli-Session, ETag, Content-Range, Content-Disposition")
+		header.Set("Access-Control-Expose-Headers", "Retry-After, Idempotent-Replayed, Martinelli-Session, ETag, Content-Range, Content-Disposition, Martinelli-File-Size")
 		return false
 	}
 	header.Set("Access-Control-Allow-Methods", getAndPost)

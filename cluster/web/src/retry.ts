@@ -76,9 +76,9 @@ export async function sleep(time: number, signal: AbortSignal): Promise<void> {
   clearTimeout(timer);
 }
 
-/** crypto.randomUUID is missing on pages that come without TLS. */
+/** crypto.randomUUID is missing on pages that come without TLS. Silos take numbers with hyphens for a key of an older client. */
 function newKey(): string {
-  return crypto.getRandomValues(new Uint32Array(4)).join("-");
+  return crypto.getRandomValues(new Uint32Array(4)).join(".");
 }
 
 export function sessionChanged(): MartinelliError {

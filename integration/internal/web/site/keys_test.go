@@ -77,9 +77,15 @@ func TestARefusedRepetitionStaysUnknown(t *testing.T) {
 		require.True(t, stopped.key("k").does(deposit+` => 503 Unavailable unknown`).problem.Retry)
 		w.at(1).key("k").does(deposit + ` => 200 5`)
 		stopped.does(deposit + ` => 503 Unavailable not-run`)
-		// The TypeScript client tracks the attempts under a key that it has generated.
-		stopped.key("3735928559-48879-2882400001-305419896").does(deposit + ` => 503 Unavailable not-run`)
-		stopped.key("2027-01-02-17").does(deposit + ` => 503 Unavailable unknown`)
+		// Release 2c29b50 of the TypeScript client tracks the attempts under a key that it has generated.
+		const generated = "3735928559-48879-2882400001-305419896"
+		node, browser := stopped.with("Sec-Fetch-Mode", "cors"), stopped.with("Origin", "http://silo.test")
+		node.key(generated).does(deposit + ` => 503 Unavailable not-run`)
+		browser.key(generated).does(deposit + ` => 503 Unavailable not-run`)
+		stopped.key(generated).does(deposit + ` => 503 Unavailable unknown`)
+		for _, own := range []string{"2027-01-02-17", "20270102-153000-1234567-000042", "20270102-153000-9234567890-42", "3735928559.48879.2882400001.305419896"} {
+			browser.key(own).does(deposit + ` => 503 Unavailable unknown`)
+		}
 	})
 }
 
