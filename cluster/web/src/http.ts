@@ -73,28 +73,39 @@ function route(request: Request): { method: string; path: string } {
   return { method: reads ? "GET" : "POST", path: `/${path}?${query.toString()}`.replace(/\?$/, "") };
 }
 
-function parse(text: string): unknown {
+/** Parses an event, or the body of a response. */
+export function parse(text: string, response?: Response): unknown {
   try {
     return JSON.parse(text);
   } catch (cause) {
-    throw badResponse("unknown", cause);
+    // Silos end JSON with a newline. A proxy may end a response normally although its connection to the silo broke.
+    const wasCut = response?.headers.get("Content-Type")?.endsWith("json") && !text.endsWith("\n");
+    throw wasCut ? disconnected("unknown", cause) : badResponse("unknown", cause);
   }
+}
+
+/** Reports a request that `fetch` has failed. Node.js tells that there never was a connection. Browsers do not. */
+export function fetchFailed(thrown: unknown): MartinelliError {
+  const wasRefused = (thrown as { cause?: { code?: string } } | null)?.cause?.code === "ECONNREFUSED";
+  return disconnected(wasRefused ? "not-run" : "unknown", thrown);
 }
 
 export async function errorOf(response: Response): Promise<MartinelliError> {
   const { status, headers } = response;
   const text = await response.text();
   if (headers.get("Content-Type")?.startsWith("application/problem+json")) {
-    const problem = parse(text) as Partial<Problem>;
+    const problem = parse(text, response) as Partial<Problem>;
     if (problem.fate) return fromProblem(problem as Problem);
   }
-  // A proxy has answered. After a timeout or a status from 500 on, it may have passed the request on.
+  // Unless Go's `silo.Serve` is starting, a proxy has answered. After a timeout or a status from 500 on, it may have passed the request on.
+  const isStarting = status === 503 && text === "the server is starting\n";
+  const advice = isStarting ? "The server is starting. Try again" : "Check the url and the proxy";
   return new MartinelliError({
     code: "BadStatus",
-    message: `${response.url} has answered with ${status ? `status ${status}` : "a redirect"}. Check the url and the proxy`,
-    fate: status < 500 && status !== 408 ? "not-run" : "unknown",
+    message: `${response.url} has answered with ${status ? `status ${status}` : "a redirect"}. ${advice}`,
+    fate: isStarting || (status < 500 && status !== 408) ? "not-run" : "unknown",
     status,
-    retry: status === 429,
+    retry: isStarting || status === 429,
     retryAfter: Number(headers.get("Retry-After")) || undefined,
   });
 }
@@ -131,9 +142,7 @@ export function httpLink(options: HttpOptions): Link {
 
   /** Converts what was thrown. Without an answer, or with a status above 500, later requests go to the next address. */
   function failed(thrown: unknown, address: number): MartinelliError {
-    // Node.js tells that there never was a connection. Browsers do not.
-    const wasRefused = (thrown as { cause?: { code?: string } } | null)?.cause?.code === "ECONNREFUSED";
-    const error = thrown instanceof MartinelliError ? thrown : disconnected(wasRefused ? "not-run" : "unknown", thrown);
+    const error = thrown instanceof MartinelliError ? thrown : fetchFailed(thrown);
     if (!error.status || error.status > 500) current = (address + 1) % addresses.length;
     return error;
   }
@@ -145,7 +154,7 @@ export function httpLink(options: HttpOptions): Link {
         const response = await open(request, signal, address);
         const text = await response.text();
         // Silos send no empty 200. Some proxies do, for a path that they do not know.
-        return text || response.status === 200 ? (parse(text) as Json) : null;
+        return text || response.status === 200 ? (parse(text, response) as Json) : null;
       } catch (error) {
         throw failed(error, address);
       }

@@ -7,10 +7,10 @@ import { createRoot } from "react-dom/client";
 
 import { download, type Progress, remove, upload } from "../src/files/index.js";
 import { useFileUrl } from "../src/files/react.js";
-import { createHttpClient } from "../src/index.js";
+import { createHttpClient, type MartinelliError } from "../src/index.js";
 import { MartinelliProvider } from "../src/react.js";
 import { by, file, string } from "../src/schema.js";
-import { problem, scripted, settle } from "./scripted.js";
+import { problem, scripted, settle, simulateTime } from "./scripted.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
 Object.assign(globalThis, { window });
@@ -60,6 +60,81 @@ test("a failure says whether the file may be stored, and the next request goes t
     sent.map((request) => /:(\d)\//.exec(request)?.[1]),
     ["1", "1", "2", "1"],
   );
+});
+
+const cut = (headers: Record<string, string>) => new Response("by", { headers });
+
+test("a download starts again until it is whole, without the browser's cache", async (t) => {
+  const pass = simulateTime(t);
+  const compressed = { "Content-Encoding": "gzip", "Content-Length": "25" };
+  const answers = answering(
+    cut({ "Content-Length": "5" }),
+    cut({ "Martinelli-File-Size": "5", ...compressed }),
+    new Error("lost"),
+    new Response("", { status: 502 }),
+    new Response(photo, { headers: compressed }),
+  );
+  const caches: unknown[] = [];
+  const fetch = (url: string, init: RequestInit) => {
+    caches.push(init.cache);
+    return answers.fetch(url, init);
+  };
+  const blob = download(createHttpClient({ url: "http://127.0.0.1/api", fetch }), Photos("k"));
+  await pass(5000);
+  assert.equal(await (await blob).text(), "bytes");
+  assert.deepEqual(caches, [undefined, "reload", "reload", "reload", "reload"]);
+});
+
+test("a download that is always cut off fails after the client's timeout", async (t) => {
+  const pass = simulateTime(t);
+  const client = createHttpClient({
+    url: "http://127.0.0.1/api",
+    timeout: 2000,
+    fetch: () => Promise.resolve(cut({ "Content-Length": "5" })),
+  });
+  await Promise.all([assert.rejects(download(client, Photos("k")), { code: "Disconnected", message: /2 of 5 bytes/ }), pass(5000)]);
+});
+
+test("an upload is repeated only while it has not run", async (t) => {
+  const pass = simulateTime(t);
+  const { sent, fetch } = answering(
+    new Error("fetch failed", { cause: { code: "ECONNREFUSED" } }),
+    new Response("the server is starting\n", { status: 503 }),
+    refused(429, "OverQuota", { retry: true }),
+    stored(),
+    refused(503, "Unavailable", { retry: true }),
+    new Response("", { status: 502 }),
+  );
+  const client = createHttpClient({ url: "http://127.0.0.1/api", fetch });
+  await Promise.all([upload(client, Photos("k"), photo), pass(5000)]);
+  await Promise.all([assert.rejects(upload(client, Photos("k"), photo), { code: "BadStatus", fate: "unknown" }), pass(5000)]);
+  assert.equal(sent.length, 6);
+});
+
+test("uploads wait for their turn, and are not sent as the next user", async (t) => {
+  const running: (() => void)[] = [];
+  const { client } = scripted(t, { fetch: () => new Promise((resolve) => running.push(() => resolve(stored()))) });
+  const cancel = new AbortController();
+  const results = Array.from({ length: 9 }, (_, i) =>
+    upload(client, Photos(`${i}`), photo, { signal: i === 6 ? cancel.signal : undefined }).then(
+      () => "stored",
+      (error: unknown) => (error as MartinelliError).code,
+    ),
+  );
+  await settle();
+  assert.equal(running.length, 6);
+  cancel.abort();
+  assert.equal(await results[6], "Cancelled");
+  running.shift()?.();
+  await results[0];
+  await settle();
+  assert.equal(running.length, 6);
+  client.reconnect();
+  for (const end of running.splice(0)) end();
+  assert.deepEqual((await Promise.all(results)).slice(5), ["stored", "Cancelled", "stored", "SessionChanged"]);
+  for (let i = 0; i < 7; i++) void upload(client, Photos("k"), photo);
+  await settle();
+  assert.equal(running.length, 6, "all places are free again");
 });
 
 test("the hook tries again, follows its version, and shows nothing of the last user", async (t) => {

@@ -52,6 +52,27 @@ test("an iterator whose response breaks off does not look complete", async () =>
   await assert.rejects(results.next(), { code: "Disconnected", fate: "unknown" });
 });
 
+test("an answer that a proxy has cut off counts as a lost connection", async (t) => {
+  const pass = simulateTime(t);
+  const cut = () => new Response('"12', { headers: { "Content-Type": "application/json" } });
+  const account = answering([cut(), cut(), new Response('"123"\n')]).grain(Account("a"));
+  await assert.rejects(account.deposit(1n), { code: "Disconnected", fate: "unknown" });
+  assert.equal((await Promise.all([account.balance(), pass(250)]))[0], 123n);
+});
+
+test("a call is repeated while the server starts, and the caller's own key stays in doubt", async (t) => {
+  const pass = simulateTime(t);
+  const fetch = () => Promise.resolve(new Response("the server is starting\n", { status: 503 }));
+  const client = createHttpClient({ url: "http://127.0.0.1/api", timeout: 1000, fetch });
+  for (const [idempotencyKey, fate] of [
+    [undefined, "not-run"],
+    [true, "not-run"],
+    ["3735928559-48879-2882400001-305419896", "unknown"],
+  ] as const) {
+    await Promise.all([assert.rejects(client.grain(Account("a"), { idempotencyKey }).deposit(1n), { code: "Timeout", fate }), pass(1000)]);
+  }
+});
+
 test("a wrong url is refused at once", () => {
   for (const url of ["", [], "localhost:7000", "127.0.0.1:7000/api", "ws://127.0.0.1/api"])
     assert.throws(() => createHttpClient({ url }), TypeError);

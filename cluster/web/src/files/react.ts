@@ -6,9 +6,9 @@
 import { useEffect, useState } from "react";
 
 import { useClient, useStable } from "../context.js";
-import { isTransient, type MartinelliError, typed } from "../errors.js";
-import { backoff, sleep } from "../retry.js";
-import { download, type FileRef } from "./index.js";
+import { type MartinelliError, typed } from "../errors.js";
+import type { FileRef } from "./index.js";
+import { request, wholeFile } from "./request.js";
 
 /** The address of a file's bytes. Both fields are undefined while they load. */
 export interface FileUrl {
@@ -34,24 +34,14 @@ export function useFileUrl(ref: FileRef | null, version?: string | number): File
     const ended = new AbortController();
     const { signal } = ended;
     let url: string | undefined;
-    const load = async () => {
-      for (let failures = 0; !signal.aborted; failures++) {
-        try {
-          const blob = await download(client, stable, { signal });
-          signal.throwIfAborted();
-          url = URL.createObjectURL(blob);
-          setResult({ of: stable, shown: { url } });
-          return;
-        } catch (thrown) {
-          if (ended.signal.aborted) return;
-          const error = typed(thrown);
-          setResult({ of: stable, shown: { error } });
-          if (!isTransient(error)) return;
-          await sleep(backoff(failures, error), signal);
-        }
-      }
+    const fail = (thrown: unknown) => {
+      if (!signal.aborted) setResult({ of: stable, shown: { error: typed(thrown) } });
     };
-    void load();
+    request(client, stable, { method: "GET", signal, onRetry: fail }, wholeFile).then((blob) => {
+      if (signal.aborted) return;
+      url = URL.createObjectURL(blob);
+      setResult({ of: stable, shown: { url } });
+    }, fail);
     return () => {
       ended.abort();
       if (url) URL.revokeObjectURL(url);

@@ -1,0 +1,152 @@
+// Sends the requests of files/index.ts, and repeats them while that is safe: a download after any transient error, and a change only if
+// it has not run. After a failure of the connection, the next attempt takes the client's next address.
+import { type HttpClient, settingsKey } from "../calls.js";
+import { type Client, socketKey } from "../client.js";
+import { disconnected, type Fate, isTransient, MartinelliError } from "../errors.js";
+import { addressesOf, errorOf, fetchFailed, type HttpOptions, isRelative, noHost, tokenOf } from "../http.js";
+import type { Link } from "../protocol.js";
+import { backoff, defaultTimeout, either, sessionChanged, sleep } from "../retry.js";
+import type { FileRef } from "../schema.js";
+import { type Progress, sendWithProgress } from "./progress.js";
+
+/** One request, with the options that index.ts describes. */
+interface Request {
+  method: "GET" | "PUT" | "DELETE";
+  content?: Blob;
+  signal?: AbortSignal | undefined;
+  if?: string | undefined;
+  onProgress?: ((progress: Progress) => void) | undefined;
+  /** Is told each error after which the request is repeated. With it, the repetitions have no time limit. */
+  onRetry?: (error: MartinelliError) => void;
+}
+
+type Read<T> = (response: Response) => T | Promise<T>;
+
+/** What the requests of one client share. */
+interface Shared {
+  readonly settings: HttpOptions;
+  /** The index of the address in use. */
+  address: number;
+  /** How many uploads are running. */
+  uploads: number;
+  /** The functions that start the waiting uploads, in their order. */
+  readonly waiting: Set<() => void>;
+}
+
+const shared = /* @__PURE__ */ new WeakMap<HttpOptions, Shared>();
+
+/** So many uploads fit into the memory that a silo always grants a user. HTTP/2 would otherwise send hundreds at once. */
+const uploadsAtOnce = 6;
+
+export async function request<T>(client: HttpClient, ref: FileRef, what: Request, read: Read<T>): Promise<T> {
+  const settings = client[settingsKey];
+  if (!settings) throw new TypeError("Files require a client from createClient or createHttpClient");
+  const state = shared.get(settings) ?? { settings, address: 0, uploads: 0, waiting: new Set() };
+  shared.set(settings, state);
+  const isSameUser = userOf(client);
+  const signal = what.signal ?? new AbortController().signal;
+
+  async function repeat(): Promise<T> {
+    let deadline = what.onRetry && Infinity;
+    for (let failures = 0; ; failures++) {
+      if (!isSameUser()) throw sessionChanged();
+      try {
+        return await attempt(state, ref, what, read, failures > 0);
+      } catch (error) {
+        if (!(error instanceof MartinelliError) || !(what.method === "GET" ? isTransient(error) : error.retry)) throw error;
+        const pause = backoff(failures, error);
+        deadline ??= Date.now() + (state.settings.timeout ?? defaultTimeout);
+        if (Date.now() + pause > deadline) throw error;
+        what.onRetry?.(error);
+        await sleep(pause, signal);
+      }
+    }
+  }
+
+  return what.content ? inTurn(state, signal, repeat) : repeat();
+}
+
+/** Runs an upload when fewer than `uploadsAtOnce` are running. One that ends passes its place on. */
+async function inTurn<T>(state: Shared, signal: AbortSignal, upload: () => Promise<T>): Promise<T> {
+  if (state.uploads < uploadsAtOnce) state.uploads++;
+  else {
+    let start: () => void = () => undefined;
+    await either(new Promise<void>((resolve) => state.waiting.add((start = resolve))), signal);
+    if (state.waiting.delete(start)) return upload(); // It was cancelled, and fails without a request.
+  }
+  try {
+    return await upload();
+  } finally {
+    const [next] = state.waiting;
+    if (next && state.waiting.delete(next)) next();
+    else state.uploads--;
+  }
+}
+
+/** Returns a function that says whether the client still has its present user. A request that waits must not be sent as another. */
+function userOf(client: Partial<Client>): () => boolean {
+  const socket = client[socketKey] as Link | undefined;
+  const { session, login } = socket ?? {};
+  const isClosed = () => client.connection?.status === "closed";
+  const wasClosed = isClosed();
+  return () => isClosed() === wasClosed && (session && socket?.session ? session === socket.session : login === socket?.login);
+}
+
+async function attempt<T>(state: Shared, ref: FileRef, what: Request, read: Read<T>, isRepeated: boolean): Promise<T> {
+  const { settings, address: at } = state;
+  const addresses = addressesOf(settings);
+  const address = addresses[at] ?? "";
+  if (!settings.fetch && isRelative(address)) throw noHost();
+  const { method, content = null, signal = null, onProgress } = what;
+  let fate: Fate = "not-run";
+  try {
+    const { url, headers } = await prepare(settings, address, ref, what);
+    signal?.throwIfAborted();
+    if (method !== "GET") fate = "unknown";
+    const init: RequestInit = { method, headers, body: content, signal, redirect: "manual" };
+    // The browser may have cached a truncated response as the whole file.
+    if (method === "GET" && isRepeated) init.cache = "reload";
+    const response =
+      content && onProgress && !settings.fetch && typeof XMLHttpRequest === "function"
+        ? await sendWithProgress(url, headers, content, onProgress, signal)
+        : await (settings.fetch ?? fetch)(url, init);
+    if (!response.ok) throw await errorOf(response);
+    return await read(response);
+  } catch (cause) {
+    if (signal?.aborted) throw new MartinelliError({ code: "Cancelled", message: "The request was cancelled", fate, cause });
+    const error = cause instanceof MartinelliError ? cause : method === "GET" ? disconnected(fate, cause) : fetchFailed(cause);
+    if (!error.status || error.status > 500) state.address = (at + 1) % addresses.length;
+    throw error;
+  }
+}
+
+/**
+ * Reads a download, and fails if it is too short. Over HTTP/2, browsers do not check that, and a proxy may hide that the silo aborted it.
+ * The next attempt does not ask for the rest, because a silo checks the hash only of a whole file.
+ */
+export async function wholeFile(response: Response): Promise<Blob> {
+  const { headers } = response;
+  const blob = await response.blob();
+  // Older silos send only the Content-Length.
+  const size = Number(headers.get("Martinelli-File-Size") ?? (headers.has("Content-Encoding") ? 0 : headers.get("Content-Length")));
+  if (blob.size >= size) return blob;
+  const message = `The download was cut off after ${blob.size} of ${size} bytes. Try again`;
+  throw new MartinelliError({ code: "Disconnected", message, fate: "not-run", retry: true });
+}
+
+async function prepare(settings: HttpOptions, address: string, { target }: FileRef, what: Request) {
+  try {
+    const headers = new Headers();
+    const bearer = await tokenOf(settings);
+    if (bearer) headers.set("Authorization", `Bearer ${bearer}`);
+    if (what.content) headers.set("Content-Type", what.content.type || "application/octet-stream");
+    if (what.if === "none") headers.set("If-None-Match", "*");
+    else if (what.if !== undefined) headers.set("If-Match", `"${what.if}"`);
+    const key = encodeURIComponent(target.key ?? "");
+    // URLs lose these segments, so such a key goes into the query.
+    const url = `${address}/files/${target.name}/${["", ".", ".."].includes(key) ? `-?key=${key}` : key}`;
+    return { url, headers };
+  } catch (cause) {
+    throw new MartinelliError({ code: "NotSent", message: `The request was not sent: ${String(cause)}`, fate: "not-run", cause });
+  }
+}
