@@ -121,8 +121,9 @@ test-s3: ## test package grains/files/s3 with SeaweedFS, which micromamba instal
 	weed=$$(.ci/conda weed seaweedfs) && cd grains/files/s3 && PATH="$$weed:$$PATH" MARTINELLI_S3=1 $(GO) test -vet=off -count=1 ./...
 
 .PHONY: test-caddy
-test-caddy: ## test a server behind Caddy with the template's Caddyfile; apt-get installs Caddy if it is missing
+test-caddy: web-tools ## test a server behind Caddy with the template's Caddyfile, and its restart in Chromium; apt-get installs both if they are missing
 	@.ci/caddy
+	@.ci/chromium
 	MARTINELLI_CADDY=1 $(GO) test -vet=off -count=1 -run Caddy ./cluster/app
 
 # The environment is cut down because Go's loader for Node.js refuses more than 12 kB of it.

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/app/internal/backups"
 	"github.com/martinelli-go/martinelli/cluster/internal/osfile"
@@ -104,6 +105,9 @@ Settings, from the environment:`, filepath.Base(os.Args[0]))
 	return text
 }
 
+// startWait is how long a request waits for the silo to start. With the proxy's own wait, it bridges a restart.
+const startWait = 20 * time.Second
+
 // serve is the command without a name. It runs the silo and its site until a signal comes or ctx ends.
 func (s *settings) serve(ctx context.Context) error {
 	site, err := s.newSite()
@@ -123,7 +127,7 @@ func (s *settings) serve(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var unmounted error // why the site's handlers could not be added; that stops the silo
-	err = silo.Serve(ctx, c, silo.HTTP{Monitor: s.monitor, Addr: s.http, Routes: func(running *silo.Silo, mux *http.ServeMux) {
+	err = silo.Serve(ctx, c, silo.HTTP{Monitor: s.monitor, Addr: s.http, StartWait: startWait, Routes: func(running *silo.Silo, mux *http.ServeMux) {
 		if unmounted = site.mount(running, mux); unmounted != nil {
 			stop()
 			return

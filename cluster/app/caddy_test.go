@@ -6,11 +6,14 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +21,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor/porttest"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/files"
+	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
 // aloneOnLoopback keeps Caddy from the network, from the machine's trusted certificates, and from other files than its own.
@@ -61,11 +67,15 @@ func startCaddy(m *machine) (string, *http.Client) {
 	return url, client
 }
 
-func TestThroughCaddy(t *testing.T) {
+func needCaddy(t *testing.T) {
 	if os.Getenv("MARTINELLI_CADDY") == "" {
-		t.Skip("set MARTINELLI_CADDY=1 to run it. .ci/caddy installs Caddy")
+		t.Skip("run it with make test-caddy")
 	}
 	t.Parallel()
+}
+
+func TestThroughCaddy(t *testing.T) {
+	needCaddy(t)
 	m := newMachine(t)
 	m.start()
 	url, client := startCaddy(m)
@@ -106,4 +116,104 @@ func TestThroughCaddy(t *testing.T) {
 	}
 	require.Contains(t, say(`{"op":"hello","version":1,"token":"`+token+`"}`), `"principal":"token:api"`)
 	require.Contains(t, say(`{"id":1,"op":"call","name":"bank.Account","key":"ada","method":"Balance"}`), `"result":6`)
+}
+
+// faultyFiles is a storage that can stall its transfers after their first mebibyte, or change a byte of what it reads.
+type faultyFiles struct {
+	files.Provider
+	stalls, damages atomic.Bool
+	stalled         atomic.Int64
+}
+
+type readFunc func([]byte) (int, error)
+
+func (f readFunc) Read(p []byte) (int, error) { return f(p) }
+
+func (f *faultyFiles) stalling(ctx context.Context, content io.Reader) io.Reader {
+	if !f.stalls.Load() {
+		return content
+	}
+	return io.MultiReader(io.LimitReader(content, 1<<20), readFunc(func([]byte) (int, error) {
+		f.stalled.Add(1)
+		<-ctx.Done()
+		return 0, ctx.Err()
+	}))
+}
+
+func (f *faultyFiles) Put(ctx context.Context, name string, content io.Reader, size int64) error {
+	if size > 1<<20 {
+		content = f.stalling(ctx, content)
+	}
+	return f.Provider.Put(ctx, name, content, size)
+}
+
+func (f *faultyFiles) Get(ctx context.Context, name string, offset int64) (io.ReadCloser, error) {
+	file, err := f.Provider.Get(ctx, name, offset)
+	if err != nil {
+		return nil, err
+	}
+	var content io.Reader = file
+	switch {
+	case offset == 0 && f.damages.Load():
+		_, err = io.CopyN(io.Discard, file, 1)
+		content = io.MultiReader(strings.NewReader("?"), file)
+	case offset == 0:
+		content = f.stalling(ctx, file)
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{content, file}, err
+}
+
+// The steps are in cluster/web/test/caddy. They send their orders for the server to this test.
+func TestARestartBehindCaddyInChromium(t *testing.T) {
+	needCaddy(t)
+	m, docs, storage := newMachine(t), files.Of("docs", files.Limits{}), &faultyFiles{Provider: silo.FilesIn(t.TempDir())}
+	c, routes := &m.config, m.config.Routes
+	c.Silo.Files, c.Silo.Grains, c.Serve = storage, append(c.Silo.Grains, docs.Kind()), append(c.Serve, "docs")
+	c.Silo.Rules = append(c.Silo.Rules, rules.Read(docs, rules.SignedIn), rules.Write(docs, rules.SignedIn))
+	c.Routes = func(s *silo.Silo, mux *http.ServeMux, who whoFunc) {
+		routes(s, mux, who)
+		mux.Handle("GET /page.js", http.FileServer(http.Dir("../web/build/caddy")))
+		mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, `<!doctype html><body data-token="`+token+`"><script type="module" src="/page.js"></script>`)
+		})
+	}
+	m.start()
+	url, _ := startCaddy(m)
+
+	actions := map[string]func(){
+		"/damage": func() { storage.damages.Store(true) },
+		"/repair": func() { storage.damages.Store(false) },
+		"/stall":  func() { storage.stalls.Store(true) },
+		"/stop": func() {
+			m.await(func() bool { return storage.stalled.Load() >= 3 })
+			storage.stalls.Store(false)
+			m.stop()
+		},
+		"/start": m.start,
+	}
+	orders, done := make(chan string), make(chan struct{}, 1) // one: an order is done before the next is taken
+	control := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		orders <- r.URL.Path
+		<-done
+	}))
+	defer control.Close()
+	defer close(done)
+
+	steps := exec.CommandContext(t.Context(), "npm", "run", "--silent", "test:caddy")
+	steps.Dir, steps.Env, steps.Stdout, steps.Stderr = "../web", append(os.Environ(), "SITE="+url, "CONTROL="+control.URL), os.Stdout, os.Stderr
+	ended := make(chan error, 1) // one: Run returns once
+	go func() { ended <- steps.Run() }()
+	for {
+		select {
+		case order := <-orders:
+			actions[order]()
+			done <- struct{}{}
+		case err := <-ended:
+			require.NoError(t, err)
+			return
+		}
+	}
 }

@@ -34,6 +34,9 @@ type HTTP struct {
 	// BodyTime is how long the body of a request may take, with one more second for each KiB that arrives. Negative: the handlers
 	// set their own deadlines, as streams from a client need to. Default one minute.
 	BodyTime time.Duration
+	// StartWait is how long a request waits for a silo that is starting, before it gets 503. Set it if no other silo can take
+	// the request. Default: it does not wait.
+	StartWait time.Duration
 }
 
 const (
@@ -64,7 +67,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 	defer broken(nil)
 
 	c.Monitor = cmp.Or(c.Monitor, &Monitor{})
-	f := &appHandler{log: cmp.Or(c.Logger, slog.Default()), broken: broken, bodyTime: cmp.Or(h.BodyTime, time.Minute)}
+	f := &appHandler{log: cmp.Or(c.Logger, slog.Default()), broken: broken, bodyTime: cmp.Or(h.BodyTime, time.Minute), startWait: h.StartWait, started: make(chan struct{})}
 	probes := http.NewServeMux()
 	probes.Handle("/", c.Monitor)
 	probes.Handle("GET /readyz", state(func() error { return cmp.Or(c.Monitor.unready(), f.unready()) }))
@@ -87,6 +90,7 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 			h.Routes(s.Silo, mux)
 		}
 		f.routes.Store(mux)
+		close(f.started)
 		err = s.finish(running, func() { f.stop(application) })
 	case errors.Is(ctx.Err(), context.Canceled):
 		f.log.Info("the silo was stopped before it served", "reason", err)
@@ -101,20 +105,30 @@ func Serve(ctx context.Context, c Config, h HTTP) error {
 // appHandler is the handler of HTTP.Addr: it answers 503 until the application's routes are there. It also starts and stops
 // the HTTP servers of Serve.
 type appHandler struct {
-	log      *slog.Logger
-	bodyTime time.Duration
-	broken   context.CancelCauseFunc       // is told why a server has ended
-	routes   atomic.Pointer[http.ServeMux] // nil until the silo serves
-	stopping atomic.Bool
+	log       *slog.Logger
+	bodyTime  time.Duration
+	startWait time.Duration
+	started   chan struct{}                 // is closed when routes is set
+	broken    context.CancelCauseFunc       // is told why a server has ended
+	routes    atomic.Pointer[http.ServeMux] // nil until the silo serves
+	stopping  atomic.Bool
 }
 
 // ServeHTTP implements http.Handler.
 func (f *appHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if f.routes.Load() == nil {
+		select {
+		case <-f.started:
+		case <-time.After(f.startWait):
+		case <-r.Context().Done():
+		}
+	}
 	if routes := f.routes.Load(); routes != nil {
 		routes.ServeHTTP(w, r)
 		return
 	}
 	w.Header().Set("Retry-After", "1")
+	// The TypeScript client knows by this text that the request has not run.
 	http.Error(w, "the server is starting", http.StatusServiceUnavailable)
 }
 

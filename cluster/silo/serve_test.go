@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"testing"
 	"time"
 
@@ -93,6 +94,27 @@ func TestServeAnswersWhileTheSiloWaitsForOthers(t *testing.T) {
 	awaitAnswer(t, unpooled, "http://"+h.Monitor+"/readyz", "it yields 1: [a:1]")
 	require.Equal(t, "200 ok\n", fetched(unpooled, "http://"+h.Monitor+"/healthz"))
 	require.Equal(t, "503 the server is starting\n", fetched(example.Client(), "https://"+h.Addr))
+	stop()
+	require.NoError(t, wait())
+}
+
+func TestARequestWaitsForTheStart(t *testing.T) {
+	t.Parallel()
+	sent := make(chan struct{})
+	h := silo.HTTP{Addr: porttest.Addr(t), StartWait: time.Hour, Routes: func(_ *silo.Silo, mux *http.ServeMux) {
+		<-sent
+		mux.HandleFunc("/", func(http.ResponseWriter, *http.Request) {})
+	}}
+	stop, wait := startServer(t, silo.Config{}, h)
+	impatient := &http.Client{Transport: unpooled.Transport, Timeout: 50 * time.Millisecond}
+	awaitAnswer(t, impatient, "http://"+h.Addr, "Timeout")
+	trace := &httptrace.ClientTrace{WroteHeaders: func() { close(sent) }}
+	r, err := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), http.MethodGet, "http://"+h.Addr, nil)
+	require.NoError(t, err)
+	answer, err := unpooled.Do(r)
+	require.NoError(t, err)
+	require.NoError(t, answer.Body.Close())
+	require.Equal(t, http.StatusOK, answer.StatusCode)
 	stop()
 	require.NoError(t, wait())
 }

@@ -21,7 +21,7 @@ function find(...names: string[]): string {
 }
 
 /** Both browsers stay on this machine. Firefox sends all that is not for it to a proxy at `port`, which refuses. */
-export function startBrowser(port: number): Promise<Browser> {
+export function startBrowser(port: number, ...chromiumArgs: string[]): Promise<Browser> {
   if (isFirefox) {
     const proxy = {
       type: 1,
@@ -48,6 +48,7 @@ export function startBrowser(port: number): Promise<Browser> {
     "--no-proxy-server",
     "--disable-component-update",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    ...chromiumArgs,
   ];
   if (process.getuid?.() === 0) args.push("--no-sandbox");
   const executablePath = process.env.MARTINELLI_CHROMIUM ?? find("chromium", "chromium-browser", "google-chrome");
