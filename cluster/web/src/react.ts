@@ -132,6 +132,16 @@ export interface Pages<R> {
   readonly isLoading: boolean;
   readonly hasMore: boolean;
   readonly loadMore: () => void;
+  /**
+   * A boolean that says whether the device has computed the rows. Existing programs omit it in values of their own, and others read
+   * it as a `boolean`. No stricter type compiles with both.
+   */
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- See above. usePages returns the exact type.
+  readonly local?: any;
+}
+
+/** What `usePages` returns. */
+export interface PagesResult<R> extends Pages<R> {
   /** Says whether the device has computed the rows. */
   readonly local: boolean;
 }
@@ -142,7 +152,10 @@ export interface Pages<R> {
  *
  * When the conditions or the order of a query change, the last rows stay until the new ones arrive, and `isLoading` is true.
  */
-export function usePages<R>(query: PagedRef<R> | null, size = 50, options?: LocalOptions): Pages<R> {
+export function usePages<R>(query: PagedRef<R> | null, size?: number, options?: LocalOptions): PagesResult<R>;
+/** `ReturnType` and typed mocks use the last overload, so they need not supply `local`. */
+export function usePages<R>(query: PagedRef<R> | null, size?: number, options?: LocalOptions): Pages<R>;
+export function usePages<R>(query: PagedRef<R> | null, size = 50, options?: LocalOptions): PagesResult<R> {
   const client = useClient();
   const stable = useStable<PagedRef<R> | null>(query && options?.local ? local(query) : query);
   const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number }>();

@@ -7,13 +7,19 @@ import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
 import { type Condition, from } from "../src/index.js";
-import { MartinelliProvider, usePages } from "../src/react.js";
+import { MartinelliProvider, type Pages, usePages } from "../src/react.js";
 import * as $ from "../src/schema.js";
 import { ByOwner, Cards, Items, Likes, Motto, Open, type Parcel, Prices, Steps } from "./app.js";
 import { scripted } from "./scripted.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
 Object.assign(globalThis, { window });
+
+// tsc checks that the uses of Pages in all releases compile: values without `local`, also in mocks of the hook, and reading it.
+export const fixture: Pages<string> = { items: ["a"], total: 1, isLoading: false, hasMore: false, loadMore: () => undefined };
+export const mocked: ReturnType<typeof usePages> = fixture;
+export const isLocal = (pages: Pages<string>): boolean => pages.local satisfies boolean as boolean;
+export const useOrigin = (): { local: boolean } => usePages(null);
 
 interface Shipment {
   parcel: Parcel;
