@@ -13,7 +13,7 @@ import (
 //	Email string   // "" unless the address is known to be the user's
 //	Roles []string // sorted
 //
-// There are at most 256 roles, and all texts together have at most 4 KiB. A silo refuses a login with more.
+// There are at most 256 roles, and all texts together have at most 16 KiB. A silo refuses a login with more.
 type Claims = wire.Claims
 
 // ClaimsOf returns the claims of the session that has begun the request which ctx serves. Give it the context of a method, an

@@ -28,18 +28,32 @@ func TestSignInWithChromium(t *testing.T) {
 	c, mux := graintest.Start(t, 1, slices.Concat(desks.Grains(), Grains())), http.NewServeMux()
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	provider, data := must(logintest.New(logintest.Config{Issuer: server.URL + "/dev"})), must(c.Operator().Data(t.Context()))
+	data := must(c.Operator().Data(t.Context()))
 
+	var provider atomic.Pointer[logintest.Provider]
 	var present atomic.Pointer[Login]
 	var refuses atomic.Bool
 	mux.HandleFunc("POST /test/login", func(_ http.ResponseWriter, r *http.Request) {
-		present.Store(must(New(c.Silo(0), Config{Issuer: r.FormValue("issuer"), Audience: r.FormValue("audience")})))
+		config := Config{
+			Issuer: r.FormValue("issuer"), Audience: r.FormValue("audience"), ClientSecret: r.FormValue("secret"),
+			RolesClaim: r.FormValue("rolesClaim"), AuthParams: r.FormValue("authParams"),
+		}
+		if r.FormValue("vendor") == string(logintest.Google) { // The imitation cannot have Google's issuer.
+			config.AuthParams = googleParams
+		}
+		present.Store(must(New(c.Silo(0), config)))
+		refuses.Store(false)
 	})
+	mux.HandleFunc("POST /test/provider", func(_ http.ResponseWriter, r *http.Request) {
+		vendor := logintest.Vendor(r.FormValue("vendor"))
+		provider.Store(must(logintest.New(logintest.Config{Issuer: server.URL + "/dev", Imitate: vendor, ClientSecret: r.FormValue("secret")})))
+	})
+	mux.HandleFunc("POST /test/require-sign-in", func(http.ResponseWriter, *http.Request) { provider.Load().RequireSignIn() })
 	mux.HandleFunc("POST /test/erase", func(_ http.ResponseWriter, r *http.Request) {
 		_, err := data.Erase(r.Context(), []cluster.EraseKey{{Kind: "login.User", Key: r.FormValue("principal")}}, cluster.EraseOptions{})
 		assert.NoError(t, err)
 	})
-	mux.HandleFunc("POST /test/rotate", func(http.ResponseWriter, *http.Request) { provider.Rotate() })
+	mux.HandleFunc("POST /test/rotate", func(http.ResponseWriter, *http.Request) { provider.Load().Rotate() })
 	mux.HandleFunc("POST /test/refuse", func(http.ResponseWriter, *http.Request) { refuses.Store(true) })
 
 	mux.HandleFunc("/login/", func(w http.ResponseWriter, r *http.Request) {
@@ -51,7 +65,7 @@ func TestSignInWithChromium(t *testing.T) {
 	})
 	who := func(r *http.Request) (string, error) { return present.Load().Who(r) }
 	mux.Handle("/api/", http.StripPrefix("/api", c.Silo(0).API(who, silo.APIConfig{Serve: []string{"desks.Desk"}})))
-	mux.Handle("/dev/", provider)
+	mux.HandleFunc("/dev/", func(w http.ResponseWriter, r *http.Request) { provider.Load().ServeHTTP(w, r) })
 	mux.Handle("/page.js", http.FileServer(http.Dir("../web/build/login")))
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `<!doctype html><body><script type="module" src="/page.js"></script>`)

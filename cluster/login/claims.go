@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"strings"
+	"maps"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/grains"
@@ -26,30 +27,82 @@ func (o object) seconds(name string) int64 {
 	return int64(seconds)
 }
 
-// at returns a member, or nil. A name that the object lacks is a path with dots: some providers name claims by URLs.
+// object returns a member, or nil if it is no object.
+func (o object) object(name string) (inner object) {
+	_ = json.Unmarshal(o[name], &inner)
+	return inner
+}
+
+// isTrue says whether a member is true. Cognito may send the string "true", and Entra "1".
+func (o object) isTrue(name string) bool {
+	return slices.Contains([]string{`true`, `"true"`, `"1"`}, string(o[name]))
+}
+
+// at returns the value at a path with dots, or nil. Names may contain dots too: some providers name claims by URLs, and a
+// client id is often a domain.
 func (o object) at(path string) json.RawMessage {
 	if member, ok := o[path]; ok {
 		return member
 	}
-	first, rest, _ := strings.Cut(path, ".")
-	var inner object
-	if json.Unmarshal(o[first], &inner) != nil {
-		return nil
-	}
-	return inner.at(rest)
-}
-
-// claimsOf returns what rules and grains learn of a verified token.
-func claimsOf(all object, rolesClaim string) (*grains.Claims, error) {
-	c := grains.Claims{Name: cmp.Or(all.text("name"), all.text("preferred_username"))}
-	if string(all["email_verified"]) == "true" || all.text("email_verified") == "true" { // Some providers send a text.
-		c.Email = all.text("email")
-	}
-	if roles := all.at(rolesClaim); roles != nil && json.Unmarshal(roles, &c.Roles) != nil {
-		c.Roles = make([]string, 1)
-		if json.Unmarshal(roles, &c.Roles[0]) != nil {
-			return nil, fmt.Errorf("the claim %q of the token is no list of texts. Change it at the provider, or set another RolesClaim", rolesClaim)
+	for i, c := range path {
+		if c == '.' && o[path[:i]] != nil {
+			if member := o.object(path[:i]).at(path[i+1:]); member != nil {
+				return member
+			}
 		}
 	}
+	return nil
+}
+
+// claimsOf returns what rules and grains learn of a verified token. clients are the application's client ids.
+func claimsOf(all object, rolesClaim string, clients []string) (*grains.Claims, error) {
+	c := grains.Claims{Name: cmp.Or(all.text("name"), all.text("preferred_username"), all.text("cognito:username"))}
+	// Entra has no email_verified. Its xms_edov says that the owner of the address's domain is verified.
+	if all.isTrue("email_verified") || all["email_verified"] == nil && all.isTrue("xms_edov") {
+		c.Email = all.text("email")
+	}
+	if rolesClaim == "" && all["roles"] == nil {
+		c.Roles = applicationRoles(all, clients)
+		return logins.Checked(c)
+	}
+	rolesClaim = cmp.Or(rolesClaim, "roles")
+	var ok bool
+	if c.Roles, ok = rolesIn(all.at(rolesClaim)); !ok {
+		return nil, fmt.Errorf("the claim %q of the token is no list of texts. Change it at the provider, or set another RolesClaim", rolesClaim)
+	}
 	return logins.Checked(c)
+}
+
+// applicationRoles returns the roles that Keycloak or Zitadel has assigned for this application. Realm roles, groups and the
+// roles of other clients or projects are left out: the administrator of another application must not become one here.
+func applicationRoles(all object, clients []string) (roles []string) {
+	for _, client := range clients {
+		assigned, _ := rolesIn(all.object("resource_access").object(client)["roles"])
+		roles = append(roles, assigned...)
+	}
+	// Zitadel's claim is about the project of the client that has requested the token.
+	if slices.Contains(clients, all.text("azp")) {
+		assigned, _ := rolesIn(all["urn:zitadel:iam:org:project:roles"])
+		roles = append(roles, assigned...)
+	}
+	return roles
+}
+
+// rolesIn returns the roles in the value of a claim, which may be missing. It returns false for an unknown format.
+func rolesIn(value json.RawMessage) ([]string, bool) {
+	var list []string
+	if value == nil || json.Unmarshal(value, &list) == nil {
+		return list, true
+	}
+	var one string
+	if json.Unmarshal(value, &one) == nil {
+		return []string{one}, true
+	}
+	// Zitadel maps each role to the organizations that have assigned it: {"admin": {"ORGANIZATION": "DOMAIN"}}.
+	var assigned map[string]map[string]string
+	if json.Unmarshal(value, &assigned) != nil {
+		return nil, false
+	}
+	maps.DeleteFunc(assigned, func(_ string, organizations map[string]string) bool { return len(organizations) == 0 })
+	return slices.Collect(maps.Keys(assigned)), true
 }

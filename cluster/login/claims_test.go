@@ -161,7 +161,7 @@ func TestClaimsOfAnotherLogin(t *testing.T) {
 		}
 		require.Contains(s, call("Role", "admin"), `"user:ada false  [admin]"`)
 		require.Contains(s, call("Role", "admin", "Act-As", "bob"), `"user:bob   []"`)
-		require.Contains(s, call("Role", string(make([]byte, 4096))), "Unauthenticated")
+		require.Contains(s, call("Role", string(make([]byte, wire.MaxClaimBytes))), "Unauthenticated")
 
 		time.AfterFunc(5*time.Second, func() { renamed.Store(true) })
 		_, events := s.ask(api, "", "GET", "/variables/tally/a", "", "Accept", "text/event-stream")

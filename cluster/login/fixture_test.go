@@ -55,6 +55,8 @@ type site struct {
 	provider *logintest.Provider
 	logins   []*Login
 	apis     []http.Handler
+	// imitation is the provider of the last call of imitate.
+	imitation *logintest.Provider
 
 	down, hangs atomic.Bool
 	fetches     atomic.Int64

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -12,10 +13,12 @@ import (
 
 // ServeHTTP answers pages, with or without http.StripPrefix:
 //
-//	GET /login/config  {"issuer", "client", "scope"}
-//	GET /login/user    {"principal", "name", "email", "roles"} of the bearer token
+//	GET  /login/config  {"issuer", "client", "scope", "isDefaultScope", "authParams", "hasSecret"}
+//	GET  /login/user    {"principal", "name", "email", "roles"} of the bearer token
+//	POST /login/token   with a ClientSecret: the provider's token endpoint, for codes with PKCE and for refresh tokens
+//	POST /login/revoke  with a ClientSecret: the provider's revocation endpoint
 //
-// The status of the second is 401 for a bad token, and 503 if the silo cannot tell. After an erasure a renewed token would not
+// The status of /login/user is 401 for a bad token, and 503 if the silo cannot tell. After an erasure a renewed token would not
 // help, so WWW-Authenticate then has the error insufficient_user_authentication of RFC 9470. Pages of any origin may ask, because
 // no cookie counts here.
 func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -23,20 +26,39 @@ func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("Cache-Control", "no-store")
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Access-Control-Allow-Origin", "*")
-	switch name := path.Base(r.URL.Path); {
-	case name != "config" && name != "user":
+	var serve http.HandlerFunc
+	method := http.MethodGet
+	switch name, hasSecret := path.Base(r.URL.Path), l.config.ClientSecret != ""; {
+	case name == "config":
+		serve = l.serveConfig
+	case name == "user":
+		serve = l.serveUser
+	case name == "token" && hasSecret:
+		method, serve = http.MethodPost, l.relay.serveToken
+	case name == "revoke" && hasSecret:
+		method, serve = http.MethodPost, l.relay.serveRevoke
+	default:
 		http.NotFound(w, r)
-	case r.Method == http.MethodOptions:
+		return
+	}
+	switch r.Method {
+	case method:
+		serve(w, r)
+	case http.MethodOptions:
 		header.Set("Access-Control-Allow-Headers", "Authorization")
 		w.WriteHeader(http.StatusNoContent)
-	case r.Method != http.MethodGet:
-		header.Set("Allow", http.MethodGet)
-		http.Error(w, "use GET", http.StatusMethodNotAllowed)
-	case name == "config":
-		answer(w, map[string]string{"issuer": l.config.Issuer, "client": l.config.Audience, "scope": l.config.Scope})
 	default:
-		l.serveUser(w, r)
+		header.Set("Allow", method)
+		http.Error(w, "use "+method, http.StatusMethodNotAllowed)
 	}
+}
+
+func (l *Login) serveConfig(w http.ResponseWriter, _ *http.Request) {
+	c := l.config
+	answer(w, http.StatusOK, map[string]any{
+		"issuer": c.Issuer, "client": l.provider.clients[0], "scope": cmp.Or(c.Scope, defaultScope), "isDefaultScope": c.Scope == "",
+		"authParams": c.AuthParams, "hasSecret": c.ClientSecret != "",
+	})
 }
 
 func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
@@ -52,11 +74,12 @@ func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		http.Error(w, err.Error(), http.StatusUnauthorized)
 	default:
-		answer(w, map[string]any{"principal": principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
+		answer(w, http.StatusOK, map[string]any{"principal": principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
 	}
 }
 
-func answer(w http.ResponseWriter, value any) {
+func answer(w http.ResponseWriter, status int, value any) {
 	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(value) // Nobody is left to tell.
 }

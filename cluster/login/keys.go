@@ -27,19 +27,23 @@ func algorithmNames() (names []string) {
 	return names
 }
 
-// verifiers has one for each key id of a provider. That of the empty id tries all keys.
-type verifiers map[string]*oidc.IDTokenVerifier
+// published is what a silo has fetched from the provider.
+type published struct {
+	Keys       string `json:"jwks_uri"`
+	Token      string `json:"token_endpoint"`
+	Revocation string `json:"revocation_endpoint"`
+	// verifiers has one for each key id. That of the empty id tries all keys. None checks the audience: see provider.check.
+	verifiers map[string]*oidc.IDTokenVerifier
+}
 
 // fetchKeys asks the provider where its keys are, and fetches them.
-func fetchKeys(ctx context.Context, c Config) (verifiers, error) {
+func fetchKeys(ctx context.Context, c Config) (*published, error) {
 	discovered, err := oidc.NewProvider(oidc.ClientContext(ctx, c.Client), c.Issuer)
 	if err != nil {
 		return nil, err
 	}
-	var about struct {
-		Keys string `json:"jwks_uri"`
-	}
-	if err := discovered.Claims(&about); err != nil || !isProtected(about.Keys) {
+	about := &published{verifiers: map[string]*oidc.IDTokenVerifier{}}
+	if err := discovered.Claims(about); err != nil || !isProtected(about.Keys) {
 		return nil, fmt.Errorf("the provider has its keys at %q, which is no address with https", about.Keys)
 	}
 	keys, err := download(ctx, c.Client, about.Keys)
@@ -59,11 +63,11 @@ func fetchKeys(ctx context.Context, c Config) (verifiers, error) {
 	if len(byID) == 0 {
 		return nil, fmt.Errorf("%s has no public key for signatures. Have the provider sign with RS256 or ES256", about.Keys)
 	}
-	all, checks := verifiers{}, &oidc.Config{ClientID: c.Audience, SupportedSigningAlgs: algorithmNames()}
+	checks := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames()}
 	for id, public := range byID {
-		all[id] = oidc.NewVerifier(c.Issuer, &oidc.StaticKeySet{PublicKeys: public}, checks)
+		about.verifiers[id] = oidc.NewVerifier(c.Issuer, &oidc.StaticKeySet{PublicKeys: public}, checks)
 	}
-	return all, nil
+	return about, nil
 }
 
 // download returns the members of a key set.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,31 +25,70 @@ type Config struct {
 	// Issuer is the provider's address, exactly as its tokens spell it: "https://login.shop.example". It begins with https://,
 	// unless it is on this machine.
 	Issuer string
-	// Audience is the id of your client at the provider. Pages sign in as that client, and send its ID tokens. A token that
-	// another client has got for this audience is refused.
+	// Audience is your client id at the provider. Pages sign in as that client, and send its ID tokens. To accept the tokens of
+	// further clients, such as a mobile app, append their ids with commas: "web,android". Tokens of other clients are refused.
 	Audience string
-	// RolesClaim names the claim that has the roles, as a list of texts or as one. Dots lead into objects, as in
-	// "realm_access.roles". Users must not be able to set that claim. Default "roles".
+	// ClientSecret is the secret of the pages' client, if the provider requires one. It never reaches a browser: pages then send
+	// their token requests through the [Login]. Share that client with no other application. Default: the client is public.
+	ClientSecret string
+	// RolesClaim names the claim that has the roles: a list of strings, one string, or an object in Zitadel's format. Dots lead
+	// into objects, as in "realm_access.roles". Users must not be able to set that claim.
+	//
+	// The default is "roles". For a token without that claim, it is the roles that were assigned for this application: Keycloak's
+	// client roles for the ids in Audience, or Zitadel's project roles. Realm roles and groups count only if you name them here.
 	RolesClaim string
-	// Scope is what pages ask the provider for. Default "openid profile email offline_access".
+	// Scope is what pages ask the provider for. Default "openid profile email offline_access", without offline_access if the
+	// provider's scopes_supported shows that it does not know that scope.
 	Scope string
+	// AuthParams is a query string that pages add to the authorization request, such as "prompt=consent". Users can read
+	// and change it, so it restricts nobody. The default is empty. For Google it is
+	// "access_type=offline&prompt=consent+select_account", which yields refresh tokens: keep those if you add others.
+	AuthParams string
 	// Client makes the requests to the provider. Default http.DefaultClient.
 	Client *http.Client
 }
 
+const (
+	defaultScope = "openid profile email offline_access"
+	// Google returns a refresh token only after its consent screen. Other providers must not get prompt=consent by default: in
+	// an Entra tenant where only administrators may consent, it locks users out.
+	googleIssuer, googleParams = "https://accounts.google.com", "access_type=offline&prompt=consent+select_account"
+)
+
+// reservedParams are set by the page, or would publish the secret.
+var reservedParams = []string{
+	"client_id", "client_secret", "code_challenge", "code_challenge_method", "nonce", "redirect_uri", "response_mode", "response_type", "scope", "state",
+}
+
 func (c Config) withDefaults() Config {
-	c.RolesClaim = cmp.Or(c.RolesClaim, "roles")
-	c.Scope = cmp.Or(c.Scope, "openid profile email offline_access")
+	if c.Issuer == googleIssuer {
+		c.AuthParams = cmp.Or(c.AuthParams, googleParams)
+	}
 	c.Client = cmp.Or(c.Client, http.DefaultClient)
 	return c
+}
+
+// clients returns the ids in Audience. The first is that of pages.
+func (c Config) clients() (ids []string) {
+	for id := range strings.SplitSeq(c.Audience, ",") {
+		ids = append(ids, strings.TrimSpace(id))
+	}
+	return ids
 }
 
 func (c Config) check() error {
 	if !isProtected(c.Issuer) {
 		return fmt.Errorf("login: the issuer %q is no address with https. Copy it from your provider, as in https://login.shop.example", c.Issuer)
 	}
-	if c.Audience == "" {
-		return errors.New("login: the audience is empty. Set it to the id of your client at the provider")
+	if slices.Contains(c.clients(), "") {
+		return errors.New("login: the audience is empty, or has an empty entry. Set it to your client id at the provider, or to several with commas")
+	}
+	params, err := url.ParseQuery(c.AuthParams)
+	if err != nil || params.Has("") || c.AuthParams != "" && !strings.Contains(c.AuthParams, "=") {
+		return errors.New("login: the authorization parameters are not a query string. Write them like prompt=consent&ui_locales=de")
+	}
+	if i := slices.IndexFunc(reservedParams, params.Has); i >= 0 {
+		return fmt.Errorf("login: the authorization parameters must not set %s. Remove it from them", reservedParams[i])
 	}
 	return nil
 }
@@ -79,6 +119,7 @@ func Grains() []grains.Kind {
 type Login struct {
 	config     Config
 	provider   *provider
+	relay      *relay
 	principals *principals
 }
 
@@ -97,6 +138,7 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 	}
 	c = c.withDefaults()
 	l := &Login{config: c, provider: newProvider(c), principals: newPrincipals(s)}
+	l.relay = newRelay(l.provider)
 	siloEngine.Logins.Add(source{l})
 	return l, nil
 }
@@ -115,8 +157,14 @@ func (l *Login) Who(r *http.Request) (principal string, err error) {
 	return principal, nil
 }
 
-// maxToken bounds a token, in bytes.
+// maxToken bounds a token, in bytes. The greeting of a session cannot carry a larger one.
 const maxToken = 16 << 10
+
+// logoutEvent marks a logout token, which has the signature, issuer, audience and subject of an ID token. See OpenID Connect
+// Back-Channel Logout 1.0, section 2.4.
+const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
+
+var errLogoutToken = errors.New("the token is a logout token. Send the ID token of a user")
 
 func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _ error) {
 	scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
@@ -137,10 +185,13 @@ func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _
 	if err := token.Claims(&all); err != nil {
 		return "", nil, fmt.Errorf("the claims of the token cannot be read: %w", err)
 	}
-	if party := all.text("azp"); all["azp"] != nil && party != l.config.Audience {
-		return "", nil, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q", party, l.config.Audience)
+	if party := all.text("azp"); all["azp"] != nil && !slices.Contains(l.provider.clients, party) {
+		return "", nil, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q, or add that client to the audience", party, l.provider.clients[0])
 	}
-	claims, err := claimsOf(all, l.config.RolesClaim)
+	if all.object("events")[logoutEvent] != nil {
+		return "", nil, errLogoutToken
+	}
+	claims, err := claimsOf(all, l.config.RolesClaim, l.provider.clients)
 	if err != nil {
 		return "", nil, err
 	}
@@ -179,6 +230,10 @@ func (s source) Examine(f *wire.Findings) {
 	s.provider.failing.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "login", What: "the keys of the provider cannot be fetched",
 		Next: "Check the issuer, and that this silo reaches it. Tokens with known keys still work",
+	})
+	s.relay.failing.Report(f, wire.Trouble{
+		Area: wire.AreaSilo, Name: "login", What: "token requests with the client secret keep failing",
+		Next: "Check that the client secret is correct and has not expired, and that this silo reaches the provider",
 	})
 	s.principals.failing.Report(f, wire.Trouble{
 		Area: wire.AreaSilo, Name: "login", What: "principals cannot be looked up",

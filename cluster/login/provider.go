@@ -3,6 +3,8 @@ package login
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,7 +38,8 @@ var (
 // token, keeps withdrawn keys, and fails alike for a bad token and for a provider that is down.
 type provider struct {
 	config  Config
-	keys    atomic.Pointer[verifiers] // never nil
+	clients []string                  // Config.clients
+	last    atomic.Pointer[published] // never nil
 	failing wire.Failing
 
 	mu       sync.Mutex
@@ -46,8 +49,8 @@ type provider struct {
 }
 
 func newProvider(c Config) *provider {
-	p := &provider{config: c}
-	p.keys.Store(new(verifiers))
+	p := &provider{config: c, clients: c.clients()}
+	p.last.Store(new(published))
 	return p
 }
 
@@ -57,24 +60,37 @@ func (p *provider) verify(ctx context.Context, text string) (*oidc.IDToken, erro
 	if err != nil {
 		return nil, badToken(err)
 	}
-	id := signed.Signatures[0].Header.KeyID
+	header := signed.Signatures[0].Header
+	if kind, _ := header.ExtraHeaders[jose.HeaderType].(string); strings.HasSuffix(strings.ToLower(kind), "logout+jwt") {
+		return nil, errLogoutToken
+	}
+	id := header.KeyID
 	if token, err := p.withKnownKeys(ctx, id, text); err == nil {
 		return token, nil
 	}
 	// No key would make such a token good, so it causes no fetch, and is refused also while the provider is down.
-	unsigned := &oidc.Config{ClientID: p.config.Audience, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
-	if _, err := oidc.NewVerifier(p.config.Issuer, nil, unsigned).Verify(ctx, text); err != nil {
+	unsigned := &oidc.Config{SkipClientIDCheck: true, SupportedSigningAlgs: algorithmNames(), InsecureSkipSignatureCheck: true}
+	if _, err := p.check(ctx, oidc.NewVerifier(p.config.Issuer, nil, unsigned), text); err != nil {
 		return nil, badToken(err)
 	}
 	return p.withNewKeys(ctx, id, text)
 }
 
 func (p *provider) withKnownKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
-	verifier := (*p.keys.Load())[id]
+	verifier := p.last.Load().verifiers[id]
 	if verifier == nil {
 		return nil, fmt.Errorf("the provider has no key %.100q", id)
 	}
-	return verifier.Verify(ctx, text)
+	return p.check(ctx, verifier, text)
+}
+
+// check runs a verifier, and checks the audience. The library would accept only one client id.
+func (p *provider) check(ctx context.Context, verifier *oidc.IDTokenVerifier, text string) (*oidc.IDToken, error) {
+	token, err := verifier.Verify(ctx, text)
+	if err == nil && !slices.ContainsFunc(token.Audience, func(id string) bool { return slices.Contains(p.clients, id) }) {
+		return nil, fmt.Errorf("expected an audience of %q, got %q", p.clients, token.Audience)
+	}
+	return token, err
 }
 
 func badToken(why error) error {
@@ -85,20 +101,9 @@ func badToken(why error) error {
 // began after the token came can show that the provider lacks the key. Otherwise strangers could have good tokens refused, by
 // using up the fetches just before a rotation.
 func (p *provider) withNewKeys(ctx context.Context, id, text string) (*oidc.IDToken, error) {
-	p.mu.Lock()
-	own := p.fetching == nil && time.Since(p.demanded) >= fetchPause
-	if own {
-		p.demanded = time.Now()
-		p.begin()
-	}
-	fetching := p.fetching
-	p.mu.Unlock()
-	if fetching != nil {
-		select {
-		case <-fetching:
-		case <-ctx.Done():
-			return nil, errProviderDown
-		}
+	own, err := p.demand(ctx)
+	if err != nil {
+		return nil, err
 	}
 	token, err := p.withKnownKeys(ctx, id, text)
 	switch {
@@ -110,6 +115,27 @@ func (p *provider) withNewKeys(ctx context.Context, id, text string) (*oidc.IDTo
 		return nil, errKeyUnknown
 	}
 	return nil, badToken(err)
+}
+
+// demand begins a fetch, unless one is under way or was demanded within fetchPause, and waits for any fetch. It says whether it
+// has begun one.
+func (p *provider) demand(ctx context.Context) (own bool, _ error) {
+	p.mu.Lock()
+	own = p.fetching == nil && time.Since(p.demanded) >= fetchPause
+	if own {
+		p.demanded = time.Now()
+		p.begin()
+	}
+	fetching := p.fetching
+	p.mu.Unlock()
+	if fetching != nil {
+		select {
+		case <-fetching:
+		case <-ctx.Done():
+			return own, errProviderDown
+		}
+	}
+	return own, nil
 }
 
 // refreshIfDue begins the periodic fetch, and does not wait for it.
@@ -132,7 +158,7 @@ func (p *provider) begin() {
 		defer p.mu.Unlock()
 		p.due = time.Now().Add(fetchPause)
 		if p.failing.Note(err); err == nil {
-			p.keys.Store(&keys)
+			p.last.Store(keys)
 			p.due = time.Now().Add(refreshEvery)
 		}
 		close(p.fetching)

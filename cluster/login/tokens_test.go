@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 func encoded(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
@@ -68,7 +69,8 @@ func (s *site) badTokens() map[string]string {
 		"another issuer":   must(logintest.New(logintest.Config{Issuer: "https://other.example"})).Token(audience, ada),
 		"another audience": s.provider.Token("bank", ada),
 		"no subject":       s.token(logintest.User{}),
-		"too many claims":  s.token(logintest.User{Name: strings.Repeat("a", 4097)}),
+		"too many claims":  s.token(logintest.User{Name: "Ada", Roles: uuids(wire.MaxRoles + 1)}),
+		"logout token":     s.provider.LogoutToken(audience, ada),
 	}
 }
 
@@ -100,8 +102,9 @@ func TestAWrongSignatureIsRefusedAfterAFetch(t *testing.T) {
 
 // plainProvider gives all its keys one id, and signs any claims.
 type plainProvider struct {
-	id  string
-	key atomic.Pointer[ed25519.PrivateKey]
+	id      string
+	key     atomic.Pointer[ed25519.PrivateKey]
+	options jose.SignerOptions
 }
 
 // usePlainProvider makes it the provider of the first silo's API.
@@ -109,7 +112,7 @@ func (s *site) usePlainProvider(keyID string) *plainProvider {
 	p := &plainProvider{id: keyID}
 	p.rotate()
 	l := must(New(s.Silo(0), Config{Issuer: issuer, Audience: audience, Client: serving(func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, map[string]any{"issuer": issuer, "jwks_uri": issuer, "keys": []jose.JSONWebKey{{Key: p.key.Load().Public(), KeyID: p.id}}})
+		answer(w, http.StatusOK, map[string]any{"issuer": issuer, "jwks_uri": issuer, "keys": []jose.JSONWebKey{{Key: p.key.Load().Public(), KeyID: p.id}}})
 	})}))
 	s.apis[0] = s.Silo(0).API(l.Who, silo.APIConfig{Serve: []string{"*"}})
 	return p
@@ -122,7 +125,7 @@ func (p *plainProvider) rotate() {
 
 // token returns one for Ada. More begins with a comma.
 func (p *plainProvider) token(more string) string {
-	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: *p.key.Load(), KeyID: p.id}}, nil))
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: *p.key.Load(), KeyID: p.id}}, &p.options))
 	claims := fmt.Appendf(nil, `{"iss":%q,"aud":[%q,"bank"],"sub":"Ada","exp":%d%s}`, issuer, audience, time.Now().Unix()+3600, more)
 	return must(must(signer.Sign(claims)).CompactSerialize())
 }
@@ -132,6 +135,19 @@ func TestATokenOfAnotherClientIsRefused(t *testing.T) {
 		p := s.usePlainProvider("key")
 		for more, want := range map[string]int{``: 200, `,"azp":"shop"`: 200, `,"azp":"bank"`: 401, `,"azp":["bank"]`: 401} {
 			require.Equal(s, want, s.status(p.token(more)), more)
+		}
+	})
+}
+
+func TestALogoutTokenIsKnownByItsTypeOrItsEvent(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		p := s.usePlainProvider("key")
+		for more, want := range map[string]int{`,"events":["gala"]`: 200, `,"events":{"gala":{}}`: 200, `,"events":{"` + logoutEvent + `":{}}`: 401} {
+			require.Equal(s, want, s.status(p.token(more)), more)
+		}
+		for kind, want := range map[jose.ContentType]int{"JWT": 200, "logout+jwt": 401, "application/logout+JWT": 401} {
+			p.options.WithType(kind)
+			require.Equal(s, want, s.status(p.token("")), kind)
 		}
 	})
 }
@@ -230,7 +246,7 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 	read := func(claim, payload string) (*grains.Claims, error) {
 		var all object
 		require.NoError(t, json.Unmarshal([]byte(payload), &all))
-		return claimsOf(all, claim)
+		return claimsOf(all, claim, []string{"shop", "phone"})
 	}
 	for _, c := range []struct {
 		claim, payload string
@@ -248,12 +264,29 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 		{"realm.roles", `{"realm":{"roles":["a"]},"roles":["b"]}`, grains.Claims{Roles: []string{"a"}}},
 		{"realm.roles", `{"realm":null}`, grains.Claims{}},
 		{"https://shop.example/roles", `{"https://shop.example/roles":["a"]}`, grains.Claims{Roles: []string{"a"}}},
+		{"access.shop.example.roles", `{"access":{"shop":{"roles":["b"]},"shop.example":{"roles":["a"]}}}`, grains.Claims{Roles: []string{"a"}}},
+		{"", `{"cognito:username":"a"}`, grains.Claims{Name: "a"}},
+		{"", `{"email":"a@b","xms_edov":"1"}`, grains.Claims{Email: "a@b"}},
+		{"", `{"email":"a@b","xms_edov":false}`, grains.Claims{}},
+		{"", `{"email":"a@b","xms_edov":true,"email_verified":false}`, grains.Claims{}},
+		{"project", `{"project":{"a":{"1":"org"},"b":{},"c":null}}`, grains.Claims{Roles: []string{"a"}}},
+		// By default, only roles for this application count, and a token with the claim "roles" gets no others.
+		{"", `{"resource_access":{"shop":{"roles":["a"]},"phone":{"roles":["b"]},"bank":{"roles":["c"]}}}`, grains.Claims{Roles: []string{"a", "b"}}},
+		{"", `{"realm_access":{"roles":["a"]},"groups":["b"],"cognito:groups":["c"],"wids":["d"]}`, grains.Claims{}},
+		{"", `{"azp":"shop","urn:zitadel:iam:org:project:7:roles":{"a":{"1":"org"}}}`, grains.Claims{}},
+		{"", `{"aud":["shop","bank"],"urn:zitadel:iam:org:project:roles":{"a":{"1":"org"}}}`, grains.Claims{}},
+		{"", `{"roles":[],"resource_access":{"shop":{"roles":["a"]}}}`, grains.Claims{}},
+		{"roles", `{"resource_access":{"shop":{"roles":["a"]}}}`, grains.Claims{}},
+		{"", `{"resource_access":{"shop":{"roles":["a",1]}}}`, grains.Claims{}},
 	} {
 		require.Equal(t, &c.want, must(read(c.claim, c.payload)), c.payload)
 	}
 	require.Len(t, must(read("roles", many(256))).Roles, 256)
-	require.Len(t, must(read("roles", `{"name":"`+strings.Repeat("a", 4096)+`"}`)).Name, 4096)
-	for payload, why := range map[string]string{many(257): "257 roles", `{"roles":{"a":1}}`: "no list of texts", `{"roles":[1]}`: "no list of texts"} {
+	require.Len(t, must(read("roles", `{"name":"`+strings.Repeat("a", wire.MaxClaimBytes)+`"}`)).Name, wire.MaxClaimBytes)
+	for payload, why := range map[string]string{
+		many(257): "257 roles", `{"roles":{"a":1}}`: "no list of texts", `{"roles":[1]}`: "no list of texts",
+		`{"roles":{"admin":{"roles":["a"]}}}`: "no list of texts",
+	} {
 		_, err := read("roles", payload)
 		require.ErrorContains(t, err, why)
 	}
@@ -263,6 +296,8 @@ func TestWrongSettingsSayWhatToDo(t *testing.T) {
 	simulate(t, graintest.Config{}, func(s *site) {
 		for c, advice := range map[Config]string{
 			{Audience: audience}: "https", {Issuer: "http://login.example", Audience: audience}: "https", {Issuer: issuer}: "audience",
+			{Issuer: issuer, Audience: "shop,"}: "empty entry", {Issuer: issuer, Audience: audience, AuthParams: "consent"}: "query string",
+			{Issuer: issuer, Audience: audience, AuthParams: "client_secret=s"}: "must not set client_secret",
 		} {
 			_, err := New(s.Silo(0), c)
 			require.ErrorContains(s, err, advice)

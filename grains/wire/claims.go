@@ -16,7 +16,7 @@ const (
 	// MaxRoles is how many roles claims have at most.
 	MaxRoles = 256
 	// MaxClaimBytes is what their texts measure at most, all together.
-	MaxClaimBytes = 4 << 10
+	MaxClaimBytes = 16 << 10
 )
 
 // Copy returns claims that the application may keep and change. c may be nil.

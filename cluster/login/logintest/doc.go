@@ -1,5 +1,7 @@
 // Package logintest is an OpenID Connect provider for tests and development. Its form takes any name and any roles, and asks for no
 // password, so never serve it to others. It sends browsers back only to pages on this machine.
 //
+// By default it follows the standard. [Config.Imitate] makes it behave as the documentation of a [Vendor] describes.
+//
 // Tests take tokens from [Provider.Token]. With [Provider.Client] they need no port, so they run under testing/synctest.
 package logintest

@@ -17,7 +17,7 @@ import (
 )
 
 // This file is the authorization code flow with PKCE. authorize shows a form and redirects with a code, and exchange gives
-// tokens for it. The provider stores nothing: a code or a refresh token is a signed grant.
+// tokens for it. A code or a refresh token is a signed grant, so the provider stores only those that are revoked.
 
 // form has nothing of the request. It posts to its own address, whose query is that of the client.
 const form = `<!doctype html>
@@ -47,9 +47,11 @@ const codeTime = time.Minute
 type grant struct {
 	Type, Client string // Type is the grant_type that takes it
 	User         User
+	Generation   int64 // Provider.generation at the login
 	// Only a code has these.
 	Challenge, Nonce string
 	Until            time.Time
+	Renewable        bool
 }
 
 func (p *Provider) seal(g grant) string {
@@ -70,12 +72,15 @@ func (p *Provider) unseal(text string) (g grant) {
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	query, name := r.URL.Query(), strings.TrimSpace(r.PostFormValue("name"))
 	back, err := url.Parse(query.Get("redirect_uri"))
-	switch {
+	switch refusal := p.config.Imitate.authorizationError(query); {
 	case err != nil || !isLocal(back):
 		http.Error(w, "This login is only for pages on this machine. Open yours at localhost.", http.StatusBadRequest)
 		return
 	case query.Get("response_type") != "code" || query.Get("code_challenge_method") != "S256":
 		http.Error(w, "Use response_type=code, with code_challenge_method=S256.", http.StatusBadRequest)
+		return
+	case refusal != "":
+		redirect(w, r, back, "error", refusal)
 		return
 	case name == "":
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -83,13 +88,19 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	roles := strings.FieldsFunc(r.PostFormValue("roles"), func(c rune) bool { return c == ',' || unicode.IsSpace(c) })
-	result := back.Query()
-	result.Set("state", query.Get("state"))
-	result.Set("code", p.seal(grant{
-		Type: "authorization_code", Client: query.Get("client_id"),
+	redirect(w, r, back, "code", p.seal(grant{
+		Type: "authorization_code", Client: query.Get("client_id"), Generation: p.generation.Load(),
 		User:      User{Name: name, Email: r.PostFormValue("email"), Roles: roles, SignedIn: time.Now()},
 		Challenge: query.Get("code_challenge"), Nonce: query.Get("nonce"), Until: time.Now().Add(codeTime),
+		Renewable: p.config.Imitate.issuesRefreshToken(query),
 	}))
+}
+
+// redirect sends the browser back with the result of an authorization request.
+func redirect(w http.ResponseWriter, r *http.Request, back *url.URL, name, value string) {
+	result := back.Query()
+	result.Set("state", r.URL.Query().Get("state"))
+	result.Set(name, value)
 	back.RawQuery = result.Encode()
 	http.Redirect(w, r, back.String(), http.StatusSeeOther)
 }
@@ -99,21 +110,79 @@ func isLocal(u *url.URL) bool {
 	return (u.Scheme == "http" || u.Scheme == "https") && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
 
+// logout sends the browser back. The provider keeps no session that it could end.
+func (p *Provider) logout(w http.ResponseWriter, r *http.Request) {
+	param := p.config.Imitate.logoutParam()
+	switch back, err := url.Parse(r.FormValue(param)); {
+	case param == "":
+		http.NotFound(w, r)
+	case err != nil || !isLocal(back):
+		http.Error(w, "Set "+param+" to a page on this machine.", http.StatusBadRequest)
+	default:
+		http.Redirect(w, r, back.String(), http.StatusSeeOther)
+	}
+}
+
+// authenticate returns the client id of a request. If the client's secret is wrong, it answers and returns false.
+func (p *Provider) authenticate(w http.ResponseWriter, r *http.Request) (client string, ok bool) {
+	client, secret := r.PostFormValue("client_id"), r.PostFormValue("client_secret")
+	if user, password, isBasic := r.BasicAuth(); isBasic {
+		client, _ = url.QueryUnescape(user) // An error leaves them empty.
+		secret, _ = url.QueryUnescape(password)
+	}
+	switch isPublic := p.config.ClientSecret == ""; {
+	case !isPublic && secret != p.config.ClientSecret:
+		refuse(w, http.StatusUnauthorized, "invalid_client")
+	case p.config.Imitate == Entra && isPublic != (r.Header.Get("Origin") != ""):
+		refuse(w, http.StatusBadRequest, "invalid_request")
+	default:
+		return client, true
+	}
+	return "", false
+}
+
+func refuse(w http.ResponseWriter, status int, code string) {
+	answer(w, status, map[string]string{"error": code})
+}
+
+// revoke ends a refresh token. As RFC 7009 requires, an unknown token is no error.
+func (p *Provider) revoke(w http.ResponseWriter, r *http.Request) {
+	client, ok := p.authenticate(w, r)
+	if token := r.PostFormValue("token"); ok && client != "" && p.unseal(token).Client == client {
+		p.revoked.Store(token, true)
+	}
+}
+
 // exchange gives tokens for a code or a refresh token.
 func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
+	client, ok := p.authenticate(w, r)
+	if !ok {
+		return
+	}
 	g := p.unseal(r.PostFormValue("refresh_token"))
-	valid := g.Type == "refresh_token"
+	_, revoked := p.revoked.Load(r.PostFormValue("refresh_token"))
+	valid := g.Type == "refresh_token" && !revoked
 	if r.PostFormValue("grant_type") == "authorization_code" {
 		g = p.unseal(r.PostFormValue("code"))
 		proof := sha256.Sum256([]byte(r.PostFormValue("code_verifier")))
 		valid = g.Type == "authorization_code" && time.Now().Before(g.Until) && g.Challenge == base64.RawURLEncoding.EncodeToString(proof[:])
 	}
-	if !valid || g.Client != r.PostFormValue("client_id") {
-		answer(w, http.StatusBadRequest, map[string]string{"error": "invalid_grant"})
+	if !valid || g.Client != client {
+		refuse(w, http.StatusBadRequest, "invalid_grant")
 		return
 	}
-	answer(w, http.StatusOK, map[string]any{
+	if g.Generation < p.generation.Load() {
+		status, code := p.config.Imitate.signInError()
+		refuse(w, status, code)
+		return
+	}
+	tokens := map[string]any{
 		"token_type": "Bearer", "access_token": rand.Text(), "expires_in": int(p.config.TokenTime.Seconds()),
-		"id_token": p.token(g.Client, g.User, g.Nonce), "refresh_token": p.seal(grant{Type: "refresh_token", Client: g.Client, User: g.User}),
-	})
+		"id_token": p.token(g.Client, g.User, g.Nonce),
+	}
+	// Google and Cognito do not repeat the refresh token at a renewal.
+	if v := p.config.Imitate; g.Renewable || g.Type == "refresh_token" && v != Google && v != Cognito {
+		tokens["refresh_token"] = p.seal(grant{Type: "refresh_token", Client: g.Client, User: g.User, Generation: g.Generation})
+	}
+	answer(w, http.StatusOK, tokens)
 }

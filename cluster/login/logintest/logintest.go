@@ -3,13 +3,16 @@ package logintest
 import (
 	"cmp"
 	"crypto/ecdsa"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,19 +28,32 @@ type Config struct {
 	KeyFile string
 	// TokenTime is for how long a token is valid. Default one hour.
 	TokenTime time.Duration
+	// Imitate selects a vendor's claims, scopes, errors and logout. Default: none.
+	Imitate Vendor
+	// ClientSecret is what all clients must send with their token requests. [Google] requires one. Default: clients are public.
+	ClientSecret string
 }
 
 // Provider signs tokens, and serves the code flow with PKCE for any client id. Its methods may be called from any goroutine.
 type Provider struct {
 	config Config
 	key    atomic.Pointer[jose.JSONWebKey] // private
-	secret []byte                          // seals codes and refresh tokens, so that the provider stores nothing
+	secret []byte                          // seals codes and refresh tokens, so that the provider need not store them
+
+	generation atomic.Int64 // counts the calls of RequireSignIn
+	revoked    sync.Map     // has the revoked refresh tokens as keys
 }
 
 // New returns a provider. It does not listen: serve it at Config.Issuer.
 func New(c Config) (*Provider, error) {
 	if c.Issuer == "" {
 		return nil, errors.New("logintest: Config.Issuer is empty. Set it to the address at which you serve the provider")
+	}
+	if !slices.Contains(vendors, c.Imitate) {
+		return nil, fmt.Errorf("logintest: Config.Imitate is %q. Set it to one of %q", c.Imitate, vendors[1:])
+	}
+	if c.Imitate == Google && c.ClientSecret == "" {
+		return nil, errors.New("logintest: Google requires a client secret. Set Config.ClientSecret")
 	}
 	key, err := loadKey(c.KeyFile)
 	if err != nil {
@@ -57,8 +73,10 @@ type User struct {
 	// Email counts as verified, unless Unverified is set.
 	Email      string
 	Unverified bool
-	// Roles are in the claim "roles".
+	// Roles were assigned for the client. They are in the claim "roles", or where the imitated [Vendor] has them.
 	Roles []string
+	// Groups belong to no particular client. They are in the claim "groups", or where the imitated [Vendor] has them.
+	Groups []string
 	// Expires is when the token does. Default: after Config.TokenTime.
 	Expires time.Time
 	// SignedIn is the claim auth_time, which a renewal keeps. Default: the token has none.
@@ -71,7 +89,7 @@ func (p *Provider) Token(audience string, u User) string { return p.token(audien
 func (p *Provider) token(audience string, u User, nonce string) string {
 	now := time.Now()
 	claims := map[string]any{
-		"iss": p.config.Issuer, "aud": audience, "sub": cmp.Or(u.Subject, u.Name), "name": u.Name, "roles": u.Roles,
+		"iss": p.config.Issuer, "aud": audience, "sub": p.config.Imitate.subject(audience, u), "name": u.Name,
 		"iat": now.Unix(), "exp": cmp.Or(u.Expires, now.Add(p.config.TokenTime)).Unix(),
 	}
 	if u.Email != "" {
@@ -83,8 +101,23 @@ func (p *Provider) token(audience string, u User, nonce string) string {
 	if nonce != "" {
 		claims["nonce"] = nonce
 	}
+	p.config.Imitate.addClaims(claims, audience, u)
 	return sign(jose.SigningKey{Algorithm: jose.ES256, Key: p.key.Load()}, claims)
 }
+
+// LogoutToken returns a token of OpenID Connect Back-Channel Logout. It resembles an ID token, but must not pass as a login.
+func (p *Provider) LogoutToken(audience string, u User) string {
+	now := time.Now()
+	return sign(jose.SigningKey{Algorithm: jose.ES256, Key: p.key.Load()}, map[string]any{
+		"iss": p.config.Issuer, "aud": audience, "sub": p.config.Imitate.subject(audience, u), "jti": rand.Text(),
+		"iat": now.Unix(), "exp": now.Add(p.config.TokenTime).Unix(),
+		"events": map[string]any{"http://schemas.openid.net/event/backchannel-logout": struct{}{}},
+	})
+}
+
+// RequireSignIn makes the provider refuse all refresh tokens that it has issued so far, with the error of the imitated [Vendor].
+// ID tokens remain valid until they expire.
+func (p *Provider) RequireSignIn() { p.generation.Add(1) }
 
 // Rotate withdraws the key, and signs with a new one from now on. Config.KeyFile keeps the first.
 func (p *Provider) Rotate() { p.use(newKey()) }
@@ -113,17 +146,29 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	switch base := strings.TrimSuffix(p.config.Issuer, "/"); path.Base(r.URL.Path) {
 	case "openid-configuration":
-		answer(w, http.StatusOK, map[string]any{
+		metadata := map[string]any{
 			"issuer": p.config.Issuer, "authorization_endpoint": base + "/authorize", "token_endpoint": base + "/token", "jwks_uri": base + "/keys",
 			"response_types_supported": []string{"code"}, "subject_types_supported": []string{"public"},
 			"id_token_signing_alg_values_supported": []string{string(jose.ES256)}, "code_challenge_methods_supported": []string{"S256"},
-		})
+			"scopes_supported": p.config.Imitate.scopes(),
+		}
+		if p.config.Imitate.logoutParam() != "" {
+			metadata["end_session_endpoint"] = base + "/logout"
+		}
+		if p.config.Imitate != "" && p.config.Imitate != Entra {
+			metadata["revocation_endpoint"] = base + "/revoke"
+		}
+		answer(w, http.StatusOK, metadata)
 	case "keys":
 		answer(w, http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{p.key.Load().Public()}})
 	case "authorize":
 		p.authorize(w, r)
 	case "token":
 		p.exchange(w, r)
+	case "revoke":
+		p.revoke(w, r)
+	case "logout":
+		p.logout(w, r)
 	default:
 		http.NotFound(w, r)
 	}

@@ -1,6 +1,7 @@
 package logintest
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -24,6 +25,63 @@ func post(p *Provider, address string, form url.Values) *httptest.ResponseRecord
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	p.ServeHTTP(w, r)
 	return w
+}
+
+func TestVendorsRefuseWhatTheirDocumentationRefuses(t *testing.T) {
+	t.Parallel()
+	verifier := oauth2.GenerateVerifier()
+	client := oauth2.Config{ClientID: "shop", Endpoint: oauth2.Endpoint{AuthURL: issuer + "/authorize"}, RedirectURL: "http://localhost/"}
+	signIn := func(p *Provider, params, secret string) string {
+		address := client.AuthCodeURL("", oauth2.S256ChallengeOption(verifier)) + "&" + params
+		back := must(url.Parse(post(p, address, url.Values{"name": {"Ada"}}).Header().Get("Location"))).Query()
+		if back.Has("error") {
+			return back.Get("error")
+		}
+		exchange := func(form url.Values) (tokens map[string]any) {
+			form["client_id"], form["client_secret"] = []string{"shop"}, []string{secret}
+			require.NoError(t, json.Unmarshal(post(p, issuer+"/token", form).Body.Bytes(), &tokens))
+			return tokens
+		}
+		tokens := exchange(url.Values{"grant_type": {"authorization_code"}, "code": back["code"], "code_verifier": {verifier}})
+		if refresh, ok := tokens["refresh_token"].(string); ok {
+			p.RequireSignIn()
+			return "later " + exchange(url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refresh}})["error"].(string)
+		}
+		code, _ := tokens["error"].(string)
+		return cmp.Or(code, "no refresh token")
+	}
+	for _, c := range []struct {
+		vendor               Vendor
+		params, secret, want string
+	}{
+		{Google, "scope=offline_access", "s", "invalid_scope"},
+		{Google, "prompt=login", "s", "invalid_request"},
+		{Google, "", "", "invalid_client"},
+		{Google, "access_type=offline", "s", "no refresh token"},
+		{Google, "access_type=offline&prompt=consent", "s", "later invalid_grant"},
+		{Cognito, "scope=offline_access", "s", "invalid_scope"},
+		{Cognito, "", "s", "later invalid_grant"},
+		{Auth0, "", "s", "no refresh token"},
+		{Auth0, "scope=offline_access", "s", "later mfa_required"},
+		{Keycloak, "", "s", "later invalid_grant"},
+		{Entra, "prompt=consent", "s", "access_denied"},
+		{Entra, "scope=offline_access", "s", "later interaction_required"},
+		{Zitadel, "", "s", "no refresh token"},
+	} {
+		require.Equal(t, c.want, signIn(must(New(Config{Issuer: issuer, Imitate: c.vendor, ClientSecret: "s"})), c.params, c.secret), c)
+	}
+	require.Equal(t, "invalid_request", signIn(must(New(Config{Issuer: issuer, Imitate: Entra})), "", ""), "a public client without Origin")
+
+	cognito := must(New(Config{Issuer: issuer, Imitate: Cognito}))
+	for query, want := range map[string]int{
+		"logout_uri=http://localhost/": 303, "post_logout_redirect_uri=http://localhost/": 400, "logout_uri=https://stranger.example/": 400,
+	} {
+		require.Equal(t, want, post(cognito, issuer+"/logout?"+query, nil).Code, query)
+	}
+	for vendor, advice := range map[Vendor]string{Google: "Set Config.ClientSecret", "unknown": "Set it to one of"} {
+		_, err := New(Config{Issuer: issuer, Imitate: vendor})
+		require.ErrorContains(t, err, advice)
+	}
 }
 
 func TestTheCodeFlow(t *testing.T) {

@@ -4,6 +4,8 @@
 // redirected to the provider, and comes back with tokens. All tabs share these in one record (shared-record.ts), and renew them under
 // one Web Lock. An "erasure" is the deletion of a user's data on the silos, which ends that user's earlier logins.
 //
+// login-provider.ts makes the requests to the provider.
+//
 // `start` goes through these steps:
 //
 //  1. If the page's address has the provider's answer, it stores the tokens. They are then "new".
@@ -14,8 +16,7 @@
 // Two rules keep users apart. An identity is stored only with tokens of the same person. And each read or update of the
 // record passes `#follow`, which hides and reloads a page that shows another principal.
 
-import { ErrorResponse, OidcClient, type SigninResponse, type UserProfile } from "oidc-client-ts";
-
+import { type Config, Provider, Refused, requestTime, type Tokens } from "./login-provider.js";
 import { SharedRecord } from "./shared-record.js";
 
 /** Who has signed in. The fields are as at the start of the page. */
@@ -43,15 +44,6 @@ export interface SignInOptions {
 
 type Identity = Pick<User, "principal" | "name" | "email" | "roles">;
 
-interface Tokens {
-  id: string;
-  refresh: string | undefined;
-  scope: string;
-  profile: UserProfile;
-  /** When to renew, by this machine's clock, which may be wrong. */
-  renewAt: number;
-}
-
 /** What all tabs share. It is one record, so that no tab gets the tokens of one user with the name of another. */
 interface Stored {
   tokens: Tokens;
@@ -60,34 +52,10 @@ interface Stored {
   signedOut: boolean;
 }
 
-/** How long a request may take, and how long the start waits for one before it goes on as the last user. In milliseconds. */
-const requestTime = 8_000;
+/** How long the start waits for a request before it goes on as the last user. In milliseconds. */
 const startTime = 2_000;
 /** The least time between two requests for the principal. */
 const checkPause = 5_000;
-/**
- * The `max_age` of a login, in seconds. It makes the provider send `auth_time`, by which silos recognize a login from before an
- * erasure.
- */
-const longestLogin = 10 * 365 * 24 * 3600;
-
-/** The provider's errors that end a login: those of RFC 6749, section 5.2, and those that ask for the user. Others may be temporary. */
-const finalErrors = [
-  "invalid_request",
-  "invalid_client",
-  "invalid_grant",
-  "unauthorized_client",
-  "unsupported_grant_type",
-  "invalid_scope",
-  "access_denied",
-  "login_required",
-  "interaction_required",
-  "consent_required",
-  "account_selection_required",
-];
-
-/** The provider or the silos want the user to sign in again. */
-class Refused extends Error {}
 
 /** The user has been erased since the login. The silos now accept only a login at which the provider has prompted the user. */
 class Erased extends Refused {}
@@ -200,47 +168,21 @@ class Login {
       const { tokens } = await this.#read();
       if (!tokens || this.#isLeaving) throw new Refused("The user has signed out");
       if (Date.now() < tokens.renewAt && tokens.id !== refused) return tokens;
-      const renewed = await this.#renew(tokens);
+      const renewed = await (await this.#provider()).renew(tokens);
       const now = await this.#update((stored) => (stored.tokens?.id === tokens.id ? { ...stored, tokens: renewed } : stored));
       if (now.tokens !== renewed) throw new Error("Another tab has signed in or out. Try again");
       return renewed;
     });
   }
 
-  async #renew({ id, refresh, scope, profile }: Tokens): Promise<Tokens> {
-    const provider = await this.#provider();
-    if (!refresh) throw new Refused("The token has expired");
-    const state = { refresh_token: refresh, id_token: id, session_state: null, scope, profile };
-    // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- The library exports only the type of that class.
-    const response = await provider.useRefreshToken({ state, timeoutInSeconds: requestTime / 1000 }).catch((error: unknown) => {
-      const isFinal = error instanceof ErrorResponse && finalErrors.includes(error.error ?? "");
-      throw isFinal ? new Refused(`The provider has ended the login: ${error.message}`) : error;
-    });
-    if (response.id_token === id) throw new Refused("The provider renews no ID tokens");
-    return { ...tokensOf(response), refresh: response.refresh_token ?? refresh };
-  }
-
-  /** Returns a client for the provider. It fails if the provider is down, so the browser is not sent to a page that would not load. */
-  async #provider(): Promise<OidcClient> {
-    const { issuer, client, scope } = await jsonOf<{ issuer: string; client: string; scope: string }>(await this.#get("config"));
-    const provider = new OidcClient({
-      authority: issuer,
-      client_id: client,
-      scope,
-      redirect_uri: this.#redirectUri,
-      post_logout_redirect_uri: this.#redirectUri,
-      max_age: longestLogin,
-      filterProtocolClaims: false,
-      requestTimeoutInSeconds: requestTime / 1000,
-    });
-    await provider.metadataService.getMetadata();
-    return provider;
+  async #provider(): Promise<Provider> {
+    return Provider.discover(await jsonOf<Config>(await this.#get("config")), this.#url, this.#redirectUri);
   }
 
   async #redirect(): Promise<never> {
     // After a sign-out the provider may still know the last user, and would not ask.
-    const prompt = (await this.#read()).signedOut ? { prompt: "login" } : {};
-    const { url } = await (await this.#provider()).createSigninRequest({ state: location.href, nonce: crypto.randomUUID(), ...prompt });
+    const { signedOut = false } = await this.#read();
+    const url = await (await this.#provider()).signInUrl(location.href, signedOut);
     reloadOnReturn();
     location.assign(url);
     return new Promise(() => undefined);
@@ -252,10 +194,10 @@ class Login {
     const has = (name: string) => answer.searchParams.has(name);
     if (!has("state") || !(has("code") || has("error"))) return false;
     const provider = await this.#provider();
-    const asked = await provider.readSigninResponseState(answer.href).catch(() => undefined);
-    if (!asked) return false; // This browser has not requested this answer, or has used it already.
-    history.replaceState(null, "", String(asked.state.data));
-    const tokens = tokensOf(await provider.processSigninResponse(answer.href));
+    const page = await provider.pageOf(answer);
+    if (page === undefined) return false; // This browser has not requested this answer, or has used it already.
+    history.replaceState(null, "", page);
+    const tokens = await provider.redeem(answer);
     await this.#update((last) => (isSamePerson(last.tokens, tokens) ? { ...last, tokens } : { tokens }));
     return true;
   }
@@ -269,9 +211,8 @@ class Login {
     });
     try {
       const provider = await this.#provider();
-      if (tokens?.refresh) await provider.revokeToken(tokens.refresh, "refresh_token").catch(() => undefined); // Not all providers can.
-      const hint = tokens && this.#signOutWithToken ? { id_token_hint: tokens.id } : {};
-      location.assign((await provider.createSignoutRequest({ client_id: provider.settings.client_id, ...hint })).url);
+      if (tokens) await provider.revoke(tokens);
+      location.assign(await provider.signOutUrl(this.#signOutWithToken ? tokens : undefined));
     } catch {
       location.reload(); // The provider is down, or has no page for signing out.
     }
@@ -309,12 +250,6 @@ class Login {
 
 function isSamePerson(a: Tokens | undefined, b: Tokens): boolean {
   return a?.profile.sub === b.profile.sub && a.profile.iss === b.profile.iss;
-}
-
-function tokensOf({ id_token: id, refresh_token: refresh, scope = "openid", profile }: SigninResponse): Tokens {
-  if (!id) throw new Error('The provider has sent no ID token. Put "openid" into the Scope of login.Config');
-  const life = 1000 * (profile.exp - profile.iat);
-  return { id, refresh, scope, profile, renewAt: Date.now() + life - Math.min(life / 2, 60_000) };
 }
 
 async function jsonOf<T>(response: Response): Promise<T> {

@@ -6,7 +6,7 @@ import type { Page } from "puppeteer-core";
 
 import { becomes, startBrowser } from "../browser/world.js";
 import { eventually } from "../cluster.js";
-import { startProvider } from "./provider.js";
+import { secret, startProvider } from "./provider.js";
 
 const site = process.env.SITE ?? "";
 const provider = await startProvider(site);
@@ -46,7 +46,7 @@ const tokenOf = (tab: Page) => tab.evaluate(() => window.signedIn?.token());
 const callerOf = (tab: Page) => tab.evaluate(() => window.askGrain());
 
 test("with oidc-provider", async (t) => {
-  await order("login", { issuer: provider.issuer, audience: "shop" });
+  await order("login", { issuer: provider.issuer, audience: "shop", authParams: "prompt=consent" });
   const context = await browser.createBrowserContext();
   const [tab, other] = [await context.newPage(), await context.newPage()];
   let ada = "";
@@ -90,12 +90,13 @@ test("with oidc-provider", async (t) => {
   });
 
   await t.test("only a final error of the provider ends the login", async () => {
-    for (const error of ["unknown_error", "too_many_requests"]) {
-      provider.renewalError = error;
+    for (const [error, status] of Object.entries({ unknown_error: 400, too_many_requests: 400, overloaded: 503, throttled: 429 })) {
+      Object.assign(provider, { renewalError: error, renewalStatus: status });
       await eventually(() => assert.rejects(tokenOf(tab), new RegExp(error)));
     }
-    provider.renewalError = "invalid_grant";
+    Object.assign(provider, { renewalError: "a_code_of_its_own", renewalStatus: 403 });
     await Promise.all([tab.waitForNavigation(), tab.evaluate(() => void window.signedIn?.token())]);
+    await submit(tab); // the consent
     await shows(tab, "ada");
     assert.equal(provider.renewalError, "");
   });
@@ -111,9 +112,10 @@ test("with oidc-provider", async (t) => {
     await eventually(() => assert(Date.now() > erased + 2000)); // A token is due for renewal, and times are whole seconds.
     await tokenOf(tab); // as a client does whose session has ended
     await away.reload();
+    await away.waitForSelector("input[value=consent]");
+    await submit(away);
     for (const each of [tab, other, away]) await each.waitForSelector("input[name=login]");
-    await submit(tab, { login: "ada", password: "any" });
-    await shows(tab, "ada");
+    await signInAs(tab, "ada");
     assert.notEqual(await principalOf(tab), ada);
     await other.goto(site);
     await shows(other, "ada");
@@ -123,7 +125,7 @@ test("with oidc-provider", async (t) => {
   await t.test("after a sign-out, no tab shows the last user", async () => {
     await tab.bringToFront();
     await Promise.all([tab.waitForNavigation(), tab.evaluate(() => void window.signedIn?.signOut())]);
-    assert.deepEqual([...new URL(tab.url()).searchParams.keys()], ["client_id", "post_logout_redirect_uri"]);
+    assert.deepEqual([...new URL(tab.url()).searchParams.keys()], ["client_id", "post_logout_redirect_uri", "logout_uri"]);
     await other.waitForSelector("input[name=login]");
     await submit(tab); // the provider asks whether to sign out
     await signInAs(tab, "bob");
@@ -138,7 +140,67 @@ test("with oidc-provider", async (t) => {
   });
 });
 
+/** Advances the page's clock past the expiry of its token, and returns the token that it gets then. */
+async function renew(tab: Page): Promise<string | undefined> {
+  await expire(tab);
+  return tokenOf(tab);
+}
+
+function expire(tab: Page): Promise<void> {
+  return tab.evaluate(() => {
+    const now = Date.now.bind(Date);
+    Date.now = () => now() + 3_600_000;
+  });
+}
+
+test("with oidc-provider and a client secret", async () => {
+  await order("login", { issuer: provider.issuer, audience: "confidential,shop", secret, authParams: "prompt=consent" });
+  const tab = await (await browser.createBrowserContext()).newPage();
+  await tab.goto(site);
+  await signInAs(tab, "eve");
+  const first = await tokenOf(tab);
+  await eventually(async () => assert.notEqual(await tokenOf(tab), first));
+  assert.equal(await callerOf(tab), `${await principalOf(tab)} eve  []`);
+  await tab.close();
+});
+
+// The settings are those of docs/security.md.
+for (const [vendor, roles, settings] of [
+  ["Google", "", { secret }],
+  ["Cognito", "", {}],
+  ["Auth0", "editor", { rolesClaim: "https://app.example/roles" }],
+  ["Keycloak", "editor", {}],
+  ["Entra", "editor", {}],
+  ["Zitadel", "editor", {}],
+] as const) {
+  test(`with an imitation of ${vendor}, a user signs in, stays, is asked again and signs out`, async () => {
+    await order("provider", { vendor, ...settings });
+    await order("login", { vendor, issuer: `${site}/dev`, audience: "shop.example,phone", ...settings });
+    const tab = await (await browser.createBrowserContext()).newPage();
+    const name = `Zoë of ${vendor}`;
+    const signIn = async () => {
+      await submit(tab, { name, email: "zoe@example.org", roles: "editor" });
+      await shows(tab, name);
+    };
+    await tab.goto(site);
+    await signIn();
+    assert.equal(await callerOf(tab), `${await principalOf(tab)} ${name} zoe@example.org [${roles}]`);
+    assert.equal(new Set([await tokenOf(tab), await renew(tab), await renew(tab)]).size, 3);
+
+    await order("require-sign-in");
+    await expire(tab);
+    await tab.evaluate(() => void window.signedIn?.token());
+    await signIn();
+
+    await tab.evaluate(() => void window.signedIn?.signOut());
+    await tab.waitForSelector("input[name=name]");
+    assert.equal(new URL(tab.url()).searchParams.get("prompt"), vendor === "Google" ? "consent select_account" : "login");
+    await tab.close();
+  });
+}
+
 test("with logintest", async (t) => {
+  await order("provider");
   await order("login", { issuer: `${site}/dev`, audience: "shop" });
   const tab = await (await browser.createBrowserContext()).newPage();
 
