@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/certtest"
 	"github.com/martinelli-go/martinelli/actor/porttest"
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
@@ -186,6 +187,8 @@ func TestWrongSettingIsNamedWithAnExample(t *testing.T) {
 		{"OIDC_ISSUER=http://" + taken.Addr().String(), "OIDC_AUDIENCE"},
 		{"OIDC_AUDIENCE=a OIDC_ISSUER=http://" + taken.Addr().String(), "API_TOKEN"},
 		{"OIDC_AUDIENCE=a OIDC_ISSUER=nonsense API_TOKEN=", "OIDC_ISSUER"},
+		{"OIDC_AUDIENCE=a, API_TOKEN= OIDC_ISSUER=http://" + taken.Addr().String(), "OIDC_AUDIENCE"},
+		{"OIDC_AUDIENCE=a OIDC_AUTH_PARAMS=state=1 API_TOKEN= OIDC_ISSUER=http://" + taken.Addr().String(), "OIDC_AUTH_PARAMS"},
 	} {
 		t.Run(c.blamed, func(t *testing.T) {
 			m := newMachine(t)
@@ -209,6 +212,23 @@ func TestACommandOrTheExampleIsNoSecret(t *testing.T) {
 		}
 	}
 	require.NotContains(t, usage(), "$(")
+}
+
+func TestLoginSettingsLoseTheQuotesThatDockerKeeps(t *testing.T) {
+	t.Parallel()
+	m := &machine{env: map[string]string{
+		"OIDC_ISSUER": "https://login.example", "OIDC_AUDIENCE": "web,phone", "OIDC_CLIENT_SECRET": `"secret`, "OIDC_ROLES_CLAIM": `"`,
+		"OIDC_SCOPE": `"openid email"`, "OIDC_AUTH_PARAMS": `'a=1&b=2'`,
+	}}
+	s, err := readSettings(Config{}, m.getenv)
+	require.NoError(t, err)
+	require.Equal(t, login.Config{
+		Issuer: "https://login.example", Audience: "web,phone", ClientSecret: `"secret`, RolesClaim: `"`, Scope: "openid email", AuthParams: "a=1&b=2",
+	}, s.login)
+
+	m.env["OIDC_CLIENT_SECRET"] = providerSecret
+	_, err = readSettings(Config{}, m.getenv)
+	require.ErrorContains(t, err, "OIDC_CLIENT_SECRET: it is the example")
 }
 
 func TestUnguardedServerDoesNotStart(t *testing.T) {

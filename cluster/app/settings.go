@@ -22,15 +22,20 @@ import (
 // randomText is the example of a secret. It is not written as $(command), because a file of variables runs no commands.
 const randomText = "(paste what openssl rand -hex 24 prints)"
 
+// providerSecret is the example of a secret that the identity provider has made.
+const providerSecret = "(paste it from the provider)"
+
 // envVars are the variables of the environment that Main reads. field names the field of silo.Config that a variable sets.
 var envVars = []struct{ name, example, field, about string }{
 	{"HTTP", "127.0.0.1:8080", "", "the address of the page and the API; this is the default"},
 	{"MONITOR", "127.0.0.1:9090", "", "that of probes, metrics and the live page; this is the default"},
 	{"DATA", "/var/lib/app/data", "DataDir", "the data directory; default ./data"},
 	{"OIDC_ISSUER", "https://login.example.com", "", "the OpenID provider at which users sign in"},
-	{"OIDC_AUDIENCE", "my-client-id", "", "the application's client id there"},
-	{"OIDC_ROLES_CLAIM", "realm_access.roles", "", "the claim that has a user's roles; default roles"},
-	{"OIDC_SCOPE", `"openid profile email"`, "", "what the page asks the provider for; default: these and offline_access"},
+	{"OIDC_AUDIENCE", "my-client-id", "", "the application's client id there; further ids follow with commas, and the page uses the first"},
+	{"OIDC_CLIENT_SECRET", providerSecret, "", "the secret of the page's client, if the provider requires one; it stays on the server"},
+	{"OIDC_ROLES_CLAIM", "realm_access.roles", "", "the claim that has a user's roles; default: roles, or the roles of this application at Keycloak or Zitadel"},
+	{"OIDC_SCOPE", `"openid profile email"`, "", "what the page asks the provider for; default: these, and offline_access if the provider supports it"},
+	{"OIDC_AUTH_PARAMS", "prompt=consent", "", "a query string that the page adds to the authorization request"},
 	{"API_TOKEN", randomText, "", "what callers of the API show if there is no OIDC_ISSUER"},
 	{"BACKUPS", "/var/backups/app", "", "the directory of backups; default: none are taken"},
 	{"BACKUP_EVERY", "24h", "", "the time between two backups; this is the default"},
@@ -81,6 +86,18 @@ func attributeToSetting(err error) error {
 		return settingError("MONITOR", "%w", err)
 	}
 	return err
+}
+
+// loginSettingError names the variable that has caused an error of login.New.
+func loginSettingError(err error) error {
+	name := "OIDC_ISSUER"
+	switch {
+	case strings.HasPrefix(err.Error(), "login: the audience"):
+		name = "OIDC_AUDIENCE"
+	case strings.HasPrefix(err.Error(), "login: the authorization parameters"):
+		name = "OIDC_AUTH_PARAMS"
+	}
+	return settingError(name, "%w", err)
 }
 
 // settings are a Config with what the environment says.
@@ -153,7 +170,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	c.Silo = e.silo(c.Silo)
 	s := &settings{
 		Config: c, http: e.address("HTTP", "127.0.0.1:8080"), monitor: e.address("MONITOR", "127.0.0.1:9090"),
-		login:   login.Config{Issuer: getenv("OIDC_ISSUER"), Audience: getenv("OIDC_AUDIENCE"), RolesClaim: getenv("OIDC_ROLES_CLAIM"), Scope: getenv("OIDC_SCOPE")},
+		login:   e.login(),
 		token:   e.secret("API_TOKEN"),
 		backups: getenv("BACKUPS"), backupEvery: e.period("BACKUP_EVERY", "24h"), backupKeep: e.count("BACKUP_KEEP", 7),
 		pageElsewhere: e.flag("PAGE_ELSEWHERE"),
@@ -164,6 +181,23 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 		e.check(!within(s.backups, c.Silo.DataDir), "BACKUPS", "%q is inside of DATA, and would be lost with it", s.backups)
 	}
 	return s, errors.Join(e.errs...)
+}
+
+// login reads the variables of the login. It removes quotes around a value, because Docker's --env-file keeps them.
+func (e *environment) login() login.Config {
+	get := func(name string) string {
+		text := e.get(name)
+		if last := len(text) - 1; last > 0 && text[0] == text[last] && (text[0] == '"' || text[0] == '\'') {
+			return text[1:last]
+		}
+		return text
+	}
+	c := login.Config{
+		Issuer: get("OIDC_ISSUER"), Audience: get("OIDC_AUDIENCE"), ClientSecret: get("OIDC_CLIENT_SECRET"),
+		RolesClaim: get("OIDC_ROLES_CLAIM"), Scope: get("OIDC_SCOPE"), AuthParams: get("OIDC_AUTH_PARAMS"),
+	}
+	e.check(c.ClientSecret != providerSecret, "OIDC_CLIENT_SECRET", "it is the example. Copy the client's secret from the provider")
+	return c
 }
 
 // silo puts the variables that are set into a silo's Config, and defaults where that has nothing.

@@ -84,7 +84,7 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 	if s.login.Issuer != "" {
 		l, err := login.New(running, s.login)
 		if err != nil {
-			return settingError("OIDC_ISSUER", "%w", err)
+			return loginSettingError(err)
 		}
 		who, prefix = l.Who, "user:"
 		mux.Handle("/login/", l)
