@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -41,7 +42,7 @@ type Peers struct {
 	ticketHolders map[string]map[*Guest]bool
 	life          context.Context // of the calls of Refused; nil before the first
 	end           context.CancelFunc
-	ending        sync.WaitGroup
+	ending        backoff.Tasks
 }
 
 var errAnonymous = fmt.Errorf("a session without a principal has no peers. Log in: %w", wire.ErrDenied)
@@ -112,7 +113,7 @@ func (p *Peers) dropTicketHolder(g *Guest) {
 		p.life, p.end = context.WithCancel(context.Background())
 	}
 	life := p.life
-	p.ending.Go(func() { p.Refused(life, g.Principal) })
+	p.ending.TryGo(func() { p.Refused(life, g.Principal) })
 }
 
 var errNewTicket = errors.New("the ticket for peers has ended, and the next session brings another")
@@ -133,6 +134,7 @@ func (p *Peers) renew(principal string) {
 
 // Close ends the calls of Refused, and waits for them.
 func (p *Peers) Close() {
+	p.ending.Close()
 	p.mu.Lock()
 	if p.end != nil {
 		p.end()

@@ -110,7 +110,7 @@ func (h *Host) retire(a *activation, since time.Duration, why string) (retired b
 		<-h.deactivating
 		return false
 	}
-	h.goLeaving(func() {
+	h.leaving.Go(func() {
 		defer func() { <-h.deactivating }()
 		if err := a.stop(h.life, ending{why: why}); err != nil {
 			h.Logger.Warn("deactivation", slog.String("grain", a.id().String()), slog.Any("error", err))

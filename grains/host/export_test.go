@@ -213,7 +213,7 @@ func (h *Host) Retiring() (n int) {
 // LeavesLate lets an activation begin to leave, for a minute, and returns how long the host then waits for those that leave.
 func (h *Host) LeavesLate() time.Duration {
 	began := time.Now()
-	h.goLeaving(func() { time.Sleep(time.Minute) })
+	h.leaving.Go(func() { time.Sleep(time.Minute) })
 	h.leaving.Wait()
 	return time.Since(began)
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -204,9 +205,8 @@ type Host struct {
 	life       context.Context // ends when Stop has ended all activations, or is out of time
 	end        context.CancelFunc
 	monitoring sync.WaitGroup // the attemptMonitor, until the end of life
-	leaving    sync.WaitGroup // activations that end, and questions about attempts: life bounds them
-	ending     sync.Mutex     // held while Stop ends life, and while a goroutine joins leaving
-	sealing    sealTasks
+	leaving    backoff.Tasks  // activations that end, and questions about attempts: life bounds them
+	sealing    backoff.Tasks  // seals and drops. Stop ends the activations of those that have begun
 
 	faults faults
 }
@@ -327,7 +327,7 @@ func (h *Host) Stop(ctx context.Context) error {
 	// the goroutines that the later steps wait for.
 	defer h.outbox.Close(ctx)
 	h.unwatch()
-	h.sealing.stop()
+	h.sealing.Close()
 	defer h.handovers.forget()
 	close(h.done)
 	h.collecting.Wait()
@@ -335,13 +335,10 @@ func (h *Host) Stop(ctx context.Context) error {
 	// The monitor runs until no turn is left: a turn may wait for a lock of an attempt that is over.
 	defer h.leaving.Wait()
 	defer h.monitoring.Wait()
-	defer h.sealing.running.Wait()
+	defer h.sealing.Wait()
 	defer h.timers.endAll() // those of activations that have not ended in time
-	defer func() {
-		h.ending.Lock()
-		defer h.ending.Unlock()
-		h.end()
-	}()
+	defer h.leaving.Close() // a turn that was dropped may still end its activation afterwards
+	defer h.end()
 	for {
 		// Turns that still run may activate other grains, so the walk is repeated until the table is empty.
 		all := h.table.all()
@@ -377,24 +374,12 @@ func (h *Host) Stop(ctx context.Context) error {
 	}
 }
 
-// goLeaving runs f on a goroutine that Stop waits for. A turn that was dropped may still get here when life has ended. Its
-// goroutine then ends soon by itself, and stays out of leaving: a WaitGroup may panic if it grows during a Wait.
-func (h *Host) goLeaving(f func()) {
-	h.ending.Lock()
-	defer h.ending.Unlock()
-	if h.life.Err() != nil {
-		go f()
-		return
-	}
-	h.leaving.Go(f)
-}
-
 // stopInBackground stops an activation on a goroutine that Stop waits for.
 func (h *Host) stopInBackground(a *activation, why string) {
 	if a.gate.isStopping() {
 		return
 	}
-	h.goLeaving(func() {
+	h.leaving.Go(func() {
 		if err := a.stop(h.life, ending{why: why}); err != nil {
 			h.Logger.Warn("deactivation", slog.String("grain", a.id().String()), slog.Any("error", err))
 		}

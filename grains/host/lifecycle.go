@@ -226,7 +226,7 @@ func (a *activation) drop(why error) {
 	a.gate.unlockAndWound(a.gate.drop())
 	a.gate.revoke(why)
 	a.host.table.remove(a)
-	a.host.sealing.begin(func() { a.host.finish(a, ending{why: why.Error()}) })
+	a.host.sealing.TryGo(func() { a.host.finish(a, ending{why: why.Error()}) })
 }
 
 // endWaits finds cycles among grains that are being deactivated. A call that OnDeactivate makes may wait for the end of

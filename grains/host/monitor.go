@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"syscall"
 	"time"
 
@@ -23,7 +22,7 @@ type attemptMonitor struct {
 	attempts  *attemptTable
 	lines     *lines
 	life      context.Context
-	questions *sync.WaitGroup // has a goroutine for each question
+	questions *backoff.Tasks // has a goroutine for each question
 }
 
 // run returns when life ends.

@@ -13,28 +13,6 @@ import (
 // Seal, and gives each slot away when Seal reports it as drained. Each activation is stopped on a goroutine of its own, and
 // is fenced if its turns take too long. Drop is for a silo that has lost all its slots already.
 
-// sealTasks tracks the goroutines of seals and drops, so that Stop can wait for them.
-type sealTasks struct {
-	mu      sync.Mutex
-	running sync.WaitGroup
-	over    bool
-}
-
-func (s *sealTasks) begin(f func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.over {
-		s.running.Go(f)
-	}
-}
-
-// stop lets no other seal begin. Stop ends the activations of those that have begun.
-func (s *sealTasks) stop() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.over = true
-}
-
 const (
 	// drainedTogether is how long rows that are drained wait for others, to be reported with them.
 	drainedTogether = 10 * time.Millisecond
@@ -53,10 +31,12 @@ const (
 // The standing in which these rows are sealed must have been published before: a turn that begins after that is
 // refused, and one that began before is seen here.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
-	h.sealing.begin(func() { h.seal(rows, drained) })
+	h.sealing.TryGo(func() { h.seal(rows, drained) })
 }
 
 func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
 	table := h.Standing().Table()
 	at := map[kindSlot]int{}
 	for i, r := range rows {
@@ -81,8 +61,8 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 		}
 		left[i]++
 		ends++
-		h.sealing.running.Go(func() {
-			h.finishOrDrop(a, ending{why: "its slot moves to another silo", moves: true, to: rows[i].Target.ID, token: rows[i].Token, in: in})
+		stopping.Go(func() {
+			h.finishOrDrop(&stopping, a, ending{why: "its slot moves to another silo", moves: true, to: rows[i].Target.ID, token: rows[i].Token, in: in})
 			ended <- i
 		})
 	}
@@ -125,9 +105,9 @@ var errTurnTooLong = errors.New("its slot moves to another silo, which has waite
 
 // finishOrDrop stops an activation, and drops it if its turns do not end in time. Whatever they do from then on has no
 // effect, so the slot may be given away.
-func (h *Host) finishOrDrop(a *activation, e ending) {
+func (h *Host) finishOrDrop(stopping *sync.WaitGroup, a *activation, e ending) {
 	finished := make(chan struct{})
-	h.sealing.running.Go(func() { // if a turn never ends, this lasts until the host stops
+	stopping.Go(func() { // if a turn never ends, this lasts until the host stops
 		h.finish(a, e)
 		close(finished)
 	})

@@ -78,7 +78,7 @@ type Coordinator struct {
 
 	life   context.Context
 	cancel context.CancelFunc
-	settle stopGroup // the goroutines that wait for the outcomes of submitted blocks
+	settle backoff.Tasks // the goroutines that wait for the outcomes of submitted blocks
 
 	counts counts
 	faults faults
@@ -136,10 +136,10 @@ func New(c Config) *Coordinator {
 
 // Stop gives up on the outcomes that are still unknown, and waits for the goroutines that were asking for them.
 func (c *Coordinator) Stop() {
-	c.settle.close()
+	c.settle.Close()
 	c.cancel()
 	c.Leader.Stop()
-	c.settle.wait()
+	c.settle.Wait()
 }
 
 // propose appends one command to the log and returns its result.

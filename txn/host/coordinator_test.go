@@ -175,7 +175,7 @@ func TestAskingForWhatIsStillOnItsWay(t *testing.T) {
 		said, err := c.Outcome(bounded(t, 10*time.Second), doubt.ID)
 		require.NoError(t, err)
 		close(let)
-		c.settle.wait()
+		c.settle.Wait()
 		_, _, committed = d.ledger.Get(commit.StateKey{Grain: wire.NewID("k", "x"), State: 1})
 		return said, committed
 	}
@@ -478,10 +478,10 @@ func TestNoGoroutineJoinsThoseThatStopWaitsFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := coordinator(t, faults{})
 		began := time.Now()
-		c.settle.start(func() { time.Sleep(time.Second) })
+		c.settle.Go(func() { time.Sleep(time.Second) })
 		go func() {
 			<-c.life.Done()
-			c.settle.start(func() { time.Sleep(time.Minute) })
+			c.settle.Go(func() { time.Sleep(time.Minute) })
 		}()
 		c.Stop()
 		require.Equal(t, time.Second, time.Since(began))

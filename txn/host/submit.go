@@ -144,7 +144,7 @@ func (s *submission) first() (commit.Result, uint64, error) {
 // on.
 func (s submission) pursue(ctx context.Context) commit.Verdict {
 	verdict := make(chan commit.Verdict, 1) // one: the only send never waits
-	s.settle.start(func() {
+	s.settle.Go(func() {
 		actor.DeepStack()
 		deadline, cancel := context.WithTimeout(s.life, s.Settle)
 		defer cancel()

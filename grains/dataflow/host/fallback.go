@@ -40,7 +40,7 @@ func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 	if b.placed = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false}); b.placed == nil || !f.plan.everywhere[c.node] {
 		return
 	}
-	f.spawn(func() {
+	f.work.TryGo(func() {
 		for b.look(ctx, f); backoff.Sleep(ctx, f.timing.beat); {
 			f.peers.views.Lull.Await(ctx.Done())
 			b.look(ctx, f)

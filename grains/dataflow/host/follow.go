@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -49,7 +50,7 @@ type Follower struct {
 
 	life   context.Context
 	end    context.CancelFunc
-	work   sync.WaitGroup
+	work   backoff.Tasks
 	cancel func() // ends the subscription to the membership
 
 	mu       sync.Mutex
@@ -137,15 +138,6 @@ func (f *Follower) linked() []*link {
 		all = append(all, l)
 	}
 	return all
-}
-
-// spawn runs work on a goroutine that Stop waits for, unless the node stops.
-func (f *Follower) spawn(work func()) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.stopped {
-		f.work.Go(work)
-	}
 }
 
 // open starts a link from the target to the sink s, which runs until ctx ends. It returns nil if the Follower has stopped.
@@ -282,5 +274,6 @@ func (f *Follower) Stop() {
 	f.mu.Unlock()
 	f.cancel()
 	f.end()
+	f.work.Close()
 	f.work.Wait()
 }

@@ -186,6 +186,7 @@ func (h *Host) Stop(ctx context.Context) error {
 		delete(h.instances, name)
 	}
 	h.instancesMu.Unlock()
+	h.work.Close()
 	done := make(chan struct{})
 	go func() {
 		h.work.Wait()

@@ -142,7 +142,7 @@ func (s *operatorInstance) beginIngress(ctx context.Context) error {
 		s.source, from = v.NewFeed(), variableOriginOf(s)
 	}
 	s.sourceAt(0) // the feed hashes from now on
-	h.spawn(func() {
+	h.work.TryGo(func() {
 		if err := s.ingress(ctx, from); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()

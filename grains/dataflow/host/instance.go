@@ -337,7 +337,7 @@ func (s *operatorInstance) gone(from subscriber) {
 func (s *operatorInstance) tick(now time.Time) (idle bool) {
 	if !s.mu.TryLock() { // it is at work, and the other instances must not wait for that
 		if s.busySince.CompareAndSwap(nil, new(time.Now())) {
-			s.host.spawn(func() {
+			s.host.work.TryGo(func() {
 				s.mu.Lock()
 				s.ticked(s.host.peers.now())
 				s.busySince.Store(nil)

@@ -148,7 +148,7 @@ func (s *scheduler) run(ctx context.Context, j *job) (err error) {
 func (s *scheduler) runContinuously(j *job) {
 	ctx, cancel := context.WithCancel(s.host.life)
 	j.running, j.cancel = true, cancel
-	s.host.spawn(func() {
+	s.host.work.TryGo(func() {
 		defer cancel()
 		for logged := ""; ; {
 			began := time.Now()

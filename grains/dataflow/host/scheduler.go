@@ -310,7 +310,7 @@ func (s *scheduler) replaceWorker(j *job) {
 	if !j.replaced && s.replaced < maxReplaced {
 		j.replaced = true
 		s.replaced++
-		s.host.spawn(s.serve)
+		s.host.work.TryGo(s.serve)
 	}
 }
 

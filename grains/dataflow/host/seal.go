@@ -20,7 +20,7 @@ const sealTime = 2 * time.Second
 // The standing in which these rows are sealed must have been published before.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 	left, ended := h.scheduler.seal(rows, h.config.Standing().Table()) // Config.Views may still have an older membership
-	h.work.Go(func() {
+	h.work.TryGo(func() {
 		var empty []view.Row
 		for i, n := range left {
 			if n == 0 {

@@ -131,7 +131,7 @@ func (s *operatorInstance) completion(ctx context.Context, from origin) chan str
 	s.host.log.Warn("a source begins without variables that may be out of reach: its views lack them, and processes that read those wait",
 		"source", s.node.Name)
 	completed := make(chan struct{}, 1)
-	s.host.spawn(func() {
+	s.host.work.TryGo(func() {
 		if from.awaitWhole(ctx) {
 			completed <- struct{}{}
 		}
