@@ -77,7 +77,7 @@ type request struct {
 	local        bool // made in this process, so the grain must be added to the participants of its block
 	internal     bool // made by the host for its own ends: interceptors and limits do not apply
 	withoutGrain bool // the grain is not activated for it
-	mayDivert    bool // if a slow method has the turn, it goes to the secondary activation
+	mayDivert    bool // if a slow method or a backlog has the turn, it goes to the secondary activation
 	diverted     bool // it runs at the secondary activation
 
 	// admitted is called when the call has the turn or waits for it. It is set for one-way calls from other nodes.
@@ -138,6 +138,11 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if r.traits.Reentrant {
 		t.traits |= reentrant
 	}
+	if r.background != nil {
+		if t.traits |= inBackground; !r.traits.Reminder {
+			t.traits |= ofBacklog
+		}
+	}
 	if _, ok := r.what.(*timer); ok || r.withoutGrain {
 		t.traits |= housekeeping
 	}
@@ -146,7 +151,7 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 		return notRun, err
 	}
 	// After errSlowTurn, Host.try takes the call to the secondary activation (secondary.go).
-	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn() || a.hasUsedSecondary(r)) {
+	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r)) {
 		return notRun, errSlowTurn
 	}
 	if err := a.host.limits.admit(s, a.id(), r); err != nil {

@@ -173,11 +173,11 @@
 //
 // # Background work
 //
-// A grain's reminders and durable calls are one transactional state. If a method has had the turn for a second, a
-// secondary activation serves the calls that change this state (secondary.go). The timeout of a try begins with its
-// turn. In the turn, before the method, the host checks that the work is still wanted: by the activation's copy of the
-// state, or else by a read that the leader confirms. It remembers the last 4,096 durable calls that have succeeded, and
-// does not run them again.
+// A grain's reminders and durable calls are one transactional state. If a method has had the turn for a second, or
+// durable calls and events keep it, a secondary activation serves the calls that change this state (secondary.go). The
+// timeout of a try begins with its turn. In the turn, before the method, the host checks that the work is still wanted:
+// by the activation's copy of the state, or else by a read that the leader confirms. It remembers the last 4,096 durable
+// calls that have succeeded, and does not run them again.
 //
 // Events of one key may come as a series in one call. Each gets a turn of its own, and none begins after the tuning
 // value SeriesTime. The reply has the outcome of the last that ran, and says how many have succeeded before it.

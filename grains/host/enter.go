@@ -92,9 +92,12 @@ func (a *activation) awaitTurn(ctx context.Context, t *turn, r *request, w *wait
 	if ahead {
 		defer a.gate.endWaitAhead()
 	}
-	if r.mayDivert {
+	if t.traits&ofBacklog != 0 {
+		defer a.gate.leaveBacklog(t.call)
+	}
+	if wire.IsAboutReminders(r.method) && !r.diverted {
 		var stop context.CancelCauseFunc
-		ctx, stop = a.untilSlowTurn(ctx)
+		ctx, stop = a.untilSlowTurn(ctx, t.call, r.mayDivert)
 		defer stop(nil)
 	}
 	a.host.counts.waiting.Add(1)

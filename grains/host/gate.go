@@ -50,6 +50,7 @@ type busyState struct {
 	yielded   int              // turns and calls that do not have the turn now, but keep the activation from ending
 	streams   *wire.Streams    // the open iterators; nil while there are none
 	secondary *secondary       // nil unless a secondary activation may have newer reminders
+	backlog   []commit.CallID  // the durable calls and events that wait for the turn, the oldest first
 	barred    []commit.ID      // the last blocks that must not use the secondary activation
 	youngest  commit.Timestamp // of the youngest block that a turn has opened or planned here
 }
@@ -76,7 +77,7 @@ func (g *gate) lock() {
 // remembers no attempt (Blank). So the caller must not use the fields of busyState afterwards.
 func (g *gate) unlock() {
 	if w := g.busyState; len(w.turns) == 0 && w.turnstile.Blank() && len(w.waiting) == 0 && w.changed == nil && w.yielded == 0 && w.secondary == nil && (w.streams == nil || w.streams.Empty()) {
-		g.busyState, w.streams, w.barred, w.youngest = nil, nil, nil, commit.Timestamp{}
+		g.busyState, w.streams, w.backlog, w.barred, w.youngest = nil, nil, nil, nil, commit.Timestamp{}
 		_ = w.turnstile.Warm() // the next gate that takes it may be past its first turn
 		busyStatePool.Put(w)
 	} else if len(w.waiting) == 0 && w.turnstile.Shrink() { // a grain that blocks have visited keeps its busyState

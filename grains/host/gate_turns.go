@@ -24,6 +24,9 @@ func (g *gate) ask(t *turn, by commit.Holder, within commit.CallID, share, insid
 		return nil, wounds
 	}
 	w.returns = inside
+	if t.traits&ofBacklog != 0 && !share {
+		g.backlog = append(g.backlog, t.call)
+	}
 	// The turn that this attempt waits for may itself wait for serial execution. So the attempt lets the next block there
 	// begin.
 	if t.in != nil && g.hasWaitingTurn() {

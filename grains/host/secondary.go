@@ -12,14 +12,18 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// A method may keep its grain's turn for hours. Others must still be able to store durable calls there, and to list and
-// clear reminders. So a secondary activation serves those requests meanwhile. It has nothing but the reminders, and is not
-// in the table. The ledger keeps the two activations apart, because it refuses a block that has read an old version. The
-// rest of this file only avoids such conflicts, which would cost the slow method its turn.
+// A method may keep its grain's turn for hours, and so may a backlog: durable calls and events that follow each other.
+// Others must still be able to store durable calls there, and to list and clear reminders. So a secondary activation serves
+// those requests meanwhile. It has nothing but the reminders, and is not in the table. The ledger keeps the two activations
+// apart, because it refuses a block that has read an old version. The rest of this file only avoids such conflicts, which
+// would cost the slow method its turn. A request that the secondary activation cannot serve overtakes the backlog instead.
 
 const (
 	// slowTurn is how long a turn runs before a secondary activation steps in, and how long a block waits for that one to finish.
 	slowTurn = time.Second
+	// backlogWait is how long a request waits behind a backlog before a secondary activation steps in. A backlog of quick
+	// methods is served faster without one, because its tries need not ask the ledger whether they are still wanted.
+	backlogWait = 20 * time.Millisecond
 	// mostBarred bounds busyState.barred.
 	mostBarred = 64
 )
@@ -73,36 +77,71 @@ func (g *gate) barFromSecondary(block commit.ID) {
 	g.barred = append(g.barred[max(len(g.barred)+1-mostBarred, 0):], block)
 }
 
-// hasSlowTurn says whether a slow method has the turn, and no block uses the grain's own copy of the reminders.
-func (a *activation) hasSlowTurn() bool {
+// hasSlowTurn says whether a slow method or a backlog holds up a request that has waited for so long, and no block uses the
+// grain's own copy of the reminders.
+func (a *activation) hasSlowTurn(waited time.Duration) bool {
 	a.gate.lock()
 	defer a.gate.unlock()
-	return a.hasSlowTurnLocked()
+	return a.hasSlowTurnLocked(waited)
 }
 
 // hasSlowTurnLocked is hasSlowTurn while the gate is locked.
-func (a *activation) hasSlowTurnLocked() bool {
-	by, locked := a.gate.turnstile.Held()
+func (a *activation) hasSlowTurnLocked(waited time.Duration) bool {
+	g := &a.gate
+	by, locked := g.turnstile.Held()
 	inUse := func(c *cell) bool {
 		return c.key.State == wire.ReminderState && (locked && c.owner == by.Attempt || c.versions.Tentative())
 	}
 	now := a.host.Now()
-	slow := func(t *turn) bool { return t.state&givenUp == 0 && t.began != 0 && t.began.since(now) >= slowTurn }
-	return a.gate.phase == serving && !a.states.any(inUse) && slices.ContainsFunc(a.gate.turns, slow)
+	// Once there is a secondary activation, waiting saves nothing.
+	overdue := waited >= backlogWait || g.secondary != nil
+	slow := func(t *turn) bool {
+		return t.state&givenUp == 0 && (t.began != 0 && t.began.since(now) >= slowTurn || overdue && t.traits&ofBacklog != 0)
+	}
+	return g.phase == serving && !a.states.any(inUse) && (overdue && len(g.backlog) > 0 || slices.ContainsFunc(g.turns, slow))
 }
 
-// untilSlowTurn returns a context that ends with errSlowTurn when a slow method has the turn.
-func (a *activation) untilSlowTurn(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+// untilSlowTurn watches a request about reminders while it waits for the turn. If the request may be diverted, the context
+// ends with errSlowTurn when a slow method or a backlog has the turn. After slowTurn the request overtakes the backlog.
+func (a *activation) untilSlowTurn(ctx context.Context, call commit.CallID, mayDivert bool) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
-		for !a.hasSlowTurn() {
-			if !backoff.Sleep(ctx, slowTurn/4) {
+		for waited := time.Duration(0); !mayDivert || !a.hasSlowTurn(waited); waited += backlogWait {
+			if waited == slowTurn {
+				a.gate.overtakeBacklog(call)
+			}
+			if !backoff.Sleep(ctx, backlogWait) {
 				return
 			}
 		}
 		cancel(errSlowTurn)
 	}()
 	return ctx, cancel
+}
+
+// overtakeBacklog moves the backlog to the end of the queue, if a call still waits.
+func (g *gate) overtakeBacklog(call commit.CallID) {
+	var wounds []commit.Attempt
+	g.lock()
+	for _, try := range g.backlog {
+		if g.waiting[call] == nil || g.waiting[try] == nil {
+			continue
+		}
+		wounds = append(wounds, g.signal(g.turnstile.Cancel(try))...)
+		granted, out := g.turnstile.Arrive(try, commit.Holder{}, 0)
+		if granted {
+			out = append(out, commit.Signal{Kind: commit.Grant, Call: try})
+		}
+		wounds = append(wounds, g.signal(out)...)
+	}
+	g.unlockAndWound(wounds)
+}
+
+// leaveBacklog notes that a try waits no longer.
+func (g *gate) leaveBacklog(try commit.CallID) {
+	g.lock()
+	defer g.unlock()
+	g.backlog = without(g.backlog, try)
 }
 
 // runAtSecondary runs a call at the secondary activation, if that is still needed. Its results are those of run.
@@ -115,7 +154,7 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 	case a.gate.phase != serving:
 		a.gate.unlock()
 		return notRun, errEnded
-	case !again && !a.hasSlowTurnLocked():
+	case !again && !a.hasSlowTurnLocked(backlogWait):
 		a.gate.unlock()
 		return a.run(ctx, &r)
 	}

@@ -79,6 +79,8 @@ const (
 	housekeeping   // it is a timer's, or runs without the grain: an idle grain stays idle
 	indirect       // root is the call that another turn serves
 	activating     // it activates the grain, for whoever calls: it has no origin
+	inBackground   // it is a try of background work
+	ofBacklog      // that work is a durable call or an event, of which any number may follow
 )
 
 // turnState says how a call holds the right to run at its grain.

@@ -2,6 +2,7 @@ package chores
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -160,5 +161,64 @@ func TestAWaitOutlastsASlowStep(t *testing.T) {
 		data, err := saga.At(c, "a").Wait(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, "data", data)
+	})
+}
+
+func TestRequestsAboutRemindersDoNotWaitForTheBacklog(t *testing.T) {
+	for _, each := range []time.Duration{30 * time.Millisecond, 400 * time.Millisecond, 2 * time.Second} {
+		t.Run(each.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var ran tally
+				c, ctx := graintest.Start(t, 3, bodies{"Work": func(ctx context.Context, c Call) error {
+					ran.add(c.What)
+					return sleep(ctx, each)
+				}}.kinds()), t.Context()
+				hand, began := GetHand(c, "a"), time.Now()
+				for i := range 40 {
+					require.NoError(t, hand.Work(ctx, fmt.Sprint(i)))
+				}
+				require.NoError(t, txn.Atomic(ctx, c, func(ctx context.Context) error { return hand.Work(ctx, "40") }))
+				time.Sleep(10 * time.Millisecond)
+				require.NoError(t, hand.Work(ctx, "withdrawn"))
+				waiting, err := grains.Reminders(ctx, hand)
+				require.NoError(t, err)
+				require.NoError(t, grains.ClearReminder(ctx, hand, waiting[len(waiting)-1]))
+				require.Less(t, time.Since(began), 300*time.Millisecond)
+
+				time.Sleep(50*each + 5*time.Second)
+				for i := range 41 {
+					require.Equal(t, 1, ran.of(fmt.Sprint(i)), i)
+				}
+				require.Zero(t, ran.of("withdrawn"))
+				require.Zero(t, pending(t, c, "a"))
+			})
+		})
+	}
+}
+
+// Each call of the backlog is a transaction that changes the grain's reminders, so requests need the grain's own turn.
+func TestARequestThatNeedsTheTurnOvertakesTheBacklog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var ran tally
+		c, ctx := graintest.Start(t, 1, bodies{
+			"Do": func(ctx context.Context, c Call) (err error) {
+				for range 20 {
+					err = errors.Join(err, GetHand(c.Self, "a").Work(ctx, ""))
+				}
+				return err
+			},
+			"Work": func(ctx context.Context, c Call) error {
+				defer ran.add("")
+				return txn.Atomic(ctx, c.Self, func(ctx context.Context) error {
+					return errors.Join(SetHandRing(ctx, c.Self, grains.In(time.Hour)), sleep(ctx, 730*time.Millisecond))
+				})
+			},
+		}.kinds()), t.Context()
+		require.NoError(t, GetHand(c, "desk").Do(ctx, ""))
+		time.Sleep(time.Second)
+		require.NoError(t, GetHand(c, "a").Hurry(ctx, ""))
+		require.Less(t, ran.of(""), 5)
+		time.Sleep(20 * time.Second)
+		require.Equal(t, 20, ran.of(""))
 	})
 }
