@@ -211,12 +211,19 @@
 // cuts off. If the grain fails to activate, a durable call has used a try. A tick uses none then, and waits for up to
 // three and a half days.
 //
+// A tick or a durable call also uses no try if it returns or wraps the error of a call whose grain has lost its silo, or
+// of a transaction that was aborted or is in doubt after the loss of any silo. It is repeated, a tick with the same Due. Five
+// minutes after the first such failure, they count like any other. If the method's own grain moves meanwhile, that time
+// begins anew, and a recurring reminder goes on with its last due tick.
+//
 // When its grain moves, a method has 30 seconds to return. Otherwise it begins again on the next silo. So does a tick
-// that returns an error during the move, and it uses no try.
+// that returns an error during the move, and it uses no try. If a silo stops with a deadline, the time ends three seconds
+// before that. If no other silo takes the grain, the method has half of the time until the deadline.
 //
 // A slow method holds up the other calls of its grain, unless it is reentrant or waits in [Receive]. Others can still
-// store durable calls at that grain, and list, set and clear its reminders. Such a request waits for about a second,
-// and then takes effect while the method runs. It waits longer in two cases:
+// store durable calls at that grain, and list, set and clear its reminders. Such a request takes effect while the
+// method runs. It waits for about 20 milliseconds behind durable calls and events, however many there are, and for about a
+// second behind other methods. In two cases it waits longer, but after a second it overtakes the backlog:
 //
 //   - If an open block has changed the grain's reminders, the request waits for that block.
 //   - The request waits for the turn if it is part of a block that has a plan, that also calls the grain's methods, or

@@ -329,22 +329,16 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 	action, try := d.action(context.Background(), s) // it is no part of the turn, which it may outlive
 	try, cancel := context.WithDeadline(try, end)
 	defer cancel()
-	type result struct {
-		data []byte
-		err  error
-	}
-	done := make(chan result, 1) // one: the goroutine ends even if nobody waits any more
-	go func() {
-		data, err := action(try, g, seen.Data, nil)
-		done <- result{data, err}
-	}()
 	wait, stop := context.WithDeadline(ctx, end.Add(callGrace))
 	defer stop()
 	g.calling = &runningCall{&seen, began, cancel}
-	got, ok := grains.Receive(wait, done)
+	got, ok, leaving := awaitCall(wait, func() (r callResult) {
+		r.data, r.err = action(try, g, seen.Data, nil)
+		return r
+	})
 	g.calling = nil
 	switch {
-	case !ok && (ctx.Err() != nil || wait.Err() == nil): // Receive has ended for another reason than the deadline of wait
+	case !ok && (ctx.Err() != nil || wait.Err() == nil): // the wait has ended for another reason than its deadline
 		return errLeaving
 	case !ok:
 		got.err = fmt.Errorf("no answer within %v, and the function ignores the end of its context: %w", s.timeout, context.DeadlineExceeded)
@@ -352,7 +346,8 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 		got.err = overran(got.err)
 	}
 	if got.err != nil {
-		return d.failed(ctx, s, got.err, true)
+		// During a move, the Call may have waited for a grain that moves too. That is not its own failure.
+		return d.failed(ctx, s, got.err, !leaving || isFinal(got.err) || !unreached(got.err) && !errors.As(got.err, new(*grains.CallError)))
 	}
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error { return r.succeed(plan, s, got.data, now) })
 	if err == nil {
@@ -360,6 +355,39 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 	}
 	// The Call has succeeded, and only its record has failed. So the try does not count, and the Call is made again.
 	return d.failed(ctx, s, err, false)
+}
+
+// callResult is what the function of a Call has returned.
+type callResult struct {
+	data []byte
+	err  error
+}
+
+// awaitCall runs f on a goroutine, and gives the turn up until f returns (ok) or ctx ends. leaving says that the grain is
+// leaving its silo. In that case f is not started. But unlike grains.Receive, awaitCall goes on waiting for an f that has
+// begun, because the next silo would repeat it. The host ends ctx when the move cannot wait any longer.
+func awaitCall(ctx context.Context, f func() callResult) (got callResult, ok, leaving bool) {
+	ctx.Value(wire.WaiterKey{}).(wire.Waiter).Await(ctx, func(leaves <-chan struct{}) {
+		look := func() {
+			select {
+			case <-leaves:
+				leaving = true
+			default:
+			}
+		}
+		if look(); leaving || ctx.Err() != nil {
+			return
+		}
+		defer look()
+		done := make(chan callResult, 1) // one: the goroutine ends even if nobody waits any more
+		go func() { done <- f() }()
+		select {
+		case got = <-done:
+			ok = true
+		case <-ctx.Done():
+		}
+	})
+	return got, ok, leaving
 }
 
 // maxCallKey is an upper bound for the length of an idempotency key.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -30,18 +31,21 @@ const (
 	defaultTries = 1000
 	// endless is the number of tries of work that is never given up.
 	endless = math.MaxInt32
+	// outageTime is for how long work that fails because other grains lose their silos is repeated without using a try.
+	outageTime = 5 * time.Minute
 )
 
 // verdict is what follows from a try.
 type verdict uint8
 
 const (
-	delivered verdict = iota // the method has succeeded, or the tick is no longer wanted
-	untaken                  // the method was not reached, or a silo has failed. That is no try
-	unready                  // the grain of a tick has failed to activate
-	again                    // the try has failed, and another follows
-	givenUp                  // it is a dead letter now
-	skipped                  // the last try has failed, and the next tick counts this one as missed
+	delivered   verdict = iota // the method has succeeded, or the tick is no longer wanted
+	untaken                    // the method was not reached, or a silo has failed. That is no try
+	unready                    // the grain of a tick has failed to activate
+	interrupted                // the method has failed because a grain that it called lost its silo. That is no try
+	again                      // the try has failed, and another follows
+	givenUp                    // it is a dead letter now
+	skipped                    // the last try has failed, and the next tick counts this one as missed
 )
 
 var errLeft = errors.New("another silo delivers it now")
@@ -49,8 +53,12 @@ var errLeft = errors.New("another silo delivers it now")
 // call makes a try, and plans what follows.
 func (s *Service) call(e *entry, tick wire.Tick) {
 	defer s.trackCall(e)()
+	release, before := s.pin(e), s.Views.Current()
 	err := s.deliver(e, tick)
 	v := s.judge(e, tick, err)
+	if (v == again || v == givenUp) && s.isOutage(e, err, before) {
+		v = interrupted
+	}
 	if v == givenUp {
 		v, err = s.giveUp(e, tick, err)
 	} else if v == delivered {
@@ -60,6 +68,7 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	_, single := e.plan.(once)
 	over := v == delivered || v == givenUp
 	sweeps := single && over && s.finished.add(e.grain, e.Reminder)
+	release() // after finished.add, so that Settle removes the work before its slot moves
 	s.mu.Lock()
 	s.settle(e, tick, v, err)
 	s.mu.Unlock()
@@ -68,6 +77,42 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 		s.awaitSuccessor(e)
 		s.sweep(e.grain)
 	}
+}
+
+// pin keeps the keeper's slot from moving during a durable call of another grain's reentrant method. The next holder would
+// make the call again, and it would run beside this one. At any other method it waits, and then finds that this one has
+// succeeded.
+func (s *Service) pin(e *entry) (release func()) {
+	if s.Pin == nil || e.to() == e.grain || !s.method(e).Info().Reentrant {
+		return func() {}
+	}
+	g, _ := s.Holds(e.grain)
+	return s.Pin(g)
+}
+
+// isOutage says whether a method has failed because a grain that it called lost its silo, and the work is within outageTime
+// of its first such failure. before is the membership from when the try began.
+func (s *Service) isOutage(e *entry, err error, before *view.Table) bool {
+	if e.tries >= endless || !e.outage.IsZero() && time.Since(e.outage) >= outageTime { // only settle changes e.outage
+		return false
+	}
+	call, _ := errors.AsType[*wire.CallError](err)
+	_, inDoubt := errors.AsType[*wire.InDoubt](err)
+	var callee wire.ID // stays zero for a transaction, whose error does not say what it has waited for
+	switch {
+	case call == nil || call.To.IsZero():
+		if !inDoubt && !errors.Is(err, wire.ErrAborted) {
+			return false
+		}
+	case !call.PassedOn || errors.Is(err, wire.ErrNoSuchKind):
+		return false
+	case call.Ended == nil && errors.Is(call, wire.ErrUnknown): // the connection broke, or the called turn was fenced
+		return true
+	default:
+		callee = call.To
+	}
+	// A timeout or a refusal may just as well come from a grain that is slow or overloaded.
+	return s.LostSilo != nil && s.LostSilo(s.life, callee, before)
 }
 
 // deliver calls the method of a reminder.
@@ -85,6 +130,9 @@ func (s *Service) deliver(e *entry, tick wire.Tick) error {
 		return nil
 	})
 	if e.Post {
+		if !s.serves(e) { // after pin: either the seal finds the pin, or this finds the seal
+			return errLeft
+		}
 		r := e.Reminder
 		r.Args = s.argsOf(e)
 		return wire.Deliver(s.life, engine, e.grain, e.to(), h, r)
@@ -261,6 +309,8 @@ func (s *Service) log(e *entry, tick wire.Tick, v verdict, err error) {
 		s.Logger.Warn(s.nameOf(e)+" failed, and its work is a dead letter now: see siloctl dead-letters", about...)
 	case v == skipped, v == again && tick.Try&(tick.Try+1) == 0:
 		s.Logger.Warn(s.nameOf(e)+" failed", about...)
+	case v == interrupted:
+		s.warn(e, s.nameOf(e)+" failed because a silo was lost, and is repeated", slog.Any("error", err))
 	case v != again && !wire.Busy(err) && e.failed >= 7 && e.failed&(e.failed+1) == 0: // not the few untaken calls that the stop of a silo causes
 		s.warn(e, "no grain takes "+s.nameOf(e), slog.Int("tries", e.failed+1), slog.Any("error", err))
 	}
@@ -305,6 +355,15 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		e.failed++
 		e.stick()
 		return
+	case interrupted:
+		e.fails(methodFails, err)
+		if e.due, e.missed = tick.Due, tick.Missed; e.outage.IsZero() {
+			e.outage = now
+		}
+		s.plan(e, now.Add(backoff.Doubled(firstPause, e.failed, latest)))
+		e.failed++
+		e.stick()
+		return
 	case again:
 		e.fails(methodFails, err)
 		e.due, e.missed, e.try, e.failed, e.unactivated = tick.Due, tick.Missed, tick.Try+1, 0, 0
@@ -318,7 +377,7 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		e.recovers()
 		e.missed = 0
 	}
-	e.try, e.failed, e.unactivated = 0, 0, 0
+	e.try, e.failed, e.unactivated, e.outage = 0, 0, 0, time.Time{}
 	if e.done = single; single {
 		s.passed(e)
 		return

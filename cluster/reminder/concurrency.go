@@ -59,7 +59,7 @@ func (s *Service) begin(now time.Time) time.Duration {
 				continue
 			}
 			tick := wire.Tick{Due: e.due, Missed: e.missed, Try: e.try}
-			if e.try == 0 { // a first try stands for all ticks that are due by now; a later try repeats those
+			if e.try == 0 && e.outage.IsZero() { // a first try stands for all ticks that are due by now; a later try repeats those
 				tick.Due, tick.Missed = last(e.plan, e.due, now)
 				tick.Missed += e.missed
 			}

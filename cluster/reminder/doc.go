@@ -43,6 +43,7 @@
 //	after, due  its ticks were delivered up to after, and due is the next one
 //	next        when its queue starts the next try
 //	try         how many tries of that tick or call have failed; failed counts the calls in a row that reached no method
+//	outage      since when its tries fail because other grains lose their silos; that uses no try for five minutes
 //	busy, done  a try is under way; its only tick is over, and it waits for the sweep
 //	named       the stored progress may have an exception for it
 //	list        the cursor of its list; nil if its work never sleeps
@@ -61,7 +62,7 @@
 // # A try
 //
 // The reminders and durable calls of a grain are one transactional state. The silo that holds the grain has a queue for
-// each method. Others change that state by a call. If a method has had the turn for a second, a second activation with
+// each method. Others change that state by a call. If a slow method or a backlog has the turn, a second activation with
 // this state alone serves that call, and the ledger refuses the block of whichever has an old version.
 //
 // In the turn, before the method, the host checks that the work is still wanted: by the activation's own copy of the

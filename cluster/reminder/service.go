@@ -46,7 +46,12 @@ type Config struct {
 	// HasLetter says whether there is such a dead letter, and DropLetter removes it.
 	HasLetter  func(l wire.Letter) bool
 	DropLetter func(ctx context.Context, l wire.Letter) error
-	Logger     *slog.Logger
+	// Pin delays the move of a slot until release is called. It may be nil.
+	Pin func(g view.Grant) (release func())
+	// LostSilo says whether a grain has lost the silo that it had in the membership before. The zero ID stands for any
+	// grain. It may wait briefly, and may be nil.
+	LostSilo func(ctx context.Context, id wire.ID, before *view.Table) bool
+	Logger   *slog.Logger
 }
 
 const (
@@ -143,6 +148,7 @@ type entry struct {
 	next      time.Time // when to look at it
 	missed    int64     // of the tick that is tried again
 	try       int64     // how many tries of this tick or call have failed
+	outage    time.Time // when this tick or call first failed because a silo was lost; zero if it has not
 	failed    int       // calls in a row that no grain has taken
 	busy      bool      // a try is under way
 	done      bool      // its only tick was delivered or given up, and it has to be swept

@@ -105,6 +105,7 @@ func (s *run) host(context.Context) (err error) {
 	}))
 	balancer := balance.Start(balance.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
+		Rest: s.hosts.Rest,
 	})
 	s.health.Watch(balancer.Examine)
 	s.reporter = reports.New(reports.Config{

@@ -25,8 +25,8 @@ import (
 // leave gives what the silo holds to the others, and leadership too.
 func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ctx) }) }
 
-// handOverAll does the work of leave. It gives the slots away, and always steps down as the leader of the logs. The rest
-// depends on how membership.Leave has ended:
+// handOverAll does the work of leave. It gives the slots away, or lets background work finish if no silo takes them. It always
+// steps down as the leader of the logs. The rest depends on how membership.Leave has ended:
 //
 //   - The silo has left: it hands over everything else.
 //   - The others have removed the incarnation: it hands over only its writes.
@@ -34,11 +34,18 @@ func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ct
 //     may lack writes.
 func (s *run) handOverAll(ctx context.Context) {
 	heard := s.self.Node.Clients() // how many requests each client has sent, by its address
+	if deadline, ok := ctx.Deadline(); ok {
+		s.hosts.FinishBy(deadline)
+	}
 	s.membership.Leave(ctx, s.ledgers.MembershipLog.Failed())
+	left := s.membership.HasLeft() // before Finish, during which the last silo may leave with nobody to hand over to
+	if !left && !s.membership.SomebodyElse() && s.membership.Standing().Leased(s.membership.Now()) {
+		s.hosts.Finish(ctx)
+	}
 	// A leader that cannot step down is replaced a moment later.
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, (*consensus.Group).StepDown)
 	switch {
-	case s.membership.HasLeft():
+	case left:
 		if s.config.Network == nil {
 			// Clients learn of the new view meanwhile. The last silenceTime shows which of them still send.
 			backoff.Sleep(ctx, lingerTime-silenceTime)

@@ -147,6 +147,8 @@ type Config struct {
 	// FinishWithin is how long turns that run may go on in a slot that moves. Then their contexts are
 	// cancelled, and what they do has no effect. Default 30 seconds, the deadline of calls that have none.
 	FinishWithin time.Duration
+	// CutOff is closed when FinishWithin is over early for background work, because the silo must stop. It may be nil.
+	CutOff <-chan struct{}
 	// AskAfter is how long an attempt may hold something here without news, before its coordinator is asked about it.
 	// Default 1 second.
 	AskAfter time.Duration

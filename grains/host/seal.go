@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -111,14 +112,27 @@ func (h *Host) finishOrDrop(stopping *sync.WaitGroup, a *activation, e ending) {
 		h.finish(a, e)
 		close(finished)
 	})
-	timer := time.NewTimer(h.FinishWithin)
+	began, timer := time.Now(), time.NewTimer(h.FinishWithin)
 	defer timer.Stop()
-	select {
-	case <-finished:
-	case <-timer.C:
-		h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown", "grain", a.id().String(), "after", h.FinishWithin)
-		a.drop(errTurnTooLong)
+	for cutOff, over := h.CutOff, false; !over; {
+		select {
+		case <-finished:
+			return
+		case <-cutOff:
+			cutOff, over = nil, a.gate.runsBackgroundWork()
+		case <-timer.C:
+			over = true
+		}
 	}
+	h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown", "grain", a.id().String(), "after", time.Since(began))
+	a.drop(errTurnTooLong)
+}
+
+// runsBackgroundWork says whether a try of background work is under way.
+func (g *gate) runsBackgroundWork() bool {
+	g.lock()
+	defer g.unlock()
+	return slices.ContainsFunc(g.turns, func(t *turn) bool { return t.traits&inBackground != 0 })
 }
 
 // finish stops an activation until the end of the host's life.

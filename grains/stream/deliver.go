@@ -92,6 +92,12 @@ type deliverer struct {
 	working map[part]worker
 }
 
+// pinning is a silo's log, which delays the move of a part until its calls have returned and its progress is written.
+type pinning interface {
+	// PinPart calls leave when the part's slot is sealed. busy says whether a call is under way.
+	PinPart(part wire.ID, leave func(), busy func() bool) (release func())
+}
+
 // worker is a part that this silo delivers, and the function that stops it.
 type worker struct {
 	*partDelivery
@@ -176,7 +182,11 @@ func (d *deliverer) assign(reading context.Context, running *sync.WaitGroup) {
 				ctx, leave := context.WithCancel(reading)
 				f := &partDelivery{deliverer: d, part: p, token: token}
 				d.working[p] = worker{f, leave}
-				running.Go(func() { f.run(ctx) })
+				release := d.events.(pinning).PinPart(d.name(p), leave, func() bool { return f.trying.Load() > 0 })
+				running.Go(func() {
+					defer release()
+					f.run(ctx)
+				})
 			}
 			d.mu.Unlock()
 		}

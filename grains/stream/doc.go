@@ -88,8 +88,8 @@ package stream
 // At least once
 //
 // The progress in the ledger only ever names events that have succeeded, have become dead letters, were deleted or have
-// expired. It is written later than that happens, and the part's next silo starts from it. So a crash or a move repeats events,
-// and skips none.
+// expired. It is written later than that happens, and the part's next silo starts from it. So a crash repeats events, and skips
+// none. A part that moves first waits up to 30 seconds for its calls under way, and writes its progress.
 //
 // Marks
 //

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -34,6 +35,7 @@ type partDelivery struct {
 	part
 	token   uint64
 	calls   sync.WaitGroup // the goroutines of deliverKey
+	trying  atomic.Int32   // how many of them are in a call
 	room    chan struct{}  // capacity one: wakes the reader when the window may have room
 	refills chan struct{}  // a semaphore of mostRefills
 
@@ -249,7 +251,7 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 // deleted. A series may make a later event the first. A call that no grain has taken is repeated without counting as a try.
 // It returns false if ctx ends before.
 func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
-	to, most := wire.NewRef(f.Caller, f.kind, e.Key), f.mostTries()
+	to, most := wire.NewID(f.kind, e.Key), f.mostTries()
 	for untaken := 0; ctx.Err() == nil; {
 		if f.skips(q, e) {
 			return true
@@ -264,6 +266,9 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 			f.mu.Unlock()
 			return true
 		case f.life.Err() != nil:
+			return false
+		case err == errSuccessor:
+			<-ctx.Done() // the seal or the next membership ends it
 			return false
 		// The method has surely not run: the grain's build lacks it, or the call was not executed. That counts as no try,
 		// unless the grain has failed to activate or the event is too large.
@@ -413,6 +418,12 @@ func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 	}
 }
 
+// holds says whether the part is still this silo's, and is not about to move.
+func (f *partDelivery) holds() bool {
+	token, held := f.Holds(f.name(f.part))
+	return held && token == f.token
+}
+
 var errSuccessor = errors.New("another silo delivers the part")
 
 // write replaces a record by compare-and-swap. If another silo has written the record meanwhile, write replaces it only
@@ -427,7 +438,7 @@ func (f *partDelivery) write(n *note, value []byte) (err error) {
 			if err != nil {
 				return err
 			}
-			if token, held := f.Holds(f.name(f.part)); (!held || token != f.token) && !bytes.Equal(now, n.value) {
+			if !f.holds() && !bytes.Equal(now, n.value) {
 				return errSuccessor
 			}
 			n.value, n.replace = now, replace

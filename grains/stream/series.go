@@ -20,9 +20,18 @@ const (
 // try calls the method with e, the first event of a queue, and perhaps with a series of the next ones. It removes from the
 // queue the events that have succeeded before the last one that ran. It returns that last event, which is now the first of
 // the queue, and its outcome. known is false if the build of the grain's silo lacks the method.
-func (f *partDelivery) try(to wire.Ref, q *keyQueue, e wire.Event) (_ wire.Event, known bool, err error) {
+func (f *partDelivery) try(to wire.ID, q *keyQueue, e wire.Event) (_ wire.Event, known bool, err error) {
 	series, last := f.seriesOf(q)
-	known, err = wire.Try(f.life, to, f.deliverer.method, f.argsOf(e), wire.Background{Timeout: f.limits.Timeout, Series: series})
+	// A call that waits for its grain to move must not wait on: that move may wait for this part.
+	engine := wire.InBackground(wire.Of(f.Caller), wire.Background{Timeout: f.limits.Timeout, Series: series}, func() error {
+		if !f.holds() {
+			return errSuccessor
+		}
+		return nil
+	})
+	f.trying.Add(1)
+	known, err = wire.Call(f.life, wire.NewRef(wire.NewCaller(engine), to.Kind(), to.Key()), f.deliverer.method, f.argsOf(e))
+	f.trying.Add(-1)
 	if series == nil {
 		return e, known, err
 	}

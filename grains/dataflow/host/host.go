@@ -94,6 +94,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Lag is how long sources wait before they take in a change. It is for tests.
 	Lag time.Duration
+	// CutOff is closed when runs in sealed slots get no more time, because the silo must stop. It may be nil.
+	CutOff <-chan struct{}
 
 	timing timing // defaultTiming, except in tests
 }

@@ -33,6 +33,7 @@ type scheduler struct {
 	work      *sync.Cond // something is in the queue, or the scheduler has stopped
 	started   bool
 	stopped   bool
+	finishing bool // no action begins any more
 	processes map[string]*process
 	of        map[string][]*process          // by family
 	keys      map[string]map[string]struct{} // of those families, that are known here
@@ -259,7 +260,7 @@ func (s *scheduler) serve() {
 		j := s.queue[0]
 		s.queue[0] = nil
 		s.queue = s.queue[1:]
-		if j.queued = false; j.gone {
+		if j.queued = false; j.gone || s.finishing && j.p.kind.HasAction() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.host.life, s.host.timing.run)

@@ -1,8 +1,10 @@
 package host
 
 import (
+	"context"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -10,9 +12,12 @@ import (
 // sealTime is how long a run of a process may go on after its key was sealed; then its context ends.
 const sealTime = 2 * time.Second
 
+// actionTime replaces sealTime for triggers and invariants, whose actions have effects that a repetition would double.
+const actionTime = 30 * time.Second
+
 // Seal gives up the keys of processes in these rows of the slot table, before the silo hands those slots to others. No new
-// run begins there. Runs that are under way end, or are cancelled after 2 seconds. Operators are not sealed: two instances
-// of one do no harm.
+// run begins there. Runs that are under way end, or are cancelled after 2 seconds, and actions after 30. Operators are
+// not sealed: two instances of one do no harm.
 //
 // Seal returns at once. It calls drained with the rows that have no run left, beginning with those that had none. These
 // calls come one at a time, on another goroutine. Each row is reported once, unless the host stops meanwhile.
@@ -77,9 +82,19 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table) (left []int, ended 
 			if j.running {
 				left[i]++
 				running, in = append(running, j), append(in, i)
-				if p.kind.Stays {
+				switch {
+				case p.kind.Stays:
 					cancel()
-				} else {
+				case p.kind.HasAction():
+					s.host.work.TryGo(func() {
+						defer cancel()
+						select {
+						case <-time.After(actionTime):
+						case <-s.host.config.CutOff:
+						case <-s.host.life.Done():
+						}
+					})
+				default:
 					time.AfterFunc(sealTime, cancel)
 				}
 			}
@@ -90,4 +105,28 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table) (left []int, ended 
 		j.over = func() { ended <- in[n] }
 	}
 	return left, ended
+}
+
+// Acting returns the slots in which a trigger or an invariant is running.
+func (h *Host) Acting() map[view.Place]bool {
+	table, s := h.config.Standing().Table(), h.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := map[view.Place]bool{}
+	for j := range s.began {
+		if row, ok := table.Of(wire.NewID(j.p.name, j.key)); ok && j.p.kind.HasAction() {
+			at[row.Place] = true
+		}
+	}
+	return at
+}
+
+// FinishActions is for a silo that stops with its slots. It lets no new action begin, and waits for those under way until
+// ctx ends or the silo loses its lease.
+func (h *Host) FinishActions(ctx context.Context) {
+	h.scheduler.mu.Lock()
+	h.scheduler.finishing = true
+	h.scheduler.mu.Unlock()
+	for len(h.Acting()) > 0 && h.config.Standing().Leased(h.config.Now()) && backoff.Sleep(ctx, 50*time.Millisecond) {
+	}
 }

@@ -29,6 +29,9 @@ type Hand interface {
 	//grain:timeout 10s
 	//grain:tries 2
 	Chime(ctx context.Context, t grains.Tick) error
+	//grain:durable
+	//grain:reentrant
+	Juggle(ctx context.Context, what string) error
 }
 
 // Call is a call of a method, or of OnActivate.
@@ -70,4 +73,8 @@ func (h *hand) Ring(ctx context.Context, t grains.Tick) error {
 
 func (h *hand) Chime(ctx context.Context, t grains.Tick) error {
 	return h.script(ctx, Call{Self: h, Method: "Chime", Tick: t})
+}
+
+func (h *hand) Juggle(ctx context.Context, what string) error {
+	return h.script(ctx, Call{Self: h, Method: "Juggle", What: what})
 }

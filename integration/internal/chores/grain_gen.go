@@ -23,7 +23,7 @@ func GetHand(c grains.Caller, key string) Hand {
 
 type handRef struct{ wire.Ref }
 
-var interfaceHand = wire.Interface{Kind: "chores.Hand", Fingerprint: 0xbdb3eaca098d81dc, Lineage: 0xbdb3eaca098d81dc}
+var interfaceHand = wire.Interface{Kind: "chores.Hand", Fingerprint: 0x840130606d5136cd, Lineage: 0xbdb3eaca098d81dc}
 
 var refHand = wire.RefType[Hand]{
 	Kind: "chores.Hand",
@@ -58,6 +58,10 @@ func (r handRef) Ring(ctx context.Context, a1 wire.Tick) error {
 func (r handRef) Chime(ctx context.Context, a1 wire.Tick) error {
 	_, err := wire.Call(ctx, r.Ref, &methodHandChime, a1)
 	return err
+}
+
+func (r handRef) Juggle(ctx context.Context, a1 string) error {
+	return wire.Post(ctx, r.Ref, &methodHandJuggle, a1)
 }
 
 var methodHandDo = wire.Method[string, struct{}]{
@@ -106,6 +110,15 @@ var methodHandChime = wire.Method[wire.Tick, struct{}]{
 	},
 }
 
+var methodHandJuggle = wire.Method[string, struct{}]{
+	Number: 6, Name: "Juggle", Of: &interfaceHand,
+	Traits: wire.Traits{Reentrant: true, Durable: true},
+	Args:   codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Hand).Juggle(ctx, args)
+	},
+}
+
 // SetHandRing has Ring called by a schedule, which takes the place of the one before.
 func SetHandRing(ctx context.Context, to Hand, s grains.Schedule) error {
 	return wire.SetReminder(ctx, to, &methodHandRing, s)
@@ -128,7 +141,7 @@ func ClearHandChime(ctx context.Context, to Hand) error {
 
 // HandMethods is for the generated code of packages that implement Hand.
 func HandMethods() []wire.Handler {
-	return []wire.Handler{&methodHandDo, &methodHandWork, &methodHandHurry, &methodHandRing, &methodHandChime}
+	return []wire.Handler{&methodHandDo, &methodHandWork, &methodHandHurry, &methodHandRing, &methodHandChime, &methodHandJuggle}
 }
 
 // Key is the key of the grain.
@@ -142,7 +155,7 @@ func Grains(script Script) []grains.Kind {
 		wire.NewKind("chores.Hand", wire.KindOptions{}, func(at *wire.Grain) *hand {
 			impl := newHand(script)
 			return impl
-		}, &methodHandDo, &methodHandWork, &methodHandHurry, &methodHandRing, &methodHandChime),
+		}, &methodHandDo, &methodHandWork, &methodHandHurry, &methodHandRing, &methodHandChime, &methodHandJuggle),
 	))
 }
 
@@ -161,6 +174,7 @@ func GrainSchema() *wire.Schema {
 			{Is: "stored call", Number: 3, Name: "Hurry", Types: []string{"(string)"}},
 			{Is: "stored call", Number: 4, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 			{Is: "stored call", Number: 5, Name: "Chime", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
+			{Is: "stored call", Number: 6, Name: "Juggle", Types: []string{"(string)"}},
 		}}},
 		Interfaces: []wire.InterfaceSchema{{Name: "chores.Hand", Is: "grain", Ref: "Hand", Key: "string", Methods: []wire.MethodSchema{
 			{Number: 1, Name: "Do", Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
@@ -168,6 +182,7 @@ func GrainSchema() *wire.Schema {
 			{Number: 3, Name: "Hurry", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
 			{Number: 4, Name: "Ring", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
 			{Number: 5, Name: "Chime", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			{Number: 6, Name: "Juggle", Traits: wire.Traits{Reentrant: true, Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "what", Type: "string"}}},
 		}}},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},

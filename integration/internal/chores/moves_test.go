@@ -12,7 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // Each hand has a tick that ends while a silo is drained.
@@ -146,9 +149,15 @@ func TestAnotherTryIsForTheSameTickAfterARestart(t *testing.T) {
 }
 
 // Three hot hands of one silo each share their slot with one that works for minutes.
-func TestAMoveByLoadFailsNoCallBehindALongJob(t *testing.T) {
+func TestAMoveByLoadFailsNoCallBehindALongJob(t *testing.T) { moveByLoad(t, false) }
+
+func TestAMoveByLoadFailsNoCallBehindALongAction(t *testing.T) { moveByLoad(t, true) }
+
+func moveByLoad(t *testing.T, action bool) {
 	bubble(t, func(t *testing.T) {
-		kinds := bodies{"Hurry": func(ctx context.Context, _ Call) error { return sleep(ctx, 100*time.Second) }}.kinds()
+		rule := dataflow.TriggerEach("arm", dueDates, func(ctx context.Context, _ grains.Caller, _ string) error { return sleep(ctx, 50*time.Second) })
+		kinds := append(bodies{"Hurry": func(ctx context.Context, _ Call) error { return sleep(ctx, 100*time.Second) }}.kinds(),
+			variable.RegisterKindBy(dueDates, wire.UintCodec[uint64]()), rule.Kind())
 		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: kinds, BalanceEvery: time.Second})
 		time.Sleep(6 * time.Second)
 		table, next := c.View(), 0
@@ -160,7 +169,12 @@ func TestAMoveByLoadFailsNoCallBehindALongJob(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 3 {
 			hot := find(func(id grains.ID) bool { m, _ := table.Owner(id); return m.Addr == table.Living()[0].Addr })
-			require.NoError(t, find(func(id grains.ID) bool { return table.Slot(id) == table.Slot(hot.GrainID()) }).Hurry(t.Context(), ""))
+			if slot := table.Slot(hot.GrainID()); action {
+				key := find(func(id grains.ID) bool { return table.Slot(wire.NewID(rule.Kind().Name(), id.Key())) == slot }).GrainID().Key()
+				setDue(t, c, 1, key)
+			} else {
+				require.NoError(t, find(func(id grains.ID) bool { return table.Slot(id) == slot }).Hurry(t.Context(), ""))
+			}
 			callers.Go(func() {
 				for i := range 12_000 {
 					began := time.Now()

@@ -38,6 +38,8 @@ type Config struct {
 	MembershipLog *consensus.Group // the log of the membership
 	Grains        *grainhost.Host
 	Every         time.Duration // silo.Config.BalanceEvery
+	// Rest pauses slots until end is called, and returns those in which work is still under way.
+	Rest func(ctx context.Context, places []view.Place) (busy []view.Place, end func())
 }
 
 // Balancer is a silo's part in moves by load.

@@ -74,7 +74,7 @@ func (s *Balancer) serveRest(ctx context.Context, request []byte) ([]byte, error
 		return answer.Append(nil), nil
 	}
 	next := s.Self.Views.Current().Number + 1
-	busy, end := s.Grains.Rest(ctx, placesOf(slots))
+	busy, end := s.Rest(ctx, placesOf(slots))
 	go func() {
 		defer end()
 		defer cancel()

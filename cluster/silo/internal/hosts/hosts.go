@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/engine"
@@ -80,11 +81,19 @@ type Hosts struct {
 	indexed *indexes.Copies
 	settler *settler
 	sagas   map[string]saga // by the names of their views
+
+	pins          pins
+	remindersStop sync.Once
+	// finishing ends when background work in sealed slots gets no more time: see FinishBy.
+	finishing context.Context
+	cutOff    context.CancelFunc
 }
 
 // Open starts the engines. They serve nothing until the membership gives the incarnation slots, and are closed with Life.
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
+	s.finishing, s.cutOff = context.WithCancel(s.Life.Context())
+	s.Streams.Pin = s.pins.add
 	s.openGrains()
 	s.Regions = regions.Open(regions.Config{
 		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,
@@ -112,7 +121,7 @@ func Open(c Config) (*Hosts, error) {
 	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})
 	s.startReminders()
 	s.settler = newSettler(s.Reminders)
-	s.Life.Opened(s.Reminders.Stop)
+	s.Life.Opened(s.stopReminders)
 	s.openBackfill()
 	return s, nil
 }
@@ -137,6 +146,7 @@ func (s *Hosts) openGrains() {
 	c.Standing, c.Now, c.Format = s.Membership.Standing, s.Membership.Clock(), s.Membership.Format
 	c.Kinds, c.Engine, c.Prepare, c.Observers = s.Kinds, &s.Engine, s.Engine.Prepare, &s.Observers
 	c.Router, c.HandOver = router, s.Self.Peers.With(link.ServiceHandover).Request
+	c.CutOff = s.finishing.Done()
 	c.Authorize, c.MayUse = s.Policy.ForGrains(), s.Policy.MayUse
 	// The time of the restore, but only for a kind whose states an outside provider has.
 	c.Restored = func(kind string) time.Time {
@@ -164,7 +174,7 @@ func (s *Hosts) openFlows() (err error) {
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag, CheckID: variables.CheckID,
 		CrossingSuffix: s.Ledgers.Eras.CrossingSuffix, OnDemand: s.Pages.Has, IsDeleted: s.Variables.IsDeleted, Stored: s.Pages, Unready: s.indexed.CheckView,
-		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData,
+		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData, CutOff: s.finishing.Done(),
 		Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {

@@ -2,11 +2,14 @@ package hosts
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -32,10 +35,48 @@ func (s *Hosts) startReminders() {
 	s.Reminders = reminder.Start(reminder.Config{
 		Ledger: s.Ledgers.Ledger, Blocks: s.Blocks, Views: s.Self.Views, Kinds: s.Kinds, Logger: s.Self.Log, Caller: wire.NewCaller(untrackedCaller{&s.Engine}),
 		Holds: s.grantOf, Active: s.Grains.IsActive, Applied: s.Ledgers.LedgerLog.WaitApplied, GiveUp: s.Letters.Keep,
-		Rewritten: s.Grains.UnloadReminders,
+		Rewritten: s.Grains.UnloadReminders, LostSilo: s.lostSilo, Pin: func(g view.Grant) func() { return s.pins.add(g, nil, nil) },
 		HasLetter: s.Letters.Has, DropLetter: s.Letters.TakeBack, View: func() uint64 { return s.Membership.Standing().Table().Number },
 	})
 	s.Grains.Work = s.Reminders
+}
+
+// stopReminders stops the service, unless Finish has done that.
+func (s *Hosts) stopReminders(ctx context.Context) (err error) {
+	s.remindersStop.Do(func() { err = s.Reminders.Stop(ctx) })
+	return err
+}
+
+// pingTime is how long a silo has to show that it still runs.
+const pingTime = 2 * time.Second
+
+// lostSilo says whether a grain has no silo, has another than in the membership before, or has one that does not answer.
+// The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain.
+func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bool {
+	now, suspects := s.Self.Views.Current(), before.Living()
+	if !id.IsZero() {
+		slot := s.Grains.Slot(id)
+		was, _ := before.OwnerOfSlot(id.Kind(), slot)
+		if is, ok := now.OwnerOfSlot(id.Kind(), slot); !ok || is.Run != was.Run {
+			return true
+		}
+		suspects = []view.Member{was}
+	}
+	ctx, cancel := context.WithTimeout(ctx, pingTime)
+	defer cancel()
+	return lifetime.AtOnce(suspects, func(m view.Member) error {
+		if is, ok := now.Has(m.Run); !ok || !is.Alive() {
+			return wire.ErrNoLease
+		}
+		if m.ID == s.Self.ID {
+			return nil
+		}
+		_, err := s.Self.Peers.With(link.ServiceControlEcho).Request(ctx, m.ID, nil)
+		if err != nil && strings.Contains(err.Error(), actor.Waits) { // the service has no handler, so a refusal is the answer
+			return nil
+		}
+		return err
+	}) != nil
 }
 
 // settleWithin bounds how long a slot that moves waits until the ledger knows which of its reminders were delivered. If the

@@ -77,6 +77,12 @@ func (s *Streams) newEventService(d *Deletions) *eventService {
 	return e
 }
 
+// PinPart delays the move of a part's slot until release is called. A seal calls leave.
+func (s *eventService) PinPart(part wire.ID, leave func(), busy func() bool) (release func()) {
+	g, _ := s.of.Membership.Standing().Holds(part)
+	return s.of.Pin(g, leave, busy)
+}
+
 // Check implements wire.EventChecker.
 func (s *eventService) Check(stream string, e wire.Event) error {
 	if most := s.MaxMessage(); len(e.Data) > most {

@@ -33,6 +33,8 @@ type Config struct {
 	LedgerLog  *consensus.Group                 // the log of ledger 0
 	Invalid    func(field, reason string) error // makes a *silo.ConfigError
 	Provider   wire.EventProvider               // nil if the silo keeps no events
+	// Pin delays the move of a slot until release is called. Package hosts sets it.
+	Pin func(g view.Grant, leave func(), busy func() bool) (release func())
 
 	// As in silo.Config.
 	MaxMessage int
