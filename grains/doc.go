@@ -262,8 +262,8 @@
 // After a restore, a provider and the ledger can be of different times. So a State is also saved with its time, which
 // overrides the reminder. The silos then read the kind once, and make the missing reminders. That requires a provider
 // with List and Ping, as local, NATS and PostgreSQL have. A provider that goes back by less than 15 seconds may not be
-// noticed. A value that the release 811117a has saved lacks its time, and lasts at least for its duration after a
-// restore.
+// noticed. A value that release 811117a has saved lacks its time, or has an old one if its struct embeds [Unknown]. So a
+// value without a time, and every value of such a struct, lasts at least for its duration after a restore.
 //
 // # Lifecycle
 //

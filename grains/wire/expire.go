@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"time"
 
@@ -20,6 +21,10 @@ import (
 // That fails if the ledger, which has the reminders, or a provider goes back in time without the other. So a grains.State is
 // also stored with the time at which it expires. A tick that comes before that time is put off, and a scan of the stored
 // states (the backfill) makes the reminders that are missing.
+//
+// Release 811117a renews the reminder, but does not know the stored time. It drops that time, unless the value has a field
+// of type Unknown. Then it writes the old time back, and nothing in the record shows this. So the stored time of such a
+// value is only a lower bound: see expiry.keepsUnknown.
 
 // expiryMethods plus the number of a field is the number of the method that deletes it. The range has 1<<20 numbers.
 const expiryMethods = reservedMethods + 1<<20
@@ -41,11 +46,26 @@ type ReminderWriter interface {
 type expiry struct {
 	number uint32
 	after  time.Duration
+	value  any // points to the value of a grains.State; nil for a txn.State
 	// renew sets the reminder, or clears it.
 	renew func(ctx context.Context, clear bool) error
 	// expire deletes the value, if its reminder is due. It then ends the activation, whose memory may hold data derived from
 	// the value.
 	expire func(context.Context) error
+}
+
+// keepsUnknown says whether the value is a struct with a field of type Unknown, so that its stored time may be too early.
+func (e *expiry) keepsUnknown() bool {
+	if e.value == nil {
+		return false
+	}
+	t := reflect.TypeOf(e.value).Elem()
+	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+		if t.Field(i).Type == reflect.TypeOf(Unknown{}) {
+			return true
+		}
+	}
+	return false
 }
 
 // expiryOf returns nil for a field that does not expire.
@@ -132,7 +152,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 // ExpireField has a grains.State cleared some time after its last save. Generated code calls it after Keep.
 func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Duration) {
 	k := field.keeper()
-	e, r := &expiry{number: k.number, after: after}, expiryReminder(k.number, k.name, after)
+	e, r := &expiry{number: k.number, after: after, value: k.value}, expiryReminder(k.number, k.name, after)
 	k.grain.bound.expiries = append(k.grain.bound.expiries, e)
 	at, ok := k.grain.activation.(ReminderWriter)
 	if !ok { // no silo has made the grain
@@ -160,10 +180,10 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 // that is stored with the value. If the reminder is not due, the error is errNotDue. If only end has not come yet, isDue
 // moves the reminder there.
 func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time.Time) (due bool, _ error) {
-	// An earlier release has saved the value without its time of expiry, perhaps after the backup from which the ledger was
-	// restored. So the value lives for its full time from the restore on. Without a restore, this end is long past.
-	if end.IsZero() && s.Version() != "" {
-		end = at.Restored().Add(e.after)
+	// Release 811117a may have saved the value without its time of expiry, or with an old one, after the backup from which the
+	// ledger was restored. So the value lives for its full time from the restore on. Without a restore, that is long past.
+	if least := at.Restored().Add(e.after); least.After(end) && s.Version() != "" && (end.IsZero() || e.keepsUnknown()) {
+		end = least
 	}
 	// Even a write that changes nothing proves that the reminder is current.
 	err := at.WriteReminders(ctx, s, func(all Reminders) (Reminders, error) {
@@ -180,7 +200,7 @@ func (e *expiry) isDue(ctx context.Context, at ReminderWriter, s Saved, end time
 // it keeps an existing reminder that fits end.
 func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminders, changed bool) {
 	r := expiryReminder(s.Number, s.Name, max(time.Until(end), time.Millisecond))
-	if !replace && slices.ContainsFunc(all, func(other Reminder) bool { return other.Method == r.Method && other.fits(end) }) {
+	if !replace && slices.ContainsFunc(all, func(other Reminder) bool { return other.Method == r.Method && s.fits(other, end) }) {
 		return all, false
 	}
 	return all.with(reminderChange{Reminder: r}, time.Now()), true
@@ -197,20 +217,21 @@ func (r Reminder) kept(id uint64) Reminder {
 	return r
 }
 
-// fits says whether a reminder may be that of a value which expires at end. One that is early is put off by its tick.
-func (r Reminder) fits(end time.Time) bool {
+// fits says whether a reminder may be that of a value whose stored time of expiry is end. One that is early is put off by
+// its tick.
+func (s Store) fits(r Reminder, end time.Time) bool {
 	if r.isKept() { // a write since the withdrawal makes the value expire again
 		due, _ := binary.Varint(r.Args)
 		return end.UnixMilli() <= due
 	}
-	return r.Schedule.At.Before(end.Add(time.Second))
+	return s.keepsUnknown || r.Schedule.At.Before(end.Add(time.Second))
 }
 
 // isKept says that r only notes that a value does not expire.
 func (r Reminder) isKept() bool { return isExpiry(r.Method) && r.Schedule.At.Unix() == never }
 
 // The stored value of a grains.State that expires ends with a field that no type has. It has 8 bytes, little-endian: when the
-// value expires, in milliseconds since 1970. Builds that do not know it skip it.
+// value expires, in milliseconds since 1970. Builds that do not know it treat it as any unknown field.
 const endField, endBytes = layerField + 1, 3 + 1 + 8
 
 // AppendExpiry adds the time at which a value expires, unless that is zero.

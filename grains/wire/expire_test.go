@@ -27,6 +27,12 @@ func TestAReminderGivesWayToTheTimeOfItsValue(t *testing.T) {
 		_, changed := s.WithExpiry(c.all, end.Add(c.later), false)
 		require.Equal(t, c.replaced, changed, name)
 	}
+
+	s.keepsUnknown = true
+	_, changed := s.WithExpiry(set, end.Add(-time.Minute), false)
+	require.False(t, changed, "the stored time may be older than the last save")
+	_, changed = s.WithExpiry(kept, end.Add(time.Minute), false)
+	require.True(t, changed, "the value was saved again after it was kept")
 }
 
 func TestOnlyTheLastFieldIsTheTimeOfAValue(t *testing.T) {

@@ -22,6 +22,8 @@ type Store struct {
 	// Convert returns such a record with its values in that version, which is the present one. It runs the application's
 	// migrations, which may panic.
 	Convert func(record []byte, version uint32) ([]byte, error)
+
+	keepsUnknown bool // of a field that expires: see expiry.keepsUnknown
 }
 
 // Durable says whether a provider of states keeps the records. Otherwise they are transactional.
@@ -48,7 +50,7 @@ func (k *GrainKind) Stores() (all []Store) {
 	}
 	add := func(s Store, name string) {
 		if e := g.core.expiryOf(s.Number); e != nil {
-			s.Name, s.Expires = name, e.after
+			s.Name, s.Expires, s.keepsUnknown = name, e.after, e.keepsUnknown()
 		}
 		all = append(all, s)
 	}

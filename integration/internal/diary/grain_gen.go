@@ -21,9 +21,11 @@ var (
 	_ Diary  = diaryRef{}
 	_ Reader = readerRef{}
 	_ Memo   = memoRef{}
+	_ Draft  = draftRef{}
 	_ Diary  = (*diary)(nil)
 	_ Reader = (*reader)(nil)
 	_ Memo   = (*memo)(nil)
+	_ Draft  = (*draft)(nil)
 )
 
 // GetDiary returns the Diary of that key; it makes no call.
@@ -267,6 +269,57 @@ func MemoMethods() []wire.Handler {
 	return []wire.Handler{&methodMemoUpdate, &methodMemoSave, &methodMemoLeave, &methodMemoDelete, &methodMemoTexts}
 }
 
+// GetDraft returns the Draft of that key; it makes no call.
+func GetDraft(c grains.Caller, key string) Draft {
+	return draftRef{wire.NewRef(c, "diary.Draft", key)}
+}
+
+type draftRef struct{ wire.Ref }
+
+var interfaceDraft = wire.Interface{Kind: "diary.Draft", Fingerprint: 0xb74f6458415d486b, Lineage: 0xb74f6458415d486b}
+
+var refDraft = wire.RefType[Draft]{
+	Kind: "diary.Draft",
+	Make: func(r wire.Ref) Draft { return draftRef{r} },
+}
+
+// ParseDraft is the opposite of what a reference prints as: "diary.Draft/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseDraft(c grains.Caller, text string) (Draft, error) { return refDraft.Parse(c, text) }
+
+// DraftRefType is for the generated code of packages that pass references to Draft on.
+func DraftRefType() *wire.RefType[Draft] { return &refDraft }
+
+func (r draftRef) Save(ctx context.Context, a1 string) error {
+	_, err := wire.Call(ctx, r.Ref, &methodDraftSave, a1)
+	return err
+}
+
+func (r draftRef) Text(ctx context.Context) (string, error) {
+	return wire.Call(ctx, r.Ref, &methodDraftText, struct{}{})
+}
+
+var methodDraftSave = wire.Method[string, struct{}]{
+	Number: 1, Name: "Save", Of: &interfaceDraft,
+	Args: codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Draft).Save(ctx, args)
+	},
+}
+
+var methodDraftText = wire.Method[struct{}, string]{
+	Number: 2, Name: "Text", Of: &interfaceDraft,
+	Args: wire.EmptyCodec, Result: codecString,
+	Do: func(ctx context.Context, impl any, _ struct{}) (string, error) {
+		return impl.(Draft).Text(ctx)
+	},
+}
+
+// DraftMethods is for the generated code of packages that implement Draft.
+func DraftMethods() []wire.Handler {
+	return []wire.Handler{&methodDraftSave, &methodDraftText}
+}
+
 // Key is the key of the grain.
 func (g *diary) Key() string {
 	return g.GrainID().Key()
@@ -279,6 +332,11 @@ func (g *reader) Key() string {
 
 // Key is the key of the grain.
 func (g *memo) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
+func (g *draft) Key() string {
 	return g.GrainID().Key()
 }
 
@@ -316,6 +374,12 @@ func Grains() []grains.Kind {
 			wire.ExpireField(&impl.saved, 86400000000000 /* 24h0m0s */)
 			return impl
 		}, &methodMemoUpdate, &methodMemoSave, &methodMemoLeave, &methodMemoDelete, &methodMemoTexts),
+		wire.NewKind("diary.Draft", wire.KindOptions{}, func(at *wire.Grain) *draft {
+			impl := new(draft)
+			wire.Keep(at, 1, "page", &impl.page, &impl.page.Value, codecPage)
+			wire.ExpireField(&impl.page, 600000000000 /* 10m0s */)
+			return impl
+		}, &methodDraftSave, &methodDraftText),
 	))
 }
 
@@ -363,6 +427,11 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 4, Name: "Delete"},
 				{Is: "method", Number: 5, Name: "Texts"},
 			}},
+			{Name: "diary.Draft", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "grains.State", Number: 1, Name: "page", Types: []string{"Page"}},
+				{Is: "method", Number: 1, Name: "Save"},
+				{Is: "method", Number: 2, Name: "Text"},
+			}},
 			{Name: "tags", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "news", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"string"}}}},
 			{Name: "diary.Diary.length", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"DiaryLengthRow"}}}},
@@ -394,6 +463,10 @@ func GrainSchema() *wire.Schema {
 				{Number: 4, Name: "Delete"},
 				{Number: 5, Name: "Texts", Result: "string"},
 			}},
+			{Name: "diary.Draft", Is: "grain", Ref: "Draft", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Save", Args: []wire.FieldSchema{{Number: 1, Name: "text", Type: "string"}}},
+				{Number: 2, Name: "Text", Result: "string"},
+			}},
 		},
 		Types: map[string]wire.TypeSchema{
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
@@ -407,6 +480,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "What", Type: "string"},
 				{Number: 2, Name: "At", Type: "time"},
 			}},
+			"Page":                {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Text", Type: "string"}}},
 			"[]Entry":             {Class: "slice", Of: []string{"Entry"}},
 			"crdt.Set[string]":    {Class: "Set", Of: []string{"string"}},
 			"entry[string,int64]": {Class: "entry", Of: []string{"string", "int64"}},
@@ -484,6 +558,34 @@ func readWireTick(b []byte, v *wire.Tick) error {
 			v.Try = wire.ReadInt[int64](&r)
 		default:
 			r.Skip()
+		}
+	}
+}
+
+func _(v *Page) { type runGoGenerate Page; _ = runGoGenerate{v.Unknown, v.Text} } // fails if there is a new field
+
+func appendPage(b []byte, v *Page) []byte {
+	if len(v.Text) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Text)
+	}
+	b = v.Unknown.Append(b)
+	return b
+}
+
+var fieldsOfPage = wire.Fields{
+	{0x0a, "Page.Text"},
+}
+
+func readPage(b []byte, v *Page) error {
+	r := wire.NewReader(b, fieldsOfPage)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Page.Text
+			v.Text = r.Text()
+		default:
+			v.Unknown.Keep(&r)
 		}
 	}
 }
@@ -629,6 +731,22 @@ func decodeDiaryLengthRow(b []byte) (v DiaryLengthRow, err error) {
 	return v, nil
 }
 
+func encodePage(b []byte, v Page) []byte {
+	if b != nil {
+		return appendPage(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendPage(s.Bytes(), &v))
+}
+
+func decodePage(b []byte) (v Page, err error) {
+	if err := readPage(b, &v); err != nil {
+		var none Page // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeCustomer(b []byte, v Customer) []byte {
 	if b != nil {
 		return appendCustomer(b, &v)
@@ -651,6 +769,7 @@ var (
 	codecElementFlowEntryOfStringAndInt64 = flow.EntryCodec(codecString, codecInt64)
 	codecInt                              = wire.IntCodec[int]()
 	codecInt64                            = wire.IntCodec[int64]()
+	codecPage                             = wire.Codec[Page]{Append: encodePage, Decode: decodePage}
 	codecSliceOfEntry                     = wire.Codec[[]Entry]{Append: encodeSliceOfEntry, Decode: decodeSliceOfEntry, Clone: cloneSliceOfEntry}
 	codecString                           = wire.StringCodec[string]()
 	codecTimeDuration                     = wire.IntCodec[time.Duration]()

@@ -61,3 +61,28 @@ func (m *memo) Texts(ctx context.Context) (string, error) {
 	text, err := txn.AtomicValue(ctx, m, m.updated.Read)
 	return text + "/" + m.saved.Value, err
 }
+
+// Draft has a state that expires, and whose type keeps unknown fields. Package pairs takes it through a rollback.
+type Draft interface {
+	grains.Keyed[string]
+	Save(ctx context.Context, text string) error
+	Text(ctx context.Context) (string, error)
+}
+
+// Page is the state of a Draft.
+type Page struct {
+	grains.Unknown
+	Text string
+}
+
+type draft struct {
+	grains.Implements[Draft]
+	page grains.State[Page] //grain:expire 10m
+}
+
+func (d *draft) Save(ctx context.Context, text string) error {
+	d.page.Value.Text = text
+	return d.page.Save(ctx)
+}
+
+func (d *draft) Text(context.Context) (string, error) { return d.page.Value.Text, nil }
