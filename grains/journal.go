@@ -45,8 +45,9 @@ func (j *Journal[S, E]) State() S { return j.journal.State() }
 func (j *Journal[S, E]) Len() uint64 { return j.journal.Len() }
 
 // Append saves events, all or none, and folds them into the state. Together they may have Config.MaxMessage less 64
-// KiB. Its errors are those of [State.Save]. An activation loads a snapshot and at most 64 events, so Append also fails
-// with [ErrTooLarge] when a snapshot is due and the state exceeds MaxMessage.
+// KiB. Its errors are those of [State.Save]. An activation loads a snapshot and at most 64 events. A state that
+// exceeds MaxMessage gets no snapshot. Append still succeeds, but each activation then folds all events since the last
+// snapshot, and the silo shows a health warning.
 //
 // After an error the state is as it was. If the error leaves it open whether the events were saved, a later Append
 // removes them.

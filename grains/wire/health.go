@@ -84,11 +84,14 @@ type lastFailure struct {
 }
 
 // Note takes the result of a try. A nil error ends the failure.
-func (f *Failing) Note(err error) { f.note(err, time.Time{}) }
+func (f *Failing) Note(err error) { f.note(err, time.Time{}, false) }
 
 // NoteFor is Note for work whose next success may never be noted: nobody may try again, or it runs until it fails. The
 // failure ends by itself unless another follows within d. A single failure is no trouble.
-func (f *Failing) NoteFor(err error, d time.Duration) { f.note(err, time.Now().Add(d)) }
+func (f *Failing) NoteFor(err error, d time.Duration) { f.note(err, time.Now().Add(d), true) }
+
+// NoteLasting is NoteFor for a failure that every further attempt would repeat. A single one is reported.
+func (f *Failing) NoteLasting(err error, d time.Duration) { f.note(err, time.Now().Add(d), false) }
 
 // NoteRun is NoteFor for work that has run for some time before it failed, and begins again after a pause. It has recovered
 // when the next run lasts clearly longer, or ten minutes.
@@ -96,13 +99,13 @@ func (f *Failing) NoteRun(err error, ran, pause time.Duration) {
 	f.NoteFor(err, pause+min(2*ran+2*time.Second, 10*time.Minute))
 }
 
-func (f *Failing) note(err error, until time.Time) {
+func (f *Failing) note(err error, until time.Time, ignoreSingle bool) {
 	before := f.current()
 	switch {
 	case err != nil && before != nil:
 		f.last.Store(&lastFailure{err, before.since, until, false})
 	case err != nil:
-		f.last.Store(&lastFailure{err, time.Now(), until, !until.IsZero()})
+		f.last.Store(&lastFailure{err, time.Now(), until, ignoreSingle})
 	case before != nil:
 		f.last.Store(nil)
 	}

@@ -338,9 +338,6 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 	}()
 	l.take(events) // first: an event that makes the fold panic must not be stored
 	l.tail.events = append(before[:len(before):len(before)], events...)
-	if err := l.checkSnapshot(events); err != nil {
-		return err
-	}
 	if err := at.Save(ctx, l.tail, false); err != nil {
 		return err
 	}
@@ -352,32 +349,9 @@ func (l *Log[S, E]) AppendEvents(ctx context.Context, events []E) error {
 }
 
 // SaveLimiter is an [Activation] that knows how many bytes a record of durable state may have, 0 for any.
+//
+// Deprecated: Nothing uses it. A journal accepts events even if its state is too large for a snapshot.
 type SaveLimiter interface{ SaveLimit() int }
-
-// snapshotOverhead is the most that a snapshot has beside its state, and eventOverhead what an event has in a segment.
-const snapshotOverhead, eventOverhead = 64, 16
-
-// checkSnapshot refuses the newest events if they fill the tail and make the state too large for a snapshot. It accepts them
-// if the state was too large before the tail began: an earlier release has let such a journal grow.
-func (l *Log[S, E]) checkSnapshot(newest []E) error {
-	at, ok := l.grain.activation.(SaveLimiter)
-	if !ok || at.SaveLimit() <= 0 {
-		return nil
-	}
-	bytes := l.tail.bytes
-	for _, e := range newest {
-		bytes += len(l.events.Append(nil, e)) + eventOverhead
-	}
-	if len(l.tail.events) < segmentEvents && bytes < segmentBytes {
-		return nil
-	}
-	size, room := len(l.states.Append(nil, l.state)), at.SaveLimit()-snapshotOverhead
-	if size <= room || len(l.states.Append(nil, l.base)) > room {
-		return nil
-	}
-	return fmt.Errorf("journal %s of %s: its state would have %d bytes, and a snapshot has room for %d. Keep less in the state, or raise Config.MaxMessage: %w",
-		l.name, l.grain.id, size, room, ErrTooLarge)
-}
 
 // Events returns the events from one on, counted from 0.
 func (l *Log[S, E]) Events(ctx context.Context, from uint64) iter.Seq2[E, error] {
