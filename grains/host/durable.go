@@ -97,7 +97,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 		defer func() {
 			if errors.Is(err, wire.ErrTooLarge) {
 				failing, _ := d.snapshots.LoadOrStore(a.id().Kind(), new(wire.Failing))
-				failing.(*wire.Failing).NoteFor(err, showOversize)
+				failing.(*wire.Failing).NoteLasting(err, showOversize)
 			}
 		}()
 	}

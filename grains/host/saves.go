@@ -62,6 +62,3 @@ func (a *activation) maySave(ctx context.Context, s wire.Saved) error {
 	}
 	return fmt.Errorf("state %s of %s: %w", s.Name(), a.id(), err)
 }
-
-// SaveLimit implements wire.SaveLimiter.
-func (a *activation) SaveLimit() int { return a.host.Limit }

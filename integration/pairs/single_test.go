@@ -45,18 +45,29 @@ func requireAbsent(t *testing.T, root string, texts ...string) {
 	})
 }
 
-func TestAJournalRefusesAStateThatFitsNoSnapshot(t *testing.T) {
-	simulate(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
-		ada, appended := club.GetMember(c, "ada"), -1
-		var err error
-		for ; err == nil && appended < 100; appended++ {
-			err = ada.Write(t.Context(), "diary", "a "+strings.Repeat("x", 50_000))
+func TestAJournalGoesOnWithAStateThatFitsNoSnapshot(t *testing.T) {
+	simulate(t, graintest.Config{MaxMessage: 256 << 10}, func(t *testing.T, c *graintest.Cluster) {
+		ada, name := club.GetMember(c, "ada"), "a "+strings.Repeat("x", 80_000) // each event fills a segment
+		write := func(n int) (warnings string) {
+			for range n {
+				require.NoError(t, ada.Write(t.Context(), "diary", name))
+			}
+			time.Sleep(time.Minute)
+			report, err := c.Inspect(t.Context(), cluster.Inspection{})
+			require.NoError(t, err)
+			return strings.Join(report.Warnings, "\n")
 		}
-		require.ErrorIs(t, err, grains.ErrTooLarge)
-		require.ErrorContains(t, err, "Keep less in the state")
-		c.Advance(time.Hour)
-		require.ErrorIs(t, ada.Write(t.Context(), "diary", "a "+strings.Repeat("x", 50_000)), grains.ErrTooLarge, "in the next activation too")
-		require.NoError(t, ada.Delete(t.Context()))
+		const warning = "the state of a journal fits no snapshot"
+		require.NotContains(t, write(3), warning)
+		require.Contains(t, write(1), warning)
+		c.Advance(2 * time.Hour)
+		require.Contains(t, write(2), warning, "in the next activation too")
+
+		c.UpgradeWith(graintest.Config{Grains: club.Grains(), MaxMessage: 1 << 20}, 0)
+		require.NotContains(t, write(1), warning)
+		shown, err := ada.Show(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, 7, strings.Count(shown["diary"], name))
 	})
 }
 
