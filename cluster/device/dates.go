@@ -16,7 +16,7 @@ import (
 // The author compares the date with a silo's clock, or with the time that it has counted since its last contact. After a
 // restart or a sleep it can compare only with a peer's clock, which may be wrong in the same way. Such a write travels with
 // its date (entry.notBefore), and no other device hands it in before then. So no ledger moves it back without the author's
-// knowledge.
+// knowledge. A peer of an earlier release may not wait, so its clock confirms nothing, and the author marks the write.
 
 // longestWait bounds how long a peer's write waits for its date. A write that is dated further ahead is refused.
 const longestWait = int64(time.Hour)

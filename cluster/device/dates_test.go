@@ -245,6 +245,81 @@ func TestAWriteThatAPeerHasConfirmedWaitsForItsDate(t *testing.T) {
 	}
 }
 
+// exchange lets two peers send each other all that they have.
+func (w *world) exchange(a, b *simDevice) {
+	w.meet(a, b)
+	for range 2 * holdBackTicks {
+		for due := w.due(); len(due) > 0; due = w.due() {
+			due[0]()
+		}
+		w.tickAll()
+	}
+	w.part(a, b)
+}
+
+// bothAhead returns a world in which an offline phone has given a write to a laptop. Both clocks are an hour ahead.
+func bothAhead(oldLaptop bool) (w *world, restore func(fromCopy bool)) {
+	w = newWorld(3, &plain()[6], mutation{})
+	phone, laptop, restore := w.devices[0], w.devices[1], w.backUp()
+	if w.reliable, w.peers = true, true; oldLaptop {
+		w.oldPeer = laptop
+	}
+	for _, d := range []*simDevice{phone, laptop} {
+		w.disconnect(d)
+		w.sync(d)
+		d.skew = int64(time.Hour)
+		w.restart(d)
+	}
+	w.do(phone, action{id: 0})
+	w.exchange(phone, laptop)
+	return w, restore
+}
+
+// The laptop hands the write in at once. The phone's clock is set right while it is closed, and it stays offline until the
+// date has passed.
+func TestAWriteThatAnOldPeerHasConfirmedIsNotHandedBack(t *testing.T) {
+	t.Parallel()
+	w, restore := bothAhead(true)
+	phone, laptop, all := w.devices[0], w.devices[1], w.devices
+	laptop.vars.byID[w.id].log[0].notBefore = 0 // release 811117a does not read the date
+	w.devices = all[1:]
+	w.rest()
+	require.Equal(t, winner(0, true), w.atSilo().winners)
+	w.now += int64(time.Minute)
+	w.do(laptop, action{id: 1})
+	w.rest()
+	w.devices, w.now = all, w.now+int64(2*time.Hour)
+	w.sync(phone)
+	phone.skew = 0
+	w.restart(phone)
+	restore(false)
+	w.rest()
+	require.Equal(t, winner(1, true), w.atSilo().winners)
+	require.EqualValues(t, 0b1, refusedIDs(phone))
+}
+
+// The phone hands its write in, and a tablet replaces it. The laptop still has the write, and reaches the restored cluster
+// before the phone.
+func TestAPeerDoesNotResubmitAWriteFromTheFutureAfterARestore(t *testing.T) {
+	t.Parallel()
+	w, restore := bothAhead(false)
+	phone, laptop, tablet, all := w.devices[0], w.devices[1], w.devices[2], w.devices
+	w.devices = []*simDevice{phone, tablet}
+	w.rest()
+	w.now += int64(time.Minute)
+	w.do(tablet, action{id: 1})
+	w.rest()
+	require.Len(t, laptop.vars.byID[w.id].log, 1)
+	w.now += int64(2 * time.Hour)
+	restore(false)
+	w.devices = all[1:]
+	w.rest()
+	w.devices = all
+	w.rest()
+	require.Equal(t, winner(1, true), w.atSilo().winners)
+	require.EqualValues(t, 0b1, refusedIDs(phone))
+}
+
 // The author goes online while its write waits at a peer.
 func TestAWriteStopsWaitingForItsDateWhenItsAuthorHandsItIn(t *testing.T) {
 	t.Parallel()

@@ -70,9 +70,11 @@ const (
 	CanGroup Abilities = 1 << iota
 	// CanFollow: it answers a Follow.
 	CanFollow
+	// canWait: it does not hand in a peer's change before its Date. Release 2c29b50 waits too, but does not say so.
+	canWait
 
 	// Can is those of this build.
-	Can = CanGroup | CanFollow
+	Can = CanGroup | CanFollow | canWait
 )
 
 // Grouped is the changes of one group. It lacks those whose receipts the sender has.

@@ -80,8 +80,10 @@ func (pi *peerInput) receive(p *peer, message Message) error {
 	if message.Greeted {
 		now := pi.clock.now()
 		// The device is sure only of the time now-unsure. The peer's clock vouches for as much of the rest as it has counted
-		// too (dates.go).
-		p.greeted, p.can, p.vouchedTime = true, message.Can, max(0, min(message.Now, now)-(now-pi.clock.unsure))
+		// too, provided that the peer waits for the dates of writes (dates.go).
+		if p.greeted, p.can, p.vouchedTime = true, message.Can, 0; p.can&canWait != 0 {
+			p.vouchedTime = max(0, min(message.Now, now)-(now-pi.clock.unsure))
+		}
 		all := pi.vars.sorted()
 		for _, v := range all { // first, because a group follows all bases
 			pi.peers.serve(p, v)

@@ -36,7 +36,7 @@ func (n *Node) StartOver(ctx context.Context) error {
 //   - The change removes or replaces what others have added, and the silos may have lost that.
 //   - It writes a register or a map, and may have been dated in the future, so that it would now win over later writes. The
 //     node compares its clock with that of the silo or the peer that it gives the write to. A node with peers also refuses each
-//     write whose date has not come at the hand-back.
+//     write whose date has not come at the hand-back. The clock of a peer with an earlier release does not count.
 //   - Another change of its group cannot be handed back. If the node has only a part of that group, Redo fails with
 //     ErrPartOfGroup.
 func (n *Node) HandBack(ctx context.Context) error {
