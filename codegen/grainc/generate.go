@@ -129,14 +129,22 @@ func (r *result) addClients(program *load.Program, dir string, extra outputs) er
 		return err
 	}
 	if extra.ts != "" {
-		r.files = append(r.files, file{seenFrom(dir, extra.ts), app.TypeScript()})
+		name := seenFrom(dir, extra.ts)
+		r.files = append(r.files, file{name, app.TypeScript(previousText(name))})
 	}
 	if extra.openAPI == "" {
 		return nil
 	}
-	text, err := app.OpenAPI()
-	r.files = append(r.files, file{seenFrom(dir, extra.openAPI), text})
+	name := seenFrom(dir, extra.openAPI)
+	text, err := app.OpenAPI(previousText(name))
+	r.files = append(r.files, file{name, text})
 	return err
+}
+
+// previousText returns what a file holds before it is generated again, or "" if it cannot be read.
+func previousText(name string) string {
+	text, _ := os.ReadFile(name)
+	return string(text)
 }
 
 // seenFrom resolves a relative path against dir.

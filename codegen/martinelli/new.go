@@ -115,6 +115,8 @@ func (c *newCommand) files(name string) (files, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The generated lists of names have paths that are relative to the module.
+	fill := strings.NewReplacer(templatePath, c.module, strings.TrimPrefix(templatePath, framework+"/")+"/", "", "APP_NAME", name)
 	all := files{}
 	for source, text := range embedded {
 		folder, file, _ := strings.Cut(source, "/")
@@ -122,7 +124,7 @@ func (c *newCommand) files(name string) (files, error) {
 		if folder == "service" && !c.noWeb || folder == "template" && isForPage && c.noWeb {
 			continue
 		}
-		all[file] = []byte(strings.NewReplacer(templatePath, c.module, "APP_NAME", name).Replace(string(text)))
+		all[file] = []byte(fill.Replace(string(text)))
 	}
 	unit := unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
 	delete(all, unitFile)

@@ -358,3 +358,62 @@ export const ErrNoOffer = /* @__PURE__ */ $.error("board.ErrNoOffer");
 export const ErrNoMember = /* @__PURE__ */ $.error("board.ErrNoMember");
 
 export const ErrLastOwner = /* @__PURE__ */ $.error("board.ErrLastOwner");
+
+// grainc reads this list, so that each name keeps its meaning when Go declarations are added.
+//   Account is samples/board.Account
+//   Alarm is samples/board.Alarm
+//   Assignees is samples/board.Assignees
+//   Attachment is samples/board.Attachment
+//   Attachments is samples/board.Attachments
+//   Board is samples/board.Board
+//   BoardExport is samples/board.BoardExport
+//   Boards is samples/board.Boards
+//   Candidates is samples/board.Candidates
+//   Card is samples/board.Card
+//   Caret is samples/board.Caret
+//   Carets is samples/board.Carets
+//   Columns is samples/board.Columns
+//   Comment is samples/board.Comment
+//   Comments is samples/board.Comments
+//   Descriptions is samples/board.Descriptions
+//   Done is samples/board.Done
+//   Due is samples/board.Due
+//   Erasure is samples/board.Erasure
+//   ErrBought is samples/board.ErrBought
+//   ErrDeclined is samples/board.ErrDeclined
+//   ErrErased is samples/board.ErrErased
+//   ErrFull is samples/board.ErrFull
+//   ErrLastOwner is samples/board.ErrLastOwner
+//   ErrName is samples/board.ErrName
+//   ErrNoBoard is samples/board.ErrNoBoard
+//   ErrNoMember is samples/board.ErrNoMember
+//   ErrNoOffer is samples/board.ErrNoOffer
+//   ErrOffered is samples/board.ErrOffered
+//   ErrRole is samples/board.ErrRole
+//   ErrTaken is samples/board.ErrTaken
+//   ErrTitle is samples/board.ErrTitle
+//   Export is samples/board.Export
+//   Inbox is samples/board.Inbox
+//   Item is samples/board.Item
+//   Layout is samples/board.Layout
+//   Leaver is samples/board.Leaver
+//   Membership is samples/board.Membership
+//   Notice is samples/board.Notice
+//   Offers is samples/board.Offers
+//   OpenCards is samples/board.OpenCards
+//   Order is samples/board.Order
+//   Plans is samples/board.Plans
+//   Purchase is samples/board.Purchase
+//   Roles is samples/board.Roles
+//   Task is samples/board.Task
+//   Till is samples/board.Till
+//   Titles is samples/board.Titles
+//   Uploads is samples/board.Uploads
+//   Visit is samples/board.Visit
+//   Visits is samples/board.Visits
+//   Assigned is samples/board.assigned
+//   Open is samples/board.open
+//   Placed is samples/board.placed
+//   Seated is samples/board.seated
+//   Titled is samples/board.titled
+//   Unfinished is samples/board.unfinished

@@ -79,3 +79,16 @@ export const ErrRoom = /* @__PURE__ */ $.error("chat.ErrRoom");
 export const ErrName = /* @__PURE__ */ $.error("chat.ErrName");
 
 export const ErrText = /* @__PURE__ */ $.error("chat.ErrText");
+
+// grainc reads this list, so that each name keeps its meaning when Go declarations are added.
+//   ErrName is samples/chat.ErrName
+//   ErrRoom is samples/chat.ErrRoom
+//   ErrText is samples/chat.ErrText
+//   Guest is samples/chat.Guest
+//   Like is samples/chat.Like
+//   Likes is samples/chat.Likes
+//   Message is samples/chat.Message
+//   Messages is samples/chat.Messages
+//   Past is samples/chat.Past
+//   Room is samples/chat.Room
+//   Rooms is samples/chat.Rooms

@@ -5,7 +5,6 @@ import (
 	"go/token"
 	"go/types"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -15,19 +14,19 @@ import (
 )
 
 // This file has what the TypeScript and the OpenAPI document share. New copies the models, without what the patterns of
-// -serve leave out. names gives out unique names, since several packages go into one file. The functions at the end say how
-// a Go type appears in JSON.
+// -serve leave out. The functions at the end say how a Go type appears in JSON.
 
 // App is what clients see of some packages.
 type App struct {
 	packages []*check.Model
 	docs     map[token.Pos]string // doc comments, by the positions of their names
+	module   string               // the path of the application's module
 }
 
 // New describes the packages of models, which must have their numbers. serve has patterns as in silo.APIConfig.Serve.
 // Without patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
-	a, f := &App{docs: comments(program)}, filter{serve, make([]bool, len(serve))}
+	a, f := &App{docs: comments(program), module: program.Module}, filter{serve, make([]bool, len(serve))}
 	for _, m := range models {
 		for _, i := range m.Impls {
 			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
@@ -90,44 +89,11 @@ func keep[T any](all []T, wanted func(T) bool) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !wanted(v) })
 }
 
-// names gives out the names of one scope.
-type names map[string]bool
-
-// claim returns the first candidate that is free, or else the last with a number.
-func (taken names) claim(candidates ...string) string {
-	name := candidates[0]
-	for n := 1; taken[name]; n++ {
-		if n < len(candidates) {
-			name = candidates[n]
-		} else {
-			name = fmt.Sprint(candidates[len(candidates)-1], n-len(candidates)+2)
-		}
-	}
-	taken[name] = true
-	return name
-}
-
-var notInName = regexp.MustCompile(`[^\pL\p{Nd}_]`)
-
-// claimIn is claim for a declaration of a package. If its name is taken, the package's name goes before it: ShopUser.
-func (taken names) claimIn(pkg, name string) string {
-	return taken.claim(load.Upper(name), load.Upper(notInName.ReplaceAllString(pkg, ""))+load.Upper(name))
-}
-
 // declared says whether t gets a declaration of its own in the output, as a struct or a recursive type does. It also returns
 // its Go type.
 func declared(t *check.Type) (*types.Named, bool) {
 	n, isNamed := t.Go.(*types.Named)
 	return n, isNamed && !isObserverRef(t) && (t.Class == check.Struct || t.Recursive)
-}
-
-// claimType is claim for a declared type.
-func (taken names) claimType(t *check.Type) string {
-	n, _ := declared(t)
-	if n.TypeArgs().Len() > 0 {
-		return taken.claim(t.Name)
-	}
-	return taken.claimIn(n.Obj().Pkg().Name(), n.Obj().Name())
 }
 
 // identity returns a key under which the models of several packages share one declaration of a type. It includes the fields'

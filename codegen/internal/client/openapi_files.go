@@ -7,8 +7,8 @@ import (
 )
 
 // fileStore adds the routes of a store of files.
-func (d *document) fileStore(pkg string, f *check.FileStore) {
-	r := d.resource(pkg, f.Name, d.app.docs[f.Pos], "/files/"+url.PathEscape(f.DeclaredName)).keyed(f.Key)
+func (d *document) fileStore(m *check.Model, f *check.FileStore) {
+	r := d.resource(m, f.Name, d.app.docs[f.Pos], "/files/"+url.PathEscape(f.DeclaredName)).keyed(f.Key)
 	header := func(name, doc string) object {
 		return object{"name": name, "in": "header", "schema": typed("string"), "description": doc}
 	}

@@ -22,7 +22,7 @@ func (d *document) schema(t *check.Type) object {
 func (d *document) declare(t *check.Type) string {
 	id := identity(t)
 	if d.declared[id] == "" {
-		d.declared[id] = emit.ASCII(d.schemas.claimType(t))
+		d.declared[id] = emit.ASCII(d.exporter.exportType(d.schemas, t))
 		d.Components["schemas"][d.declared[id]] = described(d.unfolded(t), d.app.docs[t.Pos])
 	}
 	return d.declared[id]

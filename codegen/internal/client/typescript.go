@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"go/token"
 	"go/types"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -28,6 +30,7 @@ var keywords = strings.Fields(`arguments await catch class debugger delete do en
 // tsFile is a TypeScript file that is being written.
 type tsFile struct {
 	*App
+	exporter   exporter
 	taken      names
 	interfaces map[types.Type]string // the names of grain and observer interfaces
 	declared   map[string]string     // the names of types, by their identity
@@ -35,15 +38,35 @@ type tsFile struct {
 	types, references strings.Builder
 }
 
-// TypeScript returns a module with the types and references of the packages, for the runtime @martinelli/client.
-func (a *App) TypeScript() []byte {
-	s := &tsFile{App: a, taken: names{}, interfaces: map[types.Type]string{}, declared: map[string]string{}}
-	for _, global := range []string{"AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array"} {
-		s.taken[global] = true
+// listedName matches a line of the list of names at the end of a module.
+var listedName = regexp.MustCompile(`(?m)^//   ([\pL\p{Nd}_]+) is (.+?)\r?$`)
+
+// TypeScript returns a module with the types and references of the packages, for the runtime @martinelli/client. It keeps
+// the names of the previous module, which is empty if there is none.
+func (a *App) TypeScript(previous string) []byte {
+	listed, seen := exports{}, names{}
+	for _, line := range listedName.FindAllStringSubmatch(previous, -1) {
+		if name, declaration := line[1], line[2]; !seen[name] { // a merge of two branches may list a name twice
+			listed[declaration], seen[name] = name, true
+		}
 	}
+	mentions := func(name string) bool { return strings.Contains(previous, "("+quote(name)) }
+	s := a.tsFile(a.namesToKeep(listed, mentions, func(a *App) exports { return a.tsFile(nil).exporter.given }))
+	list := "\n// grainc reads this list, so that each name keeps its meaning when Go declarations are added.\n"
+	for _, declaration := range slices.Sorted(maps.Keys(s.exporter.given)) {
+		list += "//   " + s.exporter.given[declaration] + " is " + declaration + "\n"
+	}
+	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String() + list)
+}
+
+// tsFile writes the declarations of all packages.
+func (a *App) tsFile(kept exports) *tsFile {
+	e := a.newExporter(kept)
+	taken := e.scope("AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array")
+	s := &tsFile{App: a, exporter: e, taken: taken, interfaces: map[types.Type]string{}, declared: map[string]string{}}
 	for _, m := range a.packages {
 		for _, i := range slices.Concat(m.Interfaces, m.Observers) {
-			s.interfaces[i.Type] = s.taken.claimIn(m.Prefix, i.Name)
+			s.interfaces[i.Type] = s.exporter.exportIn(s.taken, m, i.Name)
 		}
 	}
 	for _, m := range a.packages {
@@ -51,7 +74,7 @@ func (a *App) TypeScript() []byte {
 		s.data(m)
 		s.errors(m)
 	}
-	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String())
+	return s
 }
 
 // calls declares the grain interfaces and the observer interfaces of a package.
@@ -108,7 +131,7 @@ func (s *tsFile) data(m *check.Model) {
 		if key != nil {
 			value = call("by", keyForm(key).codec, value)
 		}
-		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.taken.claimIn(m.Prefix, name), pure, value)
+		fmt.Fprintf(&s.references, "\n%sexport const %s = %s(() => %s)();\n", s.comment("", pos), s.exporter.exportIn(s.taken, m, name), pure, value)
 	}
 	for _, v := range m.Variables {
 		export(v.Pos, v.Name, v.Key, s.variable(v))
@@ -184,7 +207,7 @@ func (s *tsFile) errors(m *check.Model) {
 			f := s.form(t)
 			name, value = f.typ, call("error", quote(e.JSON), f.codec)
 		} else {
-			name, value = s.taken.claimIn(m.Prefix, e.Name), call("error", quote(e.JSON))
+			name, value = s.exporter.exportIn(s.taken, m, e.Name), call("error", quote(e.JSON))
 		}
 		fmt.Fprintf(&s.references, "\n%sexport const %s = %s%s;\n", s.comment("", e.Pos), name, pure, value)
 	}

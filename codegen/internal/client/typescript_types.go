@@ -33,7 +33,7 @@ func (s *tsFile) form(t *check.Type) form {
 	}
 	id := identity(t)
 	if s.declared[id] == "" {
-		s.declared[id] = s.taken.claimType(t)
+		s.declared[id] = s.exporter.exportType(s.taken, t)
 		s.declare(s.declared[id], t)
 	}
 	return form{s.declared[id], "$" + s.declared[id]}

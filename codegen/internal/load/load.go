@@ -83,6 +83,8 @@ type Program struct {
 	Targets []*Package
 	// Source holds every package that was type-checked from source, by path.
 	Source map[string]*Package
+	// Module is the path of the main module, or of the first one in a workspace.
+	Module string
 }
 
 // loader is the state of Load.
@@ -120,6 +122,9 @@ func Load(ctx context.Context, dir string, patterns []string) (*Program, error) 
 		files:   map[string]string{},
 		listed:  map[string]*packages.Package{},
 		program: &Program{Fset: fset, Source: map[string]*Package{}},
+	}
+	if at := slices.IndexFunc(roots, fromSource); at >= 0 {
+		l.program.Module = roots[at].Module.Path
 	}
 	l.exports = gc.ForCompiler(fset, "gc", l.exportFile)
 	packages.Visit(roots, nil, func(p *packages.Package) { l.listed[p.PkgPath] = p })

@@ -123,3 +123,24 @@ export const Balances = /* @__PURE__ */ (() => ({
 
 /** ErrTaken is the error of creating a trip twice. */
 export const ErrTaken = /* @__PURE__ */ $.error("trips.ErrTaken");
+
+// grainc reads this list, so that each name keeps its meaning when Go declarations are added.
+//   Balance is integration/internal/trips.Balance
+//   Balances is integration/internal/trips.Balances
+//   ByDate is integration/internal/trips.ByDate
+//   ErrTaken is integration/internal/trips.ErrTaken
+//   Expense is integration/internal/trips.Expense
+//   Expenses is integration/internal/trips.Expenses
+//   Member is integration/internal/trips.Member
+//   Members is integration/internal/trips.Members
+//   Payment is integration/internal/trips.Payment
+//   Payments is integration/internal/trips.Payments
+//   Row is integration/internal/trips.Row
+//   SavedSearch is integration/internal/trips.SavedSearch
+//   Share is integration/internal/trips.Share
+//   Trip is integration/internal/trips.Trip
+//   Repaid is integration/internal/trips.repaid
+//   Rows is integration/internal/trips.rows
+//   Shares is integration/internal/trips.shares
+//   Spent is integration/internal/trips.spent
+//   Sums is integration/internal/trips.sums

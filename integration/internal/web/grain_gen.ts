@@ -243,3 +243,45 @@ export const ErrSoldOut = /* @__PURE__ */ $.error("web.ErrSoldOut");
 
 /** TooPoor is the error of a purchase that costs more than the balance. */
 export const TooPoor = /* @__PURE__ */ $.error("web.TooPoor", $TooPoor);
+
+// grainc reads this list, so that each name keeps its meaning when Go declarations are added.
+//   Account is integration/internal/web.Account
+//   Armed is integration/internal/web.Armed
+//   Awareness is integration/internal/web.Awareness
+//   Banned is integration/internal/web.Banned
+//   Baskets is integration/internal/web.Baskets
+//   ByOwner is integration/internal/web.ByOwner
+//   Card is integration/internal/web.Card
+//   Cards is integration/internal/web.Cards
+//   Caret is integration/internal/web.Caret
+//   Carets is integration/internal/web.Carets
+//   Checkout is integration/internal/web.Checkout
+//   Columns is integration/internal/web.Columns
+//   Drafts is integration/internal/web.Drafts
+//   ErrSoldOut is integration/internal/web.ErrSoldOut
+//   Items is integration/internal/web.Items
+//   Launched is integration/internal/web.Launched
+//   Likes is integration/internal/web.Likes
+//   Listener is integration/internal/web.Listener
+//   Lit is integration/internal/web.Lit
+//   Lobby is integration/internal/web.Lobby
+//   Motto is integration/internal/web.Motto
+//   Notes is integration/internal/web.Notes
+//   Open is integration/internal/web.Open
+//   Order is integration/internal/web.Order
+//   Parcel is integration/internal/web.Parcel
+//   Pins is integration/internal/web.Pins
+//   Prices is integration/internal/web.Prices
+//   Room is integration/internal/web.Room
+//   Sale is integration/internal/web.Sale
+//   Sales is integration/internal/web.Sales
+//   Seats is integration/internal/web.Seats
+//   Sheets is integration/internal/web.Sheets
+//   Steps is integration/internal/web.Steps
+//   Tags is integration/internal/web.Tags
+//   Teams is integration/internal/web.Teams
+//   Texts is integration/internal/web.Texts
+//   Title is integration/internal/web.Title
+//   TooPoor is integration/internal/web.TooPoor
+//   Visits is integration/internal/web.Visits
+//   YState is integration/internal/web.YState

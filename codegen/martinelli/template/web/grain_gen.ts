@@ -29,3 +29,10 @@ export const Items = /* @__PURE__ */ (() => $.mapVariable("items", $.string, $It
 export const Done = /* @__PURE__ */ (() => $.set("done", $.string))();
 
 export const Photos = /* @__PURE__ */ (() => $.by($.string, $.file("photos")))();
+
+// grainc reads this list, so that each name keeps its meaning when Go declarations are added.
+//   Done is codegen/martinelli/template/list.Done
+//   Item is codegen/martinelli/template/list.Item
+//   Items is codegen/martinelli/template/list.Items
+//   Janitor is codegen/martinelli/template/list.Janitor
+//   Photos is codegen/martinelli/template/list.Photos
