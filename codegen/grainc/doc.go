@@ -191,7 +191,9 @@
 // With -ts FILE it also writes types and references in TypeScript, and with -openapi FILE an OpenAPI document. Both describe
 // what Silo.API serves of all packages that are named. -serve LIST limits them. docs/http.md has the form of each type.
 //
-// Name several packages to get one file for all. If two declare the same name, the second gets its package before it: ShopUser.
+// Name several packages to get one file for all. If two declare the same name, the newer declaration gets its package as a
+// prefix: ShopUser. Both files list the Go declaration of each name, and grainc keeps those names, so keep the files under
+// version control. Without the previous file, the packages get their names in the order of their paths.
 // With -serve, a saga or a stream is described whole. With -check, grainc fails if one of these files is stale. The TypeScript
 // has your doc comments.
 //
@@ -399,6 +401,10 @@
 //	  saves a grains.State or writes a variable
 //	a sum, count, average or fold after a Map,       flow.All around its input to count every
 //	  FlatMap, Union, list or text                     contribution, else flow.Once
+//	a key of a Join that points into the function's  the value that it points to
+//	  argument, or to anything else that it creates
+//	a variable in builds that lack its migration,    move the migration into the variable's file
+//	  as when that is in a //go:build !js file
 //	an exported constructor of an implementation     write the one that is called, newX
 //	  that has no other
 //	another kind for grains that store nothing       //grain:kind, if builds that run are to find them

@@ -43,6 +43,8 @@ var rows = map[string][]string{
 	"a room whose value":           {"rooms"},
 	"flow.All that is not":         {"misplacedall"},
 	"a sum, count, average":        {"merged"},
+	"a key of a Join that":         {"newpointers"},
+	"a variable in builds that":    {"constrainedmigration"},
 	"an inner node":                {"captures"},
 	"a function of a graph":        {"captures"},
 	"a changed type of a locked":   {"changes", "renamedtype", "renamedtypes"},

@@ -101,6 +101,38 @@ var K = flow.CountBy("k", meant, first)`, want: []string{
 		"warning: the FoldBy D counts equal elements once, and the Map halves may give it equal ones: if each is to count in D, keep an id in the elements; then write flow.Once(halves) in D",
 		"warning: the Join pairs counts equal elements once, and the Map halves may give it equal ones: if each is to count in E, keep an id in the elements; then write flow.Once(some) in pairs",
 	}},
+	{name: "newpointers", source: `import "time"
+import "github.com/martinelli-go/martinelli/crdt/flow"
+import "github.com/martinelli-go/martinelli/grains/variable"
+type Sale struct { Shop string; Days [2]int }
+type Key struct { Day *int }
+var Sales = variable.Set[Sale]("sales")
+func shop(s Sale) *string { return &s.Shop }
+func (s *Sale) day() *int { return &s.Days[0] }
+func day(s Sale) Key { return Key{s.day()} }
+func to[T any](v T) *T { return &v }
+func helped(s Sale) *string { return to(s.Shop) }
+func copied(s Sale) *Sale { return &Sale{Shop: s.Shop} }
+func zone(s Sale) *time.Location { return time.Unix(int64(*s.day()), 0).UTC().Location() }
+func name(s Sale) string { return *shop(s) }
+var A = flow.Join("a", flow.From(Sales), shop, flow.From(Sales), shop)
+var B = flow.Join("b", flow.From(Sales), func(Sale) Key { return Key{} }, flow.From(Sales), day)
+var C = flow.Join("c", flow.From(Sales), helped, flow.From(Sales), helped)
+var D = flow.Join("d", flow.From(Sales), copied, flow.From(Sales), copied)
+var E = flow.CountTogether("e", flow.From(Sales), func(s Sale) *string { return new(s.Shop) }, name, func(a, b string) int { return 0 })
+var F = flow.Join("f", flow.From(Sales), zone, flow.From(Sales), zone)
+var G = flow.Join("g", flow.From(Sales), name, flow.From(Sales), name)`, want: []string{
+		"warning: a key of A (*string) contains &s.Shop, which has a new address in each call, so no two keys would match: use the value that it points to",
+		"warning: a key of B (Key) contains &s.Days[0]", "warning: a key of C (*string) contains to(s.Shop)",
+		"warning: a key of D (*Sale) contains &Sale{", "warning: a key of E (*string) contains new(s.Shop)",
+	}},
+	{name: "constrainedmigration", source: importVariable + `var A = variable.Register[string]("a")
+var B = variable.Register[bool]("b")
+//grain:migrate
+func isSet(uint) bool { return false }`, want: []string{
+		"warning: A is declared in builds that lack its migration named (//go:build !js), so they would not compile: every silo and device must convert its values, so move named and its types into the file of A",
+		"warning: B is declared in builds that lack its migration count (//go:build !js)",
+	}},
 	{name: "misplacedall", source: `import "github.com/martinelli-go/martinelli/crdt/flow"
 import "github.com/martinelli-go/martinelli/grains/variable"
 var Set = variable.Set[int]("set")

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"go/ast"
 	"go/token"
 	"go/types"
 	"strings"
@@ -69,46 +68,6 @@ func (c *checker) viewElement(pos token.Pos, view string, t types.Type) *Type {
 		return nil
 	}
 	return c.value(pos, "an element of "+view, t)
-}
-
-// innerKey checks the type of a key that is in no element of a view: that of a Join, or the group of CountTogether.
-// Each decoding of an element gives its pointers other addresses, so such keys would never be equal. If the element has no
-// pointer, the key's pointer may come from elsewhere, such as a table of time zones. That works, so it is accepted.
-func (c *checker) innerKey(view, operator string, call *ast.CallExpr) {
-	for _, i := range innerKeyArgs[operator] {
-		if i >= len(call.Args) {
-			return
-		}
-		f, ok := c.p.Info.TypeOf(call.Args[i]).(*types.Signature)
-		if !ok || f.Params().Len() != 1 || f.Results().Len() != 1 {
-			continue
-		}
-		if element, key := f.Params().At(0).Type(), f.Results().At(0).Type(); c.hasPointer(element) && c.hasPointer(key) {
-			c.report(call.Args[i].Pos(), "a key of %s (%s) contains a pointer, which compares by address: use the value that it points to", view, c.show(key))
-			return
-		}
-	}
-}
-
-// innerKeyArgs has the positions of the arguments that compute such keys, by operator.
-var innerKeyArgs = map[string][]int{"Join": {2, 4}, "CountTogether": {2}}
-
-// hasPointer says whether t contains a pointer, a slice or a map. It skips the unexported fields of other packages, because
-// those of a time.Time or a netip.Addr compare well.
-func (c *checker) hasPointer(t types.Type) bool {
-	switch t := t.Underlying().(type) {
-	case *types.Pointer, *types.Slice, *types.Map:
-		return true
-	case *types.Array:
-		return c.hasPointer(t.Elem())
-	case *types.Struct:
-		for f := range t.Fields() {
-			if (f.Exported() || f.Pkg() == c.p.Types) && c.hasPointer(f.Type()) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // encoded is typeOf, but lets package flow encode a flow.Entry or a flow.Pair.

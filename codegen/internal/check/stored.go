@@ -289,6 +289,7 @@ func (n *numberer) variable(v *Variable) {
 			n.report(step.Func.Pos(), "%s migrates the values of variable %s, which old silos and devices must go on reading: write a //grain:migrate back function from %s to %s", step.Func.Name(), v.DeclaredName, n.m.Types.show(step.To.Go), n.m.Types.show(step.From.Go))
 		}
 	}
+	n.warnOfMissingMigration(v)
 }
 
 // plainEvents refuses migrations of events that are strings or bytes. These are stored as they are, without a version

@@ -92,6 +92,21 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 	return &v
 }
 
+// warnOfMissingMigration warns if some build has a variable, but not one of its migration functions. The generated code does
+// not compile there. Leaving the variable out instead would make devices give up their pending changes of it. It is no
+// error, because the application may never make that build.
+func (n *numberer) warnOfMissingMigration(v *Variable) {
+	constraints := n.m.Package.Constraints
+	for _, step := range v.History.Steps {
+		for _, f := range []*types.Func{step.Func, step.Back} {
+			if f != nil && !load.Implies(constraints[v.Pos], constraints[f.Pos()]) {
+				n.warn(v.Pos, "%s is declared in builds that lack its migration %s (//go:build %s), so they would not compile: every silo and device must convert its values, so move %[2]s and its types into the file of %[1]s", v.Name, f.Name(), constraints[f.Pos()])
+				return
+			}
+		}
+	}
+}
+
 func drop[T any](all []T, lacks func(T) bool) []T { return slices.DeleteFunc(slices.Clone(all), lacks) }
 
 // names returns where the declarations are that the generated code of an implementation names.

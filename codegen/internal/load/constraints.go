@@ -10,6 +10,7 @@ import (
 	"go/types"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -121,4 +122,26 @@ func Not(c constraint.Expr) constraint.Expr {
 		return not.X // the syntax of constraints forbids !!
 	}
 	return &constraint.NotExpr{X: c}
+}
+
+// Implies says whether b holds in every build in which a holds. Nil stands for no constraint. It takes all tags to be
+// independent, so linux does not imply !js.
+func Implies(a, b constraint.Expr) bool {
+	if b == nil {
+		return true
+	}
+	counterexample := And(a, Not(b))
+	var tags []string
+	counterexample.Eval(func(tag string) bool { // Eval visits every tag
+		if !slices.Contains(tags, tag) {
+			tags = append(tags, tag)
+		}
+		return false
+	})
+	for set := range 1 << len(tags) {
+		if counterexample.Eval(func(tag string) bool { return set>>slices.Index(tags, tag)&1 == 1 }) {
+			return false
+		}
+	}
+	return true
 }
