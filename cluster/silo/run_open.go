@@ -64,7 +64,7 @@ func (s *run) open(views *view.Holder) (err error) {
 			return fmt.Errorf("silo: Config.DataDir: %w", err)
 		}
 		if c.Disk == nil {
-			if err := disk.Protect(c.DataDir, filesDir); err != nil {
+			if err := disk.Protect(c.DataDir, filesDir, "lost+found"); err != nil {
 				s.silo.log.Warn("other accounts of this machine may be able to read the data directory", "directory", c.DataDir, "error", err)
 			}
 		}
