@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -228,4 +229,27 @@ func TestAnUploadOfUnknownSizeReservesAsItsBytesArrive(t *testing.T) {
 	swept := readerFunc(func() { require.NoError(t, h.Sweep(t.Context())) })
 	require.ErrorIs(t, upload("a", swept, zeros(2<<20)), wire.ErrNotExecuted, "a new reservation does not revive an abandoned upload")
 	require.NoError(t, h.Sweep(t.Context()))
+}
+
+func TestAnUploadKeepsItsDeadlineWhileTheLedgerIsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, h := newWorld(t)
+		w.stored = func() {
+			w.committed = func() error {
+				time.Sleep(time.Minute)
+				return nil
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		_, err := h.Put(ctx, photo, strings.NewReader("bytes"), seam.Upload{Size: -1})
+		require.ErrorIs(t, err, wire.ErrUnknown)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, time.Second+graceTime, time.Since(began))
+
+		time.Sleep(time.Minute)
+		require.Contains(t, w.values, photo, "the commit goes on")
+		require.Empty(t, h.InUse(slices.Collect(maps.Keys(w.bytes))))
+	})
 }

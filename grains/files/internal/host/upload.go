@@ -19,10 +19,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// An upload runs on its caller's goroutine, in three steps. reserve commits a note for a new random name, and takes room in
-// the owner's quota. write streams the bytes to the provider. commit replaces the note by the file's record, and releases
-// the bytes of the old file. If write or commit fails, put removes the bytes, or leaves them to the sweep, which finds them
-// by their note. An upload of unknown size reserves more room as its bytes arrive.
+// An upload has three steps, of which the first two run on its caller's goroutine. reserve commits a note for a new random
+// name, and takes room in the owner's quota. write streams the bytes to the provider. commit replaces the note by the file's
+// record, and releases the bytes of the old file. If write or commit fails, finish removes the bytes, or leaves them to the
+// sweep, which finds them by their note. An upload of unknown size reserves more room as its bytes arrive.
 
 const (
 	// maxType bounds a media type, in bytes.
@@ -33,6 +33,8 @@ const (
 	firstRoom = 1 << 20
 	// undoTime is how long an upload that has failed tries to remove its bytes. Then it leaves them to the sweep.
 	undoTime = 10 * time.Second
+	// graceTime is how long after its deadline an upload still waits for its commit, or for the removal of its bytes.
+	graceTime = time.Second
 )
 
 // upload is one call of Put.
@@ -59,26 +61,56 @@ func (h *Host) put(ctx context.Context, id wire.ID, content io.Reader, described
 	}
 	ctx, cancel := h.whileSiloLives(ctx)
 	defer cancel()
-	defer h.use(u.name)()
+	release := h.use(u.name)
 	room, err := u.reserve(ctx, 0)
 	if err != nil {
+		release()
 		return seam.Info{}, false, err
 	}
 	r, err := u.write(ctx, content, room)
-	var old seam.Record
-	if err == nil {
-		old, err = u.commit(context.WithoutCancel(ctx), r) // a caller that leaves now causes no doubt
-	}
+	old, err := u.finish(ctx, r, err, release)
 	if err != nil {
-		undoing, cancel := context.WithTimeout(h.silo.Life, undoTime)
-		defer cancel()
-		// If the provider's Put was cut off or has failed, its request may still store bytes later.
-		settled := ctx.Err() == nil && !errors.Is(err, seam.ErrStorage)
-		_ = h.removeUpload(undoing, u.name, settled) // the sweep tries again, and reports
 		return seam.Info{}, false, err
 	}
 	h.tidy(ctx, old)
 	return infoOf(r), old.Name != "", nil
+}
+
+// finish commits the upload, or removes its bytes if that or the write has failed. It returns the record that was replaced.
+// The work goes on when the caller leaves, so that a cancellation causes no doubt. But the caller waits for it at most
+// graceTime beyond its deadline. Its goroutine ends with the ledger's own timeout and undoTime, and then calls done.
+func (u *upload) finish(ctx context.Context, r seam.Record, failure error, done func()) (seam.Record, error) {
+	type result struct {
+		old seam.Record
+		err error
+	}
+	finished := make(chan result, 1) // The caller may have left.
+	go func() {
+		res := result{err: failure}
+		if failure == nil {
+			res.old, res.err = u.commit(context.WithoutCancel(ctx), r)
+		}
+		if res.err != nil {
+			undoing, cancel := context.WithTimeout(u.silo.Life, undoTime)
+			defer cancel()
+			// If the provider's Put was cut off or has failed, its request may still store bytes later.
+			settled := ctx.Err() == nil && !errors.Is(res.err, seam.ErrStorage)
+			_ = u.removeUpload(undoing, u.name, settled) // the sweep tries again, and reports
+		}
+		done()
+		finished <- res
+	}()
+	var late <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok {
+		late = time.After(time.Until(deadline.Add(graceTime)))
+	}
+	select {
+	case res := <-finished:
+		return res.old, res.err
+	case <-late:
+		return seam.Record{}, cmp.Or(failure, fmt.Errorf("%s: the upload was not committed in time, but may still be: %w: %w",
+			fileLabel(u.id), context.DeadlineExceeded, wire.ErrUnknown))
+	}
 }
 
 func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload, allows condition) (_ *upload, err error) {
