@@ -89,7 +89,21 @@ func (m *Marks) Set(name string, mark Mark) {
 	}
 }
 
-// Drop forgets a file before it is removed, or written anew.
+// Renew durably forgets a file before it is written anew. Otherwise a power cut could leave the old mark with the new contents.
+func (m *Marks) Renew(name string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, known := m.held[name]; !known {
+		return nil
+	}
+	delete(m.held, name)
+	if err := m.write(); err != nil {
+		return err
+	}
+	return m.file.SyncData()
+}
+
+// Drop forgets a file before it is removed.
 func (m *Marks) Drop(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

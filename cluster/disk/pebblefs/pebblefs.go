@@ -74,15 +74,22 @@ func isTable(name string) bool {
 // tablePause is the time between two tries to create a table.
 const tablePause = 100 * time.Millisecond
 
-// writes wraps a file that pebble will write from its beginning. For a log or a manifest it drops the old mark, and starts a
-// checksum for new ones.
+// writes wraps a file that pebble will write from its beginning. For a log or a manifest it starts a checksum for its marks.
 func (d *FS) writes(f vfs.File, name string) *written {
 	w := &written{File: f, disk: d, name: name}
 	if base := d.FS.PathBase(name); hasRecords(base) {
-		d.synced.Drop(base)
 		w.log, w.sum = base, xxh3.New()
 	}
 	return w
+}
+
+// renew forgets the mark of a file that pebble writes anew, as after a crash during the creation of a database.
+func (d *FS) renew(name string) {
+	if !d.failed() {
+		if err := d.synced.Renew(d.FS.PathBase(name)); err != nil {
+			d.note("drop the mark of", name, err)
+		}
+	}
 }
 
 func (d *FS) failed() bool { return d.Err() != nil }
@@ -97,7 +104,7 @@ func (d *FS) Unwrap() vfs.FS { return d.FS }
 
 // Create implements vfs.FS.
 func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if !d.failed() {
+	if d.renew(name); !d.failed() {
 		f, err := d.FS.Create(name, c)
 		if err == nil {
 			return d.writes(f, name), nil
@@ -119,7 +126,7 @@ func (d *FS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File,
 		}
 		return d.Create(name, c)
 	}
-	if !d.failed() {
+	if d.renew(name); !d.failed() {
 		d.synced.Drop(d.FS.PathBase(old))
 		f, err := d.FS.ReuseForWrite(old, name, c)
 		if err == nil {

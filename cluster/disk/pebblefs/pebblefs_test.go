@@ -8,6 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/disk"
 )
 
 // These are the steps with which pebble begins a new log. It panics if one returns an error.
@@ -83,4 +85,27 @@ func TestPebbleSeesNoFailureAtTheEndOfOpening(t *testing.T) {
 			require.NoError(t, db.Close())
 		})
 	}
+}
+
+// Pebble writes its first manifest again if a crash has interrupted the creation of the database.
+func TestAFileThatIsWrittenAnewIsNotTakenForDamaged(t *testing.T) {
+	t.Parallel()
+	const manifest = "db/MANIFEST-000001"
+	mem := vfs.NewCrashableMem()
+	require.NoError(t, disk.MakeDir(mem, "db"))
+	for _, syncs := range []bool{true, false} {
+		files, err := Open(mem, "db", func(error) {})
+		require.NoError(t, err)
+		f, err := files.Create(manifest, vfs.WriteCategoryUnspecified)
+		require.NoError(t, err)
+		_, err = f.Write([]byte("a record"))
+		require.NoError(t, err)
+		if syncs {
+			require.NoError(t, f.Sync())
+		}
+		require.NoError(t, disk.SyncDir(mem, "db"))
+		mem = mem.CrashClone(vfs.CrashCloneCfg{})
+	}
+	_, err := Open(mem, "db", func(error) {})
+	require.NoError(t, err)
 }
