@@ -148,7 +148,7 @@ func (r *incarnations) save(self Run) error {
 		err = disk.Replace(r.on, r.on.PathJoin(r.dir, incarnationsFile), disk.WithSum(append(data, '\n')))
 		r.mu.Lock()
 		if err != nil {
-			return fmt.Errorf("consensus: saving the runs of the store: %w", err)
+			return fmt.Errorf("consensus: saving the runs of the store: %w", DiskError(r.dir, err))
 		}
 	}
 	r.self = self

@@ -228,7 +228,7 @@ func (s *Store) save(state storeState) error {
 			return fmt.Errorf("consensus: %w", err)
 		}
 		if err := disk.Replace(s.files(), s.files().PathJoin(s.dir, storeFile), disk.WithSum(append(data, '\n'))); err != nil {
-			return fmt.Errorf("consensus: saving the store's identity: %w", err)
+			return fmt.Errorf("consensus: saving the store's identity: %w", DiskError(s.dir, err))
 		}
 	}
 	s.mu.Lock()
