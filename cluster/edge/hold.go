@@ -83,8 +83,9 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 }
 
 // Create is Hold for variables whose keys are new, and for a [Range] that has no keys yet. They begin empty, so they can be read
-// at once, also offline. Choose a key that nobody else can have, such as a random one. If it does exist, nothing is overwritten: the
-// node shows the rest at its next contact.
+// at once, also offline. Unlike Hold, Create does not wait for the store: they survive a crash from their first change on.
+// Choose a key that nobody else can have, such as a random one. If it does exist, nothing is overwritten: the node shows the
+// rest at its next contact.
 //
 // The right to read a new variable may come with its first change, or with that change's group. Until the silos have answered that
 // change, their refusal to send the variable does not count.
