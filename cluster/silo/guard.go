@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -47,15 +46,21 @@ var errTooEarly = fmt.Errorf("this silo is starting. Try again: %w", wire.ErrNot
 // variables.
 //
 // The membership and the variables do not exist yet. The closures find them in s later, and refuse until the silo serves.
-func (s *run) guard(views *view.Holder) {
+func (s *run) guard() {
 	g := &guard.Guard{
 		Rules: s.silo.rules, WriteHook: s.config.Authorize, ReadHook: s.config.AuthorizeRead, Events: s.config.AuthorizeEvents,
-		Ranges: s.config.AuthorizeRanges, Engine: &s.silo.door, Kinds: s.silo.kinds, Views: views, Life: s.life.Context(),
+		Ranges: s.config.AuthorizeRanges, Engine: &s.silo.door, Kinds: s.silo.kinds, Life: s.life.Context(),
 		ReadAt: func(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (uint64, error) {
 			if !s.membership.IsServing() {
 				return 0, errTooEarly
 			}
 			return s.variables.ReadAt(ctx, id, after, use)
+		},
+		HighestLevel: func(id wire.ID) wire.Level {
+			if !s.membership.IsServing() {
+				return wire.All
+			}
+			return s.variables.HighestLevel(id)
 		},
 		CatchUp: s.catchUp,
 	}

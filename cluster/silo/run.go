@@ -80,7 +80,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	if s.config.DataDir != "" {
 		s.config.watched = disk.Watch(s.config.on())
 	}
-	s.guard(views)
+	s.guard()
 	s.health = health.New(s.life)
 	s.health.Watch(silo.examineServices)
 	s.disks = silo.watchDisks(s)

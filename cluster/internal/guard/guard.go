@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -30,9 +29,10 @@ type Guard struct {
 
 	Engine wire.Engine
 	Kinds  map[string]wire.Kind
-	Views  *view.Holder
 	// ReadAt is that of the silo's host of variables.
 	ReadAt func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
+	// HighestLevel is that of the same host.
+	HighestLevel func(variable wire.ID) wire.Level
 	// CatchUp returns a position of the ledger that is not before any commit so far, when the silo has applied it.
 	CatchUp func(context.Context) (uint64, error)
 	// Life ends with the incarnation.
@@ -259,7 +259,7 @@ func (p *hookEngine) Read(ctx context.Context, id wire.ID, use func(wire.Object)
 // Peek implements wire.HookPlace. It is Read without the session's recent writes and the block's earlier operations. Rules
 // use it to see which elements an operation would remove or change.
 func (p *hookEngine) Peek(ctx context.Context, id wire.ID, use func(wire.Object)) error {
-	if p.fresh && p.level(id) != wire.All { // a device may have seen what only the silo has that is down
+	if p.fresh && p.guard.HighestLevel(id) != wire.All { // a device may have seen what only the silo has that is down
 		p.unsure.Store(true)
 	}
 	return p.read(ctx, id, p.fresh, use)
@@ -297,7 +297,7 @@ func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, us
 	p.asked.Doubt.Store(true)
 	if fresh {
 		p.catchUp(ctx)
-		all := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = p.level(id) })
+		all := wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Level = p.guard.HighestLevel(id) })
 		at, err := p.guard.ReadAt(all, id, p.pos, use)
 		if err != nil || at < p.pos {
 			p.unsure.Store(true)
@@ -311,19 +311,6 @@ func (p *hookEngine) readReplica(ctx context.Context, id wire.ID, fresh bool, us
 		err = fmt.Errorf("%s: %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
 	}
 	return err
-}
-
-// level returns the highest level at which a read of id can succeed now. A write that has reached only a replica which is
-// down cannot be seen.
-func (p *hookEngine) level(id wire.ID) wire.Level {
-	if k, table := p.guard.Kinds[id.Kind()], p.guard.Views.Current(); k.Variable() != nil && table != nil {
-		for _, m := range table.Replicas(id, k.Variable().Replicas) {
-			if !m.Alive() {
-				return wire.Majority
-			}
-		}
-	}
-	return wire.All
 }
 
 // Hosted implements wire.Engine, also while the silo starts.

@@ -342,10 +342,7 @@ func (h *Host) catchUpFully(ctx context.Context, t target) bool {
 			return false
 		}
 	}
-	level := wire.All
-	if slices.ContainsFunc(t.replicas(), func(m view.Member) bool { return !m.Alive() }) {
-		level = wire.Majority
-	}
+	level := h.HighestLevel(t.id)
 	return h.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{Level: level} }), t.id, func(wire.Object) {}) == nil
 }
 
