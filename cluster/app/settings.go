@@ -33,7 +33,7 @@ var envVars = []struct{ name, example, field, about string }{
 	{"OIDC_ISSUER", "https://login.example.com", "", "the OpenID provider at which users sign in"},
 	{"OIDC_AUDIENCE", "my-client-id", "", "the application's client id there; further ids follow with commas, and the page uses the first"},
 	{"OIDC_CLIENT_SECRET", providerSecret, "", "the secret of the page's client, if the provider requires one; it stays on the server"},
-	{"OIDC_ROLES_CLAIM", "realm_access.roles", "", "the claim that has a user's roles; default: roles, or the roles of this application at Keycloak or Zitadel"},
+	{"OIDC_ROLES_CLAIM", "realm_access.roles", "", "the claim that has a user's roles; default roles"},
 	{"OIDC_SCOPE", `"openid profile email"`, "", "what the page asks the provider for; default: these, and offline_access if the provider supports it"},
 	{"OIDC_AUTH_PARAMS", "prompt=consent", "", "a query string that the page adds to the authorization request"},
 	{"API_TOKEN", randomText, "", "what callers of the API show if there is no OIDC_ISSUER"},

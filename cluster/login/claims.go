@@ -54,38 +54,18 @@ func (o object) at(path string) json.RawMessage {
 	return nil
 }
 
-// claimsOf returns what rules and grains learn of a verified token. clients are the application's client ids.
-func claimsOf(all object, rolesClaim string, clients []string) (*grains.Claims, error) {
+// claimsOf returns what rules and grains learn of a verified token.
+func claimsOf(all object, rolesClaim string) (*grains.Claims, error) {
 	c := grains.Claims{Name: cmp.Or(all.text("name"), all.text("preferred_username"), all.text("cognito:username"))}
 	// Entra has no email_verified. Its xms_edov says that the owner of the address's domain is verified.
 	if all.isTrue("email_verified") || all["email_verified"] == nil && all.isTrue("xms_edov") {
 		c.Email = all.text("email")
 	}
-	if rolesClaim == "" && all["roles"] == nil {
-		c.Roles = applicationRoles(all, clients)
-		return logins.Checked(c)
-	}
-	rolesClaim = cmp.Or(rolesClaim, "roles")
 	var ok bool
 	if c.Roles, ok = rolesIn(all.at(rolesClaim)); !ok {
 		return nil, fmt.Errorf("the claim %q of the token is no list of texts. Change it at the provider, or set another RolesClaim", rolesClaim)
 	}
 	return logins.Checked(c)
-}
-
-// applicationRoles returns the roles that Keycloak or Zitadel has assigned for this application. Realm roles, groups and the
-// roles of other clients or projects are left out: the administrator of another application must not become one here.
-func applicationRoles(all object, clients []string) (roles []string) {
-	for _, client := range clients {
-		assigned, _ := rolesIn(all.object("resource_access").object(client)["roles"])
-		roles = append(roles, assigned...)
-	}
-	// Zitadel's claim is about the project of the client that has requested the token.
-	if slices.Contains(clients, all.text("azp")) {
-		assigned, _ := rolesIn(all["urn:zitadel:iam:org:project:roles"])
-		roles = append(roles, assigned...)
-	}
-	return roles
 }
 
 // rolesIn returns the roles in the value of a claim, which may be missing. It returns false for an unknown format.

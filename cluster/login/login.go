@@ -34,8 +34,8 @@ type Config struct {
 	// RolesClaim names the claim that has the roles: a list of strings, one string, or an object in Zitadel's format. Dots lead
 	// into objects, as in "realm_access.roles". Users must not be able to set that claim.
 	//
-	// The default is "roles". For a token without that claim, it is the roles that were assigned for this application: Keycloak's
-	// client roles for the ids in Audience, or Zitadel's project roles. Realm roles and groups count only if you name them here.
+	// The default is "roles". No other claim counts unless you name it, because others may control it: in Zitadel, each
+	// organization to which you grant your project assigns the granted roles itself.
 	RolesClaim string
 	// Scope is what pages ask the provider for. Default "openid profile email offline_access", without offline_access if the
 	// provider's scopes_supported shows that it does not know that scope.
@@ -61,6 +61,7 @@ var reservedParams = []string{
 }
 
 func (c Config) withDefaults() Config {
+	c.RolesClaim = cmp.Or(c.RolesClaim, "roles")
 	if c.Issuer == googleIssuer {
 		c.AuthParams = cmp.Or(c.AuthParams, googleParams)
 	}
@@ -191,7 +192,7 @@ func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _
 	if all.object("events")[logoutEvent] != nil {
 		return "", nil, errLogoutToken
 	}
-	claims, err := claimsOf(all, l.config.RolesClaim, l.provider.clients)
+	claims, err := claimsOf(all, l.config.RolesClaim)
 	if err != nil {
 		return "", nil, err
 	}

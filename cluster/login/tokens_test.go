@@ -246,7 +246,7 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 	read := func(claim, payload string) (*grains.Claims, error) {
 		var all object
 		require.NoError(t, json.Unmarshal([]byte(payload), &all))
-		return claimsOf(all, claim, []string{"shop", "phone"})
+		return claimsOf(all, Config{RolesClaim: claim}.withDefaults().RolesClaim)
 	}
 	for _, c := range []struct {
 		claim, payload string
@@ -270,14 +270,9 @@ func TestWhichClaimsOfATokenCount(t *testing.T) {
 		{"", `{"email":"a@b","xms_edov":false}`, grains.Claims{}},
 		{"", `{"email":"a@b","xms_edov":true,"email_verified":false}`, grains.Claims{}},
 		{"project", `{"project":{"a":{"1":"org"},"b":{},"c":null}}`, grains.Claims{Roles: []string{"a"}}},
-		// By default, only roles for this application count, and a token with the claim "roles" gets no others.
-		{"", `{"resource_access":{"shop":{"roles":["a"]},"phone":{"roles":["b"]},"bank":{"roles":["c"]}}}`, grains.Claims{Roles: []string{"a", "b"}}},
+		// By default, only the claim "roles" counts.
+		{"", `{"roles":["a"],"resource_access":{"shop":{"roles":["b"]}}}`, grains.Claims{Roles: []string{"a"}}},
 		{"", `{"realm_access":{"roles":["a"]},"groups":["b"],"cognito:groups":["c"],"wids":["d"]}`, grains.Claims{}},
-		{"", `{"azp":"shop","urn:zitadel:iam:org:project:7:roles":{"a":{"1":"org"}}}`, grains.Claims{}},
-		{"", `{"aud":["shop","bank"],"urn:zitadel:iam:org:project:roles":{"a":{"1":"org"}}}`, grains.Claims{}},
-		{"", `{"roles":[],"resource_access":{"shop":{"roles":["a"]}}}`, grains.Claims{}},
-		{"roles", `{"resource_access":{"shop":{"roles":["a"]}}}`, grains.Claims{}},
-		{"", `{"resource_access":{"shop":{"roles":["a",1]}}}`, grains.Claims{}},
 	} {
 		require.Equal(t, &c.want, must(read(c.claim, c.payload)), c.payload)
 	}

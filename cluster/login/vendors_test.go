@@ -51,14 +51,17 @@ func TestClaimsOfEachVendor(t *testing.T) {
 			{logintest.Cognito, "", []string{}},
 			{logintest.Cognito, "cognito:groups", user.Groups},
 			{logintest.Auth0, logintest.Auth0Roles, user.Roles},
-			{logintest.Keycloak, "", user.Roles},
+			{logintest.Keycloak, "", []string{}},
+			{logintest.Keycloak, "resource_access.CLIENT.roles", user.Roles},
 			{logintest.Keycloak, "realm_access.roles", user.Groups},
 			{logintest.Entra, "", user.Roles},
 			{logintest.Entra, "groups", user.Groups},
-			{logintest.Zitadel, "", user.Roles},
+			{logintest.Zitadel, "", []string{}},
+			{logintest.Zitadel, "urn:zitadel:iam:org:project:roles", user.Roles},
 		} {
-			l := s.imitate(c.vendor, Config{Audience: "shop.example, phone", RolesClaim: c.rolesClaim})
+			var l *Login
 			for _, client := range []string{"shop.example", "phone"} {
+				l = s.imitate(c.vendor, Config{Audience: "shop.example, phone", RolesClaim: strings.ReplaceAll(c.rolesClaim, "CLIENT", client)})
 				status, body := s.ask(l, s.imitation.Token(client, user), "GET", "/login/user", "")
 				require.Equal(s, http.StatusOK, status, "%s: %s", c.vendor, body)
 				var got grains.Claims

@@ -169,9 +169,9 @@ for (const [vendor, roles, settings] of [
   ["Google", "", { secret }],
   ["Cognito", "", {}],
   ["Auth0", "editor", { rolesClaim: "https://app.example/roles" }],
-  ["Keycloak", "editor", {}],
+  ["Keycloak", "editor", { rolesClaim: "resource_access.shop.example.roles" }],
   ["Entra", "editor", {}],
-  ["Zitadel", "editor", {}],
+  ["Zitadel", "editor", { rolesClaim: "urn:zitadel:iam:org:project:roles" }],
 ] as const) {
   test(`with an imitation of ${vendor}, a user signs in, stays, is asked again and signs out`, async () => {
     await order("provider", { vendor, ...settings });
