@@ -107,7 +107,7 @@ func behindRelay(t *testing.T) (*site, *relay) {
 }
 
 // The times that docs/files.md states for small files. An upload that fails takes up to ten more seconds to remove its bytes.
-const uploadTime, downloadTime, backupTime = 80 * time.Second, 2 * time.Minute, 2*time.Minute + 10*time.Second
+const uploadTime, downloadTime, backupTime = 80 * time.Second, 61 * time.Second, 2*time.Minute + 10*time.Second
 
 // longestPause measures the longest time between two signs of progress.
 type longestPause struct {
@@ -241,6 +241,23 @@ func TestASilentStorageEndsTransfersAndShowsInTheStatus(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADownloadThatStallsMidwayEndsAfterAMinute(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		s, r := behindRelay(t)
+		info, at := put(t, s.silos[0], "k", "a portrait"), int64(4)
+		r.set(func(_, name string) (f fault) {
+			if strings.HasSuffix(name, info.Tag) {
+				f, at = fault{stall, at}, 0
+			}
+			return f
+		})
+		began := time.Now()
+		_, err := read(t, Photos.At(s.silos[0], "k"))
+		require.ErrorIs(t, err, files.ErrStorage)
+		require.Equal(t, time.Minute, time.Since(began).Round(time.Second))
+	})
 }
 
 func TestABackupWaitsOutAnOutageAndLeavesOutAnUnreadableFile(t *testing.T) {

@@ -106,15 +106,11 @@ func (r *reader) Read(p []byte) (int, error) {
 	return 0, r.err
 }
 
-// read reads from the provider's response, which it opens at r.offset if there is none. If an open response fails, read
-// opens one more, because servers close the connection of a slow reader.
+// read reads from the provider's response, which it opens at r.offset if there is none. The silo's provider resumes a
+// response that breaks off, so its errors are final.
 func (r *reader) read(p []byte) (int, error) {
 	if r.body != nil {
-		n, err := r.body.Read(p)
-		if err == nil || err == io.EOF {
-			return n, err
-		}
-		r.closeBody()
+		return r.body.Read(p)
 	}
 	body, err := r.silo.Provider.Get(r.ctx, r.record.Name, r.offset)
 	if err != nil {
