@@ -100,12 +100,14 @@ func TestServeAnswersWhileTheSiloWaitsForOthers(t *testing.T) {
 
 func TestARequestWaitsForTheStart(t *testing.T) {
 	t.Parallel()
-	sent := make(chan struct{})
+	listens, sent := make(chan struct{}), make(chan struct{})
 	h := silo.HTTP{Addr: porttest.Addr(t), StartWait: time.Hour, Routes: func(_ *silo.Silo, mux *http.ServeMux) {
+		close(listens)
 		<-sent
 		mux.HandleFunc("/", func(http.ResponseWriter, *http.Request) {})
 	}}
 	stop, wait := startServer(t, silo.Config{}, h)
+	<-listens // On a busy machine, a request can also time out before that.
 	impatient := &http.Client{Transport: unpooled.Transport, Timeout: 50 * time.Millisecond}
 	awaitAnswer(t, impatient, "http://"+h.Addr, "Timeout")
 	trace := &httptrace.ClientTrace{WroteHeaders: func() { close(sent) }}
