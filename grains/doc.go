@@ -196,7 +196,8 @@
 //
 //   - The call, with its values and its key, must fit silo.Config.MaxMessage. Otherwise the error is [ErrTooLarge].
 //   - A grain stores up to 1,024 calls with 1 MiB of arguments, and together they must fit MaxMessage. Otherwise the
-//     error is [ErrOverloaded]. Calls that have succeeded or were given up do not count.
+//     error is [ErrOverloaded]. Calls that have succeeded or were given up do not count. While the grain's calls are
+//     running, a new one first waits for room, unless none has finished for five seconds.
 //   - The silo's build must be able to decode the arguments. Otherwise the error names the field.
 //
 // # Background work

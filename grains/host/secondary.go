@@ -24,6 +24,8 @@ const (
 	// backlogWait is how long a request waits behind a backlog before a secondary activation steps in. A backlog of quick
 	// methods is served faster without one, because its tries need not ask the ledger whether they are still wanted.
 	backlogWait = 20 * time.Millisecond
+	// roomWait is how long the durable calls of a full grain may make no progress, before further ones are refused at once.
+	roomWait = 5 * time.Second
 	// mostBarred bounds busyState.barred.
 	mostBarred = 64
 )
@@ -32,10 +34,14 @@ const (
 var errSlowTurn = errors.New("a slow method has the turn")
 
 // secondary is a second activation of a grain, which serves only its reminders. The gate of the primary activation guards
-// the field calls.
+// the other fields.
 type secondary struct {
 	*activation
 	calls int // under way
+
+	// The reminders that last left no room for a call, and since when they are the same.
+	full      []uint64
+	fullSince time.Time
 }
 
 // mayUseSecondary says whether a secondary activation may serve a call. The call must only list or change reminders and
@@ -163,6 +169,40 @@ func (a *activation) runAtSecondary(ctx context.Context, r request) (verdict, er
 	defer a.gate.leaveSecondary(s)
 	r.diverted = true
 	return s.run(ctx, &r)
+}
+
+// AwaitRoom slows callers down to the pace of a full backlog, so that a loop can store more durable calls than a grain holds.
+// It returns true when one of all has finished. Only a secondary activation waits: in a turn of the primary, no call runs.
+func (a *activation) AwaitRoom(ctx context.Context, all wire.Reminders) bool {
+	primary := a.host.table.find(a.id())
+	if primary == nil || primary == a {
+		return false
+	}
+	since := primary.gate.noteFull(a, all)
+	for !slices.ContainsFunc(all, a.Finished) {
+		if time.Since(since) >= roomWait || !backoff.Sleep(ctx, backlogWait) {
+			return false
+		}
+	}
+	return true
+}
+
+// noteFull returns since when the secondary activation at has been full with the same reminders; zero if it has ended.
+func (g *gate) noteFull(at *activation, all wire.Reminders) time.Time {
+	ids := make([]uint64, len(all))
+	for i := range all {
+		ids[i] = all[i].ID
+	}
+	g.lock()
+	defer g.unlock()
+	s := g.secondary
+	if s == nil || s.activation != at {
+		return time.Time{}
+	}
+	if !slices.Equal(s.full, ids) {
+		s.full, s.fullSince = ids, time.Now()
+	}
+	return s.fullSince
 }
 
 func (a *activation) newSecondary() *secondary {

@@ -170,6 +170,12 @@ type ReminderKeeper interface {
 	Takes(all Reminders, r Reminder) error
 }
 
+// roomWaiter is an activation whose durable calls may finish while another one is being stored.
+type roomWaiter interface {
+	// AwaitRoom returns true when one of all has finished, and false if that is not to be expected soon.
+	AwaitRoom(ctx context.Context, all Reminders) bool
+}
+
 // Reminds says whether the cell of a grain's reminders has one with that ID, both in its committed value and in the draft of
 // an open block, if there is one.
 func Reminds(c Cell, id uint64) bool {
@@ -214,7 +220,13 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 					return errNothingToClear
 				}
 				if *r = slices.DeleteFunc(*r, keeper.Finished); !c.clear {
-					if err := keeper.Takes(*r, c.Reminder); err != nil {
+					err := keeper.Takes(*r, c.Reminder)
+					// The wait is inside the block, because only a call's first block is protected against repetition.
+					for w, waits := at.(roomWaiter); waits && err == errPosts && w.AwaitRoom(ctx, *r); {
+						*r = slices.DeleteFunc(*r, keeper.Finished)
+						err = keeper.Takes(*r, c.Reminder)
+					}
+					if err != nil {
 						return err
 					}
 				}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -220,5 +221,47 @@ func TestARequestThatNeedsTheTurnOvertakesTheBacklog(t *testing.T) {
 		require.Less(t, ran.of(""), 5)
 		time.Sleep(20 * time.Second)
 		require.Equal(t, 20, ran.of(""))
+	})
+}
+
+func TestALoopStoresMoreCallsThanAGrainHolds(t *testing.T) {
+	for name, inBlock := range map[string]bool{"plain calls": false, "in transactions": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var ran tally
+				c, ctx := graintest.Start(t, 1, bodies{"Work": func(ctx context.Context, _ Call) error {
+					defer ran.add("")
+					return sleep(ctx, 300*time.Millisecond)
+				}}.kinds()), t.Context()
+				const calls = 40
+				store := func(ctx context.Context) error { return GetHand(c, "a").Work(ctx, strings.Repeat("x", 100<<10)) }
+				for i := range calls {
+					if inBlock {
+						require.NoError(t, txn.Atomic(ctx, c, store), i)
+					} else {
+						require.NoError(t, store(ctx), i)
+					}
+				}
+				time.Sleep(5 * time.Second)
+				require.Equal(t, calls, ran.of(""))
+				require.Zero(t, pending(t, c, "a"))
+			})
+		})
+	}
+}
+
+func TestAFullGrainWithoutProgressRefusesCalls(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, ctx := graintest.Start(t, 1, slowWork(new(tally)).kinds()), t.Context()
+		hand, large := GetHand(c, "a"), strings.Repeat("x", 600<<10)
+		require.NoError(t, hand.Work(ctx, "slow"))
+		time.Sleep(2 * time.Second)
+		require.NoError(t, hand.Work(ctx, large))
+		began := time.Now()
+		for range 3 {
+			require.ErrorIs(t, hand.Work(ctx, large), grains.ErrOverloaded)
+		}
+		require.Less(t, time.Since(began), 6*time.Second, "only the first call waits")
+		require.Equal(t, 2, pending(t, c, "a"))
 	})
 }
