@@ -212,7 +212,7 @@
 // cuts off. If the grain fails to activate, a durable call has used a try. A tick uses none then, and waits for up to
 // three and a half days.
 //
-// A tick or a durable call also uses no try if it returns or wraps the error of a call whose grain has lost its silo, or
+// Background work also uses no try if it returns or wraps the error of a call whose grain has lost its silo, or
 // of a transaction that was aborted or is in doubt after the loss of any silo. It is repeated, a tick with the same Due. Five
 // minutes after the first such failure, they count like any other. If the method's own grain moves meanwhile, that time
 // begins anew, and a recurring reminder goes on with its last due tick.

@@ -31,8 +31,6 @@ const (
 	defaultTries = 1000
 	// endless is the number of tries of work that is never given up.
 	endless = math.MaxInt32
-	// outageTime is for how long work that fails because other grains lose their silos is repeated without using a try.
-	outageTime = 5 * time.Minute
 )
 
 // verdict is what follows from a try.
@@ -90,29 +88,13 @@ func (s *Service) pin(e *entry) (release func()) {
 	return s.Pin(g)
 }
 
-// isOutage says whether a method has failed because a grain that it called lost its silo, and the work is within outageTime
-// of its first such failure. before is the membership from when the try began.
+// isOutage says whether a method has failed because a grain that it called lost its silo, and the work is within
+// wire.OutageTime of its first such failure. before is the membership from when the try began.
 func (s *Service) isOutage(e *entry, err error, before *view.Table) bool {
-	if e.tries >= endless || !e.outage.IsZero() && time.Since(e.outage) >= outageTime { // only settle changes e.outage
+	if e.tries >= endless || !e.outage.IsZero() && time.Since(e.outage) >= wire.OutageTime { // only settle changes e.outage
 		return false
 	}
-	call, _ := errors.AsType[*wire.CallError](err)
-	_, inDoubt := errors.AsType[*wire.InDoubt](err)
-	var callee wire.ID // stays zero for a transaction, whose error does not say what it has waited for
-	switch {
-	case call == nil || call.To.IsZero():
-		if !inDoubt && !errors.Is(err, wire.ErrAborted) {
-			return false
-		}
-	case !call.PassedOn || errors.Is(err, wire.ErrNoSuchKind):
-		return false
-	case call.Ended == nil && errors.Is(call, wire.ErrUnknown): // the connection broke, or the called turn was fenced
-		return true
-	default:
-		callee = call.To
-	}
-	// A timeout or a refusal may just as well come from a grain that is slow or overloaded.
-	return s.LostSilo != nil && s.LostSilo(s.life, callee, before)
+	return wire.Interrupted(err, func(callee wire.ID) bool { return s.LostSilo != nil && s.LostSilo(s.life, callee, before) })
 }
 
 // deliver calls the method of a reminder.

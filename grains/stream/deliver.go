@@ -98,6 +98,12 @@ type pinning interface {
 	PinPart(part wire.ID, leave func(), busy func() bool) (release func())
 }
 
+// watchingSilos is a silo's log, which knows the membership.
+type watchingSilos interface {
+	// WatchSilos returns a function that says whether a grain has lost its silo since. The zero ID stands for any grain.
+	WatchSilos(ctx context.Context) (lostSilo func(wire.ID) bool)
+}
+
 // worker is a part that this silo delivers, and the function that stops it.
 type worker struct {
 	*partDelivery

@@ -249,13 +249,15 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 
 // tryUntilDone calls the method with the first event of a queue until it has succeeded, or the event is a dead letter or
 // deleted. A series may make a later event the first. A call that no grain has taken is repeated without counting as a try.
-// It returns false if ctx ends before.
+// So is one that fails because a grain that it called lost its silo, for wire.OutageTime. It returns false if ctx ends before.
 func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Event) (done bool) {
 	to, most := wire.NewID(f.kind, e.Key), f.mostTries()
-	for untaken := 0; ctx.Err() == nil; {
+	var outage time.Time // when the event first failed because a silo was lost
+	for untaken, interrupted := 0, 0; ctx.Err() == nil; {
 		if f.skips(q, e) {
 			return true
 		}
+		lostSilo := f.events.(watchingSilos).WatchSilos(f.life)
 		last, known, err := f.try(to, q, e)
 		e = last
 		switch tries := q.tries; { // only this goroutine changes q.tries
@@ -281,6 +283,13 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 				f.Logger.Warn("an event waits for a silo that takes it", slog.String("grain", to.String()), slog.String("method", f.Handler.method), slog.Any("error", err))
 			}
 			f.pause(ctx, q, e, pauseAfter(untaken-1))
+		case (interrupted == 0 || time.Since(outage) < wire.OutageTime) && wire.Interrupted(err, lostSilo):
+			if interrupted++; interrupted == 1 {
+				outage = time.Now()
+			}
+			f.failed.Add(1)
+			f.fail(q, tries, methodFails, err)
+			f.pause(ctx, q, e, pauseAfter(interrupted-1))
 		default: // it has run, or may have
 			tries++
 			f.failed.Add(1)

@@ -134,6 +134,26 @@ const (
 // Unactivated says whether a call did not run because its grain failed to activate.
 func Unactivated(err error) bool { return refusedWith(err, activating) }
 
+// OutageTime is for how long background work that is [Interrupted] is repeated without using a try.
+const OutageTime = 5 * time.Minute
+
+// Interrupted says whether a method has returned err because a grain that it called lost its silo. If the error leaves that
+// open, it asks lostSilo. For a transaction the callee is zero, because its error does not say what it has waited for.
+func Interrupted(err error, lostSilo func(callee ID) bool) bool {
+	call, _ := errors.AsType[*CallError](err)
+	_, inDoubt := errors.AsType[*InDoubt](err)
+	switch {
+	case call == nil || call.To.IsZero():
+		return (inDoubt || errors.Is(err, ErrAborted)) && lostSilo(ID{})
+	case !call.PassedOn || errors.Is(err, ErrNoSuchKind):
+		return false
+	case call.Ended == nil && errors.Is(call, ErrUnknown): // the connection broke, or the called turn was fenced
+		return true
+	}
+	// A timeout or a refusal may just as well come from a grain that is slow or overloaded.
+	return lostSilo(call.To)
+}
+
 // Busy says whether a call did not run because other calls had its grain's turn for too long.
 func Busy(err error) bool { return refusedWith(err, NoTurn) }
 

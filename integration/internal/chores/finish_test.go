@@ -246,6 +246,51 @@ func TestATickOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
 	}
 }
 
+func TestAnEventOutlivesTheSiloOfAGrainThatItCalls(t *testing.T) {
+	for name, test := range map[string]struct {
+		fault   func(*graintest.Cluster)
+		letters int
+	}{
+		"a crash":           {func(c *graintest.Cluster) { c.Kill(1) }, 0},
+		"the grain is slow": {func(*graintest.Cluster) {}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var far Hand
+				var ran tally
+				called := make(chan struct{})
+				office := &inbox.Office{Name: "outage in " + name, Receive: func(ctx context.Context, _, _ string) error {
+					ran.add("event")
+					ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+					defer cancel()
+					return far.Do(ctx, "")
+				}}
+				t.Cleanup(office.Open())
+				c := graintest.Start(t, 3, append(inbox.Grains(), bodies{"Do": func(context.Context, Call) error {
+					if ran.add("call") == 1 {
+						close(called)
+						time.Sleep(5 * time.Second)
+					}
+					return nil
+				}}.kinds()...))
+				far = GetHand(c.Silo(0), handAt(c, 1))
+				near := office.Key("")
+				for onFirst := false; !onFirst; {
+					near += "x"
+					m, _ := c.View().Owner(inbox.GetWorker(c, near).GrainID())
+					onFirst = m.Addr == c.Silo(0).Addr()
+				}
+				require.NoError(t, inbox.Jobs.At(c, near).Publish(t.Context(), "")) // it has three tries
+				<-called
+				test.fault(c)
+				time.Sleep(40 * time.Second)
+				require.Len(t, letters(t, c.Silo(0)), test.letters)
+				require.Greater(t, ran.of("event"), 1)
+			})
+		})
+	}
+}
+
 func TestOtherFailuresOfCallsUseATry(t *testing.T) {
 	for name, test := range map[string]struct {
 		do          Script

@@ -93,7 +93,7 @@ type Hosts struct {
 func Open(c Config) (*Hosts, error) {
 	s := &Hosts{Config: c, sagas: sagasOf(c.Kinds)}
 	s.finishing, s.cutOff = context.WithCancel(s.Life.Context())
-	s.Streams.Pin = s.pins.add
+	s.Streams.Pin, s.Streams.LostSilo = s.pins.add, s.lostSilo
 	s.openGrains()
 	s.Regions = regions.Open(regions.Config{
 		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,

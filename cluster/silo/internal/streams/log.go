@@ -83,6 +83,12 @@ func (s *eventService) PinPart(part wire.ID, leave func(), busy func() bool) (re
 	return s.of.Pin(g, leave, busy)
 }
 
+// WatchSilos returns a function that says whether a grain has lost its silo since.
+func (s *eventService) WatchSilos(ctx context.Context) func(wire.ID) bool {
+	before := s.of.Self.Views.Current()
+	return func(id wire.ID) bool { return s.of.LostSilo(ctx, id, before) }
+}
+
 // Check implements wire.EventChecker.
 func (s *eventService) Check(stream string, e wire.Event) error {
 	if most := s.MaxMessage(); len(e.Data) > most {
