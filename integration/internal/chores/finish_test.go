@@ -299,6 +299,9 @@ func TestOtherFailuresOfCallsUseATry(t *testing.T) {
 		"the grain is slow": {func(ctx context.Context, _ Call) error { return sleep(ctx, time.Hour) }, 0},
 		"it fails":          {func(context.Context, Call) error { return errBroken }, 0},
 		"it panics":         {func(context.Context, Call) error { panic(errBroken) }, 0},
+		"a variable refuses": {func(context.Context, Call) error {
+			return errors.Join(&grains.CallError{To: wire.NewID("due", "a"), Cause: grains.ErrTooLarge})
+		}, 0},
 		"the outage lasts": {func(_ context.Context, c Call) error {
 			return errors.Join(&grains.CallError{To: c.Self.GrainID(), Method: "Further", Cause: grains.ErrUnknown})
 		}, 5 * time.Minute},

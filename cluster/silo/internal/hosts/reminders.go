@@ -51,10 +51,11 @@ func (s *Hosts) stopReminders(ctx context.Context) (err error) {
 const pingTime = 2 * time.Second
 
 // lostSilo says whether a grain has no silo, has another than in the membership before, or has one that does not answer.
-// The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain.
+// The last case covers the seconds until the membership notices a crash. The zero ID stands for any grain. So does an ID
+// without a slot, such as that of a variable or a stream.
 func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bool {
 	now, suspects := s.Self.Views.Current(), before.Living()
-	if !id.IsZero() {
+	if _, hasSlot := before.Of(id); hasSlot {
 		slot := s.Grains.Slot(id)
 		was, _ := before.OwnerOfSlot(id.Kind(), slot)
 		if is, ok := now.OwnerOfSlot(id.Kind(), slot); !ok || is.Run != was.Run {
