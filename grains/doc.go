@@ -208,9 +208,9 @@
 // seconds. If a method ignores its context, its try fails at most a minute later, and it keeps the grain's turn until
 // it returns.
 //
-// An error, a panic and a timeout are failed tries. Waiting for the turn is not a try, nor is a try that a silo's death
-// cuts off. If the grain fails to activate, a durable call has used a try. A tick uses none then, and waits for up to
-// three and a half days.
+// An error, a panic and a timeout are failed tries. Waiting for the turn is not a try, nor is a tick or a durable call
+// that a silo's death cuts off. An event whose answer is lost has used a try. So has a durable call whose grain fails to
+// activate. A tick uses none then, and waits for up to three and a half days.
 //
 // Background work also uses no try if it returns or wraps the error of a call whose grain has lost its silo, or
 // of a transaction that was aborted or is in doubt after the loss of any silo. It is repeated, a tick with the same Due. Five
