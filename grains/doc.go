@@ -36,6 +36,8 @@
 // A call whose context has no deadline gets one of 30 seconds when it leaves the node. On the same silo, such a
 // call waits at most 30 seconds for its turn. A method that runs is never stopped, but if the call came from another
 // process, the method's context ends. That context may report context.Canceled where the caller's deadline has passed.
+// A call on the same silo returns when its method does. If the context ends while the method has given up its turn, the
+// method gets the next turn, ahead of the calls that wait.
 //
 // A method with the directive //grain:idempotent or //grain:readonly may run more than once: if nobody can say
 // whether the call ran, it is repeated until its context ends. Inside an atomic block it is not repeated. A block

@@ -21,6 +21,9 @@ import (
 //   - pin, before a block opens. For a block the turn is a lock, so a reader exchanges its share for the whole turn.
 //   - yield, between two attempts. The turn queues behind plain calls and older blocks, together with the turns that it is
 //     nested in.
+//
+// A local caller waits for the method itself, so a turn whose call's context has ended comes back first (awaitBack). A
+// pipelined method then returns without its turn (oneblock.go).
 
 // withoutTurn gives the turn up while call runs, unless a block is open. The turn is back before it returns.
 func (g *gate) withoutTurn(ctx context.Context, t *turn, call func() error) error {
@@ -105,7 +108,7 @@ func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
 	}
 	g.unlockAndWound(wounds)
 	if !granted {
-		<-w.done
+		g.awaitBack(t, t.call, w)
 	}
 	g.lock()
 	// If the turnstile has refused the attempt, the method still needs its turn, and asks as a plain call.
@@ -113,6 +116,21 @@ func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
 		return g.awaitReturn(t, commit.Holder{})
 	}
 	return t.state&exited == 0
+}
+
+// awaitBack waits until the turnstile answers w, with which call asks for t's turn again. When the context of t's call ends,
+// it stops waiting for the lock and for the queue, and waits only for the turn that is running.
+func (g *gate) awaitBack(t *turn, call commit.CallID, w *waiter) {
+	select {
+	case <-w.done:
+		return
+	case <-t.Context.Done():
+	}
+	if !t.marks.set(expedited) {
+		g.lock()
+		g.unlockAndWound(g.signal(g.turnstile.Expedite(call)))
+	}
+	<-w.done
 }
 
 // arriveAgain is arrive for a turn that was given up.
@@ -170,7 +188,7 @@ func (g *gate) pin(t *turn) (waited, ok bool) {
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
 	if !granted {
-		<-w.done
+		g.awaitBack(t, t.call, w)
 	}
 	g.lock()
 	g.yielded--
@@ -198,8 +216,10 @@ func (g *gate) awaitNested(call commit.CallID) {
 }
 
 // yield gives a turn up between two attempts of its block, and returns when it has come back. It comes back whatever
-// happens meanwhile, because its method is not over. The result is that of mayRetry.
-func (g *gate) yield(call commit.CallID, next commit.Holder) (retry bool) {
+// happens meanwhile, because its method is not over. Only the turn of a pipelined method may stay away, as after giveUpEarly.
+// The result is that of mayRetry.
+func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
+	call := t.call
 	g.awaitNested(call)
 	g.lock()
 	inside := g.inside
@@ -213,10 +233,15 @@ func (g *gate) yield(call commit.CallID, next commit.Holder) (retry bool) {
 	}
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
-	if !granted {
-		<-w.done
-		if !w.granted {
-			g.regain(inside)
+	switch {
+	case granted:
+	case t.isOneBlock() && len(inside) == 1:
+		if g.await(t.Context, call, w, 0) != nil {
+			return g.stayAway(t)
+		}
+	default:
+		if g.awaitBack(t, call, w); !w.granted {
+			g.regain(t, inside)
 		}
 	}
 	g.lock()
@@ -228,6 +253,17 @@ func (g *gate) yield(call commit.CallID, next commit.Holder) (retry bool) {
 	return g.mayRetry()
 }
 
+// stayAway makes a yielded turn that waits no longer one that was given up early. The result is that of mayRetry.
+func (g *gate) stayAway(t *turn) (retry bool) {
+	g.lock()
+	defer g.unlock()
+	t.state = t.state&^pinned | givenUp
+	t.callsOut++
+	t.marks.set(givenUpEarly)
+	g.notifyChange()
+	return g.mayRetry()
+}
+
 // mayRetry says whether a block that was begun here may have another attempt. It may not if an older block waits for the
 // activation's end, because that block would have to wait again. The gate is locked.
 func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
@@ -235,7 +271,7 @@ func (g *gate) mayRetry() bool { return !g.woundedAtEnd }
 // regain gets a yielded turn back as a call outside of blocks. The turnstile has refused it, because another coordinator has
 // taken its block over. Inside has the calls that had the turn, the outermost first. The others are nested in that one
 // again.
-func (g *gate) regain(inside []commit.CallID) {
+func (g *gate) regain(t *turn, inside []commit.CallID) {
 	g.lock()
 	granted, out := g.turnstile.Arrive(inside[0], commit.Holder{}, 0)
 	var w *waiter
@@ -246,7 +282,7 @@ func (g *gate) regain(inside []commit.CallID) {
 	wounds := g.signal(out)
 	g.unlockAndWound(wounds)
 	if w != nil {
-		<-w.done // nobody refuses a plain call that comes back
+		g.awaitBack(t, inside[0], w) // nobody refuses a plain call that comes back
 	}
 	g.lock()
 	defer g.unlock()

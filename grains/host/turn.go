@@ -59,6 +59,7 @@ const (
 	blockEnded          // and it has ended
 	exceedsBlock        // see checkOneBlock
 	isWaiting           // its block has waited for serial execution or for its commit, and has kept the turn
+	expedited           // it has been moved to the front of the queue; see gate.awaitBack
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }
@@ -334,16 +335,28 @@ func (t *turn) Close(b *link.Branch) {
 // Yield implements Opener.
 func (t *turn) Yield(next commit.Holder) error {
 	t.opened.Store(nil)
-	if t.marks.has(givenUpEarly) {
-		// The turn was given up for the commit, which has failed (oneblock.go). pin takes it back.
-		if err := t.activation.pin(t, t); err != nil {
-			return err
-		}
+	// The turn may have been given up for the commit, which has failed (oneblock.go).
+	if err := t.pinAgain(); err != nil {
+		return err
 	}
-	if !t.activation.gate.yield(t.call, next) {
+	if !t.activation.gate.yield(t, next) {
 		return noRetry(t.activation.id())
 	}
+	if err := t.pinAgain(); err != nil {
+		return err
+	}
 	return t.activation.mayContinue(t)
+}
+
+// pinAgain takes the turn back for another attempt, if it was given up early. It waits no longer than a new call would.
+func (t *turn) pinAgain() error {
+	if !t.marks.has(givenUpEarly) {
+		return nil
+	}
+	if err := t.activation.gate.takeBackWithin(t.Context, t); err != nil {
+		return err
+	}
+	return t.activation.pin(t, t)
 }
 
 // noRetry ends a block that must not have another attempt: see gate.mayRetry.

@@ -347,6 +347,21 @@ func (t *Turnstile) Resume(call CallID, next Holder) (granted bool, out []Signal
 	return t.requeue(waiter{call: call, by: next, yielded: &turn{call: call}})
 }
 
+// Expedite moves a call that waits to get its turn back to the front of the queue, as a plain call. It is for a method whose
+// context has ended, and which needs the turn only to return. Use it at most once per call, so that nobody starves.
+func (t *Turnstile) Expedite(call CallID) []Signal {
+	t.out = t.out[:0]
+	i := slices.IndexFunc(t.queue, func(w waiter) bool { return w.call == call })
+	if i < 0 {
+		return nil
+	}
+	w := t.queue[i]
+	w.by = Holder{}
+	copy(t.queue[1:i+1], t.queue[:i])
+	t.queue[0] = w
+	return t.settle()
+}
+
 // requeue queues a call that has just given up the turn, behind the others. If the call gets the turn at once, requeue
 // returns true in place of its Grant.
 func (t *Turnstile) requeue(w waiter) (granted bool, out []Signal) {
