@@ -18,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // stocked starts the silos a, b and c. The last has the rights to all of a stock of 10.
@@ -217,6 +218,18 @@ func TestAHeldStoreThatTheMembershipHasForgottenHoldsBackAll(t *testing.T) {
 		require.ErrorContains(c, sessions.Stock.On(silos[0]).Take(c.Context(), 1), "siloctl return-rights forgotten")
 		require.NoError(c, c.release("forgotten"))
 		require.EqualValues(c, 10, c.sellOut(silos[:2]...))
+	})
+}
+
+// The silo crashed while it joined: the ledger knows its store, and the membership does not.
+func TestRightsOfAStoreThatNeverBecameAMember(t *testing.T) {
+	onCampus(t, func(c *campus) {
+		r := c.stocked()[0].serving.Load().rights
+		require.ErrorIs(c, c.release("joiner"), cluster.ErrUnknownSilo)
+		_, err := r.Blocks.Leader.Do(c.Context(), &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: "joiner"})})
+		require.NoError(c, err)
+		require.Equal(c, link.AdminLater, r.Return(c.Context(), actor.Peer{}, "joiner").Status, "its rights are about to be held back")
+		require.NoError(c, c.release("joiner"))
 	})
 }
 

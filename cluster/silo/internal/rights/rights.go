@@ -376,10 +376,12 @@ func (s *Rights) Return(ctx context.Context, from actor.Peer, store view.SiloID)
 		return access.Refused(link.AdminLater, "%v", err)
 	}
 	of := ActorOf(store)
+	// The ledger may list a store that never became a member. It lets the store go only after RecordDeparture.
+	listed := s.keepsVariables(of)
 	// A store whose id nobody remembers is named by the number of its actor: see held.
 	if n, err := strconv.ParseUint(string(store), 10, 64); err == nil && crdt.Actor(n)&StoreActors != 0 {
 		of = crdt.Actor(n)
-	} else if e, _ := s.record(of); e == (record{}) {
+	} else if e, _ := s.record(of); e == (record{}) && !listed {
 		if _, known := s.Self.Views.Current().Member(store); !known {
 			return access.Refused(link.AdminUnknown, "no rights of a store %s are held back: name it by the id that siloctl status shows", store)
 		}
