@@ -75,7 +75,13 @@ func (n *node) replaceDisk(delay time.Duration) {
 	n.mount(silo.NewDisk())
 	n.w.hold(delay)
 	n.remove()
-	n.w.eventually("removal", func(ctx context.Context) error { return n.site.admin.ReturnRights(ctx, n.store) })
+	n.w.eventually("removal", func(ctx context.Context) error {
+		err := n.site.admin.ReturnRights(ctx, n.store)
+		if n.joining && errors.Is(err, cluster.ErrUnknownSilo) { // it never had any
+			return nil
+		}
+		return err
+	})
 }
 
 // remove removes the silo of a node that is down.
@@ -116,7 +122,7 @@ func (f fault) endangerDisk(how ending) {
 		}
 	}
 	if status.Healthy() && voters >= 3 && store != "" && f.faulty.Err() == nil && !f.diskAtRisk.Swap(true) {
-		f.a.store = store
+		f.a.store, f.a.joining = store, f.a.serving.Load() == nil
 		f.diskAtRisk.Store(f.a.tell(order{how: how, downtime: f.duration}))
 	}
 }

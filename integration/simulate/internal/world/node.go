@@ -31,6 +31,7 @@ type node struct {
 	fileCrashes atomic.Int64 // how often crash-at-file has struck
 	damaged     bool         // a bit of the disk was flipped; only the supervisor uses it
 	store       string       // the id of the silo's store, set before the order to lose or damage its disk
+	joining     bool         // set with store: the silo did not serve, so it may never have become a member
 }
 
 // process is one run of a silo.
