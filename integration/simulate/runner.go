@@ -91,10 +91,24 @@ func (r *runner) command(f finished) string {
 // longestRun is the real time after which a seed counts as endless. A seed usually takes a few seconds.
 const longestRun = 5 * time.Minute
 
+// memoryOf returns the memory limit of a run, in MiB. No garbage is collected, so a stretched plan needs more: six silos
+// allocate up to 100 MiB per simulated second.
+func memoryOf(run plan.Run) (int, error) {
+	p, err := plan.Draw(run.Seed, run.Overrides)
+	if err != nil {
+		return 0, err
+	}
+	return max(replay.DefaultMemory, 110*p.Value("seconds")*p.Value("stretch")), nil
+}
+
 // runOnce returns an error only if the seed could not be tried, or ctx has ended.
 func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	f := finished{Run: run}
 	request, err := json.Marshal(run)
+	if err != nil {
+		return f, err
+	}
+	memory, err := memoryOf(run)
 	if err != nil {
 		return f, err
 	}
@@ -106,7 +120,7 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	limited, cancel := context.WithTimeout(ctx, longestRun)
 	defer cancel()
 	cmd := replay.Command(limited, r.binary, "-test.run=^TestSeed$")
-	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage)
+	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage, replay.MemoryLimit(memory))
 	f.history, err = cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return f, cmp.Or(ctx.Err(), err)

@@ -84,6 +84,15 @@ func TestAProcessWithoutAResultHasFailed(t *testing.T) {
 	}
 }
 
+func TestLongPlansGetMoreMemory(t *testing.T) {
+	t.Parallel()
+	for overrides, want := range map[string]int{"seconds=15 stretch=1": replay.DefaultMemory, "seconds=15 stretch=5": 8250} {
+		memory, err := memoryOf(plan.Run{Overrides: overrides})
+		require.NoError(t, err)
+		require.Equal(t, want, memory, overrides)
+	}
+}
+
 func TestWrongOverridesAreRefused(t *testing.T) {
 	t.Parallel()
 	for overrides, want := range map[string]string{"silo=3": "there is no draw", "silos": "with a number", "silos=0": "at least 1", "keys=-1": "with a number"} {
