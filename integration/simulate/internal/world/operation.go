@@ -31,6 +31,10 @@ type operation struct {
 	id     int64 // the tick at which it began; also the value that it writes
 	what   string
 	answer atomic.Pointer[answer] // nil until it returns
+
+	// needsTurn says that the method gives up its turn, and cannot return without it. A caller at a silo may then wait beyond
+	// its deadline for the turn that is running.
+	needsTurn bool
 }
 
 type answer struct {
@@ -128,20 +132,27 @@ func (w *world) doAt(at *place, o *operation, r request) bool {
 // lateBy is how long after its deadline a call may return. The simulator makes goroutines and syncs wait, and a call may need many.
 const lateBy = 5 * time.Second
 
+// longestTimeout is that of any operation, and so bounds a turn.
+const longestTimeout = 8 * time.Second
+
 // attempt makes a request with a random deadline.
 func (w *world) attempt(at *place, o *operation, r request) error {
-	timeout := pick(time.Second, 3*time.Second, 8*time.Second)
+	timeout := pick(time.Second, 3*time.Second, longestTimeout)
 	if w.plan.On("short-deadlines") && oneIn(4) {
 		timeout = upTo(pick(2*time.Millisecond, 40*time.Millisecond))
 	}
 	deadline := time.Now().Add(timeout)
 	err := w.within(o.String(), timeout, func(ctx context.Context) error { return r(ctx, at.Caller) })
+	allowed := lateBy
+	if o.needsTurn && at.Caller != grains.Caller(w.main.client) {
+		allowed += longestTimeout
+	}
 	switch late := time.Since(deadline); {
 	case at.dead.Load():
 		return errCallerCrashed
 	case errors.Is(err, grains.ErrPanic):
 		w.fail("panics", "%v: %v", o, err)
-	case late > lateBy && !w.plan.On("stall-disk"): // A call at a silo may wait for that silo's disk.
+	case late > allowed && !w.plan.On("stall-disk"): // A call at a silo may wait for that silo's disk.
 		w.fail("deadlines", "%v at %s returned %v after its deadline: %v", o, at.name, late, err)
 	}
 	return err

@@ -77,7 +77,7 @@ func (l *transactions) write() {
 		}
 	}
 	t.operation = l.begin("transaction %s %+v", way, t.Transaction)
-	t.ID = t.id
+	t.ID, t.needsTurn = t.id, way == "planned"
 	at := l.main.anyPlace()
 	err := l.attempt(at, t.operation, func(ctx context.Context, c grains.Caller) error { return t.run(ctx, c, way) })
 	if id, inDoubt := txn.IDOf(err); inDoubt {
@@ -162,6 +162,7 @@ func (l *transactions) askForOutcome(at *place, t *transaction, id txn.ID, doubt
 func (l *transactions) read() {
 	key := pick(l.keys()...)
 	t := l.reading("read-book", key)
+	t.needsTurn = true
 	l.do(t.operation, func(ctx context.Context, c grains.Caller) error {
 		book, err := app.GetAccount(c, key).Read(ctx)
 		t.receipt = &app.Receipt{Reads: []app.Book{book}}
