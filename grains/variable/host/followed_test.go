@@ -1,11 +1,41 @@
 package host
 
 import (
+	"context"
 	"testing"
 
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/stretchr/testify/require"
+
+	declare "github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
+
+func asProcess(t *testing.T) context.Context {
+	return wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Followed = true })
+}
+
+// A follower's copy may lack a write at All, which a read at One must show.
+func TestOnlyAProcessReadsTheCopyOfAFollowerThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		id := wire.NewID(bags.Name, "k")
+		replicas := w.views.Current().Replicas(id, 2)
+		replica := w.index(replicas[0].ID)
+		follower := 3 - replica - w.index(replicas[1].ID)
+		written, read := bags.At(w.on(replica), "k"), bags.At(w.on(follower), "k")
+		require.NoError(t, w.host(follower).Follow(bags.Name))
+		require.NoError(t, written.Add(t.Context(), "early"))
+		w.synced()
+		w.partition(follower)
+		require.NoError(t, written.Add(declare.WithLevel(t.Context(), wire.All), "late"))
+
+		_, err := read.Contains(t.Context(), "late")
+		requireNotExecuted(t, err)
+		n, err := read.Len(asProcess(t))
+		require.NoError(t, err)
+		require.Equal(t, 1, n)
+	})
+}
 
 // A process runs because its silo's copy has changed. If it read an older state elsewhere, nothing would run it again.
 func TestAProcessReadsWhatWokeIt(t *testing.T) {

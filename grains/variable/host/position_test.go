@@ -50,7 +50,7 @@ func TestAFollowersCopyDoesNotHideTheCallersOwnCommit(t *testing.T) {
 		require.NotNil(t, follower.table.get(id))
 
 		follower.Committed(id, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), lagTime/10)
+		ctx, cancel := context.WithTimeout(asProcess(t), lagTime/10)
 		defer cancel()
 		require.Error(t, follower.Read(ctx, id, func(wire.Object) {}))
 	})

@@ -10,8 +10,8 @@ import (
 
 // Read calls use with the variable's object if this silo is a replica, and with a copy of the nearest
 // replica's otherwise. use must not keep or change the object, nor call the host; the variable is locked
-// meanwhile. When no replica can be reached, a copy that this silo keeps because it follows the kind
-// serves, however old it is.
+// meanwhile. When no replica can be reached, a process (wire.Consistency.Followed) reads the copy that this silo keeps
+// because it follows the kind, however old that is. Other callers get an error.
 func (h *Host) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	_, err := h.ReadAt(ctx, id, 0, use)
 	return err
@@ -47,8 +47,9 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		if ctx.Err() != nil && h.remote.recent.of(id) > 0 { // the copy here may lack the commit that the replica was waiting for
 			return err
 		}
-		// No replica has served the read. A follower's copy will do for a plain read, which demands no level and no session.
-		if err != nil && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
+		// No replica has served the read. No write waits for a follower's copy, not even one at the level All. So the copy will
+		// only do for a process, which runs again when the copy changes, and only if it demands no level and no session.
+		if err != nil && how.Followed && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
 			return h.readHere(k, id, use)
 		}
 		return err
