@@ -100,6 +100,41 @@ func TestTheLevelAllNeedsEveryEarlierReplica(t *testing.T) {
 	})
 }
 
+// A read at One shows a write at All for as long as one replica is up to pass it on. After that, only higher levels are safe.
+func TestAWriteAtAllWhileItsReplicasAreReplaced(t *testing.T) {
+	t.Parallel()
+	for name, atOnce := range map[string]bool{"one by one": false, "at once": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 6, func(t *testing.T, w *world) {
+				key := w.keyOn(0, 1, 2)
+				counter := count.At(w.on(5), key)
+				w.silent(true)
+				require.NoError(t, counter.Add(declare.WithLevel(t.Context(), wire.All), 1))
+				if atOnce {
+					w.partition(0, 1, 2)
+					w.die(0, 1, 2)
+				} else {
+					for i := range 3 {
+						w.close(i)
+						w.die(i)
+						time.Sleep(5 * time.Second)
+					}
+				}
+				n, err := counter.Value(t.Context())
+				require.NoError(t, err, "the level One goes on")
+				if !atOnce {
+					require.EqualValues(t, 1, n)
+					return
+				}
+				for _, level := range []wire.Level{wire.Majority, wire.All} {
+					_, err = counter.Value(declare.WithLevel(t.Context(), level))
+					requireNotExecuted(t, err)
+				}
+			})
+		})
+	}
+}
+
 // No silo becomes a replica here, so none catches up.
 func TestAMajorityReadShowsAWriteAfterTheReplicasHaveShrunk(t *testing.T) {
 	t.Parallel()

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
@@ -29,6 +30,8 @@ type element struct {
 	removed atomic.Pointer[operation] // Its caller has seen the addition, so it must win.
 	// level is that of both writes. Writes that pass through the ledger are as durable as those at Majority, and have that level.
 	level variable.Level
+	// membership is the client's when the addition began.
+	membership *view.Table
 }
 
 func (w *world) newSet(family variable.Family[string, *variable.SetHandle[int64]], key string) *collection {
@@ -105,7 +108,7 @@ func (w *world) newText(key string) *collection {
 
 // beginAdd records an addition that is about to be made.
 func (c *collection) beginAdd(how string, level variable.Level) *element {
-	e := &element{added: c.w.begin("add to %s %s", c.name, how), level: level}
+	e := &element{added: c.w.begin("add to %s %s", c.name, how), level: level, membership: c.w.main.client.Membership()}
 	c.elements.add(e)
 	return e
 }
@@ -116,7 +119,7 @@ func (c *collection) beginRemove(e *element) *operation {
 	return o
 }
 
-// visible says whether a read must show a write of an element.
+// visible says whether a read must show a write of an element. It is only asked about writes that the read lacks.
 type visible func(e *element, write *operation) bool
 
 // acknowledgedBefore demands all writes that were acknowledged before a tick, unless a lost disk may have taken them along.
@@ -135,7 +138,7 @@ func (c *collection) compare(got []int64, mustShow visible) error {
 		switch {
 		case times > 1, times > 0 && e.added.outcome() == failed:
 			return fmt.Errorf("it shows %d effects of %v", times, e.added)
-		case times == 0 && mustShow(e, e.added) && (removed == nil || removed.outcome() == failed):
+		case times == 0 && (removed == nil || removed.outcome() == failed) && mustShow(e, e.added):
 			return fmt.Errorf("it lacks %v (removal: %v)", e.added, removed)
 		case times > 0 && removed != nil && mustShow(e, removed):
 			return fmt.Errorf("it still shows %v, after %v", e.added, removed)

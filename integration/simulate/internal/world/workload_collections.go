@@ -1,12 +1,17 @@
 package world
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
@@ -93,11 +98,40 @@ func (c *collection) writeAtLevel() {
 func (c *collection) readAtLevel() {
 	level := pick(variable.One, variable.Majority, variable.Majority, variable.All)
 	o := c.w.begin("read %s with level %v", c.name, level)
+	status := sync.OnceValue(fault{world: c.w, site: c.w.main}.status)
 	c.checkRead("levels", o, func(ctx context.Context) context.Context { return variable.WithLevel(ctx, level) },
 		func(e *element, write *operation) bool {
 			overlap := level == variable.All || e.level == variable.All || level == variable.Majority && e.level == variable.Majority
-			return overlap && c.w.acknowledgedBefore(o.id)(e, write)
+			if !overlap || !c.w.acknowledgedBefore(o.id)(e, write) {
+				return false
+			}
+			// The level One goes on with new replicas, even if none of the earlier ones is up.
+			return level != variable.One || !mayHaveReplacedAll(c.replicas(), e.membership, status().Silos)
 		})
+}
+
+// replicas returns the declared number of replicas, which is negative for variable.Everywhere.
+func (c *collection) replicas() int {
+	name, _, _ := strings.Cut(c.name, "/")
+	kinds := app.Grains()
+	kind := kinds[slices.IndexFunc(kinds, func(k grains.Kind) bool { return k.Name() == name })]
+	return cmp.Or(kind.Variable().Replicas, view.DefaultReplicas)
+}
+
+// mayHaveReplacedAll reports whether all replicas of a variable may have been down at once since a membership, with another
+// silo to replace them. The simulator does not see every membership, so it counts the silos that were down at any time since.
+func mayHaveReplacedAll(replicas int, since *view.Table, now []cluster.SiloReport) bool {
+	silos, stayed := len(since.Members), 0
+	for _, s := range now {
+		_, known := since.Member(s.ID)
+		if !known {
+			silos++
+		}
+		if s.State != view.Dead.String() && (!known || s.Since <= since.Number) {
+			stayed++
+		}
+	}
+	return replicas > 0 && silos > replicas && silos-stayed >= replicas
 }
 
 // checkRead reads at a random place, and compares the result with the model. It returns nil if the read fails.
