@@ -11,6 +11,9 @@ import (
 
 // Level is how many replicas take part in a read or a write. A read shows a write that has returned if their levels
 // together are more than all replicas: Majority for both, or All for one of them.
+//
+// There is one exception. If all replicas of a variable are down at once, other silos may replace them. A read at One then
+// lacks even the writes at All, until an earlier replica returns. A read at Majority or All fails instead.
 type Level = wire.Level
 
 // The levels.
