@@ -173,3 +173,20 @@ test("the hook tries again, follows its version, and shows nothing of the last u
     [first, second],
   );
 });
+
+test("without a socket, a waiting upload takes a renewed token, but not another user's", async () => {
+  const jwt = (sub: string, iat: number) => `e30.${Buffer.from(JSON.stringify({ sub, iat })).toString("base64url")}.x`;
+  for (const [first, next, want] of [
+    [jwt("ada", 1), jwt("ada", 2), jwt("ada", 2)],
+    [jwt("ada", 1), jwt("bob", 2), jwt("ada", 1)],
+    ["ada", "bob", "ada"],
+  ]) {
+    const { sent, fetch } = answering(...Array.from({ length: 7 }, stored));
+    let token = first;
+    const client = createHttpClient({ url: "http://127.0.0.1/api", token: () => token, fetch });
+    const uploads = Array.from({ length: 7 }, () => upload(client, Photos("k"), photo));
+    token = next;
+    await Promise.all(uploads);
+    assert.equal(/Bearer (\S+)/.exec(sent[6] ?? "")?.[1], want);
+  }
+});

@@ -8,6 +8,7 @@ import type { Link } from "../protocol.js";
 import { backoff, defaultTimeout, either, sessionChanged, sleep } from "../retry.js";
 import type { FileRef } from "../schema.js";
 import { type Progress, sendWithProgress } from "./progress.js";
+import { type Token, tokensOfOneUser } from "./token.js";
 
 /** One request, with the options that index.ts describes. */
 interface Request {
@@ -44,6 +45,7 @@ export async function request<T>(client: HttpClient, ref: FileRef, what: Request
   const state = shared.get(settings) ?? { settings, address: 0, uploads: 0, waiting: new Set() };
   shared.set(settings, state);
   const isSameUser = userOf(client);
+  const token = socketKey in client && client[socketKey] ? () => tokenOf(settings) : tokensOfOneUser(settings);
   const signal = what.signal ?? new AbortController().signal;
 
   async function repeat(): Promise<T> {
@@ -51,7 +53,7 @@ export async function request<T>(client: HttpClient, ref: FileRef, what: Request
     for (let failures = 0; ; failures++) {
       if (!isSameUser()) throw sessionChanged();
       try {
-        return await attempt(state, ref, what, read, failures > 0);
+        return await attempt(state, token, ref, what, read, failures > 0);
       } catch (error) {
         if (!(error instanceof MartinelliError) || !(what.method === "GET" ? isTransient(error) : error.retry)) throw error;
         const pause = backoff(failures, error);
@@ -63,6 +65,7 @@ export async function request<T>(client: HttpClient, ref: FileRef, what: Request
     }
   }
 
+  if (what.content && state.uploads >= uploadsAtOnce) token().catch(() => undefined); // Notes the user. The attempt reports an error.
   return what.content ? inTurn(state, signal, repeat) : repeat();
 }
 
@@ -92,7 +95,7 @@ function userOf(client: Partial<Client>): () => boolean {
   return () => isClosed() === wasClosed && (session && socket?.session ? session === socket.session : login === socket?.login);
 }
 
-async function attempt<T>(state: Shared, ref: FileRef, what: Request, read: Read<T>, isRepeated: boolean): Promise<T> {
+async function attempt<T>(state: Shared, token: Token, ref: FileRef, what: Request, read: Read<T>, isRepeated: boolean): Promise<T> {
   const { settings, address: at } = state;
   const addresses = addressesOf(settings);
   const address = addresses[at] ?? "";
@@ -100,7 +103,7 @@ async function attempt<T>(state: Shared, ref: FileRef, what: Request, read: Read
   const { method, content = null, signal = null, onProgress } = what;
   let fate: Fate = "not-run";
   try {
-    const { url, headers } = await prepare(settings, address, ref, what);
+    const { url, headers } = await prepare(token, address, ref, what);
     signal?.throwIfAborted();
     if (method !== "GET") fate = "unknown";
     const init: RequestInit = { method, headers, body: content, signal, redirect: "manual" };
@@ -134,10 +137,10 @@ export async function wholeFile(response: Response): Promise<Blob> {
   throw new MartinelliError({ code: "Disconnected", message, fate: "not-run", retry: true });
 }
 
-async function prepare(settings: HttpOptions, address: string, { target }: FileRef, what: Request) {
+async function prepare(token: Token, address: string, { target }: FileRef, what: Request) {
   try {
     const headers = new Headers();
-    const bearer = await tokenOf(settings);
+    const bearer = await token();
     if (bearer) headers.set("Authorization", `Bearer ${bearer}`);
     if (what.content) headers.set("Content-Type", what.content.type || "application/octet-stream");
     if (what.if === "none") headers.set("If-None-Match", "*");
