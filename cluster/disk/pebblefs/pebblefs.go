@@ -30,6 +30,7 @@ import (
 // Failures to read, to lock and to make the directory are pebble's to handle, and told to it.
 type FS struct {
 	vfs.FS
+	on      vfs.FS // what Open was given
 	dir     string
 	memory  vfs.FS      // holds what is made after the failure
 	synced  *disk.Marks // set after each sync of a log or manifest, and compared by check at the next Open
@@ -41,10 +42,11 @@ type FS struct {
 // Open returns the file system for the database in a directory, which must be there. It fails if a file is damaged or missing,
 // and changes nothing. Tell is told of the first failure from then on.
 func Open(on vfs.FS, dir string, tell func(error)) (*FS, error) {
-	d := &FS{FS: on, dir: dir, memory: vfs.NewMem(), synced: disk.OpenMarks(on, on.PathJoin(dir, SyncedFile)), tell: tell}
+	d := &FS{FS: on, on: on, dir: dir, memory: vfs.NewMem(), synced: disk.OpenMarks(on, on.PathJoin(dir, SyncedFile)), tell: tell}
 	if err := d.check(); err != nil {
 		return nil, err
 	}
+	d.FS = lister{on, d} // The check above must see a failure.
 	return d, d.memory.MkdirAll(dir, 0o755)
 }
 
@@ -100,7 +102,7 @@ func (d *FS) note(what, name string, err error) {
 }
 
 // Unwrap implements vfs.FS.
-func (d *FS) Unwrap() vfs.FS { return d.FS }
+func (d *FS) Unwrap() vfs.FS { return d.on }
 
 // Create implements vfs.FS.
 func (d *FS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -200,12 +202,18 @@ func (d *FS) Rename(old, name string) error {
 	return nil
 }
 
-// List implements vfs.FS. If the database's directory cannot be listed, it notes the failure, and lists what is in memory.
-func (d *FS) List(dir string) ([]string, error) {
-	names, err := d.FS.List(dir)
-	if err != nil && dir == d.dir {
-		d.note("list", dir, err)
-		return d.memory.List(dir)
+// lister is the file system below an FS. List is its method, so that it stays in the method set of an FS value.
+type lister struct {
+	vfs.FS
+	disk *FS
+}
+
+// List notes a failure to list the database's directory, and then lists what is in memory.
+func (l lister) List(dir string) ([]string, error) {
+	names, err := l.FS.List(dir)
+	if err != nil && dir == l.disk.dir {
+		l.disk.note("list", dir, err)
+		return l.disk.memory.List(dir)
 	}
 	return names, err
 }
