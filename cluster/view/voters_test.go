@@ -139,12 +139,14 @@ func TestDeadVoters(t *testing.T) {
 // before it gives its vote away.
 func TestLeaderIsNotBuried(t *testing.T) {
 	t.Parallel()
-	c := newMembershipLog(t, 3)
-	for n := range 3 {
+	c := newMembershipLog(t, 5)
+	for n := range 5 {
 		c.join(n, 1)
 	}
-	c.put(Remove{Run: member(0, 1).Run})
-	c.put(Remove{Run: member(1, 1).Run})
+	for n := range 3 {
+		c.put(Remove{Run: member(n, 1).Run})
+		c.lagging[member(n, 1).ID] = true
+	}
 	change, ok := c.electorate().Next()
 	require.True(t, ok)
 	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(1, 1).ID}, change, "and not the first, which leads")
