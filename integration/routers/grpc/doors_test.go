@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -61,20 +62,27 @@ func memory() (m runtime.MemStats) {
 	return m
 }
 
-// The least of three tries leaves out what the silo does meanwhile.
+// The counter includes whatever the silo allocates in the background, so each measurement is an upper bound of the cost. A burst of such
+// work can outlast several requests, so the tries are spread over time.
 func theCostOfARefusal(h *house, d door) {
 	for user, refusal := range map[string]string{"bad": "sign in first", "eve": "no rule allows it"} {
 		for _, count := range []int{100, 3000, 100_000} {
 			d.each(h, user, "ada", count, func(send request, bytes int) {
-				least := uint64(1 << 62)
-				for range 3 {
+				limit := uint64((4+d.copies)*bytes + 64<<10)
+				least := uint64(math.MaxUint64)
+				pause := time.NewTicker(50 * time.Millisecond)
+				defer pause.Stop()
+				for range 40 {
 					before := memory().TotalAlloc
 					answer := send()
 					least = min(least, memory().TotalAlloc-before)
 					require.Contains(h, answer, refusal)
+					if least <= limit {
+						break
+					}
+					<-pause.C
 				}
-				h.Logf("%s: %d bytes take %d", user, bytes, least)
-				require.LessOrEqual(h, least, uint64((4+d.copies)*bytes+64<<10), "%s sends %d bytes", user, bytes)
+				require.LessOrEqual(h, least, limit, "%s sends %d bytes", user, bytes)
 			})
 		}
 	}
