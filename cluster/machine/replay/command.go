@@ -31,7 +31,8 @@ func Command(ctx context.Context, binary string, args ...string) *exec.Cmd {
 		debug = inherited + "," + debug
 	}
 	cmd := exec.CommandContext(ctx, binary, args...)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="+debug, MemoryLimit(DefaultMemory))
+	// Loading and formatting another time zone takes other allocations, which would shift the schedule.
+	cmd.Env = append(os.Environ(), "TZ=UTC", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "GODEBUG="+debug, MemoryLimit(DefaultMemory))
 	cmd.Cancel = func() error {
 		if cmd.Process.Signal(syscall.SIGQUIT) != nil {
 			return cmd.Process.Kill()

@@ -27,6 +27,7 @@ import (
 
 var (
 	errAllocatedAtStart = fmt.Errorf("an object of %d", 1)
+	drawnAtStart        = cryptorand.Text()
 	kept                [][]byte
 )
 
@@ -60,6 +61,9 @@ func TestChild(t *testing.T) {
 func printTrace(t *testing.T) {
 	replay.Preempt(5, time.Millisecond)
 	trace, dir := sha256.New(), t.TempDir()
+	if runtime.GOOS == "linux" {
+		fmt.Fprintln(trace, drawnAtStart, time.Now())
+	}
 	pointers := map[*int]int{}
 	var mu sync.Mutex
 	var workers sync.WaitGroup
@@ -99,8 +103,8 @@ func output(t *testing.T, cmd *exec.Cmd) string {
 	return string(out)
 }
 
+// The test is not parallel, because it changes the time zone that its children inherit.
 func TestPatchedRuntime(t *testing.T) {
-	t.Parallel()
 	binary := filepath.Join(t.TempDir(), "patched.exe")
 	err := replay.Build(t.Context(), ".", binary)
 	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
@@ -112,6 +116,7 @@ func TestPatchedRuntime(t *testing.T) {
 		trace := regexp.MustCompile(`trace .*`)
 		want := trace.FindString(output(t, child(t.Context(), binary, "1")))
 		require.NotEqual(t, want, trace.FindString(output(t, child(t.Context(), binary, "2"))))
+		t.Setenv("TZ", "Asia/Tokyo")
 		for i := range 10 {
 			cmd := child(t.Context(), binary, "1")
 			if i%2 == 0 {

@@ -47,6 +47,8 @@ var edits = []edit{
 	insert("rand.go", "func rand() uint64 {", "if replayOn && getg() == getg().m.curg { return replayRand() }"),
 	// How many maps are used before the test depends on its flags. That must not change the order of a global map.
 	insert("rand.go", "func maps_rand() uint64 {", "if replayOn && !replaySeeded { return 0 }"),
+	// Packages may use crypto/rand while they are initialized, before replay.Test can seed it. Only Linux asks the runtime for such bytes.
+	insert("vgetrandom_linux.go", "func vgetrandom(p []byte, flags uint32) (ret int, supported bool) {", "if replayOn { return replayFill(p), true }"),
 	// The seed chooses among the ready cases of a select, and orders the timers of one instant.
 	replace("select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"),
 	replace("time.go", "t.rand = cheaprand()", "t.rand = uint32(rand())"),

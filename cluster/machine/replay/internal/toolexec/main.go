@@ -55,7 +55,7 @@ func compile(dir, digest, tool string, args []string) error {
 		path := filepath.Join(dir, file.Name())
 		if i := slices.IndexFunc(args, func(arg string) bool { return filepath.Base(arg) == file.Name() }); i >= 0 {
 			args[i] = path
-		} else {
+		} else if file.Name() == "replay.go" { // the others are for another operating system
 			args = append(args, path)
 		}
 	}
