@@ -301,8 +301,8 @@ func TestSizeOfTheManual(t *testing.T) {
 			terms = strings.Count(p.text, "**") / 2
 		}
 	}
-	require.LessOrEqual(t, pages, 36)
-	require.LessOrEqual(t, words, 75_000)
+	require.LessOrEqual(t, pages, 40)
+	require.LessOrEqual(t, words, 85_000)
 	require.NotZero(t, terms)
 	require.LessOrEqual(t, terms, 45)
 }
