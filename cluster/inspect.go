@@ -411,6 +411,7 @@ func (in *inspection) report() *Report {
 	slices.SortFunc(out.Silos, func(a, b SiloReport) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
 	out.judge()
 	in.ledgers(out, newest.Ledgers)
+	in.checkVoters(out, newest.Ledgers)
 	in.addSchema(out)
 	in.addRegion(out)
 	in.addTroubles(out)
@@ -516,5 +517,6 @@ func (r *Report) judge() {
 	}
 }
 
-// Healthy says that there are no problems: all silos serve, and reach each other. Background work and links from other regions may fail all the same, see [Report.Degraded].
+// Healthy says that there are no problems: all silos serve and reach each other, and with three silos or more each Raft log
+// survives the loss of one. Background work and links from other regions may fail all the same, see [Report.Degraded].
 func (r *Report) Healthy() bool { return len(r.Problems) == 0 }

@@ -5,6 +5,7 @@ package cluster
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -119,7 +120,7 @@ func TestWhoHearsLaterIsNotBehind(t *testing.T) {
 			t.Cleanup(func() { _ = n.Stop(context.Background()) })
 			return n
 		}
-		members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}, {ID: "b", Addr: "b", State: "active"}}
+		members := []link.ReportMember{{ID: "a", Addr: "a", State: "active", Log: link.Voter}, {ID: "b", Addr: "b", State: "active", Log: link.Voter}}
 		views := map[string]func() uint64{"a": func() uint64 { return 3 + uint64(len(members)) }, "c": func() uint64 { return 6 }}
 		for _, addr := range []string{"a", "b", "c"} {
 			start(addr).Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
@@ -135,7 +136,7 @@ func TestWhoHearsLaterIsNotBehind(t *testing.T) {
 			{func() uint64 { return 4 }, false},
 			{func() uint64 { // a silo joins meanwhile
 				if asked++; asked > 8 {
-					members = append(members[:2:2], link.ReportMember{ID: "c", Addr: "c", State: "active"})
+					members = append(members[:2:2], link.ReportMember{ID: "c", Addr: "c", State: "active", Log: link.Voter})
 					return 6
 				}
 				return 4
@@ -182,4 +183,68 @@ func TestASiloThatAnEarlierReleaseHasDrainedIsNoProblem(t *testing.T) {
 		in.table = view.Frozen(1, nil, view.Member{Run: view.Run{ID: "a"}, Versions: c.living}, view.Member{Run: view.Run{ID: "b"}, Versions: c.dead})
 		require.Equal(t, c.healthy, in.report().Healthy(), name)
 	}
+}
+
+func TestALogThatLacksVotersIsAProblem(t *testing.T) {
+	t.Parallel()
+	// Each letter is a silo. In replicas, a capital letter has no vote.
+	for name, c := range map[string]struct {
+		silos, log, ledger, replicas string
+		most                         int
+		zone                         string
+		want                         []string
+	}{
+		"complete":                  {silos: "abc", log: "abc", ledger: "abc", replicas: "abc", most: 3},
+		"two silos":                 {silos: "ab", log: "a", ledger: "a", replicas: "aB", most: 3},
+		"four silos":                {silos: "abcd", log: "abc", ledger: "abd", replicas: "abcD", most: 5},
+		"five silos in zones":       {silos: "abcde", log: "abc", ledger: "abc", zone: "x"},
+		"the membership log":        {silos: "abc", log: "ab", ledger: "abc", want: []string{"the membership log has 2 of 3 voters, and waits for silo c "}},
+		"the only ledger":           {silos: "abcd", log: "abc", ledger: "ab", want: []string{"the ledger has 2 of 3 voters, and waits for silo c or d "}},
+		"ledger 0":                  {silos: "abc", log: "abc", ledger: "ac", replicas: "abc", most: 3, want: []string{"ledger 0 has 2 of 3 voters, and waits for silo b "}},
+		"a replica is being copied": {silos: "abcd", log: "abc", ledger: "abc", replicas: "abD", most: 3, want: []string{"ledger 1 has 2 of 3 voters, and waits for silo d "}},
+		"a replica is yet to come":  {silos: "abc", log: "abc", ledger: "abc", replicas: "ab", most: 3, want: []string{"ledger 1 has 2 of 3 voters, and waits for silo c "}},
+		"five silos":                {silos: "abcde", log: "abcd", ledger: "abcde", replicas: "abc", most: 3, want: []string{"the membership log has 4 of 5 voters"}},
+		"five replicas":             {silos: "abcde", log: "abcde", ledger: "abcde", replicas: "abcdE", most: 5, want: []string{"ledger 1 has 4 of 5 voters"}},
+	} {
+		split := func(letters string) []string { return strings.Split(letters, "") }
+		leader := &link.Report{Silo: "a", Leads: true, LeadsLedger: true, LogVoters: split(c.log), LedgerVoters: split(c.ledger)}
+		in := newInspection(nil, Inspection{})
+		for _, id := range split(c.silos) {
+			in.reports[id] = &link.Report{Silo: view.SiloID(id)}
+			leader.Members = append(leader.Members, link.ReportMember{ID: view.SiloID(id), Addr: id, State: stateUp, Log: link.Voter, Zone: c.zone})
+		}
+		in.reports["a"] = leader
+		if c.replicas != "" {
+			ledger := link.ReportLedger{Number: 1, Leads: true}
+			for _, letter := range split(c.replicas) {
+				id := strings.ToLower(letter)
+				ledger.Replicas = append(ledger.Replicas, link.ReportReplica{ID: view.SiloID(id), Voter: id == letter, Current: true})
+			}
+			leader.ReportLedgers = link.ReportLedgers{Ledgers: view.Ledgers{Count: 1, Replicas: c.most}, Replicas: []link.ReportLedger{ledger}}
+		}
+		problems := in.report().Problems
+		require.Len(t, problems, len(c.want), name)
+		for i, want := range c.want {
+			require.Contains(t, problems[i], want, name)
+		}
+	}
+}
+
+func TestVotersAreCountedBesideSilosThatDoNotListThem(t *testing.T) {
+	t.Parallel()
+	in := newInspection(nil, Inspection{})
+	var members []link.ReportMember
+	for _, id := range []string{"a", "b", "c"} {
+		members = append(members, link.ReportMember{ID: view.SiloID(id), Addr: id, State: stateUp, Log: link.Voter})
+		in.reports[id] = &link.Report{Silo: view.SiloID(id), Leads: id == "a", LeadsLedger: id == "a"}
+	}
+	in.reports["a"].Members = members
+	require.Empty(t, in.report().Problems)
+
+	members[2].Log = link.NonVoter
+	require.Regexp(t, "the membership log has 2 of 3 voters", in.report().Problems)
+
+	members[2].Log = link.Voter
+	in.reports["b"].LogVoters, in.reports["b"].LedgerVoters = []string{"a", "b", "c"}, []string{"a", "b"}
+	require.Regexp(t, `^\[the ledger has 2 of 3 voters`, in.report().Problems)
 }

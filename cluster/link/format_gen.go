@@ -2117,6 +2117,12 @@ func putReport(b []byte, v *Report) []byte {
 	if v.Region != nil {
 		b = protowire.AppendBytes(append(b, 0x8a, 0x02), v.Region)
 	}
+	for i := range v.LogVoters {
+		b = protowire.AppendString(append(b, 0x92, 0x02), string(v.LogVoters[i]))
+	}
+	for i := range v.LedgerVoters {
+		b = protowire.AppendString(append(b, 0x9a, 0x02), string(v.LedgerVoters[i]))
+	}
 	return b
 }
 
@@ -2297,6 +2303,18 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			v.Region = []byte(raw)
+		case 34:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.LogVoters = append(v.LogVoters, string(raw))
+		case 35:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.LedgerVoters = append(v.LedgerVoters, string(raw))
 		}
 	}
 	return err

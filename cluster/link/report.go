@@ -49,6 +49,9 @@ type Report struct {
 	Ledger      view.SiloID `pb:"13"`
 	LeadsLedger bool        `pb:"14"`
 	LedgerTerm  uint64      `pb:"15"`
+	// The ids of the voters of each of these two logs, which ReportMember.Log does not tell apart. Older builds send none.
+	LogVoters    []string `pb:"34"`
+	LedgerVoters []string `pb:"35"`
 
 	Kinds []KindCount `pb:"11"` // where they were asked for
 

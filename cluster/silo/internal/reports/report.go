@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
@@ -94,6 +95,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Ledgers.Layout, Replicas: s.Ledgers.Report()}
 	// A store that has left the membership log is a member of the cluster until ledger 0 has removed it too.
 	stores, ledger := s.Ledgers.Members()
+	r.LogVoters, r.LedgerVoters = voterIDs(stores), voterIDs(ledger)
 	for _, m := range v.Members {
 		log := max(ledgers.Standing(stores, m.ID), ledgers.Standing(ledger, m.ID))
 		if !m.Alive() && !m.Keeps() && log == link.NotInLog {
@@ -158,6 +160,15 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	}
 	r.Now = s.timeOfDay().UnixNano() // last, so that it is the time of the answer
 	return r.Append(nil), nil
+}
+
+func voterIDs(members consensus.Members) (ids []string) {
+	for _, m := range members.List {
+		if m.Voter {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 func kindCounts(counts map[string]int) (all []link.KindCount) {

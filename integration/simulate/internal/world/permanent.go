@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
@@ -23,7 +22,7 @@ func (w *world) checkPermanentFault() {
 	kind := pick("cut", "cut", "one-way", "one-way", "slow-link", "partition", "pause", "pause")
 	mustGoOn := kind == "pause" && len(w.main.nodes()) >= 3
 	if mustGoOn {
-		w.awaitThreeVoters()
+		w.eventually("recovery", w.main.healthy) // A healthy status promises that each log can do without one silo.
 	}
 	w.note("=== a fault that does not heal")
 	lasting, heal := context.WithCancel(context.Background())
@@ -67,28 +66,4 @@ func (w *world) checkPermanentFault() {
 	}
 	w.note("the status says: %q", status.Problems)
 	w.count("the status shows a permanent fault")
-}
-
-// awaitThreeVoters waits until each log can do without one silo. A cluster is healthy before a new silo has all of its votes.
-func (w *world) awaitThreeVoters() {
-	w.eventually("recovery", func(ctx context.Context) error {
-		status, err := w.main.admin.Inspect(ctx, cluster.Inspection{})
-		if err != nil {
-			return err
-		}
-		return hasThreeVoters(status)
-	})
-	time.Sleep(2 * time.Second) // The status does not show the voters of ledger 0, which follow those of the membership log.
-}
-
-func hasThreeVoters(status *cluster.Report) error {
-	if len(slices.DeleteFunc(slices.Clone(status.Silos), func(s cluster.SiloReport) bool { return s.Log != cluster.LogVoter })) < 3 {
-		return errors.New("the membership log has fewer than three voters")
-	}
-	for _, l := range status.Ledgers {
-		if len(slices.DeleteFunc(slices.Clone(l.Replicas), func(r cluster.LedgerReplica) bool { return !r.Voter })) < 3 {
-			return fmt.Errorf("ledger %d has fewer than three voters: %v", l.Number, l.Replicas)
-		}
-	}
-	return nil
 }

@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// A silo serves before it has caught up with the Raft logs, and each log gives it a vote only afterwards. Until then the
+// cluster survives fewer failures than its size suggests. That is a problem, because an operator who sees a healthy status
+// goes on to stop the next silo.
+
+// checkVoters adds a problem for each log that has fewer voters than the serving silos allow.
+func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
+	// With uneven zones, the logs that all silos have keep to three voters: see view.Electorate.
+	most := 5
+	if slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.Zone != "" }) {
+		most = 3
+	}
+	membership := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters })
+	out.requireVoters("the membership log", most, nil, func(s SiloReport) bool {
+		// Releases up to 2c29b50 report only whether a silo votes in either of the two logs.
+		return slices.Contains(membership, string(s.ID)) || membership == nil && s.Log == LogVoter
+	})
+	if ledger := in.voters(out.LedgerLeader, func(r *link.Report) []string { return r.LedgerVoters }); ledger != nil {
+		name := "the ledger"
+		if layout.Count > 0 {
+			name = "ledger 0"
+		}
+		out.requireVoters(name, most, nil, func(s SiloReport) bool { return slices.Contains(ledger, string(s.ID)) })
+	}
+	for _, l := range out.Ledgers {
+		if l.Leader == "" {
+			continue // that is a problem already
+		}
+		var copying []string
+		for _, m := range l.Replicas {
+			if !m.Voter {
+				copying = append(copying, cmp.Or(m.Addr, string(m.ID)))
+			}
+		}
+		out.requireVoters(fmt.Sprint("ledger ", l.Number), layout.Replicas, copying, func(s SiloReport) bool { return l.votes(s.ID) })
+	}
+}
+
+// voters returns the voters of a log as its leader reports them, or else as another silo does. It is nil if none does.
+func (in *inspection) voters(leader string, of func(*link.Report) []string) []string {
+	for _, addr := range append([]string{leader}, slices.Sorted(maps.Keys(in.reports))...) {
+		if r := in.reports[addr]; r != nil && len(of(r)) > 0 {
+			return of(r)
+		}
+	}
+	return nil
+}
+
+// requireVoters adds a problem if too few of the serving silos vote in a log that has at most the given number of voters.
+// copying has the addresses of the silos that are to vote next, if those are known.
+func (r *Report) requireVoters(log string, most int, copying []string, votes func(SiloReport) bool) {
+	voters := 0
+	var others []string
+	for _, s := range r.Silos {
+		switch {
+		case s.State != stateUp || s.Silent != "":
+		case votes(s):
+			voters++
+		default:
+			others = append(others, s.Addr)
+		}
+	}
+	wanted := min(voters+len(others), most)
+	if wanted%2 == 0 {
+		wanted-- // an even number of voters survives no more failures than one voter fewer
+	}
+	if wanted < 3 || voters >= wanted {
+		return
+	}
+	if len(copying) > 0 {
+		others = copying
+	}
+	r.Problems = append(r.Problems, fmt.Sprintf("%s has %d of %d voters, and waits for silo %s to catch up and get a vote. Do not stop a silo until then. If this lasts, see the log of its leader",
+		log, voters, wanted, strings.Join(others, " or ")))
+}
