@@ -16,7 +16,7 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// This file runs in the test process. It shares five variables with the patched runtime: see internal/patch/replay.go.txt.
+// This file runs in the test process. It shares seven variables with the patched runtime: see internal/patch/replay.go.txt.
 // With Go's own runtime they are ordinary variables.
 
 //go:linkname begin runtime.replayBegin
@@ -36,6 +36,28 @@ var preemptPause time.Duration
 //go:linkname steps runtime.replaySteps
 var steps uint64
 
+//go:linkname heapLimit runtime.replayMemoryLimit
+var heapLimit uint64
+
+//go:linkname heapLimitMessage runtime.replayOutOfMemory
+var heapLimitMessage string
+
+// Command switches the collector off from the start, so TestMain and a test's setup need a bound too. Under Go's own
+// runtime, the collector is that bound. A process that Command has not started is left as it is.
+func init() {
+	if limit, message := memoryLimit(); Exact() {
+		heapLimit, heapLimitMessage = limit, message
+	} else if limit > 0 {
+		debug.SetGCPercent(100)
+	}
+}
+
+// memoryLimit returns the limit of this process in bytes, or zero for none, and the line to print when it is exceeded.
+func memoryLimit() (bytes uint64, message string) {
+	mib, _ := strconv.ParseUint(os.Getenv(memoryVariable), 10, 64)
+	return mib << 20, fmt.Sprintf("%s of %d MiB", OutOfMemory, mib)
+}
+
 // longestPauseEver bounds how long a preempted goroutine may still sleep.
 var longestPauseEver time.Duration
 
@@ -46,12 +68,10 @@ func Exact() bool { return begin != nil }
 // and a later call in the process depends on the earlier ones. Unless the process is [Exact], nothing is seeded.
 func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 	t.Helper()
-	mib, _ := strconv.ParseUint(os.Getenv(memoryVariable), 10, 64) // zero means no limit
-	outOfMemory := fmt.Sprintf("%s of %d MiB", OutOfMemory, mib)
+	limit, outOfMemory := memoryLimit()
 	if !Exact() {
-		if mib > 0 {
-			debug.SetGCPercent(100) // Command has switched the collector off
-			go watchMemory(t, mib<<20, outOfMemory)
+		if limit > 0 {
+			go watchMemory(t, limit, outOfMemory)
 		}
 		synctest.Test(t, f)
 		return
@@ -59,7 +79,7 @@ func Test(t *testing.T, seed uint64, f func(*testing.T)) {
 	isolateTempDir(t)
 	// SetGlobalRandom refuses a parallel test, even if it is the only one. It needs its T only for that check and to undo the seeding.
 	cryptotest.SetGlobalRandom(new(testing.T), seed)
-	begin(seed, mib<<20, outOfMemory)
+	begin(seed, limit, outOfMemory)
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() {
 			Preempt(0, 0)

@@ -36,6 +36,12 @@ func TestChild(t *testing.T) {
 	t.Parallel()
 	role := os.Getenv("REPLAY_CHILD")
 	seed, _ := strconv.ParseUint(role, 10, 64)
+	if role == "greedy setup" {
+		for range 100 {
+			kept = append(kept, make([]byte, 4<<20))
+		}
+		return
+	}
 	replay.Test(t, seed, func(t *testing.T) {
 		switch role {
 		case "":
@@ -136,6 +142,11 @@ func TestPatchedRuntime(t *testing.T) {
 			require.Error(t, err)
 			require.Contains(t, string(out), replay.OutOfMemory+" of 300 MiB")
 		}
+	})
+	t.Run("memory is limited before the simulation begins", func(t *testing.T) {
+		out, err := child(t.Context(), binary, "greedy setup", replay.MemoryLimit(300)).CombinedOutput()
+		require.Error(t, err)
+		require.Contains(t, string(out), replay.OutOfMemory+" of 300 MiB")
 	})
 	t.Run("a cancelled process prints its stacks", func(t *testing.T) {
 		if runtime.GOOS == "windows" {
