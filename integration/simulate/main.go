@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"runtime"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -33,7 +34,7 @@ func parseFlags() (o options) {
 	flag.IntVar(&o.seeds, "seeds", 200, "the number of seeds to run")
 	flag.Uint64Var(&o.from, "from", 0, "the first seed (default: a random one)")
 	flag.DurationVar(&o.duration, "for", 0, "search for this long, whatever --seeds says")
-	flag.Uint64Var(&o.run.Seed, "seed", 0, "replay this seed, which is 1 or more, and print its history")
+	flag.Func("seed", "replay the seed with this `number`, which is 1 or more, and print its history", o.setSeed)
 	flag.StringVar(&o.run.Overrides, "set", "", `override draws, as in "silos=4 faults=0 partition=1"`)
 	flag.Uint64Var(&o.run.Schedule, "schedule", 0, "run the same plan with another timing")
 	flag.StringVar(&o.run.Without, "without", "", fmt.Sprint("switch one of these safety checks off: ", faults.All))
@@ -51,6 +52,14 @@ func parseFlags() (o options) {
 		o.from = 1 + rand.Uint64N(1e9)
 	}
 	return o
+}
+
+// setSeed refuses zero, which stands for a search.
+func (o *options) setSeed(text string) (err error) {
+	if o.run.Seed, err = strconv.ParseUint(text, 10, 64); err != nil || o.run.Seed == 0 {
+		return errors.New("a seed is a number of 1 or more; leave out --seed to search")
+	}
+	return nil
 }
 
 func main() {

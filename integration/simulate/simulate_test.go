@@ -101,6 +101,16 @@ func TestWrongOverridesAreRefused(t *testing.T) {
 	}
 }
 
+func TestOnlyAPositiveSeedIsReplayed(t *testing.T) {
+	t.Parallel()
+	var o options
+	for _, text := range []string{"0", "-1", "x", ""} {
+		require.ErrorContains(t, o.setSeed(text), "1 or more", text)
+	}
+	require.NoError(t, o.setSeed("58"))
+	require.EqualValues(t, 58, o.run.Seed)
+}
+
 func TestEachSafetyCheckIsSteered(t *testing.T) {
 	t.Parallel()
 	require.ElementsMatch(t, faults.All, slices.Collect(maps.Keys(steering)))
