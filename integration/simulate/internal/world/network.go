@@ -122,8 +122,11 @@ func (f fault) oneWay() {
 	time.Sleep(f.duration)
 }
 
+// slowestLink is the most latency that one fault adds to a link.
+const slowestLink = 600 * time.Millisecond
+
 func (f fault) slowLink() {
-	extra := upTo(600 * time.Millisecond)
+	extra := upTo(slowestLink)
 	for _, l := range f.links() {
 		f.site.network.slow(l, extra)
 		defer f.site.network.slow(l, -extra)

@@ -19,7 +19,11 @@ const reportWithin = 30 * time.Second
 // checkPermanentFault causes a fault that outlasts the check. Either work goes on at every place, or the status is not healthy.
 func (w *world) checkPermanentFault() {
 	const timeout, probes = 8 * time.Second, 8
-	kind := pick("cut", "cut", "one-way", "one-way", "slow-link", "partition", "pause", "pause")
+	kinds := []string{"cut", "cut", "one-way", "one-way", "slow-link", "partition", "pause", "pause"}
+	if chosen := w.plan.Chosen(kinds); len(chosen) > 0 {
+		kinds = chosen // so that --set can steer this fault too
+	}
+	kind := pick(kinds...)
 	mustGoOn := kind == "pause" && len(w.main.nodes()) >= 3
 	if mustGoOn {
 		w.eventually("recovery", w.main.healthy) // A healthy status promises that each log can do without one silo.

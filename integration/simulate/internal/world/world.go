@@ -48,7 +48,7 @@ func Simulate(t *testing.T, run plan.Run) {
 	drawn, err := plan.Draw(run.Seed, run.Overrides)
 	require.NoError(t, err)
 	if drawn.On("tunings") {
-		require.NoError(t, tuning.Set(fmt.Sprint("random=", run.Seed)))
+		require.NoError(t, tuning.Set(randomTunings(run.Seed, drawn)))
 	}
 	t.Setenv(faults.Variable, faults.Consent)
 	require.NoError(t, faults.Set(faults.Fault(run.Without)))
@@ -62,6 +62,17 @@ func Simulate(t *testing.T, run plan.Run) {
 		w.run()
 		w.exit("", "")
 	})
+}
+
+// randomTunings returns the choice for tuning.Set. A plan with a permanent fault keeps the product's timeout for a ledger's
+// leader. The shortest random one is below the latency of a slow link, so every request over that link would time out for as
+// long as the fault lasts. The status reports only the links that are too slow for the product's own timeouts.
+func randomTunings(seed uint64, p plan.Plan) string {
+	choice := fmt.Sprint("random=", seed)
+	if p.On("permanent") {
+		choice += fmt.Sprint(" AskTime=", tuning.Get().AskTime)
+	}
+	return choice
 }
 
 func (w *world) run() {
