@@ -258,29 +258,43 @@ func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	if reasons := askAny(ctx, seeds, in.ask); reasons != nil {
 		return &NoSilo{texts(reasons), errors.Join(append(foreigners(reasons), cmp.Or(context.Cause(ctx), errAskedOnce))...)}
 	}
+	// A silo that is just joining answers before it knows any member, and must not stand for the cluster.
+	if !in.knowsMembers() {
+		in.askEach(ctx, slices.DeleteFunc(slices.Clone(seeds), func(addr string) bool { return in.reports[addr] != nil }))
+	}
 	in.askAll(ctx)
 	in.catchUp(ctx)
 	in.askReleases(ctx)
 	return nil
 }
 
+// knowsMembers says whether any of the answers names a member.
+func (in *inspection) knowsMembers() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(in.reports)), func(r *link.Report) bool { return len(r.Members) > 0 })
+}
+
 // askAll asks all silos that any of the answers names and that were not asked yet.
 func (in *inspection) askAll(ctx context.Context) {
 	for next := in.unasked(); len(next) > 0; next = in.unasked() {
-		var asks errgroup.Group
-		asks.SetLimit(asksAtOnce)
-		for _, addr := range next {
-			asks.Go(func() error {
-				if err := in.ask(ctx, addr); err != nil {
-					in.mu.Lock()
-					defer in.mu.Unlock()
-					in.silent[addr] = err.Error()
-				}
-				return nil
-			})
-		}
-		_ = asks.Wait() // what they say is in silent
+		in.askEach(ctx, next)
 	}
+}
+
+// askEach asks the silos at some addresses, and notes those that do not answer.
+func (in *inspection) askEach(ctx context.Context, addrs []string) {
+	var asks errgroup.Group
+	asks.SetLimit(asksAtOnce)
+	for _, addr := range addrs {
+		asks.Go(func() error {
+			if err := in.ask(ctx, addr); err != nil {
+				in.mu.Lock()
+				defer in.mu.Unlock()
+				in.silent[addr] = err.Error()
+			}
+			return nil
+		})
+	}
+	_ = asks.Wait() // what they say is in silent
 }
 
 // catchUpTime is how long a silo may take to hear of a change of the membership before it counts as behind.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -247,4 +248,29 @@ func TestVotersAreCountedBesideSilosThatDoNotListThem(t *testing.T) {
 	members[2].Log = link.Voter
 	in.reports["b"].LogVoters, in.reports["b"].LedgerVoters = []string{"a", "b", "c"}, []string{"a", "b"}
 	require.Regexp(t, `^\[the ledger has 2 of 3 voters`, in.report().Problems)
+}
+
+func TestASiloThatKnowsNoMembersYetDoesNotStandForTheCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := &actor.Network{}
+		start := func(addr string) *actor.Node {
+			n, err := actor.Start(actor.Config{Network: network, Addr: addr, Logger: slog.New(slog.DiscardHandler)})
+			require.NoError(t, err)
+			t.Cleanup(func() { _ = n.Stop(context.Background()) })
+			return n
+		}
+		start("joining").Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
+			return (&link.Report{Silo: "joining", Cluster: "ours"}).Append(nil), nil
+		})
+		start("a").Handle(link.ServiceReport, func(context.Context, actor.Peer, []byte) ([]byte, error) {
+			time.Sleep(100 * time.Millisecond) // the other silo answers first
+			members := []link.ReportMember{{ID: "a", Addr: "a", State: stateUp, Log: link.Voter}}
+			return (&link.Report{Silo: "a", Cluster: "ours", View: 3, Leads: true, Members: members}).Append(nil), nil
+		})
+		r, err := inspect(t.Context(), start("client"), []string{"a", "joining"}, Inspection{})
+		require.NoError(t, err)
+		require.Len(t, r.Silos, 1)
+		require.Empty(t, r.Problems)
+	})
 }
