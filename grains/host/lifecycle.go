@@ -127,6 +127,13 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 		select {
 		case <-over:
 		case <-ctx.Done():
+			if first {
+				// Nobody else completes the end. A suspended iterator would keep its goroutine, and never run its deferred calls.
+				go func() {
+					<-over
+					a.gate.endStreams()
+				}()
+			}
 			return fmt.Errorf("%s still runs a turn: %w", a.id(), ctx.Err())
 		}
 	}

@@ -420,6 +420,33 @@ func TestAReaderThatPauses(t *testing.T) {
 	})
 }
 
+// Stop may give up while another call has the turn. A suspended method then returns after that turn, and not during it.
+func TestASuspendedIteratorEndsAfterAStopThatGaveUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n, w := hermit(t, host.Config{}), &world{t: t}
+		var ended atomic.Bool
+		next, stop := iter.Pull2(w.list(t.Context(), n, "a", func(_ context.Context, _ *grain, yield func(int64, error) bool) {
+			defer ended.Store(true)
+			for i := int64(0); yield(i, nil); i++ {
+			}
+		}))
+		defer stop()
+		_, err, _ := next()
+		require.NoError(t, err)
+		let := make(chan struct{})
+		go collect(w.list(t.Context(), n, "a", func(context.Context, *grain, func(int64, error) bool) { <-let }))
+		synctest.Wait()
+
+		require.ErrorContains(t, n.host.Stop(within(t, time.Second)), "still runs a turn")
+		synctest.Wait()
+		require.False(t, ended.Load())
+		close(let)
+		synctest.Wait()
+		require.True(t, ended.Load())
+	})
+}
+
 // What one batch measures is bounded, whatever its elements measure; one that is larger than a message may be
 // is refused, and those before it arrive.
 func TestElementsThatAreLarge(t *testing.T) {

@@ -296,7 +296,8 @@ func (s *source[A, R]) send(f *pendingBatch[R]) {
 		return
 	}
 	s.complete(f)
-	if s.leaving {
+	// A method that was suspended just as the timer fired needs a turn to return, so it is left to Streams.Close.
+	if s.leaving && s.methodState == running {
 		s.abort(errGone)
 	}
 }
