@@ -64,6 +64,7 @@ func (h *holds) ask(id wire.ID, why reason) error {
 		h.fetcher.preferLast()
 	}
 	h.peers.askAll(v)
+	h.out.wake() // see Machine.Missing
 	return nil
 }
 

@@ -43,11 +43,15 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 
 // hold is Hold without the wait for the store.
 func (n *Node) hold(ctx context.Context, all []Holdable) error {
-	// Ask for all variables first, so that they are fetched together, or at the next contact. Then wait for each in turn.
+	// Ask for all variables and ranges first, so that they are fetched together, or at the next contact. Then wait for each in turn.
 	var first error
 	n.step(func(m *device.Machine) {
 		for _, h := range all {
-			if _, ranges := h.(keyRange); ranges || n.closed || n.isView(h.ID()) {
+			r, ranges := h.(keyRange)
+			if ranges && !n.closed {
+				r.ask(m)
+			}
+			if ranges || n.closed || n.isView(h.ID()) {
 				continue
 			}
 			if _, err := m.Read(h.ID()); !withheld(err) { // those are asked for below, if the node is online

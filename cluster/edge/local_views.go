@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -39,6 +40,20 @@ func (e localEngine) Follow(ctx context.Context, node string) (wire.Followed, er
 		return nil, err
 	}
 	return e.derived.Load().FollowLocal(ctx, node)
+}
+
+// Partial implements embedded.Node.
+func (e *engine) Partial(view string) bool {
+	kinds := e.derived.Load().LocalInputs(view)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.machine.Missing(kinds)
+}
+
+// AwaitPartial implements embedded.Node.
+func (e *engine) AwaitPartial(ctx context.Context, view string, want bool) error {
+	kinds := e.derived.Load().LocalInputs(view)
+	return (*Node)(e).await(ctx, func(m *device.Machine) bool { return m.Missing(kinds) == want })
 }
 
 // isLocal says whether a handle is a view of Node.Local.

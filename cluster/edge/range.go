@@ -98,6 +98,7 @@ func (r Range[K]) Watch(ctx context.Context) iter.Seq2[[]K, error] {
 
 // keyRange is a Range. A page that has none does not link its methods.
 type keyRange interface {
+	ask(*device.Machine)
 	hold(ctx context.Context, n *Node, isNew bool) error
 	release(*Node)
 }
@@ -117,6 +118,13 @@ func (p prefix) named(err error) error {
 		return nil
 	}
 	return fmt.Errorf("the keys of %s that begin with %.300q: %w", p.id.Kind(), p.id.Key(), err)
+}
+
+// ask asks for the range, and does not wait. The error comes again in hold.
+func (p prefix) ask(m *device.Machine) {
+	if p.wrong == nil {
+		_ = m.HoldPrefix(p.id, false)
+	}
 }
 
 // hold asks the machine for the range, and waits until each of its keys has a copy. With isNew the range counts as empty, so

@@ -21,7 +21,8 @@ package worker
 //     same database, and the other tabs repeat their unanswered requests there.
 //   - A receipt is the stored number of a tab's last write.
 //   - A problem is an error as JSON. Its fate says whether the request has had an effect.
-//   - A local view is one that the node computes from the variables that it holds.
+//   - A local view is one that the node computes from the variables that it holds. It is partial while the node lacks an input
+//     that it has asked for (partial.go).
 //   - A meeting (edge.Meeting) is one side of an invitation, by which two browsers connect without a silo.
 //   - A refusal (edge.Refusal) is a change that the silos have not applied, and that the node has taken back.
 //

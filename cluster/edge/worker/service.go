@@ -73,14 +73,17 @@ func (s *service) serve(ctx context.Context, message []byte, changed func(value 
 	}
 	switch r.Op {
 	case "read":
+		if s.isLocalView(r) {
+			return s.readLocal(ctx, r)
+		}
 		return s.read(ctx, r)
 	case "tabs":
 		return texts(s.receipts.tabs()), nil
 	case "follow":
-		if r.Method == front.QueryMethod {
-			return nil, s.followQuery(ctx, r, changed)
+		if s.isLocalView(r) {
+			return nil, s.followLocal(ctx, r, changed)
 		}
-		err = s.follow(ctx, r, func() { changed(nil) })
+		err = s.followAny(ctx, r, changed)
 	case "overtake":
 		err = s.overtake(ctx, r)
 	case "write":
@@ -180,6 +183,14 @@ func (s *service) rangeOf(r *front.Request) embedded.Range {
 		return s.engine.Prefix(family, r.Key)
 	}
 	return nil
+}
+
+// followAny follows a query, or any other target.
+func (s *service) followAny(ctx context.Context, r *front.Request, changed func(value []byte)) error {
+	if r.Method == front.QueryMethod {
+		return s.followQuery(ctx, r, changed)
+	}
+	return s.follow(ctx, r, func() { changed(nil) })
 }
 
 // follow calls changed when the node has a copy, and after each change. It ends with an error.

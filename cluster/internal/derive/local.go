@@ -43,6 +43,16 @@ func (h *Host) FollowLocal(ctx context.Context, node string) (wire.Followed, err
 	return localRows{v, key}, nil
 }
 
+// LocalInputs returns the kinds of variables that a local view is computed from, and none if the device cannot compute it.
+func (h *Host) LocalInputs(node string) (kinds []string) {
+	if v, err := h.localViewOf(node); err == nil {
+		for _, source := range v.plan.sources {
+			kinds = append(kinds, source.Kind())
+		}
+	}
+	return kinds
+}
+
 func (h *Host) localViewOf(node string) (*localView, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -24,6 +24,10 @@ type Node interface {
 	// Pull reads a variable as a read with a wire.Tail does, but does not wait for a change. It returns the encoded state,
 	// or nil if the changes since the last read went to at instead.
 	Pull(id wire.ID, at *wire.Tail) (state []byte, err error)
+	// Partial says whether the node has asked for an input of a local view, and lacks it.
+	Partial(view string) bool
+	// AwaitPartial waits until Partial returns want. It fails when ctx ends or the node is closed.
+	AwaitPartial(ctx context.Context, view string, want bool) error
 	// NameOf returns a name for an *edge.Refusal. The name stays the same when the node restarts.
 	NameOf(refusal error) string
 	// Prefix is edge.Prefix for a family whose key type is not known at compile time.

@@ -1,0 +1,26 @@
+package device
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Missing says whether the device has asked for a variable or a range of one of some kinds, and cannot show all of it yet.
+// What the silos have refused does not count. Nor does a key that has appeared after its range was listed: that is a change
+// in transit, like any other.
+func (m *Machine) Missing(kinds []string) bool {
+	for _, p := range m.ranges.all {
+		if slices.Contains(kinds, p.id.Kind()) && !m.ranges.knowsKeys(p) && !errors.Is(p.problem, wire.ErrDenied) {
+			return true
+		}
+	}
+	for id, v := range m.vars.byID {
+		isNew := v.newKey && !v.complete
+		if v.asked && !isNew && slices.Contains(kinds, id.Kind()) && errors.Is(m.display.unreadable(v), ErrNotHeld) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,41 @@
+package worker
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+)
+
+// This file tells the client when a local view is partial: the node has asked for some of its inputs, and lacks them.
+
+// readLocal is read for a local view. It checks the inputs first, so that a value without the mark has all of them.
+func (s *service) readLocal(ctx context.Context, r *front.Request) ([]byte, error) {
+	partial := s.engine.Partial(r.Name)
+	answer, err := s.read(ctx, r)
+	return markPartial(answer, partial), err
+}
+
+// followLocal follows a local view, or a query of one. It starts again whenever the view becomes partial or complete. So the
+// client is told even if the rows stay the same, and never gets an earlier page without the mark.
+func (s *service) followLocal(ctx context.Context, r *front.Request, changed func(value []byte)) error {
+	for {
+		partial, flipped := s.engine.Partial(r.Name), make(chan bool, 1)
+		during, stop := context.WithCancel(ctx)
+		go func() {
+			flipped <- s.engine.AwaitPartial(during, r.Name, !partial) == nil
+			stop()
+		}()
+		err := s.followAny(during, r, func(page []byte) { changed(markPartial(page, partial)) })
+		if stop(); !<-flipped || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+// markPartial adds "partial": true to a result of markLocal.
+func markPartial(answer []byte, partial bool) []byte {
+	if !partial || answer == nil {
+		return answer
+	}
+	return append([]byte(`{"partial":true,`), answer[1:]...)
+}
