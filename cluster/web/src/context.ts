@@ -5,6 +5,7 @@
 import { createContext, createElement, type ReactNode, useContext, useMemo, useSyncExternalStore } from "react";
 
 import type { Audience } from "./audience.js";
+import { useChurnCheck } from "./churn.js";
 import { type Client, socketKey } from "./client.js";
 import type { Socket } from "./socket.js";
 
@@ -42,11 +43,15 @@ export function audienceOf(client: Client): Audience | undefined {
 
 const never = () => () => undefined;
 
-/** Like {@link useSame}, for hooks that show values. It returns a new object for each login, and null while nothing may show. */
-export function useStable<R extends { target: object } | null>(ref: R): R | null {
+/**
+ * Like {@link useSame}, for hooks that show values. It returns a new object for each login, and null while nothing may show.
+ * It throws if every render has another reference, or another `option` for which the hook would load again.
+ */
+export function useStable<R extends { target: object } | null>(ref: R, option?: string | number | bigint): R | null {
   const same = useSame(ref);
   const login = useLogin();
-  return useMemo(() => (login === undefined || !same ? null : { ...same }), [same, login]);
+  const isPaused = useChurnCheck(JSON.stringify([ref?.target, String(option)]));
+  return useMemo(() => (login === undefined || !same || isPaused ? null : { ...same }), [same, login, isPaused]);
 }
 
 /** Keeps one reference while renders make new ones that name the same thing. */

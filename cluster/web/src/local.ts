@@ -9,6 +9,11 @@ import type { LiveRef, Page, PagedRef, PageOptions, QueryRef } from "./variables
 export interface Origin {
   /** True if the device has, from what it holds. False if the silos have. */
   readonly local: boolean;
+  /**
+   * True while the device lacks a variable or a range that it has asked for, of a family that the view is computed from. Rows and
+   * totals may be incomplete then. Offline it stays true. What nobody has held or read does not count.
+   */
+  readonly isPartial?: boolean;
 }
 
 export interface LocalOptions {
@@ -33,11 +38,16 @@ export function computedOf(answer: Json): Json | undefined {
   return local === true ? value : undefined;
 }
 
+/** Says whether the offline node has computed an answer before all its inputs had arrived. */
+export function isPartial(answer: Json): boolean {
+  return computedOf(answer) !== undefined && (answer as { partial?: Json }).partial === true;
+}
+
 /** Makes a decoder take the answers of the offline node and of the silos, and tell them apart. */
 export function withOrigin<T extends object>(decode: (whole: Json) => T): (answer: Json) => T & Origin {
   return (answer) => {
     const computed = computedOf(answer);
-    return Object.assign(decode(computed ?? answer), { local: computed !== undefined });
+    return Object.assign(decode(computed ?? answer), { local: computed !== undefined }, isPartial(answer) ? { isPartial: true } : {});
   };
 }
 

@@ -86,6 +86,11 @@ export interface Target {
 /** The method of a read or a watch whose body is a query. */
 export const queryMethod = "query";
 
+/** Says whether a target is a page of a declared query, or of a query at run time. */
+export function isPage({ page, query }: Target): boolean {
+  return page !== undefined || query !== undefined;
+}
+
 /** Names what a query at run time reads. Any other target stays as it is. */
 export function sourceOf(target: Target): Target {
   return target.query ? { ...target, query: undefined, local: target.kind !== "variable" && target.local === true } : target;

@@ -13,10 +13,11 @@ import { local, type LocalOptions, type Origin } from "./local.js";
 import { enter, type Peer, type Presence, type PresenceRef } from "./presence.js";
 import { sourceOf } from "./protocol.js";
 import type { CallOptions } from "./retry.js";
+import { type FirstRows, isWhole, watchRows } from "./rows.js";
 import type { GrainRef, Observer, StreamRef } from "./schema.js";
 import type { Connection } from "./socket.js";
-import type { ObserveOptions, StreamEvent, SubscribeOptions } from "./subscriptions.js";
-import type { LiveRef, Page, PagedRef, VariableRef } from "./variables.js";
+import type { ObserveOptions, OnError, StreamEvent, SubscribeOptions } from "./subscriptions.js";
+import type { LiveRef, PagedRef, VariableRef } from "./variables.js";
 
 export { MartinelliProvider, useClient, useLogin } from "./context.js";
 export { useOffline, useOfflineStatus } from "./offline/react.js";
@@ -27,15 +28,20 @@ export interface LiveResult<T> {
   readonly error?: MartinelliError;
   /** Says whether the device has computed the value. Only a local view and a query of a variable have it. */
   readonly local?: boolean;
+  /** True while the device still loads inputs of a local view: see {@link Origin.isPartial}. */
+  readonly isPartial?: boolean;
 }
 
 const loading: LiveResult<never> = {};
 const connecting: Connection = { status: "connecting" };
 const largestPage = 10_000;
+/** The milliseconds after which a hook tries again, if its error may be temporary. */
+const retryTime = 30_000;
 
 /** Holds the last result of a subscription for React. */
 function resultStore<T>(first: LiveResult<T>, begin: (report: (result: LiveResult<T>) => void) => (() => void) | null) {
-  let result = first;
+  // With an equal snapshot, React would discard the render that has made this store, and `useChurnCheck` would not count it.
+  let result = { ...first };
   return {
     get: () => result,
     subscribe: (changed: () => void) => {
@@ -51,7 +57,9 @@ function resultStore<T>(first: LiveResult<T>, begin: (report: (result: LiveResul
 
 function resultOf<T>(ref: LiveRef<T>, value: T | undefined): LiveResult<T> {
   if (value === undefined) return loading;
-  return ref.target.local ? { value, local: (value as Origin).local } : { value };
+  if (!ref.target.local) return { value };
+  const { local, isPartial } = value as Origin;
+  return isPartial ? { value, local, isPartial } : { value, local };
 }
 
 function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
@@ -59,17 +67,25 @@ function valueOf<T>({ value, error }: LiveResult<T>): T | undefined {
   return value;
 }
 
-/** Watches a reference. After an error it tries again with the next connection, which may be that of a new login. */
-function keepWatching<T>(client: Client, ref: LiveRef<T>, report: (result: LiveResult<T>) => void): () => void {
-  const watch = () => client.watch(ref, (value) => report(resultOf(ref, value)), failed);
-  let stop = watch();
+/**
+ * Runs a watch. After an error it tries again with the next connection, which may be that of a new login.
+ * After a temporary error, such as "OverQuota", it also does after a pause.
+ */
+function keepWatching<T>(client: Client, report: (result: LiveResult<T>) => void, watch: (onError: OnError) => () => void): () => void {
+  let stop = watch(failed);
+
+  function again(): void {
+    stop();
+    if (client.connection.status !== "closed") stop = watch(failed);
+  }
 
   function failed(error: MartinelliError): void {
-    stop = client.onConnection(({ status }) => {
-      if (status !== "online") return;
-      stop();
-      stop = watch();
-    });
+    const timer = error.retry ? setTimeout(again, retryTime) : undefined;
+    const forget = client.onConnection(({ status }) => status === "online" && again());
+    stop = () => {
+      clearTimeout(timer);
+      forget();
+    };
     report({ error });
   }
   return () => stop();
@@ -83,7 +99,8 @@ export function useLiveResult<T>(ref: LiveRef<T> | null, options?: LocalOptions)
     () =>
       resultStore<T>(
         stable ? resultOf<T>(stable, client.peek(stable)) : loading,
-        (report) => stable && keepWatching(client, stable, report),
+        (report) =>
+          stable && keepWatching(client, report, (onError) => client.watch(stable, (value) => report(resultOf(stable, value)), onError)),
       ),
     [client, stable],
   );
@@ -112,14 +129,28 @@ export function useGrain<I>(ref: GrainRef<I>, { signal, timeout, idempotencyKey 
   return useMemo(() => client.grain(stable, { signal, timeout, idempotencyKey }), [client, stable, signal, timeout, idempotencyKey]);
 }
 
+/** Returns the first rows of a query, or undefined while they load. */
+function useRows<R>(query: PagedRef<R> | null, limit: number): FirstRows<R> | undefined {
+  const client = useClient();
+  const store = useMemo(() => {
+    const known = query && client.peek(query.page({ limit }));
+    return resultStore<FirstRows<R>>(
+      known && isWhole(known, limit) ? { value: known } : loading,
+      (report) =>
+        query && keepWatching(client, report, (onError) => watchRows(client, query, limit, (value) => report({ value }), onError)),
+    );
+  }, [client, query, limit]);
+  return valueOf(useSyncExternalStore(store.subscribe, store.get, () => loading));
+}
+
 /** Returns the page, or the last one while it loads. Rows of another source, client or login never show. */
 function useLastPage<P>(query: PagedRef<unknown> | null, page: P | undefined): P | undefined {
   const client = useClient();
   // `sourceOf` leaves out the conditions and the order. So this object stays the same while only those change.
   const source = useStable(query && { target: sourceOf(query.target) });
-  const last = useRef<{ client: object; source: object | null; page: P }>(undefined);
+  const last = useRef<{ client: object; source: object; page: P }>(undefined);
   useEffect(() => {
-    if (page) last.current = { client, source, page };
+    if (page && source) last.current = { client, source, page };
   });
   return page ?? (last.current?.client === client && last.current.source === source ? last.current.page : undefined);
 }
@@ -138,17 +169,21 @@ export interface Pages<R> {
    */
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- See above. usePages returns the exact type.
   readonly local?: any;
+  /** True while the device still loads inputs of a local view, so that rows and totals may be incomplete. */
+  readonly isPartial?: boolean;
 }
 
 /** What `usePages` returns. */
 export interface PagesResult<R> extends Pages<R> {
   /** Says whether the device has computed the rows. */
   readonly local: boolean;
+  readonly isPartial: boolean;
 }
 
 /**
  * Returns the first rows of a query, live. `loadMore` adds `size` rows, up to 10,000 in all.
- * They are watched as one page, so a row that moves never shows twice or goes missing.
+ * Up to 1 MiB they are watched as one page, so a row that moves never shows twice or goes missing. Beyond that they take several
+ * pages, and a row that moves from one to another can do either until both have been updated.
  *
  * When the conditions or the order of a query change, the last rows stay until the new ones arrive, and `isLoading` is true.
  */
@@ -157,12 +192,13 @@ export function usePages<R>(query: PagedRef<R> | null, size?: number, options?: 
 export function usePages<R>(query: PagedRef<R> | null, size?: number, options?: LocalOptions): Pages<R>;
 export function usePages<R>(query: PagedRef<R> | null, size = 50, options?: LocalOptions): PagesResult<R> {
   const client = useClient();
-  const stable = useStable<PagedRef<R> | null>(query && options?.local ? local(query) : query);
+  const ref: PagedRef<R> | null = query && options?.local ? local(query) : query;
+  const stable = useStable(ref);
   const [grown, setGrown] = useState<{ client: object; query: object | null; limit: number }>();
   // What `loadMore` has added counts only for the client, query and login that it was added for.
   const limit = grown?.client === client && grown.query === stable ? grown.limit : size;
-  const page = useLive(stable?.page({ limit }) ?? null);
-  const shown = useLastPage<Page<R> & Partial<Origin>>(stable, page);
+  const page = useRows(stable, limit);
+  const shown = useLastPage(ref, page);
   const hasMore = shown?.next !== undefined && limit < largestPage;
   const loadMore = useCallback(() => {
     if (page && hasMore) setGrown({ client, query: stable, limit: Math.min(limit + size, largestPage) });
@@ -174,6 +210,7 @@ export function usePages<R>(query: PagedRef<R> | null, size = 50, options?: Loca
     hasMore,
     loadMore,
     local: shown?.local ?? false,
+    isPartial: shown?.isPartial ?? false,
   };
 }
 
@@ -185,7 +222,7 @@ export function useEvents<E>(
   { after, keep = 1000 }: Pick<SubscribeOptions, "after"> & { keep?: number } = {},
 ): readonly StreamEvent<E>[] {
   const client = useClient();
-  const stable = useStable(ref);
+  const stable = useStable(ref, after);
   const store = useMemo(() => {
     let events: readonly StreamEvent<E>[] = none;
     return resultStore<typeof events>(loading, (report) => {

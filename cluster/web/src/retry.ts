@@ -53,6 +53,20 @@ export function backoff(failures: number, error?: MartinelliError): number {
   return (error?.retryAfter ?? 0) * 1000 + (pause * (1 + Math.random())) / 2;
 }
 
+/** Counts how often a quota has refused a subscription since its last value. A short burst passes, but a query may never fit. */
+export class QuotaRefusals {
+  #count = 0;
+
+  /** Notes an error, and returns true for the third refusal. */
+  persist(error: MartinelliError): boolean {
+    return error.code === "OverQuota" && ++this.#count === 3;
+  }
+
+  reset(): void {
+    this.#count = 0;
+  }
+}
+
 /** Calls `act` when the signal aborts, or now if it has. The result undoes that. */
 export function onAbort(signal: AbortSignal | undefined, act: () => void): () => void {
   if (signal?.aborted) act();

@@ -16,7 +16,7 @@ import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, isTransient, MartinelliError, notify, type Problem, typed } from "./errors.js";
 import { addressesOf, type HttpOptions, isRelative, noHost, tokenOf } from "./http.js";
 import type { Link, Request, Session, Update } from "./protocol.js";
-import { backoff, either, onAbort, sleep } from "./retry.js";
+import { backoff, either, onAbort, QuotaRefusals, sleep } from "./retry.js";
 
 /** What the client needs of a WebSocket. */
 export interface WebSocketLike {
@@ -50,6 +50,8 @@ export interface Subscription {
   begin(during: AbortSignal): Request;
   update: OnUpdate;
   fail(error: MartinelliError): void;
+  /** It fails if a quota keeps refusing it. Other subscriptions log that error once, and go on waiting. */
+  failsOverQuota?: boolean;
 }
 
 type Message =
@@ -190,6 +192,11 @@ export class Socket implements Link {
 
   async #follow(subscription: Subscription, signal: AbortSignal): Promise<void> {
     let failures = 0;
+    const refusals = new QuotaRefusals();
+    const update: OnUpdate = (message, acknowledged) => {
+      refusals.reset();
+      subscription.update(message, acknowledged);
+    };
     while (!signal.aborted) {
       if (this.connection.status !== "online") {
         await this.#nextChange(signal);
@@ -197,9 +204,13 @@ export class Socket implements Link {
       }
       const during = new AbortController();
       const began = Date.now();
-      const error = await this.send(subscription.begin(during.signal), signal, subscription.update).then(() => undefined, typed);
+      const error = await this.send(subscription.begin(during.signal), signal, update).then(() => undefined, typed);
       during.abort();
       if (error && !isTransient(error)) throw error;
+      if (error && refusals.persist(error)) {
+        if (subscription.failsOverQuota) throw error;
+        console.error(error);
+      }
       if (Date.now() - began > shortestPatience) failures = 0;
       // After a lost connection, #lose does the pausing.
       if (error?.code !== "Disconnected") await sleep(backoff(failures++, error), signal);

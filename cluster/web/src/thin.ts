@@ -13,7 +13,7 @@ import { Pacer, Semaphore } from "./bursts.js";
 import type { Json } from "./codec.js";
 import type { MartinelliError } from "./errors.js";
 import { type Layer, OptimisticValue, patchOf } from "./optimistic.js";
-import { type Change, type Request, requestFor, type Session, writeOf } from "./protocol.js";
+import { type Change, isPage, type Request, requestFor, type Session, writeOf } from "./protocol.js";
 import { type CallOptions, onAbort, perform } from "./retry.js";
 import type { Socket } from "./socket.js";
 import { type Source, type Store, writePolicy } from "./store.js";
@@ -129,6 +129,7 @@ export class ThinStore implements Store {
         stop();
         onError(error);
       },
+      failsOverQuota: isPage(source.target),
     });
     const stop = () => {
       unfollow();

@@ -26,17 +26,20 @@ const card = (title: string) => ({ owner: "ada", title, open: true });
 /** Returns a client whose node has not loaded yet. A node of an earlier release does not know the option. */
 function device(t: TestContext, knowsLocal = true) {
   let queries = 0;
+  let partial = false;
+  let isOverQuota = false;
   const cards = ["a", "b", "c"].map(card);
   const followers = new Set<() => void>();
   const held: Json[] = [];
   const node: EdgeNode = async ({ op, name, size, after, local, method, body }, signal, follower) => {
     if (op === "tabs") return "[]";
     if (op === "hold") held.push(...(body as Json[]));
+    if (method === "query" && isOverQuota) throw new MartinelliError({ code: "OverQuota", message: "Readers", fate: "not-run" });
     if (method === "query" && knowsLocal) {
       assert.ok(follower, "the host has read a live query again");
       const tell = () => {
         const value = { items: cards.slice(-1), total: cards.length, next: "" };
-        follower(JSON.stringify(local ? { local, value } : value));
+        follower(JSON.stringify(local ? { local, value, partial } : value));
       };
       queries++;
       followers.add(tell);
@@ -53,7 +56,7 @@ function device(t: TestContext, knowsLocal = true) {
     if (!local || !knowsLocal) return JSON.stringify([card("copy")]);
     const [from, end] = [Number(after ?? 0), Number(after ?? 0) + Number(size)];
     const page = { items: cards.slice(from, end), total: cards.length, next: end < cards.length ? String(end) : "" };
-    return JSON.stringify({ local: true, value: size ? page : cards });
+    return JSON.stringify({ local: true, value: size ? page : cards, partial });
   };
   let listener!: LineListener;
   let host: Host | undefined;
@@ -80,6 +83,14 @@ function device(t: TestContext, knowsLocal = true) {
       for (const follower of followers) follower();
       await world.pass(500);
     },
+    async setPartial(is: boolean) {
+      partial = is;
+      for (const follower of followers) follower();
+      await world.pass(500);
+    },
+    exceedQuota() {
+      isOverQuota = true;
+    },
     fail() {
       host = undefined;
       listener.down(new MartinelliError({ code: "NodeFailed", message: "no node", fate: "not-run" }));
@@ -100,14 +111,14 @@ function Cards() {
   return <button onClick={loadMore}>{text}</button>;
 }
 
-function mount(t: TestContext, client: Client) {
+function mount(t: TestContext, client: Client, Page = Cards) {
   const element = document.createElement("div");
   const root = createRoot(element);
   t.after(() => root.unmount());
   flushSync(() =>
     root.render(
       <MartinelliProvider client={client}>
-        <Cards />
+        <Page />
       </MartinelliProvider>,
     ),
   );
@@ -124,6 +135,40 @@ test("the hooks show the device's pages and totals, live and without a silo", as
   flushSync(() => page.querySelector("button")?.click());
   await pass(500);
   assert.equal(page.textContent, "abcd 4 true 4 true");
+});
+
+test("a local view says while its inputs load, also if the rows stay the same", async (t) => {
+  function Totals() {
+    const declared = usePages(ByOwner("ada"), 2, { local: true });
+    const written = usePages(from(Open), 1, { local: true });
+    const view = useLiveResult(Open, { local: true });
+    return <p>{[declared.total, declared.isPartial, written.isPartial, view.isPartial ?? false].join(" ")}</p>;
+  }
+  const { client, ...node } = device(t);
+  await node.setPartial(true);
+  const page = mount(t, client, Totals);
+  await node.load();
+  assert.equal(page.textContent, "3 true true true");
+  await node.add("d");
+  assert.equal(page.textContent, "4 true true true");
+  assert.equal((await client.get(local(Open))).isPartial, true);
+  await node.setPartial(false);
+  assert.equal(page.textContent, "4 false false false");
+  assert.equal((await client.get(local(Open))).isPartial, undefined);
+  await node.setPartial(true);
+  assert.equal(page.textContent, "4 true true true");
+});
+
+test("a query that the node cannot follow within its quota fails", async (t) => {
+  const { client, pass, ...node } = device(t);
+  await node.load();
+  node.exceedQuota();
+  const codes: string[] = [];
+  client.watch(from(Open).page(), assert.ifError, ({ code }) => codes.push(code));
+  await pass(1000);
+  assert.deepEqual(codes, []);
+  await pass(10_000);
+  assert.deepEqual(codes, ["OverQuota"]);
 });
 
 test("the same page works with the thin client, which does not send the option", async (t) => {

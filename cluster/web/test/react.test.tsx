@@ -7,7 +7,7 @@ import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 import { renderToString } from "react-dom/server";
 
-import { createClient, type MartinelliError } from "../src/node.js";
+import { createClient, from, type MartinelliError } from "../src/node.js";
 import {
   MartinelliProvider,
   useConnection,
@@ -162,6 +162,22 @@ test("pages are live, and stay while more rows load", async (t) => {
   await page.shows("bcd");
   await add("a");
   await page.shows("abcd");
+});
+
+test("pages go on beyond the megabyte that a silo sends at once", async (t) => {
+  const rows = Array.from({ length: 500 }, (_, i) => String(1000 + i).padEnd(5000, "x"));
+  function Count() {
+    const { items, hasMore, isLoading, loadMore } = usePages(from(Items("long")), 300);
+    const isRight = items.every((item, i) => item === rows[i]);
+    return <button onClick={loadMore}>{[items.length, hasMore && "+", isLoading && "…", !isRight && " wrong"]}</button>;
+  }
+  for (let at = 0; at < rows.length; at += 100) await client.variable(Items("long")).add(...rows.slice(at, at + 100));
+  const page = mount(t, <Count />);
+  await page.shows("300+");
+  page.click();
+  await page.shows("500");
+  await client.variable(Items("long")).remove(...rows.splice(0, 1));
+  await page.shows("499");
 });
 
 test("the last events of a stream are kept", async (t) => {

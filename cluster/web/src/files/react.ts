@@ -27,7 +27,7 @@ const loading: FileUrl = {};
  */
 export function useFileUrl(ref: FileRef | null, version?: string | number): FileUrl {
   const client = useClient();
-  const stable = useStable(ref);
+  const stable = useStable(ref, version);
   const [result, setResult] = useState<{ of: FileRef; shown: FileUrl }>();
   useEffect(() => {
     if (!stable) return;

@@ -17,8 +17,10 @@
 import { Pacer } from "../bursts.js";
 import type { Json } from "../codec.js";
 import { type MartinelliError, typed } from "../errors.js";
-import { computedOf } from "../local.js";
+import { computedOf, isPartial } from "../local.js";
 import type { Layer } from "../optimistic.js";
+import { isPage } from "../protocol.js";
+import { QuotaRefusals } from "../retry.js";
 import type { Change, Source, Store } from "../store.js";
 import { same } from "../thin.js";
 import { isIgnored, ownPrefix } from "./messages.js";
@@ -68,6 +70,8 @@ export class Topic {
   #offered: Json | undefined;
   /** The node cannot show this at all. */
   #isThinOnly = false;
+  /** The node has computed the value before all its inputs had arrived. */
+  #isPartial = false;
   /** The value is the thin store's. */
   isAhead = false;
 
@@ -142,7 +146,7 @@ export class Topic {
 
   /** Marks a value that the node has computed, as the node does. */
   #answer(value: Json): Json {
-    return this.#source.target.local && !this.isAhead ? { local: true, value } : value;
+    return this.#source.target.local && !this.isAhead ? { local: true, value, partial: this.#isPartial } : value;
   }
 
   /**
@@ -179,13 +183,18 @@ export class Topic {
 
   #watchNode(): void {
     const ask = { op: "watch" as const, target: this.#source.target, overtake: this.isAhead };
+    const refusals = new QuotaRefusals();
     this.#stopNode ??= this.#tab.requests.begin(ask, {
       value: (json) => {
+        refusals.reset();
         ask.overtake = false; // The next host finds this value in the store.
         if (this.#tab.inDoubt()) return; // The host sends a value again after its answer to the write.
         this.#guarded(() => this.#fromHost(JSON.parse(json) as Json));
       },
-      missing: (error) => this.failReaders(error),
+      missing: (error) => {
+        this.failReaders(error);
+        if (!this.#stopThin && isPage(ask.target) && refusals.persist(error)) this.end(error);
+      },
       end: (error) => {
         // The node was built without this type. The silos serve instead, unless only the node can compute the target.
         this.#isThinOnly = error?.code === "Unsupported" && !ask.target.local && !ask.target.name.startsWith(ownPrefix);
@@ -210,7 +219,12 @@ export class Topic {
     this.#isThinOnly = isIgnored(target, answer);
     this.#offered = undefined;
     if (this.#isThinOnly) this.watchThin();
-    else this.#fromNode(target.local ? (computedOf(answer) as Json) : answer);
+    else if (!target.local) this.#fromNode(answer);
+    else {
+      if (isPartial(answer) !== this.#isPartial) this.#shown = undefined; // Watchers learn that, even if the rows are the same.
+      this.#isPartial = isPartial(answer);
+      this.#fromNode(computedOf(answer) as Json);
+    }
   }
 
   #fromNode(whole: Json): void {

@@ -3,6 +3,7 @@
 
 import type { Json } from "../codec.js";
 import { type Layer, OptimisticValue, patchOf } from "../optimistic.js";
+import { isPage } from "../protocol.js";
 import type { Change, Source } from "../store.js";
 
 export function layerOf(source: Source, change: Change): Layer {
@@ -32,7 +33,7 @@ export class Value {
 
   constructor(source: Source) {
     this.#isCollection = source.identify !== undefined;
-    this.#isPage = source.target.page !== undefined || source.target.query !== undefined;
+    this.#isPage = isPage(source.target);
     this.#value = new OptimisticValue(source);
   }
 
