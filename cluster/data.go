@@ -151,6 +151,9 @@ func (d *Data) reader() records.Reader {
 // recordsTimeout bounds one request. A feed turns to another silo sooner, because changes pile up meanwhile.
 const recordsTimeout, feedTimeout = time.Minute, 15 * time.Second
 
+// bytesPerTimeout is how many bytes of a request earn it another recordsTimeout. A put of a large variable takes many writes.
+const bytesPerTimeout = 4 << 20
+
 // ask sends r to the silo at first, unless that is empty, and then to one silo after the other until one answers. A silo
 // that names another (Reply.Elsewhere) has that one asked next. If none can answer, ask begins again, for notNowLimit. It
 // does not repeat a put that may have arrived. order and about are for the text of errors.
@@ -163,6 +166,7 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 	if r.Feed != nil {
 		timeout = feedTimeout
 	}
+	timeout += time.Duration(len(request)/bytesPerTimeout) * recordsTimeout
 	for began, again := time.Now(), false; ; again = true {
 		silos, err := d.silosUp(ctx, again)
 		if err != nil {
@@ -210,8 +214,6 @@ func (d *Data) ask(ctx context.Context, order, about, first string, r records.Re
 }
 
 func (d *Data) askOne(ctx context.Context, addr string, request []byte) (reply records.Reply, err error) {
-	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
-	defer cancel()
 	b, err := nodeOf(d.operator).Request(ctx, addr, link.ServiceRecords, request)
 	if err == nil {
 		err = json.Unmarshal(b, &reply)

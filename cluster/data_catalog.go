@@ -17,7 +17,7 @@ type (
 	// Record is one stored value, with these fields. docs/data.md describes them, and their JSON.
 	//
 	//	Kind, Key string          // whose it is; the key as text
-	//	Is        string          // "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "view", "run" or "unknown"
+	//	Is        string          // "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "entry", "view", "run" or "unknown"
 	//	State     string          // the name of the field, or of the method
 	//	Event     uint64          // of a journal, from 1
 	//	Version   uint32          // of the type; 0 in a record that is put: the present one
@@ -37,6 +37,10 @@ type (
 	// Column is a part of a value that is no struct. Its Path has the JSON names of the fields that lead to it. Its Type is "text",
 	// "integer", "number", "boolean", "time" or "json".
 	Column = records.Column
+
+	// EntryColumn is a Column of the entries of a map or a set. Its Path begins with "key" or "value". Optional says that it is a
+	// pointer, so its JSON may be null.
+	EntryColumn = records.EntryColumn
 )
 
 // Catalog describes what a cluster or a backup can store.
@@ -108,6 +112,26 @@ func storedState(p *records.Part) StoredState {
 	return s
 }
 
+// EntryColumns returns the columns of the records that [Catalog.Entries] makes of a kind. It fails unless that is a map or a set.
+func (c Catalog) EntryColumns(kind string) ([]EntryColumn, error) {
+	k, err := c.kinds.Find(kind)
+	if err != nil {
+		return nil, err
+	}
+	return k.EntryColumns()
+}
+
+// Entries splits the record of a map or a set into one record per entry, each with its own Tag. Their Is is "entry", and their Value
+// is {"key": …, "value": …} for a map, or {"value": …} for a set. [Data.Import] adds or replaces such entries, and removes none.
+// Entries refuses a record with a Problem.
+func (c Catalog) Entries(variable Record) ([]Record, error) {
+	k, err := c.kinds.Find(variable.Kind)
+	if err != nil {
+		return nil, err
+	}
+	return k.Entries(variable)
+}
+
 // IsView says whether [Data.Get] shows a view under that name. A view goes by its exact name. Put "view:" before one that
 // [Catalog.Kind] takes too.
 func (c Catalog) IsView(name string) bool {
@@ -120,12 +144,14 @@ type Checked struct {
 	Record Record
 	// Lacks names the parts that its JSON leaves out, such as "value.age, value.address.town". Such a record can only make a state.
 	Lacks string
+	// Entry is the JSON of the key of an entry, or of the element of a set. It is empty for other records.
+	Entry string
 }
 
-// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits. It refuses a variable
-// with a Problem, whose Value lacks something.
+// Check says why a record cannot be put. It asks no silo, so it knows nothing of the silos' limits: [Data.CheckImport]
+// does. It refuses a variable with a Problem, whose Value lacks something.
 func (c Catalog) Check(r Record) (Checked, error) {
-	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) && r.Is != records.IsVariable {
+	if r.Is != "" && r.Is != string(wire.IsTxnState) && r.Is != string(wire.IsState) && r.Is != records.IsVariable && r.Is != records.IsEntry {
 		return Checked{}, fmt.Errorf("the record is a %.50s, and only a txn.State, a grains.State or a variable can be put", r.Is)
 	}
 	k, err := c.kinds.Find(r.Kind)
@@ -137,7 +163,7 @@ func (c Catalog) Check(r Record) (Checked, error) {
 		return Checked{}, err
 	}
 	r.Kind, r.State, r.Problem, r.Encoded = k.Schema.Name, e.Part.Name, "", nil
-	return Checked{r, e.Lacks}, nil
+	return Checked{r, e.Lacks, e.Entry}, nil
 }
 
 // BackupData is what a backup holds, as JSON. All of it is of one moment.

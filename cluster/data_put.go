@@ -61,15 +61,18 @@ type PutResult struct {
 // it. The silo's log has the grain, both tags, and the caller's address.
 //
 // Put also corrects a set, a map or a register, whose whole value it takes as [Data.Get] shows it. An empty one has the tag
-// [Absent]. The silo compares the tag at a majority of the replicas, and then writes the difference there, as one ordinary write.
+// [Absent]. The silo compares the tag at a majority of the replicas, and then writes the difference there, as an ordinary write.
 // Both are not atomic: a write in between, or one that waits on a device, is merged with it as the variable's type says. A variable
 // with a value that the silo cannot read, or with fields of other builds, takes DropUnknown. Only values that are replaced lose
 // anything then, and a grains.Unknown keeps its fields. The tag of the result is empty if the variable could not be read again.
+//
+// A difference that exceeds the silos' MaxMessage takes several writes, with the removals last. Readers may see a part of it,
+// and after a grains.ErrUnknown a part may remain. A record from [Catalog.Entries] changes only its own entry.
 func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, error) {
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")
 	}
-	results, err := d.putAll(ctx, o.rule(true), []Record{r})
+	results, err := d.putAll(ctx, o.rule(true), []Record{r}, false)
 	if wrong, ok := errors.AsType[*RecordError](err); ok {
 		err = fmt.Errorf("cluster: put %s/%s: %w", r.Kind, r.Key, wrong.Err)
 	}
@@ -118,32 +121,43 @@ func (e *RecordError) Unwrap() error { return e.Err }
 // The results are in the order of the records. After an error, the records without an Outcome were not stored. A
 // [*RecordError] names the first one that was refused. To go on later, give those in doubt the tag [Doubted].
 func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
-	return d.putAll(ctx, o.rule(false), all)
+	return d.putAll(ctx, o.rule(false), all, false)
+}
+
+// CheckImport returns what [Data.Import] would return now, and stores nothing. The silos check each record against their limits,
+// their migrations and the stored value. They cannot foresee what a provider of states refuses, or what changes before the
+// import. The error is a grains.ErrUnsupported if a silo of an earlier release was asked.
+func (d *Data) CheckImport(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
+	return d.putAll(ctx, o.rule(false), all, true)
 }
 
 // putBytes is about how much JSON one request has.
 const putBytes = 4 << 20
 
 // putAll sends records in batches. A state that comes again begins a new batch, so that the later record is put later.
-func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]PutResult, error) {
-	named, results := make([]Record, len(all)), make([]PutResult, len(all))
+func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record, checkOnly bool) ([]PutResult, error) {
+	named, entries, results := make([]Record, len(all)), make([]string, len(all)), make([]PutResult, len(all))
 	for i, r := range all {
 		checked, err := d.Check(r)
 		if err != nil {
 			return results, &RecordError{i, err}
 		}
-		named[i] = checked.Record
+		named[i], entries[i] = checked.Record, checked.Entry
 	}
 	for from := 0; from < len(all); {
 		var batch []int
-		for bytes, seen := 0, map[[3]string]bool{}; from < len(all) && len(batch) < records.MostPuts && bytes < putBytes; from++ {
-			r := named[from]
-			if seen[[3]string{r.Kind, r.Key, r.State}] {
+		seen := map[[3]string]map[string]bool{} // the states and variables, with their entries. "" is the whole value
+		for bytes := 0; from < len(all) && len(batch) < records.MostEntries && bytes < putBytes; from++ {
+			r, entry := named[from], entries[from]
+			state := [3]string{r.Kind, r.Key, r.State}
+			if has := seen[state]; has == nil && len(seen) < records.MostPuts {
+				seen[state] = map[string]bool{}
+			} else if has == nil || entry == "" || has[""] || has[entry] {
 				break
 			}
-			batch, bytes, seen[[3]string{r.Kind, r.Key, r.State}] = append(batch, from), bytes+len(r.Value)+len(r.Key), true
+			batch, bytes, seen[state][entry] = append(batch, from), bytes+len(r.Value)+len(r.Key), true
 		}
-		if err := d.putBatch(ctx, rule, named, batch, results); err != nil {
+		if err := d.putBatch(ctx, rule, checkOnly, named, batch, results); err != nil {
 			for _, i := range batch {
 				// putBatch has set this tag, so the record may have been stored before the error.
 				if results[i].Outcome == "" && named[i].Tag == Doubted && all[i].Tag != Doubted {
@@ -162,7 +176,7 @@ func (d *Data) putAll(ctx context.Context, rule records.Rule, all []Record) ([]P
 // putBatch puts the records of all at the indexes in batch, and fills in their results. Any silo takes a txn.State. For a
 // grains.State it names the silo that must take it, and the next round sends the record there. It sets the Tag of a record
 // in all to Doubted if the record may have been stored.
-func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, batch []int, results []PutResult) error {
+func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, all []Record, batch []int, results []PutResult) error {
 	var refused *RecordError
 	// left has the records that still need an answer, by the silo to ask first. "" is any silo.
 	for left, began, round := map[string][]int{"": batch}, time.Now(), 0; ; round++ {
@@ -175,7 +189,14 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, all []Record, ba
 			for _, i := range indexes {
 				order.Records = append(order.Records, all[i])
 			}
-			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, records.Request{Put: order})
+			request := records.Request{Put: order}
+			if checkOnly {
+				request = records.Request{Check: order}
+			}
+			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, request)
+			if err == nil && checkOnly && len(reply.Puts) == 0 {
+				err = fmt.Errorf("cluster: a silo of an earlier release cannot check an import: %w", wire.ErrUnsupported)
+			}
 			if err == nil && len(reply.Puts) != len(indexes) {
 				for _, i := range indexes {
 					all[i].Tag = Doubted

@@ -141,7 +141,7 @@ func (c *Catalog) Kinds() (all []*Kind) {
 
 // Find returns a kind. Its name may be in any case, and may lack the package or "saga:", if no other kind has that name then.
 func (c *Catalog) Find(name string) (*Kind, error) {
-	if k := c.kinds[name]; k != nil && k.Schema.Is == wire.IsGrain {
+	if k := c.kinds[name]; k != nil && (k.Schema.Is == wire.IsGrain || k.Schema.Is == wire.IsVariable) {
 		return k, nil
 	}
 	var found []*Kind

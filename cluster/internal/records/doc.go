@@ -7,6 +7,7 @@
 //
 //   - A [Record] is one stored value as JSON. To put one is to store it in place of the present value.
 //   - A tag is a hash of a stored value. A put names the tag that it has read, so that it overwrites no later change.
+//   - An entry is a key of a map with its value, or an element of a set. It can be a record by itself, with its own tag.
 //   - A [Part] is what a kind stores under one name: a state, a journal, the arguments of a method, the value of a variable.
 //   - A [Feed] gives a reader a copy of the states of grains and sagas, and then their changes. Its trail is the recent
 //     entries that a replica keeps in memory for it.
@@ -27,7 +28,10 @@
 //
 // Views, and variables with values of an earlier version, need the application's code. A silo makes their JSON (hosted.go).
 // A variable that is put is compared with a read at a majority. The silo writes the difference through package front, as it
-// does for a client of the API. So what others write to other elements and keys, also offline, is not touched.
+// does for a client of the API. So what others write to other elements and keys, also offline, is not touched. A
+// difference that is too large for one write becomes several (correction.go).
+//
+// A check is a put that writes nothing. It takes the same path on the silo, so it finds what the put would refuse.
 //
 // # Erasing
 //

@@ -18,7 +18,7 @@ import (
 
 // This file runs on a silo, and does what needs the application's types: it converts and shows variables, reads views and
 // queries, and puts variables. It goes through package front, as the API does. For a put, Judge computes the difference
-// between the record and the variable's state, and Correct writes that.
+// between the record and the variable's state, and Correct (correction.go) writes that.
 
 // Hosted is a variable or a view as the build of a silo has it. It does for administrators what needs the application's code.
 type Hosted struct {
@@ -35,7 +35,7 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 		return nil
 	}
 	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: unhidden(s.Types)})
-	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: mostJSON}}
+	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: MostJSON}}
 	h.data.Follow = h.readOnce
 	if v := kind.Variable(); v != nil {
 		h.values = v.Values
@@ -66,18 +66,8 @@ func (h *Hosted) Convert(states ...[]byte) (shown []byte, problem string, err er
 	return shown, problem, err
 }
 
-// Correction is what becomes of a variable that is put.
-type Correction struct {
-	Outcome Outcome
-	Tag     string // of the variable before
-	body    []byte // of the write; nil for none
-}
-
-// Writes says whether the variable is to be changed.
-func (c Correction) Writes() bool { return c.body != nil }
-
 // Judge compares a record with the state of its variable. It reads both as contents (variable.go) in the present version,
-// and lets the rule (put.go) decide by their tags. If the record is to be stored, the correction has the write that makes
+// and lets the rule (put.go) decide by their tags. If the record is to be stored, the correction has the changes that make
 // the difference.
 func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err error) {
 	e, err := h.Encode(r)
@@ -101,15 +91,20 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 	if c.Outcome, err = rule.judge(e, r.Tag, c.Tag, maps.Equal(before.of, after.of)); c.Outcome != Created && c.Outcome != Replaced {
 		return c, err
 	}
-	if c.body, err = before.difference(own.Lattice, after); err != nil && !rule.Strict { // no check of the file could foresee it
+	if c.changes, err = before.difference(own.Lattice, after); err != nil && !rule.Strict { // the file alone does not show it
 		return Correction{Outcome: Kept, Tag: c.Tag}, nil
 	}
 	if err == nil && !rule.DropUnknown && h.hidesSomething(state) {
-		err = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
-			"Wait until all silos have the newest build, with a migration that works, or give --drop-unknown")
+		err = errHidden
+	}
+	for i := 0; err == nil && i < len(c.changes); i++ {
+		err = h.measure(own, &c.changes[i])
 	}
 	return c, err
 }
+
+var errHidden = errors.New("the variable has a value that this silo's build cannot read, or has no fields for, and the write could lose that. " +
+	"Wait until all silos have the newest build, with a migration that works, or give --drop-unknown")
 
 // hidesSomething says whether the JSON of a state leaves out a value, or a field of one. A later version does not count.
 func (h *Hosted) hidesSomething(state []byte) (hides bool) {
@@ -117,21 +112,25 @@ func (h *Hosted) hidesSomething(state []byte) (hides bool) {
 		return false
 	}
 	noting := &wire.VariableValues{Floats: true, Recode: func(stored []byte) ([]byte, error) { // Floats has each value pass through
-		stored = wire.UpTo(stored, h.Version())
-		recoded, err := h.values.Recode(stored)
-		if hides = hides || err != nil; !hides {
-			of := h.typeOf(wire.VersionOf(stored)).Of
-			_, hides, _ = of[len(of)-1].ToJSONChecked(stored)
-		}
-		return recoded, err
+		hides = hides || h.hides(stored)
+		return stored, nil
 	}}
 	_, _ = front.Show(h.typeOf(h.Version()).Through(noting), state) // Judge has shown it before
 	return hides
 }
 
-// Correct makes the write of a correction, as a client of the API would.
-func (h *Hosted) Correct(ctx context.Context, key string, c Correction) error {
-	return h.data.Write(ctx, &front.Request{Name: h.Schema.Name, Key: key, Body: c.body})
+// hides is hidesSomething for one stored value.
+func (h *Hosted) hides(stored []byte) bool {
+	if h.values == nil {
+		return false
+	}
+	stored = wire.UpTo(stored, h.Version())
+	if _, err := h.values.Recode(stored); err != nil {
+		return true
+	}
+	of := h.typeOf(wire.VersionOf(stored)).Of
+	_, leftOut, _ := of[len(of)-1].ToJSONChecked(stored)
+	return leftOut
 }
 
 // Tag returns the tag of a state of the variable.
@@ -185,7 +184,7 @@ func (h *Hosted) readOnce(ctx context.Context, name string, changed func(front.C
 func (h *Hosted) pages(ctx context.Context, r *front.Request) ([]byte, error) {
 	var rows [][]byte
 	r.Size = dataflow.MaxPage
-	for size := 0; size <= mostJSON; {
+	for size := 0; size <= MostJSON; {
 		var page struct {
 			Items []json.RawMessage
 			Next  string
@@ -204,5 +203,5 @@ func (h *Hosted) pages(ctx context.Context, r *front.Request) ([]byte, error) {
 			return array(rows), nil
 		}
 	}
-	return nil, fmt.Errorf("the rows have over %d MiB of JSON, so read them in pages with a client: %w", mostJSON>>20, wire.ErrTooLarge)
+	return nil, fmt.Errorf("the rows have over %d MiB of JSON, so read them in pages with a client: %w", MostJSON>>20, wire.ErrTooLarge)
 }

@@ -16,6 +16,8 @@ type Request struct {
 	Load *Load `json:"load,omitempty"`
 	Put  *Put  `json:"put,omitempty"`
 	Show *Show `json:"show,omitempty"`
+	// Check is a Put that writes nothing. An older silo answers as if it had been asked for the schemas.
+	Check *Put `json:"check,omitempty"`
 
 	Erase *Erase       `json:"erase,omitempty"`
 	Feed  *FeedRequest `json:"feed,omitempty"`
@@ -41,8 +43,11 @@ const (
 	DropGlobal   RegionOp = "drop-global"
 )
 
-// MostKeys bounds a page of keys, and MostPuts the records of a request.
+// MostKeys bounds a page of keys, and MostPuts the states and variables of a request.
 const MostKeys, MostPuts = 10_000, 256
+
+// MostEntries bounds the records of a request, if they are entries. It is large, because each request reads their whole variable.
+const MostEntries = 16 << 10
 
 // List asks for the first keys of a kind after one. With ledger 0 come those of a variable, and those that a provider has.
 type List struct {

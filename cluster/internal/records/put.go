@@ -13,8 +13,8 @@ import (
 // Rule.Judge then compares it with the stored value: a record replaces only the value that its tag names, unless the rule
 // allows more. The silo makes the write (cluster/silo/internal/operations).
 
-// mostJSON bounds the JSON of one value. Silos bound its encoding.
-const mostJSON = 64 << 20
+// MostJSON bounds the JSON of one value. Silos bound its encoding.
+const MostJSON = 64 << 20
 
 // Encoded is a record as it would be stored.
 type Encoded struct {
@@ -22,6 +22,8 @@ type Encoded struct {
 	Value []byte // nil for a variable
 	// Lacks names the parts that the JSON has left out, which are zero in Value; "" if it has all.
 	Lacks string
+	// Entry is the JSON of an entry's key, or of a set's element, in the form that silos write; "" for other records.
+	Entry string
 
 	version uint32 // of the JSON
 }
@@ -42,12 +44,19 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 		return e, fmt.Errorf("the value has version %d, and %s of %s takes versions %d to %d", version, p.Name, k.Schema.Name, p.OldestRead(), p.Version())
 	case len(r.Value) == 0:
 		return e, errors.New(`the record has no "value"`)
+	case len(r.Value) > MostJSON:
+		return e, fmt.Errorf("the value has %d bytes of JSON, and the limit is %d. Export and import a large map or set with --entries", len(r.Value), MostJSON)
 	}
 	if err := k.CheckKey(r.Key); err != nil {
 		return e, err
 	}
 	t := p.types[version]
-	if e.version = version; isValue(p) {
+	if e.version = version; r.Is == IsEntry {
+		given, err := k.readEntry(t, t, r)
+		e.Entry, e.Lacks = given.key, given.lacks
+		return e, err
+	}
+	if isValue(p) {
 		if r.Problem != "" {
 			return e, fmt.Errorf(`the record is incomplete, so storing it could lose data. To store it all the same, remove its "problem": %.400s`, r.Problem)
 		}
@@ -58,7 +67,7 @@ func (k *Kind) Encode(r Record) (e Encoded, err error) {
 		e.Lacks = given.lacks
 		return e, err
 	}
-	if e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: mostJSON, MaxDepth: 4000}); err == nil {
+	if e.Value, err = t.FromJSON([]byte{}, r.Value, transcode.Options{MaxSize: MostJSON, MaxDepth: 4000}); err == nil {
 		e.Lacks = lacks(t, r.Value)
 	}
 	return e, err

@@ -14,8 +14,8 @@ import (
 type Record struct {
 	Kind string `json:"kind"`
 	Key  string `json:"key"` // as text
-	// Is is "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "view" or "run". It is "unknown"
-	// if no schema describes the value.
+	// Is is "txn.State", "grains.State", "grains.Journal", "reminder", "durable call", "variable", "entry", "view" or "run". It is
+	// "unknown" if no schema describes the value.
 	Is string `json:"is,omitempty"`
 	// State is the name of the field. Of a reminder or a durable call, it is that of the method.
 	State string `json:"state,omitempty"`
@@ -35,6 +35,8 @@ type Record struct {
 // What a record is, if it is no state or journal.
 const (
 	IsReminder, IsCall, IsVariable, IsView, IsRun, IsUnknown = "reminder", "durable call", "variable", "view", "run", "unknown"
+	// IsEntry is one entry of a map, or one element of a set: see entries.go.
+	IsEntry = "entry"
 )
 
 // Absent is the tag of a state that is not stored.

@@ -15,7 +15,7 @@ import (
 )
 
 // This file shows variables as JSON, through package front. For a put, it reads the JSON of a set, a map or a register into
-// a contents, and makes the body of the write that turns the present contents into that (see Hosted.Judge).
+// a contents, and lists the changes that turn the present contents into that (see Hosted.Judge).
 
 // ShowVariable returns a variable of which replicas have some states. Only a silo can convert migrated values. So all values are
 // shown in the latest version that each of them has.
@@ -103,18 +103,9 @@ type contents struct {
 // readContents reads the JSON of a variable of the type given, and returns it as that of the type own.
 func readContents(given, own *transcode.Type, json []byte) (c contents, err error) {
 	c.of = map[string]string{}
-	rewrite := func(of int, path string, json []byte) (string, error) {
-		encoded, err := given.Of[of].FromJSON(nil, json, transcode.Options{Path: path, MaxSize: mostJSON, MaxDepth: 4000})
-		if err != nil {
-			return "", err
-		}
-		c.lacks = cmp.Or(c.lacks, lacks(given.Of[of], json))
-		shown, err := own.Of[of].ToJSON(nil, encoded)
-		return string(shown), err
-	}
 	if given.Lattice == "Register" {
 		if string(bytes.TrimSpace(json)) != "null" || given.Of[0].Nullable() {
-			c.of[""], err = rewrite(0, "value", json)
+			c.of[""], err = c.rewrite(given.Of[0], own.Of[0], "value", json)
 		}
 		return c, err
 	}
@@ -126,12 +117,12 @@ func readContents(given, own *transcode.Type, json []byte) (c contents, err erro
 			if element, ofValue, err = splitEntry(path, element); err != nil {
 				return err
 			}
-			if value, err = rewrite(1, path+".value", ofValue); err != nil {
+			if value, err = c.rewrite(given.Of[1], own.Of[1], path+".value", ofValue); err != nil {
 				return err
 			}
 			path += ".key"
 		}
-		key, err := rewrite(0, path, element)
+		key, err := c.rewrite(given.Of[0], own.Of[0], path, element)
 		if _, twice := c.of[key]; twice && given.Lattice == "Map" {
 			return fmt.Errorf("%s: %.100s is there twice", path, key)
 		}
@@ -139,6 +130,17 @@ func readContents(given, own *transcode.Type, json []byte) (c contents, err erro
 		return err
 	})
 	return c, err
+}
+
+// rewrite returns the JSON of a key, an element or a value in the form that silos write. It notes what the JSON lacks.
+func (c *contents) rewrite(given, own *transcode.Type, path string, json []byte) (string, error) {
+	encoded, err := given.FromJSON(nil, json, transcode.Options{Path: path, MaxSize: MostJSON, MaxDepth: 4000})
+	if err != nil {
+		return "", err
+	}
+	c.lacks = cmp.Or(c.lacks, lacks(given, json))
+	shown, err := own.ToJSON(nil, encoded)
+	return string(shown), err
 }
 
 func splitEntry(path string, json []byte) (key, value []byte, err error) {
@@ -159,39 +161,31 @@ func splitEntry(path string, json []byte) (key, value []byte, err error) {
 
 var errOneValue = errors.New("a write of a register leaves exactly one value: give one")
 
-// difference returns the body of a write of package front that turns the contents into others. It touches nothing that stays.
-func (c contents) difference(lattice string, to contents) ([]byte, error) {
-	var come, gone [][]byte
+// difference returns the changes that turn the contents into others. It touches nothing that stays. Removals come last, so
+// a correction that stops halfway has lost nothing.
+func (c contents) difference(lattice string, to contents) (all []change, _ error) {
+	if lattice == "Register" || lattice == "MVRegister" {
+		if len(to.of) != 1 {
+			return nil, errOneValue
+		}
+		key := slices.Collect(maps.Keys(to.of))[0]
+		return []change{{key: cmp.Or(key, to.of[key])}}, nil
+	}
 	for _, key := range slices.Sorted(maps.Keys(to.of)) {
-		switch value, held := c.of[key]; {
-		case held && value == to.of[key]:
-		case lattice == "Map":
-			come = append(come, front.Object{}.Raw("key", []byte(key)).Raw("value", []byte(to.of[key])).End())
-		default:
-			come = append(come, []byte(key))
+		if value, held := c.of[key]; !held || value != to.of[key] {
+			all = append(all, change{key: key, value: to.of[key]})
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(c.of)) {
-		if _, stays := to.of[key]; !stays {
-			gone = append(gone, []byte(key))
+		if _, stays := to.of[key]; stays {
+			continue
 		}
-	}
-	switch lattice {
-	case "Map":
-		return front.Object{}.Raw("put", array(come)).Raw("delete", array(gone)).End(), nil
-	case "Set", "RWSet":
-		return front.Object{}.Raw("add", array(come)).Raw("remove", array(gone)).End(), nil
-	case "GSet":
-		if len(gone) > 0 {
-			return nil, fmt.Errorf("the set only grows, and the JSON lacks its element %.100s", gone[0])
+		if lattice == "GSet" {
+			return nil, fmt.Errorf("the set only grows, and the JSON lacks its element %.100s", key)
 		}
-		return front.Object{}.Raw("add", array(come)).End(), nil
+		all = append(all, change{key: key, removes: true})
 	}
-	if len(to.of) != 1 {
-		return nil, errOneValue
-	}
-	key := slices.Collect(maps.Keys(to.of))[0]
-	return front.Object{}.Raw("set", []byte(cmp.Or(key, to.of[key]))).End(), nil
+	return all, nil
 }
 
 func array(elements [][]byte) []byte {

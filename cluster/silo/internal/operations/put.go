@@ -39,6 +39,8 @@ type putting struct {
 	*Admin
 	records.Rule
 	from actor.Peer
+	// checkOnly says that the outcomes are only decided, and nothing is written.
+	checkOnly bool
 }
 
 // target is a kind as this silo's own build has it.
@@ -49,30 +51,48 @@ type target struct {
 	err      error           // why this silo takes no record of it
 }
 
-func (s *Admin) putAll(ctx context.Context, from actor.Peer, order records.Put) ([]records.Done, error) {
-	if len(order.Records) > records.MostPuts {
-		return nil, refusal{fmt.Errorf("a request may put %d records", records.MostPuts)}
+func (p putting) putAll(ctx context.Context, given []records.Record) ([]records.Done, error) {
+	targets, entries := map[string]*target{}, map[[2]string][]int{} // the indexes of entries, by their variables
+	var others []int
+	for i, r := range given {
+		if targets[r.Kind] == nil {
+			targets[r.Kind] = p.targetOf(r.Kind)
+		}
+		if variable := [2]string{r.Kind, r.Key}; r.Is == records.IsEntry && targets[r.Kind].variable != nil {
+			entries[variable] = append(entries[variable], i)
+		} else {
+			others = append(others, i)
+		}
 	}
-	p, targets, all := putting{s, order.Rule, from}, map[string]*target{}, make([]records.Done, len(order.Records))
+	if len(others)+len(entries) > records.MostPuts || len(given) > records.MostEntries {
+		return nil, refusal{fmt.Errorf("a request may put %d records, or %d entries", records.MostPuts, records.MostEntries)}
+	}
+	all := make([]records.Done, len(given))
 	var running errgroup.Group
 	running.SetLimit(putsAtOnce)
-	for i, r := range order.Records {
-		if targets[r.Kind] == nil {
-			targets[r.Kind] = s.targetOf(r.Kind)
-		}
-		to := targets[r.Kind]
+	for _, i := range others {
 		running.Go(func() (err error) {
-			if all[i], err = p.put(ctx, to, r); err != nil {
-				// decide sets these outcomes before the write. After an error the value may be stored, unless the error says
-				// it is not.
-				tried := all[i].Outcome == records.Created || all[i].Outcome == records.Replaced
-				all[i] = failure(err)
-				all[i].Unknown = tried && !slices.ContainsFunc(notStored, func(sure error) bool { return errors.Is(err, sure) })
+			if all[i], err = p.put(ctx, targets[given[i].Kind], given[i]); err != nil {
+				// decide sets these outcomes before the write.
+				all[i] = failedPut(err, !p.checkOnly && (all[i].Outcome == records.Created || all[i].Outcome == records.Replaced))
 			}
 			return nil
 		})
 	}
+	for variable, indexes := range entries {
+		running.Go(func() error {
+			p.putEntries(ctx, targets[variable[0]].variable, given, indexes, all)
+			return nil
+		})
+	}
 	return all, running.Wait()
+}
+
+// failedPut is the answer after an error. If the write was tried, the value may be stored, unless the error says it is not.
+func failedPut(err error, tried bool) records.Done {
+	done := failure(err)
+	done.Unknown = tried && !slices.ContainsFunc(notStored, func(sure error) bool { return errors.Is(err, sure) })
+	return done
 }
 
 func (s *Admin) targetOf(kind string) *target {
@@ -114,7 +134,7 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 		if done.Outcome, wrong = p.Judge(e, r.Tag, stored, found); wrong != nil {
 			return nil, refusal{wrong}
 		}
-		if done.Outcome == records.Unchanged || done.Outcome == records.Kept {
+		if p.checkOnly || done.Outcome == records.Unchanged || done.Outcome == records.Kept {
 			return nil, nil
 		}
 		value, err := p.withExpiry(ctx, id, to.storeOf(e.Part), e.Value, stored, found)

@@ -48,16 +48,15 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 	if err != nil {
 		return done, refusal{err}
 	}
-	if done.Outcome, done.Tag = c.Outcome, c.Tag; !c.Writes() {
+	if done.Outcome, done.Tag = c.Outcome, c.Tag; !c.Writes() || p.checkOnly {
 		return done, nil
 	}
 	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts a variable", "variable", id.String(), "was", c.Tag, "from", p.from.Addr, "principal", p.from.Principal)
-	if err := h.Correct(atMajority(ctx), r.Key, c); err != nil {
-		// The write has surely not happened, and another try would not help.
-		if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
-			err = refusal{err}
-		}
-		return done, err
+	if written, _, err := h.Correct(atMajority(ctx), r.Key, c); written > 0 && err != nil {
+		// The cause is not wrapped, because it may say that nothing was written.
+		return done, fmt.Errorf("the variable has got only a part of the difference: %s", err.Error())
+	} else if err != nil {
+		return done, refusalIfFinal(err)
 	}
 	after, err := p.stateOf(ctx, id)
 	if err == nil {
@@ -67,6 +66,63 @@ func (p putting) putVariable(ctx context.Context, h *records.Hosted, r records.R
 		done.Tag = ""
 	}
 	return done, nil
+}
+
+// putEntries puts the records of given at some indexes, and sets their answers in all. They are entries of one variable,
+// which is read once.
+func (p putting) putEntries(ctx context.Context, h *records.Hosted, given []records.Record, indexes []int, all []records.Done) {
+	entries := make([]records.Record, len(indexes))
+	for at, i := range indexes {
+		entries[at] = given[i]
+	}
+	done, err := p.correctEntries(ctx, h, entries)
+	for at, i := range indexes {
+		if err != nil {
+			all[i] = failure(err)
+		} else {
+			all[i] = done[at]
+		}
+	}
+}
+
+// correctEntries returns an error only if it has written nothing.
+func (p putting) correctEntries(ctx context.Context, h *records.Hosted, entries []records.Record) ([]records.Done, error) {
+	id := wire.NewID(entries[0].Kind, entries[0].Key)
+	if err := h.CheckKey(id.Key()); err != nil {
+		return nil, refusal{err}
+	}
+	before, err := p.stateOf(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	done, c, err := h.JudgeEntries(p.Rule, entries, before)
+	if err != nil {
+		return nil, refusal{err}
+	}
+	if !c.Writes() || p.checkOnly {
+		return done, nil
+	}
+	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts entries of a variable", "variable", id.String(), "from", p.from.Addr, "principal", p.from.Principal)
+	written, tried, err := h.Correct(atMajority(ctx), id.Key(), c)
+	change := 0 // each entry that is created or replaced has one, in their order
+	for i := 0; err != nil && i < len(done); i++ {
+		if done[i].Outcome != records.Created && done[i].Outcome != records.Replaced {
+			continue
+		}
+		if change >= written {
+			done[i] = failedPut(refusalIfFinal(err), change < tried)
+		}
+		change++
+	}
+	return done, nil
+}
+
+// refusalIfFinal returns a refusal if a write has surely not happened, and another attempt would not help.
+func refusalIfFinal(err error) error {
+	if problem := front.Explain(err); problem.Fate == front.NotRun && !problem.Retry {
+		return refusal{err}
+	}
+	return err
 }
 
 func (s *Admin) stateOf(ctx context.Context, id wire.ID) ([]byte, error) {

@@ -89,7 +89,9 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.Show != nil:
 		return s.show(ctx, *r.Show)
 	case r.Put != nil:
-		reply.Puts, err = s.putAll(ctx, from, *r.Put)
+		reply.Puts, err = putting{s, r.Put.Rule, from, false}.putAll(ctx, r.Put.Records)
+	case r.Check != nil:
+		reply.Puts, err = putting{s, r.Check.Rule, from, true}.putAll(ctx, r.Check.Records)
 	case r.Erase != nil:
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.erase(ctx, from, *r.Erase)

@@ -1,0 +1,224 @@
+package records
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// This file treats each entry of a map, and each element of a set, as a record of its own. Such a record has the kind and the
+// key of its variable. Its value is {"key": …, "value": …} for a map, and {"value": …} for a set. Its tag names that one
+// value, so an import leaves the application's changes of other entries alone.
+//
+// The value is always an object. An older silo expects an array for a map or a set, so it refuses the record.
+
+// EntryColumn is a column of the entries of a map or a set. Its path begins with "key" or "value".
+type EntryColumn struct {
+	Column
+	// Optional says that it is a pointer to a value of its type, so its JSON may be null.
+	Optional bool `json:"optional,omitempty"`
+}
+
+// entryTagPrefix tells the tag of an entry from that of a whole value.
+const entryTagPrefix = "r"
+
+// entryTag returns the tag of a map's value or a set's element. t is the type of the variable.
+func entryTag(t *transcode.Type, json string) string {
+	return entryTagPrefix + TagOf(sorted(t.Of[len(t.Of)-1], []byte(json)))[1:]
+}
+
+// entriesType returns the present type of a map or a set.
+func (k *Kind) entriesType() (*transcode.Type, error) {
+	if p := k.part(isValue); p != nil && k.Schema.Is == wire.IsVariable {
+		if t := p.types[p.Version()]; slices.Contains([]string{"Map", "Set", "RWSet", "GSet"}, t.Lattice) {
+			return t, nil
+		}
+	}
+	return nil, fmt.Errorf("%s is no map or set, so it has no entries: leave out --entries", k.Schema.Name)
+}
+
+// EntryColumns returns the columns of a map or a set.
+func (k *Kind) EntryColumns() (all []EntryColumn, err error) {
+	t, err := k.entriesType()
+	if err != nil {
+		return nil, err
+	}
+	for i, name := range []string{"key", "value"}[2-len(t.Of):] {
+		for _, c := range columns([]string{name}, t.Of[i]) {
+			of := t.Of[i]
+			for _, field := range c.Path[1:] {
+				of = of.Fields[of.FieldIndex(field)].Type
+			}
+			column := EntryColumn{Column: c}
+			if to := pointedTo(of); to != of && to.Class != transcode.Struct {
+				column.Type = columns(nil, to)[0].Type
+				column.Optional = column.Type != JSON
+			}
+			all = append(all, column)
+		}
+	}
+	return all, nil
+}
+
+// Entries splits the record of a map or a set.
+func (k *Kind) Entries(r Record) (all []Record, err error) {
+	t, err := k.entriesType()
+	if err != nil {
+		return nil, err
+	}
+	if r.Problem != "" {
+		return nil, fmt.Errorf("%s/%.100s is incomplete: %s", r.Kind, r.Key, r.Problem)
+	}
+	err = transcode.Elements(r.Value, func(element []byte) (err error) {
+		entry, value := front.Object{}, element
+		if t.Lattice == "Map" {
+			if element, value, err = splitEntry("value", element); err != nil {
+				return err
+			}
+			entry, value = entry.Raw("key", element), sorted(t.Of[1], value)
+		}
+		all = append(all, Record{Kind: r.Kind, Key: r.Key, Is: IsEntry, Version: r.Version, Tag: entryTag(t, string(value)), Value: entry.Raw("value", value).End()})
+		return nil
+	})
+	return all, err
+}
+
+// entry is the record of an entry, as the change that would store it.
+type entry struct {
+	change
+	lacks string // as in Encoded
+}
+
+// readEntry is readContents for the record of an entry.
+func (k *Kind) readEntry(given, own *transcode.Type, r Record) (e entry, err error) {
+	if _, err := k.entriesType(); err != nil {
+		return e, err
+	}
+	if isTag := strings.HasPrefix(r.Tag, entryTagPrefix) && len(r.Tag) == len(TagOf(nil)); !isTag && r.Tag != "" && r.Tag != Absent && r.Tag != Doubted {
+		return e, fmt.Errorf("tag: %.50q is not from an export with --entries. A field with the name tag has the column value.tag", r.Tag)
+	}
+	var c contents
+	if given.Lattice == "Map" {
+		key, value, err := splitEntry("value", r.Value)
+		if err != nil {
+			return e, err
+		}
+		if e.key, err = c.rewrite(given.Of[0], own.Of[0], "key", key); err == nil {
+			e.value, err = c.rewrite(given.Of[1], own.Of[1], "value", value)
+		}
+		return entry{e.change, c.lacks}, err
+	}
+	err = transcode.Members(r.Value, func(name string, element []byte) (err error) {
+		if name != "value" || e.key != "" {
+			return errElement
+		}
+		e.key, err = c.rewrite(given.Of[0], own.Of[0], "value", element)
+		return err
+	})
+	if err == nil && e.key == "" {
+		err = errElement
+	}
+	return entry{e.change, c.lacks}, err
+}
+
+var errElement = errors.New(`an entry of a set is {"value": …}`)
+
+// JudgeEntries is Judge for entries of one variable. It returns the answer for each. The correction has one change for each that
+// is created or replaced, in their order. Only the stored values that the entries name are converted to JSON.
+func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []Done, c Correction, err error) {
+	own, err := h.entriesType()
+	if err != nil {
+		return nil, c, err
+	}
+	own = own.Through(h.values)
+	held, err := decodeEntries(own.Lattice, state)
+	if err != nil {
+		return nil, c, err
+	}
+	stored := map[string]string{} // encoded values by the JSON of their keys, which leaves out the fields of other builds
+	for key, value := range held {
+		if shown, err := own.Of[0].ToJSON(nil, []byte(key)); err == nil {
+			stored[string(shown)] = value
+		}
+	}
+	all = make([]Done, len(entries))
+	for i, r := range entries {
+		e, err := h.judgeEntry(rule, own, r, stored, &all[i])
+		if err != nil {
+			all[i] = Done{Refusal: err.Error()}
+		} else if all[i].Outcome == Created || all[i].Outcome == Replaced {
+			c.changes = append(c.changes, e.change)
+		}
+	}
+	return all, c, nil
+}
+
+// judgeEntry sets done to the outcome of one entry, and to the tag that it will have.
+func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map[string]string, done *Done) (e entry, err error) {
+	checked, err := h.Encode(r)
+	if err != nil {
+		return e, err
+	}
+	if e, err = h.readEntry(h.typeOf(checked.version).Through(h.values), own, r); err != nil {
+		return e, err
+	}
+	tag := entryTag(own, cmp.Or(e.value, e.key))
+	value, found := stored[e.key]
+	switch {
+	case !found:
+		done.Tag = Absent
+	case own.Lattice != "Map":
+		done.Tag = tag
+	default:
+		if shown, err := own.Of[1].ToJSON(nil, []byte(value)); err == nil {
+			done.Tag = entryTag(own, string(shown))
+		} else { // no export has shown this value, so no record has its tag
+			done.Tag = TagOf([]byte(value))
+		}
+	}
+	if done.Outcome, err = rule.judge(checked, r.Tag, done.Tag, done.Tag == tag); done.Outcome != Created && done.Outcome != Replaced {
+		return e, err
+	}
+	if found && !rule.DropUnknown && h.hides([]byte(value)) {
+		return e, errHidden
+	}
+	done.Tag = tag
+	err = h.measure(own, &e.change)
+	return e, err
+}
+
+// decodeEntries returns the encoded keys and values in the state of a map. The elements of a set are keys without values.
+func decodeEntries(lattice string, state []byte) (iter.Seq2[string, string], error) {
+	verbatim := crdt.StringCodec[string]()
+	var set interface{ All() iter.Seq[string] }
+	var err error
+	switch lattice {
+	case "Set":
+		set, err = crdt.SetCodec(verbatim).Decode(state)
+	case "RWSet":
+		set, err = crdt.RWSetCodec(verbatim).Decode(state)
+	case "GSet":
+		set, err = crdt.GSetCodec(verbatim).Decode(state)
+	default:
+		m, err := crdt.RegisterMapCodec(verbatim, verbatim).Decode(state)
+		if err != nil {
+			return nil, err
+		}
+		return m.All(), nil
+	}
+	return func(yield func(string, string) bool) {
+		for element := range set.All() {
+			if !yield(element, "") {
+				return
+			}
+		}
+	}, err
+}
