@@ -74,6 +74,7 @@ type dataOptions struct {
 	version    uint
 	rule       cluster.PutOptions
 	dropCalls  bool
+	entries    bool
 	wait       time.Duration
 	exportOptions
 	importOptions
@@ -163,6 +164,36 @@ func (r *dataInvocation) showProgress(format string, args ...any) {
 		r.told = time.Now()
 		fmt.Fprintf(r.stderr, "siloctl: "+format+"\n", args...)
 	}
+}
+
+// whileWaiting runs wait, and meanwhile prints a line of progress every few seconds.
+func (r *dataInvocation) whileWaiting(wait func(), format string, args ...any) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		wait()
+	}()
+	for {
+		select {
+		case <-done:
+			return
+		case <-time.After(3 * progressEvery):
+			r.showProgress(format, args...)
+		}
+	}
+}
+
+// entriesTable describes the file of --entries.
+func entriesTable(c cluster.Catalog, kind string) (t files.Table, err error) {
+	k, err := c.Kind(kind)
+	if err == nil {
+		t.Kind, t.Family = k.Name, k.Key != ""
+		t.Entries, err = c.EntryColumns(k.Name)
+	}
+	if err == nil {
+		t.State, err = c.State(k.Name, "")
+	}
+	return t, err
 }
 
 // printJSON prints one document.

@@ -175,7 +175,7 @@ func TestAnImportNamesTheLinesInDoubtAndGoesOn(t *testing.T) {
 		require.NoError(t, os.WriteFile(sheet, append(text, "last,7\n"...), 0o600))
 		var requests atomic.Int32
 		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
-			return from == "operator:1" && service == link.ServiceRecords && requests.Add(1) == 2, 0 // the first asks for the schemas
+			return from == "operator:1" && service == link.ServiceRecords && requests.Add(1) == 7, 0 // one asks for the schemas, and five check
 		})
 		require.Regexp(t, `(?s)line 2 is in doubt.*line 257 is in doubt.*769 created.*256 lines are in doubt`, siloctl(exitUnhealthy, "import", sheet, "--kind", "Account"))
 		requireBalance(t, s, "a0", 0)

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 )
 
@@ -26,6 +27,7 @@ FILE, and removes that afterwards. So all silos must be up, and the disk needs r
 
 JSON Lines has a line for each state, event, reminder, durable call, variable and run. CSV has one state of one
 --kind, with a column for each field. An apostrophe stands before what a spreadsheet would run or change.
+With --entries, CSV has a map or a set, with a row for each entry and a column for each field.
 
 States that Config.States keeps outside of the ledger are exported only with --providers. They are read one by one
 after the backup, so they are not of its moment. The exit code is 1 if any are missing.
@@ -44,6 +46,7 @@ func exportFlags(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.state, "state", "", "export only the field of this `name`, of one --kind")
 	f.StringVar(&o.backup, "backup", "", "read the backup in this `directory`, and ask no silo")
 	f.BoolVar(&o.providers, "providers", false, "also read the states that are outside of the ledger, each at its own moment")
+	f.BoolVar(&o.entries, "entries", false, "write the map or the set of --kind as CSV, with a row for each entry")
 	f.StringVar(&o.format, "format", "", "`jsonl` or csv (default: csv if FILE ends with .csv)")
 }
 
@@ -58,7 +61,7 @@ type exported struct {
 
 func export(ctx context.Context, r *dataInvocation) error {
 	name := r.words[0]
-	if r.format == "" && strings.EqualFold(filepath.Ext(name), ".csv") {
+	if r.format == "" && (r.entries || strings.EqualFold(filepath.Ext(name), ".csv")) {
 		r.format = "csv"
 	}
 	switch {
@@ -66,6 +69,8 @@ func export(ctx context.Context, r *dataInvocation) error {
 		return misuse("export writes no workbook: name a .csv file, which spreadsheets open")
 	case r.format != "" && r.format != "jsonl" && r.format != "csv":
 		return misuse(fmt.Sprintf("--format %.50q is neither jsonl nor csv", r.format))
+	case r.entries && (r.format != "csv" || r.state != ""):
+		return misuse("--entries writes a map or a set as CSV: leave out --format and --state")
 	case (r.format == "csv" || r.state != "") && len(r.kinds) != 1:
 		return misuse("CSV and --state are for one kind: give --kind once")
 	case r.providers && r.backup != "":
@@ -119,7 +124,9 @@ func (r *dataInvocation) selection(c cluster.Catalog) (kinds []string, t files.T
 		}
 		kinds = append(kinds, k.Name)
 	}
-	if r.state != "" || r.format == "csv" {
+	if r.entries {
+		t, err = entriesTable(c, k.Name)
+	} else if r.state != "" || r.format == "csv" {
 		if t.Kind = k.Name; r.state != "" || k.Is == "grain" {
 			t.State, err = c.State(k.Name, r.state)
 		} else {
@@ -168,6 +175,9 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 	if r.providers {
 		all = done.withProviders(ctx, all, live)
 	}
+	if r.entries {
+		all = entriesOf(b.Catalog, all)
+	}
 	for record, err := range all {
 		if err == nil {
 			err = context.Cause(ctx)
@@ -175,6 +185,10 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 		if err == nil && (t.Kind == "" || t.Has(record)) {
 			if done.Records++; record.Problem != "" {
 				done.Encoded++
+			}
+			if len(record.Value) > records.MostJSON {
+				fmt.Fprintf(r.stderr, "siloctl: warning: %s/%.100s has more than %s of JSON, so import will refuse it. Export a map or a set of that size with --entries\n",
+					printable(record.Kind), printable(record.Key), sizeText(records.MostJSON))
 			}
 			err = w.Write(record)
 		}
@@ -184,6 +198,27 @@ func (r *dataInvocation) exportTo(ctx context.Context, to io.Writer, scratch str
 		r.showProgress("wrote %s", counted(done.Records, "record"))
 	}
 	return done, w.Flush()
+}
+
+// entriesOf yields the entries of maps or sets.
+func entriesOf(c cluster.Catalog, variables iter.Seq2[cluster.Record, error]) iter.Seq2[cluster.Record, error] {
+	return func(yield func(cluster.Record, error) bool) {
+		for variable, err := range variables {
+			var entries []cluster.Record
+			if err == nil {
+				entries, err = c.Entries(variable)
+			}
+			if err != nil {
+				yield(cluster.Record{}, err)
+				return
+			}
+			for _, entry := range entries {
+				if !yield(entry, nil) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (r *dataInvocation) takeBackup(ctx context.Context, dir string) (*cluster.Data, error) {

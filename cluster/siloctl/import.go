@@ -14,17 +14,21 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file is the command import, a dataCommand. It reads its file twice: checkAll validates every line, so that a bad file
-// stores nothing, and storeAll then sends the lines in batches. No line may be stored twice, because the application may
-// have changed its state in between. So send notes each line in a progress file (import_progress.go) before the line leaves.
-// When the command is repeated, such lines are only compared with their states.
+// This file is the command import, a dataCommand. It reads its file three times, so that a bad file stores nothing: checkAll
+// validates every line against the schema, rehearse has the silos decide about each line without writing, and storeAll then
+// sends the lines in batches. No line may be stored twice, because the application may have changed its state in between. So
+// send notes each line in a progress file (import_progress.go) before the line leaves. When the command is repeated, such
+// lines are only compared with their states.
 
-const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The command checks the whole
-file first, and names the line of an error. Then it stores each txn.State and grains.State by itself, as put does:
+const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos check the whole
+file first, and the command names the line of an error. --check stops there, with the exit code that the import would have.
+Then it stores each txn.State and grains.State by itself, as put does:
 
   not stored, and no tag in the line   it is created
   not stored, but a tag in the line    it is kept so: it was cleared, or this is another cluster. --create makes it
@@ -33,6 +37,9 @@ file first, and names the line of an error. Then it stores each txn.State and gr
   stored with any other value          it is kept. --overwrite replaces it
 
 The sets, maps and registers of an export take --variables. Replacing one removes all that its line lacks, on devices too.
+
+With --entries, FILE is CSV with a row for each entry of the map or the set of --kind. The table above then applies to each
+entry. Entries that the file lacks are not removed.
 
 If a silo fails, the lines that it had are not stored again. Those whose values are not there are named as in doubt.
 The exit code is 1 if a state was kept or is in doubt.
@@ -55,7 +62,8 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.rule.Create, "create", false, "make states that are not stored, although their lines have tags")
 	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "make or replace states whatever their tags are")
 	dropFlag(f, o)
-	f.BoolVar(&o.check, "check", false, "only check the file")
+	f.BoolVar(&o.check, "check", false, "only check the file, and say what the import would do")
+	f.BoolVar(&o.entries, "entries", false, "read CSV with a row for each entry of the map or the set of --kind")
 	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, runs, and the variables that --variables does not take")
 	f.BoolVar(&o.variables, "variables", false, "also store the sets, maps and registers of an export")
 	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
@@ -67,7 +75,7 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 		}
 		return nil
 	})
-	f.Func("decimal", "the decimal `sign` in a number such as 1.500: . or , (default: . between commas, and , between semicolons)", func(sign string) error {
+	f.Func("decimal", "the decimal `sign` in a number such as 1.500: . or , (default without --entries: . between commas, and , between semicolons)", func(sign string) error {
 		if o.spelling.Decimal = sign; sign != "." && sign != "," {
 			return errors.New("it is neither a point nor a comma")
 		}
@@ -97,7 +105,9 @@ type imported struct {
 
 const (
 	keptLinesShown = 10
-	// importRows and importBytes bound what is stored between two reports of progress.
+	// doubtedLinesShown is what one batch of states can leave in doubt. --json has all lines.
+	doubtedLinesShown = importRows
+	// importRows and importBytes bound what is stored between two reports of progress. Entries have records.MostEntries.
 	importRows, importBytes = 1024, 16 << 20
 	// importGrace is how long an interrupted import waits for the answers that are due.
 	importGrace = 5 * time.Second
@@ -106,17 +116,22 @@ const (
 // importer is the state of one import.
 type importer struct {
 	*dataInvocation
-	to        *cluster.Data
-	file      *os.File
-	done      imported
-	progress  *importProgress
-	overtaken bool // a state has changed since an earlier run has stored its line
+	to           *cluster.Data
+	file         *os.File
+	done         imported
+	progress     *importProgress
+	overtaken    bool // a state has changed since an earlier run has stored its line
+	rehearsing   bool // the silos only check the lines
+	mayBeEntries bool // the file is CSV for a map or a set, and --entries is not given
 }
 
 func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	in := &importer{dataInvocation: r}
 	if r.words[0] == "-" {
-		return misuse("import reads its file twice, so it cannot take standard input: name a file")
+		return misuse("import reads its file several times, so it cannot take standard input: name a file")
+	}
+	if in.entries && (in.kind == "" || in.state != "") {
+		return misuse("--entries is for a map or a set: name it with --kind, and leave out --state")
 	}
 	if in.file, err = os.Open(r.words[0]); err != nil {
 		return err
@@ -135,9 +150,6 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	if err := in.checkAll(ctx); err != nil {
 		return fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err)
 	}
-	if r.check {
-		return in.report()
-	}
 	into, err := r.admin.(dataAdmin).Inspect(ctx, cluster.Inspection{})
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was stored", err)
@@ -146,8 +158,15 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	if in.progress, err = openProgress(path, into.Cluster); err != nil {
 		return fmt.Errorf("%w. Name another file with --progress. Nothing was stored", err)
 	}
-	if len(in.progress.earlier) > 0 {
+	isNew := len(in.progress.earlier) == 0
+	if !isNew {
 		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", path)
+	}
+	if err := in.rehearse(ctx); err != nil {
+		return errors.Join(fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err), in.progress.close(isNew))
+	}
+	if r.check {
+		return errors.Join(in.report(), in.explain(nil), in.progress.close(isNew))
 	}
 	err = in.storeAll(ctx)
 	needed := in.overtaken || len(in.done.InDoubt) > 0 // the exit code is 1, so somebody may run the command again
@@ -162,12 +181,31 @@ func (in *importer) report() (err error) {
 	case in.json:
 		err = printJSON(in.stdout, d)
 	case in.check:
-		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", counted(d.States, "state"), counted(d.Skipped, "other record"))
+		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", in.counted(d.States-d.Kept-len(d.InDoubt)), counted(d.Skipped, "other record"))
+		if err == nil && d.Created+d.Replaced+d.Unchanged+d.Kept > 0 {
+			_, err = fmt.Fprintf(in.stdout, "%d would be created, %d replaced, %d unchanged, %d kept\n", d.Created, d.Replaced, d.Unchanged, d.Kept)
+		}
 	default:
 		_, err = fmt.Fprintf(in.stdout, "%s: %d created, %d replaced, %d unchanged, %d kept; %s skipped\n",
-			counted(d.States, "state"), d.Created, d.Replaced, d.Unchanged, d.Kept, counted(d.Skipped, "other record"))
+			in.counted(d.States), d.Created, d.Replaced, d.Unchanged, d.Kept, counted(d.Skipped, "other record"))
 	}
 	return err
+}
+
+// counted returns a number of lines, with the noun for what they store.
+func (in *importer) counted(n int) string {
+	if in.entries {
+		return counted(n, "row")
+	}
+	return counted(n, "state")
+}
+
+// subject names what a line stores.
+func (in *importer) subject(row files.Row) string {
+	if in.entries {
+		return "its entry"
+	}
+	return fmt.Sprintf("the state of %.100q", row.Key)
 }
 
 // explain returns the command's error, with advice. Lines that were kept or are in doubt make an error even if err is nil.
@@ -175,14 +213,16 @@ func (in *importer) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
+	case in.check && d.Kept+len(d.InDoubt) > 0:
+		return fmt.Errorf("%s would not be stored. Export the file again, or give the flag that the lines name", in.counted(d.Kept+len(d.InDoubt)))
 	case len(d.InDoubt) == 1:
 		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, and import the line from a new file if it is still needed")
 	case len(d.InDoubt) > 0:
 		return fmt.Errorf("answers were lost, and %d lines are in doubt. All others are done. Look at those states, and import the lines that are still needed from a new file", len(d.InDoubt))
 	case d.Kept == 1:
-		return errors.New("1 state was kept as it is. Export it again, or give the flag that its line names")
+		return fmt.Errorf("%s was kept as it is. Export it again, or give the flag that its line names", in.counted(1))
 	case d.Kept > 0:
-		return fmt.Errorf("%d states were kept as they are. Export them again, or give the flag that their lines name", d.Kept)
+		return fmt.Errorf("%s were kept as they are. Export them again, or give the flag that their lines name", in.counted(d.Kept))
 	}
 	return nil
 }
@@ -201,18 +241,21 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 		why = "is not stored, although the line has a tag; --create makes it"
 	}
 	in.done.KeptLines = append(in.done.KeptLines, row.Line)
-	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: the state of %.100q %s\n", row.Line, row.Key, why)
+	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), why)
 }
 
 // rows reads the file from its beginning.
 func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	if _, err := in.file.Seek(0, io.SeekStart); err != nil {
-		return nil, fmt.Errorf("import reads its file twice, so it cannot take a pipe: %w", err)
+		return nil, fmt.Errorf("import reads its file several times, so it cannot take a pipe: %w", err)
 	}
 	text, err := files.Text(in.file, in.encoding)
 	switch {
 	case err != nil:
 		return nil, err
+	case in.entries:
+		t, err := entriesTable(in.to.Catalog, in.kind)
+		return files.ReadTable(text, t, in.spelling), err
 	case files.IsLines(text) && in.state != "":
 		return nil, misuse("--state is for CSV: JSON Lines names the state in each line")
 	case files.IsLines(text):
@@ -220,6 +263,8 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	case in.kind == "":
 		return nil, misuse("the file is no JSON Lines. For CSV give --kind")
 	}
+	_, noEntries := in.to.EntryColumns(in.kind)
+	in.mayBeEntries = noEntries == nil
 	state, err := in.to.State(in.kind, in.state)
 	return files.ReadTable(text, files.Table{Kind: in.kind, State: state}, in.spelling), err
 }
@@ -233,7 +278,7 @@ func (in *importer) each(ctx context.Context, f func(files.Row) error) error {
 	from := "" // the kind in the file, if --kind replaces it
 	in.done.Skipped = 0
 	for row, err := range rows {
-		isState := row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State" || row.Is == "variable" && in.takesVariable(row.Kind)
+		isState := in.entries || row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State" || row.Is == "variable" && in.takesVariable(row.Kind)
 		switch err = cmp.Or(err, context.Cause(ctx)); {
 		case err != nil:
 			return err
@@ -292,8 +337,10 @@ func (in *importer) checkAll(ctx context.Context) error {
 	lines, warned := map[xxh3.Uint128]int{}, false // by state
 	err := in.each(ctx, func(row files.Row) error {
 		checked, err := in.to.Check(row.Record)
-		state := xxh3.HashString128(checked.Record.Kind + " " + checked.Record.State + " " + row.Key)
-		if err == nil && lines[state] != 0 {
+		state := xxh3.HashString128(checked.Record.Kind + " " + checked.Record.State + " " + row.Key + "\n" + checked.Entry)
+		if err == nil && lines[state] != 0 && in.entries {
+			err = fmt.Errorf("line %d has the entry %.100s too: remove one of them", lines[state], checked.Entry)
+		} else if err == nil && lines[state] != 0 {
 			err = fmt.Errorf("line %d has the key %.100q too: remove one of them", lines[state], row.Key)
 		}
 		if err != nil {
@@ -304,22 +351,51 @@ func (in *importer) checkAll(ctx context.Context) error {
 			fmt.Fprintf(in.stderr, "siloctl: warning: line %d lacks %s. A new state gets zero there, and a stored one is not replaced\n", row.Line, printable(checked.Lacks))
 		}
 		in.done.States++
-		in.showProgress("checked %s", counted(in.done.States, "state"))
+		in.showProgress("read %s", in.counted(in.done.States))
 		return nil
 	})
-	if err == nil && in.done.States+in.done.Skipped == 0 {
+	if err == nil && in.done.States+in.done.Skipped == 0 && in.fromLine > 1 {
 		return fmt.Errorf("it has no record from line %d on", in.fromLine)
+	}
+	if err == nil && in.done.States+in.done.Skipped == 0 {
+		fmt.Fprintln(in.stderr, "siloctl: warning: the file has no record")
+	}
+	if err != nil && in.mayBeEntries {
+		err = fmt.Errorf("%w. If the file has a row for each entry, give --entries", err)
 	}
 	return err
 }
 
-// storeAll is the second pass. It stores the lines in batches.
+// rehearse is the second pass. The silos decide about each line as they will in the third, and write nothing. With --check,
+// in.done keeps the outcomes.
+func (in *importer) rehearse(ctx context.Context) error {
+	before := in.done
+	in.rehearsing = true
+	err := in.storeAll(ctx)
+	in.rehearsing = false
+	if !in.check || err != nil {
+		in.done = before
+	}
+	switch {
+	case errors.Is(err, wire.ErrUnsupported) && in.entries:
+		return errors.New("--entries requires a later release on the silos: upgrade all of them")
+	case errors.Is(err, wire.ErrUnsupported):
+		fmt.Fprintln(in.stderr, "siloctl: warning: a silo has an earlier release, so the file was only checked against the schemas, and not against limits or stored values")
+		return nil
+	}
+	return err
+}
+
+// storeAll is the third pass. It stores the lines in batches.
 func (in *importer) storeAll(ctx context.Context) error {
 	var batch []files.Row
-	bytes := 0
+	bytes, most := 0, importRows
+	if in.entries {
+		most = records.MostEntries
+	}
 	in.done.FromLine = in.fromLine
 	err := in.each(ctx, func(row files.Row) (err error) {
-		if batch, bytes = append(batch, row), bytes+len(row.Value); len(batch) >= importRows || bytes >= importBytes {
+		if batch, bytes = append(batch, row), bytes+len(row.Value); len(batch) >= most || bytes >= importBytes {
 			err, batch, bytes = in.store(ctx, batch), nil, 0
 		}
 		return err
@@ -335,20 +411,24 @@ func (in *importer) storeAll(ctx context.Context) error {
 
 // send stores the rows that no earlier import has sent. The others get the tag cluster.Doubted, so the silo only compares
 // them. It syncs the progress file before and after. For each row it returns the result, and the stage that earlier imports
-// had reached.
-func (in *importer) send(ctx context.Context, rows []files.Row) ([]cluster.PutResult, []lineStage, error) {
-	all, lines, earlier := make([]cluster.Record, len(rows)), make([]lineID, len(rows)), make([]lineStage, len(rows))
+// had reached. During the rehearsal it stores and notes nothing.
+func (in *importer) send(ctx context.Context, rows []files.Row) (results []cluster.PutResult, earlier []lineStage, err error) {
+	all, lines := make([]cluster.Record, len(rows)), make([]lineID, len(rows))
+	earlier = make([]lineStage, len(rows))
 	for i, row := range rows {
-		checked, err := in.to.Check(row.Record) // it gives kind and state their full names
-		if err != nil {
+		all[i] = row.Record
+		if lines[i], err = in.lineOf(row.Record); err != nil {
 			return nil, nil, &files.LineError{Line: row.Line, Err: err}
 		}
-		all[i], lines[i] = row.Record, lineOf(checked.Record)
-		if earlier[i] = in.progress.earlier[lines[i]]; earlier[i] == lineOpen {
-			in.progress.note(lines[i], lineSent)
-		} else {
+		if earlier[i] = in.progress.earlier[lines[i]]; earlier[i] != lineOpen {
 			all[i].Tag = cluster.Doubted
+		} else if !in.rehearsing {
+			in.progress.note(lines[i], lineSent)
 		}
+	}
+	if in.rehearsing {
+		results, err = in.to.CheckImport(ctx, all, in.rule)
+		return results, earlier, err
 	}
 	if err := in.progress.sync(); err != nil {
 		return nil, nil, err
@@ -357,15 +437,12 @@ func (in *importer) send(ctx context.Context, rows []files.Row) ([]cluster.PutRe
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(importGrace, cancel) })()
-	results, err := in.to.Import(sending, all, in.rule)
+	results, err = in.to.Import(sending, all, in.rule)
 	for i, result := range results {
 		switch result.Outcome {
 		case "", cluster.Kept:
 			in.progress.note(lines[i], earlier[i])
-		case cluster.InDoubt:
-			if earlier[i] == lineDone {
-				results[i].Outcome = cluster.Kept
-			}
+		case cluster.InDoubt: // it stays noted as sent
 		default:
 			in.progress.note(lines[i], lineDone)
 		}
@@ -373,12 +450,38 @@ func (in *importer) send(ctx context.Context, rows []files.Row) ([]cluster.PutRe
 	return results, earlier, cmp.Or(in.progress.sync(), err)
 }
 
+// lineOf returns the id of a line, which has the full names of its kind and its state.
+func (in *importer) lineOf(r cluster.Record) (lineID, error) {
+	if in.entries { // the table has given it those
+		return lineOf(r), nil
+	}
+	k, err := in.to.Kind(r.Kind)
+	if err != nil {
+		return lineID{}, err
+	}
+	state, err := in.to.State(k.Name, r.State)
+	r.Kind, r.State = k.Name, state.Name
+	return lineOf(r), err
+}
+
 // store sends one batch, and adds its results to in.done.
-func (in *importer) store(ctx context.Context, rows []files.Row) error {
-	results, earlier, err := in.send(ctx, rows)
+func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
+	if len(rows) == 0 {
+		return nil
+	}
+	var results []cluster.PutResult
+	var earlier []lineStage
+	verb := "storing"
+	if in.rehearsing {
+		verb = "checking"
+	}
+	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s lines %d to %d", verb, rows[0].Line, rows[len(rows)-1].Line)
 	d, whole := &in.done, true // whole: each row so far has an outcome
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {
+		if result.Outcome == cluster.InDoubt && earlier[i] == lineDone {
+			result.Outcome = cluster.Kept
+		}
 		count := counts[result.Outcome]
 		if whole = whole && result.Outcome != ""; whole {
 			d.FromLine = rows[i].Line + 1
@@ -386,13 +489,17 @@ func (in *importer) store(ctx context.Context, rows []files.Row) error {
 		if count != nil {
 			*count++
 		}
+		if in.rehearsing && !in.check { // the third pass names these lines
+			continue
+		}
 		if result.Outcome == cluster.Kept {
 			in.overtaken = in.overtaken || earlier[i] == lineDone
 			in.noteKept(rows[i], result, earlier[i])
 		}
 		if result.Outcome == cluster.InDoubt {
-			d.InDoubt = append(d.InDoubt, rows[i].Line)
-			fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: the state of %.100q was not stored, or has changed since\n", rows[i].Line, rows[i].Key)
+			if d.InDoubt = append(d.InDoubt, rows[i].Line); len(d.InDoubt) <= doubtedLinesShown {
+				fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s was not stored, or has changed since\n", rows[i].Line, in.subject(rows[i]))
+			}
 		}
 	}
 	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the administrator repeat lines that are stored
@@ -401,6 +508,6 @@ func (in *importer) store(ctx context.Context, rows []files.Row) error {
 	if wrong, ok := errors.AsType[*cluster.RecordError](err); ok {
 		return &files.LineError{Line: rows[wrong.Index].Line, Err: wrong.Err}
 	}
-	in.showProgress("done with %d of %s", d.Created+d.Replaced+d.Unchanged+d.Kept, counted(d.States, "state"))
+	in.showProgress("%s: done with %d of %s", verb, d.Created+d.Replaced+d.Unchanged+d.Kept, in.counted(d.States))
 	return err
 }

@@ -21,13 +21,21 @@ import (
 func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s, siloctl := bankWith(t)
+		network := silo.NewNetwork()
+		s, siloctl := bankOn(t, network)
 		sheet, rest := filepath.Join(t.TempDir(), "accounts.csv"), ""
 		for i := range 300 { // more than one request
 			rest += fmt.Sprintf("a%d,1\n", i)
 		}
 		command := []string{"import", sheet, "--kind", "Account", "--overwrite"}
-		require.NoError(t, os.WriteFile(sheet, []byte("key,value\n"+strings.Repeat("k", 40_000)+",1\n"+rest), 0o600))
+		require.NoError(t, os.WriteFile(sheet, []byte("key,value\nk,1\n"+rest), 0o600))
+		var requests atomic.Int32
+		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
+			if from == "operator:1" && service == link.ServiceRecords && requests.Add(1) == 3 { // the file changes during its last check
+				_ = os.WriteFile(sheet, []byte("key,value\n"+strings.Repeat("k", 40_000)+",1\n"+rest), 0o600)
+			}
+			return false, 0
+		})
 		require.Regexp(t, `(?s)255 created.*line 2: .*Run the command again`, siloctl(exitUnhealthy, command...))
 		_, err := bank.GetAccount(s, "a0").Deposit(t.Context(), 5)
 		require.NoError(t, err)

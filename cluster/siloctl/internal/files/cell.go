@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -22,6 +23,9 @@ import (
 // A spreadsheet runs a cell that looks like a formula, and changes one that looks like a number or a date. An apostrophe before
 // it keeps it a text. A text that CSV cannot hold is an apostrophe and a string of JSON.
 const guard = "'"
+
+// emptyText is the cell of an empty text, where an empty cell means something else.
+const emptyText = guard + `""`
 
 var (
 	// namedMonth begins a text such as "March 1" or "SEPT2".
@@ -91,20 +95,55 @@ var safeNumber = regexp.MustCompile(`^(0|-?[1-9]\d{0,10}|-?\d{1,8}\.\d\d?)$`)
 
 // Spelling says how to read what a cell alone does not tell.
 type Spelling struct {
-	// Dates is "dmy" or "mdy", for 01/02/2026. If it is empty, such a date is refused, and 01.02.2026 begins with the day.
+	// Dates is "dmy" or "mdy", for 01/02/2026. If it is empty, such a date is refused. Unless strict is set,
+	// 01.02.2026 then begins with the day.
 	Dates string
 	// Zone is that of times without an offset.
 	Zone *time.Location
-	// Decimal is "." or ",", for 1.500. If it is empty, commas between the cells stand for the first, and semicolons for the second.
+	// Decimal is "." or ",", for 1.500. If it is empty, such a number is refused, unless it has the usual sign.
 	Decimal string
+
+	// usual is the decimal sign that goes with the separator of the cells: a point with commas, and a comma with semicolons.
+	usual string
+	// strict says that nothing is assumed from what is usual. Tables of entries are read so.
+	strict bool
 }
 
 var (
-	integer = regexp.MustCompile(`^\+?(-?)0*(\d+)(?:[.,]00?)?$`)
+	integer = regexp.MustCompile(`^\+?(-?)0*(\d+)(?:[.,]0+)?$`)
 	decimal = regexp.MustCompile(`^[+-]?(?:\d+[.,]?\d*|[.,]\d+)(?:[eE][+-]?\d+)?$`)
 	// thousands matches a number such as 1.500, whose point or comma may be the decimal sign or separate thousands.
 	thousands = regexp.MustCompile(`^[+-]?[1-9]\d{0,2}[.,]\d{3}$`)
+	// grouped matches a number whose thousands may be separated. It captures the whole part, its last separator and the fraction.
+	grouped = regexp.MustCompile(`^([+-]?[1-9]\d{0,2}(?:([.,'’ \x{a0}\x{202f}])\d{3})+?)([.,]\d+)?$`)
 )
+
+// ungrouped returns a number without its separators of thousands, and any other cell as it is. It refuses a number that could
+// mean two values.
+func (s Spelling) ungrouped(cell string) (string, error) {
+	if thousands.MatchString(cell) {
+		switch sign := cell[len(cell)-4 : len(cell)-3]; {
+		case sign == s.Decimal, s.Decimal == "" && sign == s.usual && !s.strict:
+			return cell, nil
+		case s.Decimal == "":
+			return "", fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
+		}
+	}
+	parts := grouped.FindStringSubmatch(cell)
+	if parts == nil {
+		return cell, nil
+	}
+	whole, separator, fraction := parts[1], parts[2], parts[3]
+	if len(fraction) == 4 && fraction[:1] == separator { // it is the last group
+		whole, fraction = cell, ""
+	}
+	whole = strings.ReplaceAll(whole, separator, "")
+	isOtherSign := fraction != "" && (fraction[:1] == separator || s.Decimal != "" && fraction[:1] != s.Decimal)
+	if separator == s.Decimal || isOtherSign || strings.ContainsAny(whole, ".,") {
+		return cell, nil
+	}
+	return whole + fraction, nil
+}
 
 // valueOf returns the JSON of a cell. An empty one is the zero value.
 func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
@@ -116,15 +155,17 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 	if cell = strings.TrimSpace(cell); cell == "" {
 		return []byte(zeros[typ]), nil
 	}
-	if guarded && strings.Contains(cell, ".") { // as export has written it, whatever separates the cells by now
+	if guarded && typ != records.Integer && strings.Contains(cell, ".") { // as export has written it, whatever separates the cells by now
 		s.Decimal = "."
 	}
 	switch typ {
 	case records.Integer:
-		if parts := integer.FindStringSubmatch(cell); parts != nil {
+		s.strict = true // 1.000 is more likely a thousand than one, whatever is usual
+		plain, err := s.ungrouped(cell)
+		if parts := integer.FindStringSubmatch(plain); parts != nil {
 			return []byte(parts[1] + parts[2]), nil
 		}
-		return nil, fmt.Errorf("%.50q is no plain integer: format the column without separators, units and exponents", cell)
+		return nil, cmp.Or(err, fmt.Errorf("%.50q is no plain integer: format the column without decimals, units and exponents", cell))
 	case records.Number:
 		return s.number(cell)
 	case records.Boolean:
@@ -134,6 +175,9 @@ func (s Spelling) valueOf(typ, cell string) ([]byte, error) {
 		return nil, fmt.Errorf("%.50q is neither true nor false", cell)
 	case records.Time:
 		return s.time(cell)
+	}
+	if thousands.MatchString(cell) { // for a pointer or a register
+		return s.number(cell)
 	}
 	if json.Valid([]byte(cell)) {
 		return []byte(cell), nil
@@ -160,13 +204,14 @@ func (s Spelling) number(cell string) ([]byte, error) {
 	if cell == "NaN" || strings.TrimPrefix(cell, "-") == "Infinity" {
 		return transcode.AppendText(nil, cell), nil
 	}
-	if !decimal.MatchString(cell) {
+	plain, err := s.ungrouped(cell)
+	if err != nil {
+		return nil, err
+	}
+	if !decimal.MatchString(plain) {
 		return nil, fmt.Errorf("%.50q is no plain number: format the column without units, and without separators of thousands", cell)
 	}
-	if thousands.MatchString(cell) && (s.Decimal == "" || !strings.Contains(cell, s.Decimal)) {
-		return nil, fmt.Errorf("%q may have decimals or thousands: name the decimal sign with --decimal, or remove the separator", cell)
-	}
-	x, err := strconv.ParseFloat(strings.Replace(cell, ",", ".", 1), 64)
+	x, err := strconv.ParseFloat(strings.Replace(plain, ",", ".", 1), 64)
 	if err != nil {
 		return nil, fmt.Errorf("%.50q is too large for a number", cell)
 	}
@@ -196,7 +241,7 @@ func (s Spelling) time(cell string) ([]byte, error) {
 		switch {
 		case s.Dates == "mdy", s.Dates == "" && month > 12:
 			day, month = month, day
-		case s.Dates == "" && day <= 12 && day != month && !strings.Contains(parts[0], "."):
+		case s.Dates == "" && day <= 12 && day != month && (s.strict || !strings.Contains(parts[0], ".")):
 			return nil, fmt.Errorf("%.50q may begin with the day or with the month: give --dates dmy or --dates mdy", cell)
 		}
 		if month > 12 && day <= 12 {

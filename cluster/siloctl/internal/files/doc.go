@@ -10,5 +10,7 @@
 //   - A kind is a type of grain, a variable or a saga. A state is one stored field of a grain.
 //   - A tag identifies the stored value that was exported, so that an import can tell whether the value has changed since.
 //   - A table is a CSV file. It has a row for each record, and a column for each field of the value.
+//   - A table of entries has a map or a set, with a row for each entry. The columns that identify an entry are those of a map's
+//     key, or all columns of a set.
 //   - The guard is an apostrophe at the start of a cell. It keeps a spreadsheet from running or changing the cell.
 package files

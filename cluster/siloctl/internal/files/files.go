@@ -18,6 +18,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/charset"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
 // Row is a record with the line of the file in which it begins.
@@ -60,8 +61,8 @@ func (w linesWriter) Write(r cluster.Record) error { return w.encoder.Encode(r) 
 const (
 	// sampleSize is how many bytes of a file decide its encoding, its format and its header.
 	sampleSize = 64 << 10
-	// longestLine bounds a line of JSON.
-	longestLine   = 64 << 20
+	// longestLine bounds a line of JSON: a value, and the rest of its record.
+	longestLine   = records.MostJSON + 1<<20
 	byteOrderMark = "\ufeff"
 )
 
@@ -139,7 +140,7 @@ func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 			}
 		}
 		if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-			yield(Row{}, &LineError{row.Line, fmt.Errorf("it has more than %d bytes", longestLine)})
+			yield(Row{}, &LineError{row.Line, fmt.Errorf("its value has more than %d bytes of JSON. Export and import a large map or set with --entries", records.MostJSON)})
 		} else if err != nil {
 			yield(Row{}, &LineError{row.Line, err})
 		}

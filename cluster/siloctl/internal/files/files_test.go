@@ -107,7 +107,7 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 		`line 4: joined: "01/02/2026" may begin with the day`:      with("2026-02-13T00:00:00Z", "01/02/2026"),
 		`line 4: joined: "13.02.26" is no date`:                    with("2026-02-13T00:00:00Z", "13.02.26"),
 		`line 4: home.zip.code: "1.23457E+17" is no plain integer`: with("-5", "1.23457E+17"),
-		`line 4: home.zip.code: "1.000" is no plain integer`:       with("-5", "1.000"),
+		`line 4: home.zip.code: "1.000" may have decimals or`:      with("-5", "1.000"),
 		`line 4: weight: "1,500" may have decimals or thousands`:   with("1.5", `"1,500"`),
 		`line 2: weight: "1.500" may have decimals or thousands`:   "key\tweight\na\t1.500\n",
 		`line 4: name: "'t Hooft" begins with an apostrophe`:       with("'=Zoë", "'t Hooft"),

@@ -21,45 +21,91 @@ import (
 
 // This file converts between records and the rows of a CSV file. The writer flattens a value into one column for each field,
 // named by its path, between the columns key and tag. The reader expects a file that people have edited: it searches for the
-// header and the separator, matches the names of columns loosely, and builds each value's JSON from the cells again.
+// header and the separator, matches the names of columns loosely, and builds each value's JSON from the cells again. In a table
+// of entries, the key of a map's entry is a part of the value, and so has columns like any field.
 
 // Table describes a CSV file. It has one state of one kind, or else the variables or the runs of a kind.
 type Table struct {
 	Kind string
 	// State has no name for variables and runs, whose value is one column. It is zero if they have no tags.
 	State cluster.StoredState
+	// Entries are the columns of a table of entries; nil for any other table. Family says that its variables have keys.
+	Entries []cluster.EntryColumn
+	Family  bool
 }
 
-// The columns that are no part of the value. A field with such a name has valueColumn and a dot before it.
-const keyColumn, eventColumn, tagColumn, valueColumn = "key", "event", "tag", "value"
+// The columns that are no part of the value. A field with such a name has valueColumn and a dot before it. In a table of
+// entries, variableColumn has the key of the record, and keyColumn that of a map's entry.
+const keyColumn, eventColumn, tagColumn, valueColumn, variableColumn = "key", "event", "tag", "value", "variable"
 
-func (t Table) columns() []cluster.Column {
-	if t.State.Name == "" {
-		return []cluster.Column{{Type: records.JSON}}
+// column is a column of the value.
+type column struct {
+	cluster.EntryColumn
+	name      string // as export writes it
+	wholeName string // with valueColumn before the name of a field
+}
+
+// layout is a table with its columns.
+type layout struct {
+	Table
+	all      []column
+	keyWidth int // how many of the first columns identify an entry
+}
+
+func layoutOf(t Table) layout {
+	l := layout{Table: t}
+	for _, c := range t.Entries {
+		whole := strings.Join(c.Path, ".")
+		name, isKey := whole, c.Path[0] == keyColumn
+		if !isKey && len(c.Path) > 1 && !slices.Contains([]string{keyColumn, tagColumn, valueColumn, variableColumn}, normalName(c.Path[1])) {
+			name = strings.Join(c.Path[1:], ".")
+		}
+		if l.all = append(l.all, column{c, name, whole}); isKey || t.isSet() {
+			l.keyWidth++
+		}
 	}
-	return t.State.Columns
+	if t.Entries != nil {
+		return l
+	}
+	plain := t.State.Columns
+	if t.State.Name == "" {
+		plain = []cluster.Column{{Type: records.JSON}}
+	}
+	for _, c := range plain {
+		name, whole := strings.Join(c.Path, "."), strings.Join(append([]string{valueColumn}, c.Path...), ".")
+		if slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalName(name)) {
+			name = whole
+		}
+		l.all = append(l.all, column{cluster.EntryColumn{Column: c}, name, whole})
+	}
+	return l
 }
 
 func (t Table) isJournal() bool { return t.State.Is == string(wire.IsJournal) }
 
-func wholeName(c cluster.Column) string {
-	return strings.Join(append([]string{valueColumn}, c.Path...), ".")
+func (t Table) isSet() bool { return t.Entries != nil && t.Entries[0].Path[0] != keyColumn }
+
+// recordKeyColumn returns the name of the column with the keys of the records; "" if they have none.
+func (t Table) recordKeyColumn() string {
+	switch {
+	case t.Entries == nil:
+		return keyColumn
+	case t.Family:
+		return variableColumn
+	}
+	return ""
 }
 
-func nameOf(c cluster.Column) string {
-	if name := strings.Join(c.Path, "."); !slices.Contains([]string{"", keyColumn, eventColumn, tagColumn}, normalName(name)) {
-		return name
-	}
-	return wholeName(c)
-}
+// withoutDashes is made once, because the search for a header calls normalName for each cell of many lines.
+var withoutDashes = strings.NewReplacer("_", "", "-", "")
 
 // normalName returns the name of a column in lower case, without spaces, hyphens and underscores. People often change those.
 func normalName(name string) string {
-	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(strings.Join(strings.Fields(name), "")))
+	return strings.ToLower(withoutDashes.Replace(strings.Join(strings.Fields(name), "")))
 }
 
 type tableWriter struct {
-	Table
+	layout
 	out *bufio.Writer
 }
 
@@ -79,12 +125,16 @@ func NewTableWriter(to io.Writer, t Table) (Writer, error) {
 	if _, err := io.WriteString(to, byteOrderMark); err != nil { // without it, Excel takes UTF-8 for another encoding
 		return nil, err
 	}
-	w, header := tableWriter{t, bufio.NewWriter(to)}, []string{keyColumn}
+	w := tableWriter{layoutOf(t), bufio.NewWriter(to)}
+	var header []string
+	if name := t.recordKeyColumn(); name != "" {
+		header = append(header, name)
+	}
 	if t.isJournal() {
 		header = append(header, eventColumn)
 	}
-	for _, c := range t.columns() {
-		header = append(header, textCell(nameOf(c)))
+	for _, c := range w.all {
+		header = append(header, textCell(c.name))
 	}
 	if t.State.Is != "" && !t.isJournal() {
 		header = append(header, tagColumn)
@@ -106,16 +156,20 @@ func (w tableWriter) Write(r cluster.Record) error {
 	case w.State.Name != "" && r.Version != w.State.Version:
 		return fmt.Errorf("%s/%.100s is stored in version %d, and the columns are those of version %d: export JSON Lines, or wait for siloctl migrations", r.Kind, r.Key, r.Version, w.State.Version)
 	}
-	row := []string{textCell(r.Key)}
-	if r.Key == "" { // an empty cell is a key that somebody has forgotten
-		row[0] = guard + `""`
+	var row []string
+	if w.recordKeyColumn() != "" {
+		row = append(row, cmp.Or(textCell(r.Key), emptyText)) // an empty cell is a key that somebody has forgotten
 	}
 	if w.isJournal() {
 		row = append(row, strconv.FormatUint(r.Event, 10))
 	}
-	row, err := appendCells(row, w.columns(), 0, r.Value)
+	first := len(row)
+	row, err := appendCells(row, w.all, 0, r.Value)
 	if err != nil {
 		return err
+	}
+	if key := row[first:][:w.keyWidth]; len(key) > 0 && !slices.ContainsFunc(key, isFilled) {
+		key[0] = emptyText
 	}
 	if r.Tag != "" {
 		row = append(row, r.Tag)
@@ -124,9 +178,9 @@ func (w tableWriter) Write(r cluster.Record) error {
 }
 
 // appendCells appends the cells of some columns. The first depth elements of their paths are the same, and lead to value.
-func appendCells(row []string, columns []cluster.Column, depth int, value []byte) ([]string, error) {
+func appendCells(row []string, columns []column, depth int, value []byte) ([]string, error) {
 	if len(columns[0].Path) == depth {
-		return append(row, cellOf(columns[0].Type, value)), nil
+		return append(row, columns[0].cell(value)), nil
 	}
 	err := transcode.Members(value, func(name string, member []byte) (err error) { // JSON has all fields, in their order
 		n := 0
@@ -143,26 +197,38 @@ func appendCells(row []string, columns []cluster.Column, depth int, value []byte
 	return row, err
 }
 
+// cell returns the cell of a value. An empty cell stands for a nil pointer, so a pointer to an empty text is spelled out.
+func (c column) cell(value []byte) string {
+	switch {
+	case !c.Optional:
+		return cellOf(c.Type, value)
+	case string(value) == "null":
+		return ""
+	}
+	return cmp.Or(cellOf(c.Type, value), emptyText)
+}
+
 func (w tableWriter) Flush() error { return w.out.Flush() }
 
 // tableReader reads the rows below a header.
 type tableReader struct {
-	Table
+	layout
 	Spelling
 	csv      *csv.Reader
 	above    int   // lines above the header
 	width    int   // of the header, up to its last name
 	key, tag int   // the indexes of those two cells in a row; -1: none
-	cells    []int // for each of columns(), the index of its cell; -1: none
+	cells    []int // for each of all, the index of its cell; -1: none
 	header   []string
 	rows     int     // that were read
-	tallies  []tally // for each of columns(), what the rows so far have in it
+	tallies  []tally // for each of all, what the rows so far have in it
 }
 
 // ReadTable yields the records of a table. An error is the last thing that it yields.
 func ReadTable(text *bufio.Reader, t Table, s Spelling) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		r := &tableReader{Table: t, Spelling: s}
+		r := &tableReader{layout: layoutOf(t), Spelling: s}
+		r.strict = t.Entries != nil
 		err := r.readHeader(text)
 		for err == nil {
 			var row Row
@@ -176,9 +242,24 @@ func ReadTable(text *bufio.Reader, t Table, s Spelling) iter.Seq2[Row, error] {
 	}
 }
 
-// findHeader opens r.csv at the first line that has a cell "key", and a cell for which fits is true. It tries each
-// separator, and takes the default of the decimal sign from the one that works.
-func (r *tableReader) findHeader(text *bufio.Reader, fits func(cell string) bool) error {
+// isHeader says whether some cells name a column that identifies a row, and at least so many columns in all.
+func (r *tableReader) isHeader(cells []string, least int) bool {
+	named, identifies := map[*int]bool{}, false
+	for _, name := range cells {
+		if cell := r.cellOf(name); cell != nil {
+			named[cell] = true
+			identifies = identifies || cell == &r.key
+			for i := range r.keyWidth {
+				identifies = identifies || cell == &r.cells[i]
+			}
+		}
+	}
+	return identifies && len(named) >= least && (len(cells) > 1 || len(r.all) == 1 && r.isSet())
+}
+
+// findHeader opens r.csv at the first line that is a header with at least so many known columns. It tries each separator, and
+// takes the usual decimal sign from the one that works.
+func (r *tableReader) findHeader(text *bufio.Reader, least int) error {
 	head, _ := text.Peek(sampleSize)
 	skipped, above := 0, 0
 	for line := range strings.Lines(string(head)) {
@@ -190,33 +271,31 @@ func (r *tableReader) findHeader(text *bufio.Reader, fits func(cell string) bool
 				return cells
 			}
 			cells, _ := open(strings.NewReader(line)).Read() // a title need not be CSV
-			if len(cells) > 1 && slices.ContainsFunc(cells, func(cell string) bool { return normalName(cell) == keyColumn }) && slices.ContainsFunc(cells, fits) {
+			if r.isHeader(cells, least) {
 				r.above += above
-				r.csv, r.Decimal = open(text), cmp.Or(r.Decimal, map[rune]string{',': ".", ';': ","}[separator])
+				r.csv, r.usual = open(text), map[rune]string{',': ".", ';': ","}[separator]
 				_, err := text.Discard(skipped)
 				return err
 			}
 		}
 		above, skipped = above+1, skipped+len(line)
 	}
-	return fmt.Errorf("no line is a header: it needs the columns %s and %s, separated by commas, semicolons or tabs", keyColumn, r.names())
+	names := strings.TrimPrefix(r.recordKeyColumn()+" and "+r.names(), " and ")
+	return fmt.Errorf("no line is a header: it needs the columns %s, separated by commas, semicolons or tabs", names)
 }
 
 func (r *tableReader) names() string {
 	var names []string
-	for _, c := range r.columns() {
-		names = append(names, nameOf(c))
+	for _, c := range r.all {
+		names = append(names, c.name)
 	}
 	return strings.Join(names, ", ")
 }
 
 func (r *tableReader) readHeader(text *bufio.Reader) error {
-	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.columns()))
-	isColumn := func(name string) bool {
-		return normalName(name) != keyColumn && r.cellOf(strings.TrimPrefix(name, guard)) != nil
-	}
-	if r.findHeader(text, isColumn) != nil { // a title may have the word "key" too
-		if err := r.findHeader(text, func(string) bool { return true }); err != nil { // the error will name a wrong column
+	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.all))
+	if r.findHeader(text, 2) != nil { // a title may have the word "key" too
+		if err := r.findHeader(text, 1); err != nil { // the error will name a wrong column
 			return err
 		}
 	}
@@ -226,16 +305,22 @@ func (r *tableReader) readHeader(text *bufio.Reader) error {
 	}
 	r.header, r.tallies = header, make([]tally, len(r.cells))
 	for at, name := range header {
-		switch cell := r.cellOf(strings.TrimPrefix(name, guard)); {
+		switch cell := r.cellOf(name); {
 		case normalName(name) == "":
 			continue
 		case cell == nil:
-			return &LineError{line, fmt.Errorf("%s of %s has no field %.50q: rename or remove that column. The fields are %s", r.State.Name, r.Kind, name, r.names())}
+			return &LineError{line, fmt.Errorf("%s has no field %.50q: rename or remove that column. The fields are %s", strings.TrimPrefix(r.State.Name+" of "+r.Kind, " of "), name, r.names())}
 		case *cell >= 0:
 			return &LineError{line, fmt.Errorf("the column %.50q is there twice", name)}
 		default:
 			*cell, r.width = at, at+1
 		}
+	}
+	if r.Family && r.key < 0 {
+		return &LineError{line, fmt.Errorf("the header lacks the column %s: add it, with the key of the variable of %s that each row belongs to", variableColumn, r.Kind)}
+	}
+	if at := slices.Index(r.cells[:r.keyWidth], -1); at >= 0 {
+		return &LineError{line, fmt.Errorf("the header lacks the column %s, which identifies an entry: add it", r.all[at].name)}
 	}
 	if slices.Max(r.cells) < 0 {
 		return &LineError{line, fmt.Errorf("the header has none of the columns %s", r.names())}
@@ -245,15 +330,17 @@ func (r *tableReader) readHeader(text *bufio.Reader) error {
 
 // cellOf returns the variable of r that holds the index of the named column's cell; nil if there is no such column.
 func (r *tableReader) cellOf(name string) *int {
-	columns := r.columns()
-	at := slices.IndexFunc(columns, func(c cluster.Column) bool { return nameOf(c) == name })
+	name = strings.TrimPrefix(name, guard)
+	at := slices.IndexFunc(r.all, func(c column) bool { return c.name == name })
 	if name = normalName(name); at < 0 {
-		at = slices.IndexFunc(columns, func(c cluster.Column) bool {
-			return normalName(nameOf(c)) == name || normalName(wholeName(c)) == name || len(c.Path) == 0 && normalName(r.State.Name) == name
+		at = slices.IndexFunc(r.all, func(c column) bool {
+			return normalName(c.name) == name || normalName(c.wholeName) == name || len(c.Path) == 0 && normalName(r.State.Name) == name
 		})
 	}
 	switch {
-	case name == keyColumn:
+	case name == "":
+		return nil
+	case name == r.recordKeyColumn():
 		return &r.key
 	case name == tagColumn:
 		return &r.tag
@@ -265,9 +352,11 @@ func (r *tableReader) cellOf(name string) *int {
 
 func isBlank(cell string) bool { return strings.TrimSpace(cell) == "" }
 
+func isFilled(cell string) bool { return !isBlank(cell) }
+
 // read returns the next row that has anything, and its line.
 func (r *tableReader) read() (cells []string, line int, err error) {
-	for !slices.ContainsFunc(cells, func(cell string) bool { return !isBlank(cell) }) {
+	for !slices.ContainsFunc(cells, isFilled) {
 		cells, err = r.csv.Read()
 		if wrong, ok := errors.AsType[*csv.ParseError](err); ok {
 			return nil, 0, &LineError{r.above + wrong.StartLine, fmt.Errorf(`%w. Put the cell in quotes, and write "" for each quote in it`, wrong.Err)}
@@ -288,6 +377,9 @@ func (r *tableReader) readRow() (Row, error) {
 		return Row{}, err
 	}
 	row := Row{cluster.Record{Kind: r.Kind, State: r.State.Name, Version: r.State.Version}, line}
+	if r.Entries != nil {
+		row.Is = records.IsEntry
+	}
 	if err := r.fill(&row.Record, cells); err != nil {
 		return Row{}, &LineError{line, err}
 	}
@@ -305,8 +397,8 @@ func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
 			return fmt.Errorf("cell %d, %.50q, has no name in the header. If a text has the separator in it, put it in quotes", at+1, cell)
 		}
 	}
-	if isBlank(cells[r.key]) {
-		return errors.New("the key is empty")
+	if r.key >= 0 && isBlank(cells[r.key]) {
+		return fmt.Errorf("the %s is empty", r.recordKeyColumn())
 	}
 	if slices.Equal(cells, r.header) {
 		return errors.New("it repeats the header: remove it")
@@ -314,31 +406,61 @@ func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
 	if r.tag >= 0 && r.tag < len(cells) {
 		record.Tag = strings.TrimSpace(cells[r.tag])
 	}
-	key, guarded := strings.CutPrefix(cells[r.key], guard)
-	record.Key, err = textOf(cells[r.key])
-	switch like := r.looksLike(key, cells); {
-	case like != "" && !guarded && record.Tag == "":
-		return fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", key, like)
-	case like != "" && err != nil:
-		record.Key = key
-	case err != nil:
-		return fmt.Errorf("%s: %w", keyColumn, err)
-	case !guarded:
-		record.Key = strings.TrimSpace(key)
+	// The label is the cell in which people would write "Total": the key of the record, or the first one of an entry.
+	label := r.key
+	if r.Entries != nil {
+		label = r.cells[0]
 	}
+	text, guarded := strings.CutPrefix(cells[label], guard)
+	like := r.looksLike(text, label, cells)
+	if like != "" && !guarded && record.Tag == "" {
+		return fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", text, like)
+	}
+	if _, err := textOf(cells[label]); like != "" && err != nil { // the apostrophe only says that the row is a record
+		cells[label] = textCell(text)
+	}
+	if r.key >= 0 {
+		if record.Key, err = textOf(trimKey(cells[r.key])); err != nil {
+			return fmt.Errorf("%s: %w", r.recordKeyColumn(), err)
+		}
+	}
+	record.Value, err = r.value(cells)
+	return err
+}
+
+// trimKey removes the spaces around a key, unless it has a guard.
+func trimKey(cell string) string {
+	if strings.HasPrefix(cell, guard) {
+		return cell
+	}
+	if trimmed := strings.TrimSpace(cell); !strings.HasPrefix(trimmed, guard) {
+		return trimmed
+	}
+	return guard + strings.TrimSpace(cell) // an apostrophe after a space is no guard
+}
+
+// value returns the JSON of the value in a row.
+func (r *tableReader) value(cells []string) (_ []byte, err error) {
 	var value object
-	for i, c := range r.columns() {
+	if r.keyWidth > 0 && !slices.ContainsFunc(r.cells[:r.keyWidth], func(at int) bool { return isFilled(cells[at]) }) {
+		return nil, fmt.Errorf("%s: the cell is empty, and it identifies the entry: fill it in, or remove the row", r.all[0].name)
+	}
+	for i, c := range r.all {
 		if r.cells[i] < 0 {
 			continue
 		}
-		member, err := r.valueOf(c.Type, cells[r.cells[i]])
-		if err != nil {
-			return fmt.Errorf("%s: %w", nameOf(c), err)
+		cell, member := cells[r.cells[i]], []byte("null")
+		if i == 0 && r.keyWidth == 1 {
+			cell = trimKey(cell)
+		}
+		if !c.Optional || isFilled(cell) {
+			if member, err = r.valueOf(c.Type, cell); err != nil {
+				return nil, fmt.Errorf("%s: %w", c.name, err)
+			}
 		}
 		value.add(c.Path, member)
 	}
-	record.Value = value.end()
-	return nil
+	return value.end(), nil
 }
 
 // object makes JSON of the cells of a row, in the order of the columns.

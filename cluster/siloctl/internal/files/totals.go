@@ -23,12 +23,12 @@ type tally struct {
 
 // looksLike says what a row seems to be if it is no record, or returns "". Call it once for each row, in their order. A row
 // of totals is known by its key. Under any other key it is known by its cells: each number is the sum of the numbers above
-// it, and a column of texts that all rows above have filled is empty.
-func (r *tableReader) looksLike(key string, cells []string) string {
+// it, and a column of texts that all rows above have filled is empty. label is the index of the key's cell.
+func (r *tableReader) looksLike(key string, label int, cells []string) string {
 	var columns, filled, sums int
 	var lacks bool
-	for i, c := range r.columns() {
-		if r.cells[i] < 0 {
+	for i, c := range r.all {
+		if r.cells[i] < 0 || r.cells[i] == label {
 			continue
 		}
 		columns++
