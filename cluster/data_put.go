@@ -126,7 +126,7 @@ func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutRes
 
 // CheckImport returns what [Data.Import] would return now, and stores nothing. The silos check each record against their limits,
 // their migrations and the stored value. They cannot foresee what a provider of states refuses, or what changes before the
-// import. The error is a grains.ErrUnsupported if a silo of an earlier release was asked.
+// import. The error is an errors.ErrUnsupported if a silo of an earlier release was asked.
 func (d *Data) CheckImport(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
 	return d.putAll(ctx, o.rule(false), all, true)
 }
@@ -195,7 +195,7 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, 
 			}
 			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, request)
 			if err == nil && checkOnly && len(reply.Puts) == 0 {
-				err = fmt.Errorf("cluster: a silo of an earlier release cannot check an import: %w", wire.ErrUnsupported)
+				err = fmt.Errorf("cluster: a silo of an earlier release cannot check an import: %w", errors.ErrUnsupported)
 			}
 			if err == nil && len(reply.Puts) != len(indexes) {
 				for _, i := range indexes {

@@ -45,7 +45,7 @@
 //	siloctl list [KIND]          the kinds that store something, or the keys of one
 //	siloctl get KIND KEY         what a grain, a variable or a run has stored, or a view
 //	siloctl put KIND KEY JSON    replaces a state, a set, a map or a register, if it still has the tag that --if names
-//	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup
+//	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup; --entries: a map or a set as a table
 //	siloctl import FILE          stores those of such a file
 //	siloctl erase KIND KEY…      deletes grains, runs and variables, and removes their bytes from all silos
 //
@@ -88,7 +88,9 @@
 //   - Booleans may be true, t, yes, on, 1 or WAHR, for example.
 //   - The number 1,500 requires --decimal unless semicolons separate the cells, and 1.500 unless commas do.
 //   - The date 01/02/2026 requires --dates. So does 01.02.2026, if it is in January.
-//   - Separators of thousands, years of two digits, and times that a zone's clocks skip or repeat are errors.
+//   - With --entries, 1,500 and 1.500 always require --decimal, and 01.02.2026 always requires --dates.
+//   - Thousands may be separated by commas, points, spaces or apostrophes: 1,234.5. The integer 1.000 requires --decimal.
+//   - Years of two digits, and times that a zone's clocks skip or repeat, are errors.
 //
 // A row without a tag is refused if it looks like no record: its key is a word such as Total, it has only the sums of the
 // rows above, or all its other cells are empty and there are several. Remove the row, or write an apostrophe before its
@@ -99,6 +101,10 @@
 // The memory of an export does not grow with the number of values. An import needs about 50 bytes of memory for each
 // line, and 34 on the disk. A state may be in one line only. --overwrite implies --create. The command names the first
 // ten lines that were kept, and each that is in doubt.
+//
+// An export holds one whole variable in memory at a time. With --entries, an import sends 16,384 rows in one request, and the
+// silo reads the whole variable for each request. A silo of an earlier release cannot check an import. The command then warns
+// and goes on, but refuses --entries.
 //
 // If --kind stores JSON Lines under another kind, the tags are ignored, and the values must have the present version of
 // their own kind. A kind that the cluster does not know counts as an earlier name, with the same versions.

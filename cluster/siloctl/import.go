@@ -17,7 +17,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // This file is the command import, a dataCommand. It reads its file three times, so that a bad file stores nothing: checkAll
@@ -377,9 +376,9 @@ func (in *importer) rehearse(ctx context.Context) error {
 		in.done = before
 	}
 	switch {
-	case errors.Is(err, wire.ErrUnsupported) && in.entries:
+	case errors.Is(err, errors.ErrUnsupported) && in.entries:
 		return errors.New("--entries requires a later release on the silos: upgrade all of them")
-	case errors.Is(err, wire.ErrUnsupported):
+	case errors.Is(err, errors.ErrUnsupported):
 		fmt.Fprintln(in.stderr, "siloctl: warning: a silo has an earlier release, so the file was only checked against the schemas, and not against limits or stored values")
 		return nil
 	}
@@ -475,7 +474,7 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 	if in.rehearsing {
 		verb = "checking"
 	}
-	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s lines %d to %d", verb, rows[0].Line, rows[len(rows)-1].Line)
+	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s %s from line %d on", verb, in.counted(len(rows)), rows[0].Line)
 	d, whole := &in.done, true // whole: each row so far has an outcome
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {

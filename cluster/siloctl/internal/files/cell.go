@@ -118,10 +118,10 @@ var (
 	grouped = regexp.MustCompile(`^([+-]?[1-9]\d{0,2}(?:([.,'’ \x{a0}\x{202f}])\d{3})+?)([.,]\d+)?$`)
 )
 
-// ungrouped returns a number without its separators of thousands, and any other cell as it is. It refuses a number that could
+// ungrouped returns a number without its separators of thousands, and leaves any other cell to its caller. It refuses a number that could
 // mean two values.
 func (s Spelling) ungrouped(cell string) (string, error) {
-	if thousands.MatchString(cell) {
+	if cell = strings.Replace(cell, "−", "-", 1); thousands.MatchString(cell) { // Nordic spreadsheets write U+2212
 		switch sign := cell[len(cell)-4 : len(cell)-3]; {
 		case sign == s.Decimal, s.Decimal == "" && sign == s.usual && !s.strict:
 			return cell, nil

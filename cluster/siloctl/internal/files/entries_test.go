@@ -67,6 +67,7 @@ func TestNoNumberOrDateOfAnEntryIsGuessed(t *testing.T) {
 		want      string
 	}{
 		{"number", "1,5", Spelling{}, ":1.5}"},
+		{"number", "−1,5", Spelling{}, ":-1.5}"},
 		{"number", "0,125", Spelling{}, ":0.125}"},
 		{"number", "1,234.5", Spelling{}, ":1234.5}"},
 		{"number", "-1.234,567", Spelling{}, ":-1234.567}"},
@@ -115,6 +116,7 @@ func TestTheHeaderAndTheRowsOfEntries(t *testing.T) {
 		{sales, "variable,key,colour\nada,7,red", `line 1: sales has no field "colour"`},
 		{sales, "variable,key,name\nada,,Tea", "line 2: key: the cell is empty"},
 		{sales, "variable,key,name\n,7,Tea", "line 2: the variable is empty"},
+		{sales, "variable,key,cents\nada,7,5\nTotal,,5", `line 3: "Total" looks like`},
 		{pairs, "Name, as of today\nn,name\n1,Tea", `={"value":{"name":"Tea","n":1}}`},
 		{pairs, "name,tag\nTea,", "line 1: the header lacks the column n,"},
 		{pairs, "name,n\nTea,1\nTotal,1", `line 3: "Total" looks like`},

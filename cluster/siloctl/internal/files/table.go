@@ -408,7 +408,7 @@ func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
 	}
 	// The label is the cell in which people would write "Total": the key of the record, or the first one of an entry.
 	label := r.key
-	if r.Entries != nil {
+	if r.Entries != nil && (r.key < 0 || isFilled(cells[r.cells[0]])) {
 		label = r.cells[0]
 	}
 	text, guarded := strings.CutPrefix(cells[label], guard)
