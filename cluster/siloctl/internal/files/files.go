@@ -126,6 +126,7 @@ func isComment(line []byte) bool {
 func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		lines, row := bufio.NewScanner(text), Row{Line: 1}
+		lines.Split(scanLongLines())
 		for lines.Buffer(nil, longestLine); lines.Scan(); row.Line++ {
 			line := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte(byteOrderMark)))
 			if len(line) == 0 {
@@ -144,6 +145,20 @@ func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 		} else if err != nil {
 			yield(Row{}, &LineError{row.Line, err})
 		}
+	}
+}
+
+// scanLongLines returns a bufio.ScanLines that searches each byte for a line end at most twice. ScanLines starts over after each
+// read, which takes quadratic time for the one line of a large variable.
+func scanLongLines() bufio.SplitFunc {
+	searched := 0
+	return func(data []byte, atEOF bool) (int, []byte, error) {
+		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+			searched = len(data)
+			return 0, nil, nil
+		}
+		searched = 0
+		return bufio.ScanLines(data, atEOF)
 	}
 }
 
