@@ -94,6 +94,7 @@ for (const [name, useIt] of Object.entries<() => unknown>({
 })) {
   for (const latency of [5, 300]) {
     test(`${name} says that it gets another reference in every render, with answers after ${latency} ms`, async (t) => {
+      t.mock.method(console, "warn", () => undefined);
       const page = await world(t, useIt, latency);
       for (let i = 0; i < 100 && !page.error; i++) await page.pass(100);
       assert.match(String(page.error), /different query or key in every render/);
@@ -128,6 +129,36 @@ test("inputs that queue up behind a busy thread are no mistake", async (t) => {
   await page.pass(200);
   assert.deepEqual([page.error, page.shown?.isLoading], [undefined, false]);
 });
+
+test("inputs that coincide with a probe now and then are no mistake", async (t) => {
+  const page = await world(t, (input) => usePages(before(String(input)), 2), 1000);
+  let input = 0;
+  // An animation keeps the thread busy, and some frames take longer.
+  for (const slowFrame of [30, 50, 90, 100, 600, 1600]) {
+    for (const frame of [...Array<number>(20).fill(16), slowFrame]) {
+      t.mock.timers.tick(frame);
+      page.render(++input);
+      await settle();
+    }
+  }
+  await page.pass(1500, 50);
+  assert.deepEqual([page.error, page.shown?.items], [undefined, ["a", "b"]]);
+});
+
+for (const period of [100, 250, 1000]) {
+  test(`a position that is read in a render every ${period} ms only causes a warning, and loads when it stops`, async (t) => {
+    const warned = t.mock.method(console, "warn", () => undefined);
+    let stoppedAt = Infinity;
+    const page = await world(t, () => useLive(Items(String(Math.min(Date.now(), stoppedAt)))), 300);
+    for (let input = 1; input <= 8; input++) {
+      page.render(input);
+      await page.pass(period, 10);
+    }
+    stoppedAt = Date.now();
+    await page.pass(3000, 50);
+    assert.deepEqual([page.error, page.shown, warned.mock.callCount()], [undefined, page.rows, 1]);
+  });
+}
 
 for (const [name, useTitles] of Object.entries({
   useRunTimeQuery: () => usePages(list, 4),
