@@ -53,17 +53,35 @@ export function backoff(failures: number, error?: MartinelliError): number {
   return (error?.retryAfter ?? 0) * 1000 + (pause * (1 + Math.random())) / 2;
 }
 
-/** Counts how often a quota has refused a subscription since its last value. A short burst passes, but a query may never fit. */
+/** These quotas limit requests in progress or per second, so each query gets its turn. Silos name the quota only in the message. */
+const passingQuota = /quota \((Rate|Calls|Bytes)\)/;
+/** The milliseconds for which refusals must last. The offline node may try again at once, so their number says too little. */
+const shortestRefusal = 2000;
+/** The milliseconds for which the subscriptions of a lost connection may still count in the quotas. */
+const lingerTime = 60_000;
+
+/** Follows how a quota has refused a subscription since its last value. A short burst passes, but a query may never fit. */
 export class QuotaRefusals {
   #count = 0;
+  #patientUntil = 0;
+  #hasPersisted = false;
 
-  /** Notes an error, and returns true for the third refusal. */
+  /** Notes an error. It returns true once, after at least three refusals that waiting is unlikely to end. */
   persist(error: MartinelliError): boolean {
-    return error.code === "OverQuota" && ++this.#count === 3;
+    if (error.code === "Disconnected") this.#waitFor(lingerTime);
+    if (error.code !== "OverQuota" || passingQuota.test(error.message) || this.#hasPersisted) return false;
+    if (++this.#count === 1) this.#waitFor(shortestRefusal);
+    this.#hasPersisted = this.#count >= 3 && Date.now() >= this.#patientUntil;
+    return this.#hasPersisted;
   }
 
   reset(): void {
-    this.#count = 0;
+    this.#count = this.#patientUntil = 0;
+    this.#hasPersisted = false;
+  }
+
+  #waitFor(time: number): void {
+    this.#patientUntil = Math.max(this.#patientUntil, Date.now() + time);
   }
 }
 

@@ -30,6 +30,11 @@ async function world<T>(t: TestContext, useIt: (input: number) => T, latency = 5
     open,
     render,
     pass,
+    async reconnect() {
+      open.clear();
+      await silo.cut();
+      await silo.welcome();
+    },
   };
 
   function Page({ input }: { input: number }) {
@@ -232,6 +237,27 @@ test("a query outlasts short refusals, shows a lasting one, and recovers", async
   assert.equal(await refuseFor(20_000), "OverQuota");
   await page.pass(30_000, 250);
   assert.deepEqual(page.shown?.value?.items, ["a"]);
+});
+
+test("a query waits for a quota of requests in progress", async (t) => {
+  const page = await world(t, () => usePages(list, 1));
+  const detail = "the principal has used up its quota (Bytes). Try again in 100ms: the call was not executed";
+  page.refuse = () => ({ ...overQuota, detail });
+  await page.pass(20_000, 250);
+  page.refuse = () => undefined;
+  await page.pass(7000, 250);
+  assert.deepEqual([page.error, page.shown?.items], [undefined, ["a"]]);
+});
+
+test("after a reconnection, a query waits until its old subscription no longer counts", async (t) => {
+  const page = await world(t, () => usePages(list, 1));
+  await page.pass(100);
+  page.refuse = () => overQuota;
+  await page.reconnect();
+  await page.pass(40_000, 250);
+  assert.deepEqual([page.error, page.shown?.items], [undefined, ["a"]]);
+  await page.pass(30_000, 250);
+  assert.equal(page.error?.code, "OverQuota");
 });
 
 test("a watch of a variable waits for its quota, and logs that once", async (t) => {
