@@ -17,7 +17,7 @@ interface PageWatch<R> {
   limit: number;
   after: string | undefined;
   page?: FirstRows<R>;
-  stop(): void;
+  stop?: () => void;
 }
 
 /** One write can change several pages, as when a row moves. A pass waits this many milliseconds for the other updates. */
@@ -71,14 +71,16 @@ export function watchRows<R>(
     const known = watches[index];
     if (known?.limit === limit && known.after === after) return known;
     stopFrom(index);
+    const watch: PageWatch<R> = { limit, after };
     const changed = (page: Page<R>) => {
       watch.page = page;
-      if (timer !== undefined) return;
+      // A fake client in an application's test may answer before `watch` returns. The caller then finds the page.
+      if (timer !== undefined || !watch.stop) return;
       if (pass.length > 0 || watches.length === 1) advance();
       else timer = setTimeout(advance, settleTime);
     };
     const ref = query.page(after === undefined ? { limit } : { limit, after });
-    const watch: PageWatch<R> = { limit, after, stop: client.watch(ref, changed, (error) => failed(error, index)) };
+    watch.stop = client.watch(ref, changed, (error) => failed(error, index));
     watches.push(watch);
     return watch;
   }
@@ -96,7 +98,7 @@ export function watchRows<R>(
   }
 
   function stopFrom(index: number): void {
-    for (const watch of watches.splice(index)) watch.stop();
+    for (const watch of watches.splice(index)) watch.stop?.();
   }
 
   function stop(): void {

@@ -7,7 +7,7 @@ import { StrictMode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
-import { from } from "../src/index.js";
+import { type Client, from } from "../src/index.js";
 import { MartinelliProvider, useEvents, useLive, useLiveResult, usePages } from "../src/react.js";
 import { ByOwner, Items, Sales } from "./app.js";
 import { problem, scripted, type Sent, settle } from "./scripted.js";
@@ -202,6 +202,22 @@ test("later pages load although the first changes all the time, and no row shows
   assert.equal(page.shown?.items.length, 7);
   await page.pass(600);
   assert.deepEqual(page.shown.items, page.rows.slice(0, 7));
+});
+
+test("usePages works with a fake client that answers at once", (t) => {
+  const fake = {
+    peek: () => undefined,
+    watch(_: unknown, onValue: (page: object) => void) {
+      onValue({ items: ["a", "b"], total: 2 });
+      return () => undefined;
+    },
+  };
+  const Page = () => usePages(list).items.join("");
+  const element = document.createElement("div");
+  const root = createRoot(element);
+  t.after(() => root.unmount());
+  flushSync(() => root.render(<MartinelliProvider client={fake as unknown as Client}>{<Page />}</MartinelliProvider>));
+  assert.equal(element.textContent, "ab");
 });
 
 test("a refused next starts again with the first page, but only once", async (t) => {
