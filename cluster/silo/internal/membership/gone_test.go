@@ -83,3 +83,17 @@ func TestALeaderKnowsSinceWhenItLeads(t *testing.T) {
 	require.False(t, m.LedAt(now.Add(-time.Second)))
 	require.True(t, m.LedAt(now.Add(time.Second)))
 }
+
+func TestTheViewFollowsTheVotesOfTheLog(t *testing.T) {
+	t.Parallel()
+	member := func(id view.SiloID, state view.State, voter bool) view.Member {
+		return view.Member{Run: view.Run{ID: id, Incarnation: 1}, State: state, Voter: voter}
+	}
+	table := view.Frozen(1, nil, member("demoted", view.Dead, true), member("forgotten", view.Dead, false), member("joining", view.Joining, false),
+		member("promoted", view.Active, false), member("removed", view.Dead, true), member("voter", view.Active, true))
+	log := stores("promoted", "voter", "demoted", "unknown")
+	log.List[0].Voter, log.List[1].Voter = true, true
+
+	require.Equal(t, []view.Command{view.Demote{ID: "demoted"}, view.Promote{ID: "promoted"}, view.Demote{ID: "removed"}}, voteReports(table, log))
+	require.Empty(t, voteReports(table, consensus.Members{}), "the members are not known yet")
+}

@@ -62,8 +62,9 @@ func (d *Driver) govern(ctx context.Context) {
 		d.MarkFormat()
 		d.noteDeaths()
 		if d.MembershipLog.IsLeader() {
+			table := m.views.Current()
 			members, _ := d.MembershipLog.Members()
-			m.report(members)
+			m.report(table, members)
 			d.governOnce(ctx, d.MembershipLog, members, d.keepNeeded(ctx, m.gone(members)))
 		}
 		if d.LedgerLog.IsLeader() {
@@ -110,24 +111,31 @@ func (m *Membership) goneFromLedger(data consensus.Members, views func() consens
 	return gone
 }
 
-// report proposes that the view mark as voters exactly those members that vote in the membership log.
-func (m *Membership) report(members consensus.Members) {
-	table := m.views.Current()
-	var reports []view.Command
-	for _, s := range members.List {
-		if known, ok := table.Member(view.SiloID(s.ID)); ok && known.Voter != s.Voter {
-			if s.Voter {
-				reports = append(reports, view.Promote{ID: known.ID})
-			} else {
-				reports = append(reports, view.Demote{ID: known.ID})
-			}
-		}
-	}
-	if len(reports) > 0 {
+// report proposes that the view mark as voters exactly those members that vote in the membership log. The members must be
+// at least as new as the table.
+func (m *Membership) report(table *view.Table, members consensus.Members) {
+	if reports := voteReports(table, members); len(reports) > 0 {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.queueEffects([]view.Effect{view.Propose{Commands: reports}})
 	}
+}
+
+// voteReports includes the stores that have left the log. A leader may remove a store and lose its term before it has reported
+// the demotion. As a voter in the view, that store would stay a replica of variables for ever.
+func voteReports(table *view.Table, members consensus.Members) (reports []view.Command) {
+	if members.Version == 0 {
+		return nil // this replica knows no members yet
+	}
+	for _, known := range table.Members {
+		switch s, _ := members.Find(string(known.ID)); {
+		case s.Voter && !known.Voter:
+			reports = append(reports, view.Promote{ID: known.ID})
+		case !s.Voter && known.Voter:
+			reports = append(reports, view.Demote{ID: known.ID})
+		}
+	}
+	return reports
 }
 
 // recordDepartures tells ledger 0 to keep no more changes for stores that have left it. Departed names none before this
