@@ -91,11 +91,15 @@ func (m *materialized) apply(batch []byte) (born, died []any, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	// Two items may decode to one element, such as a migrated value with different earlier versions. Additions come first, so
+	// that such an element does not leave and enter in one change.
 	for _, it := range items {
-		switch m.view.cross(it.Elem, it.Weight) {
-		case +1:
+		if it.Weight > 0 && m.view.cross(it.Elem, it.Weight) > 0 {
 			born = append(born, it.Elem)
-		case -1:
+		}
+	}
+	for _, it := range items {
+		if it.Weight < 0 && m.view.cross(it.Elem, it.Weight) < 0 {
 			died = append(died, it.Elem)
 		}
 	}

@@ -134,9 +134,15 @@ type timedReceiver struct {
 
 // candidates is the values that elements of the source convert to under one key. Mostly there is one.
 type candidates struct {
-	counts map[encoding]int
-	value  encoding // the one that was written
-	at     int64    // of that write
+	counts map[encoding]candidate // by the identity of the value
+	value  encoding               // the one that was written
+	at     int64                  // of that write
+}
+
+// candidate is a value, and how many elements of the source convert to it.
+type candidate struct {
+	value encoding
+	count int
 }
 
 func (h *RegisterHandle[V]) target() (target[V], error) {
@@ -178,7 +184,7 @@ func (r *timedReceiver) take(changes []elementChange, write bool) func(context.C
 		k, v := r.split(one.value)
 		c := r.keys[k]
 		if c == nil {
-			c = &candidates{counts: map[encoding]int{}}
+			c = &candidates{counts: map[encoding]candidate{}}
 			r.keys[k] = c
 		}
 		if !c.take(v, one.change, one.at) {
@@ -204,11 +210,13 @@ func (r *timedReceiver) take(changes []elementChange, write bool) func(context.C
 // take counts a value that has come or gone, and says whether the key has to be written. If the written value has gone, any
 // other candidate replaces it. Among several candidates, an older write does not replace a newer one.
 func (c *candidates) take(v encoding, change int, at int64) bool {
-	c.counts[v] += change
+	id := v.identity()
+	c.counts[id] = candidate{v, c.counts[id].count + change}
 	switch {
-	case c.counts[v] <= 0:
-		if delete(c.counts, v); !has(c.counts, c.value) {
-			for c.value = range c.counts {
+	case c.counts[id].count <= 0:
+		if delete(c.counts, id); !has(c.counts, c.value.identity()) {
+			for _, other := range c.counts {
+				c.value = other.value
 				break
 			}
 		}

@@ -1,6 +1,7 @@
 package variable
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"iter"
@@ -20,6 +21,9 @@ import (
 
 // encoding is an element, a key or a value as this build encodes it. Values that this build cannot tell apart have one
 // encoding. If the writer's build has made other bytes, the state keeps those too: see [crdt.Codec].
+//
+// The exception is a migrated value. Its encoding has the earlier versions as its writer stored them, because a migration's
+// way back may return other bytes at each call. See values.go for what identifies such a value.
 type encoding string
 
 // bytes returns the encoding without a copy. A Codec only reads them.
@@ -41,6 +45,8 @@ type elementType struct {
 	zero   func() encoding // of the zero value
 	scalar bool            // the type has no fields
 	mask   func() string   // see mask.go
+	// migrated says that the type has several versions.
+	migrated bool
 }
 
 // elementTypeOf wraps a typed codec in an elementType, so that engines can use it without the type parameter.
@@ -56,7 +62,7 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 		}
 		return codec.Append(to, e), nil
 	}
-	t := newElementType(reflect.TypeOf((*E)(nil)).Elem(), recode, func(b []byte) (any, error) { return codec.Decode(b) })
+	t := newElementType(reflect.TypeOf((*E)(nil)).Elem(), isMigrated(codec), recode, func(b []byte) (any, error) { return codec.Decode(b) })
 	t.written = crdt.EncodedCodec(codec)
 	t.zero = func() encoding {
 		defer ignorePanic() // of a migration's way back. No bytes are the zero of the first version
@@ -66,11 +72,14 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 	return t
 }
 
-func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), value func([]byte) (any, error)) *elementType {
+func newElementType(of reflect.Type, migrated bool, recode func(to, b []byte) ([]byte, error), value func([]byte) (any, error)) *elementType {
 	decode := func(b []byte) (encoding, error) {
 		scratch := wire.NewScratch()
 		again, err := recode(scratch.Bytes(), b)
 		e := encoding(again)
+		if migrated && !bytes.Equal(again, b) {
+			e = encoding(wire.WithEarlier(again, b))
+		}
 		scratch.Copy(again[:0]) // gives it back
 		return e, err
 	}
@@ -85,7 +94,7 @@ func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), 
 	return &elementType{
 		codec:  wire.Codec[encoding]{Append: appendEncoding, Decode: counted},
 		listed: wire.Codec[encoding]{Append: appendEncoding, Decode: decode},
-		value:  value, of: of, recode: recode, scalar: isScalar(of),
+		value:  value, of: of, recode: recode, scalar: isScalar(of), migrated: migrated,
 		mask: sync.OnceValue(func() string { return string(probeMask(value, nil)) }),
 	}
 }

@@ -49,25 +49,25 @@ func MovableList[E any](name string, options ...Option) Var[*MovableListHandle[E
 // ListKind returns the kind of a list, for generated code.
 func ListKind[E any](v Var[*ListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return source(v, elem, newList(elem, elementTypeOf(elem), typedList(elem)))
+	return source(v, rowCodec(elem), newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // ListKindBy returns the kind of a family of lists, for generated code.
 func ListKindBy[K comparable, E any](f Family[K, *ListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return sourceBy(f, elem, newList(elem, elementTypeOf(elem), typedList(elem)))
+	return sourceBy(f, rowCodec(elem), newList(elem, elementTypeOf(elem), typedList(elem)))
 }
 
 // MovableListKind returns the kind of a movable list, for generated code.
 func MovableListKind[E any](v Var[*MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return source(v, elem, newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
+	return source(v, rowCodec(elem), newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 // MovableListKindBy returns the kind of a family of movable lists, for generated code.
 func MovableListKindBy[K comparable, E any](f Family[K, *MovableListHandle[E]], elem wire.Codec[E]) wire.Kind {
 	elem = valueCodec(elem)
-	return sourceBy(f, elem, newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
+	return sourceBy(f, rowCodec(elem), newMovableList(elem, elementTypeOf(elem), typedMovableList(elem)))
 }
 
 //go:noinline

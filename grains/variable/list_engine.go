@@ -22,7 +22,7 @@ func newList(codec any, elem *elementType, toTyped func(crdt.AnyList) any) sourc
 	l := &listDrafter[*crdt.List[encoding]]{typedCodec: codec, elem: elem, build: crdt.ListOf[encoding]}
 	// The operation is decoded only so that the given codec sees each value in it; see values.go.
 	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.ListCodec(values).Decode(op) })
-	return asSource(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), flow.ListElements(elem.listed)).with(values)
+	return listSource(l.lattice(crdt.ListCodec(elem.listed), values, toTyped, held), elem, flow.ListElements[encoding]).with(values)
 }
 
 // newMovableList is newList for a list whose elements can be moved.
@@ -34,7 +34,17 @@ func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any
 	}
 	l := &listDrafter[*crdt.MovableList[encoding]]{typedCodec: codec, elem: elem, build: crdt.MovableListOf[encoding]}
 	values := elem.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.MovableListCodec(values).Decode(op) })
-	return asSource(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), flow.MovableListElements(elem.listed)).with(values)
+	return listSource(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), elem, flow.MovableListElements[encoding]).with(values)
+}
+
+// listSource is asSource for a list. Each of its feeds gets a codec of its own.
+func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements func(wire.Codec[encoding]) flow.Elements[L, encoding]) sourceLattice {
+	fresh := func() sourceLattice { return asSource(l, elements(elem.convertingOnce())) }
+	return sourceLattice{
+		lattice: l,
+		single:  func() flow.Feed { return fresh().single() },
+		family:  func(check func(string) error) flow.Feed { return fresh().family(check) },
+	}
 }
 
 // listDrafter is the engine of a list of either kind.

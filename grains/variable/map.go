@@ -24,13 +24,13 @@ func Map[K comparable, V any](name string, options ...Option) Var[*MapHandle[K, 
 // MapKind returns the kind of a map, for generated code.
 func MapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return source(v, flow.EntryCodec(key, value), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+	return source(v, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
 }
 
 // MapKindBy returns the kind of a family of maps, for generated code.
 func MapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return sourceBy(f, flow.EntryCodec(key, value), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+	return sourceBy(f, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
 }
 
 // entryCodec encodes keys and values of a map.

@@ -24,13 +24,13 @@ func Register[V any](name string, options ...Option) Var[*RegisterHandle[V]] {
 // RegisterKind returns the kind of a register, for generated code.
 func RegisterKind[V any](v Var[*RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return source(v, value, newRegister(value, elementTypeOf(value)))
+	return source(v, rowCodec(value), newRegister(value, elementTypeOf(value)))
 }
 
 // RegisterKindBy returns the kind of a family of registers, for generated code.
 func RegisterKindBy[K comparable, V any](f Family[K, *RegisterHandle[V]], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
-	return sourceBy(f, value, newRegister(value, elementTypeOf(value)))
+	return sourceBy(f, rowCodec(value), newRegister(value, elementTypeOf(value)))
 }
 
 // registerEngine is the engine of a Register.

@@ -20,6 +20,9 @@ import (
 // those after a given one. A wire.VariableValues works without the type: Of lists the values that an operation writes, and
 // Recode decodes one and encodes it as this build would. An error that wraps wire.ErrNotExecuted puts a write off, so that a
 // device keeps its change. Any other error refuses it.
+//
+// A migration that ranges over a Go map returns another order at each call. So only the newest version identifies a value
+// (wire.Newest), and whoever counts values converts each of them only once.
 
 // valueCodec returns the codec by which a variable reads and writes its values. In a type without migrations, a grains.Unknown
 // would keep the later versions of a value and write them again, where no rule of this build can judge them. So they are cut off.
@@ -37,6 +40,49 @@ func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
 		return longer[:len(b)+len(wire.UpTo(longer[len(b):], 1))]
 	}
 	return c
+}
+
+// isMigrated says whether a codec writes a version after the first.
+//
+//go:noinline
+func isMigrated[V any](codec wire.Codec[V]) (migrated bool) {
+	migrated = true
+	defer ignorePanic() // of a migration's way back
+	return wire.VersionOf(codec.Append(nil, *new(V))) != 1
+}
+
+// rowCodec returns the codec of a variable's values for graphs and queries, which tell rows apart by their encodings. It reads
+// a value in any form, and writes only the newest version.
+//
+//go:noinline
+func rowCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
+	c := codec
+	if isMigrated(codec) {
+		c.Append = func(b []byte, v V) []byte { return append(b, wire.Newest(codec.Append(nil, v))...) }
+	}
+	return c
+}
+
+// identity returns what equal values have in common.
+func (e encoding) identity() encoding { return encoding(wire.Newest(e.bytes())) }
+
+// convertingOnce returns the codec for one feed of lists. A list decodes an element again when it is removed, and the feed must
+// then report the same bytes. So the codec remembers each value that it has migrated, for as long as the feed lives.
+func (t *elementType) convertingOnce() wire.Codec[encoding] {
+	if !t.migrated {
+		return t.listed
+	}
+	converted := map[string]encoding{}
+	return wire.Codec[encoding]{Append: appendEncoding, Decode: func(b []byte) (encoding, error) {
+		if e, known := converted[string(b)]; known {
+			return e, nil
+		}
+		e, err := t.listed.Decode(b)
+		if version := wire.VersionOf(e.bytes()); err == nil && wire.VersionOf(wire.UpTo(b, version)) < version {
+			converted[string(b)] = e
+		}
+		return e, err
+	}}
 }
 
 // hasUnknown says whether a type is a struct with a grains.Unknown.
@@ -164,5 +210,5 @@ func meanTheSame(values *wire.VariableValues, a, b []byte) bool {
 	}
 	a, errA := values.Recode(a)
 	b, errB := values.Recode(b)
-	return errA == nil && errB == nil && bytes.Equal(a, b)
+	return errA == nil && errB == nil && bytes.Equal(wire.Newest(a), wire.Newest(b))
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/fnv"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -97,6 +98,21 @@ func UpTo(stored []byte, version uint32) []byte {
 		return b
 	}
 	return stored
+}
+
+// Newest returns the newest version of a stored value, in the form of [Layered]. Unlike the whole value, it does not depend on
+// what the ways back have returned, so it can identify the value. A value of version 1 stays as it is.
+func Newest(stored []byte) []byte { return WithEarlier(stored, nil) }
+
+// WithEarlier returns a value that has the newest version of stored, and the earlier versions of other. A value of version 1
+// stays as it is.
+func WithEarlier(stored, other []byte) []byte {
+	l, _ := newestLayer(stored, 1<<32-1)
+	if l.version == 0 {
+		return stored
+	}
+	_, earlier := newestLayer(other, l.version-1)
+	return appendLayer(slices.Clip(earlier), 0, l.version, EncodedCodec(nil), l.value)
 }
 
 type layer struct {
