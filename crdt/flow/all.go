@@ -9,7 +9,7 @@ import (
 // This file lets CountBy, SumBy and AverageBy count equal elements separately. All only marks a copy of its input's Spec.
 // When a fold is declared over a marked input, it traces the Maps, FlatMaps, Filters and Unions back to the nodes where they
 // begin. Those nodes become the fold's ports. At run time, bagFold applies the traced functions to each element itself, and
-// counts every result.
+// counts every result. Each result passes through the codec of its node, as it would on its way to any other operator.
 
 // All has a CountBy, SumBy or AverageBy count every contribution to in, also if several are equal:
 //
@@ -43,39 +43,39 @@ func allOf(in *Spec) *Spec {
 		return in
 	}
 	marked := *in
-	marked.all = func(s *Spec, fold func() *groupFold) builder {
-		var paths []path
-		in.trace(unchanged, func(from *Spec, p path) {
-			// Each node where ways begin is one port. If several ways begin there, the port's path applies them all.
-			port := slices.IndexFunc(s.ports, func(o *Spec) bool { return o.Name == from.Name })
-			if port < 0 {
-				s.ports, paths = append(s.ports, from), append(paths, p)
-				return
-			}
-			other := paths[port]
-			paths[port] = func(e any, each func(any)) {
-				other(e, each)
-				p(e, each)
+	marked.all = func(s *Spec, fold func() *groupFold) {
+		// Each node where ways begin is one port.
+		port := func(from *Spec) int {
+			return slices.IndexFunc(s.ports, func(o *Spec) bool { return o.Name == from.Name })
+		}
+		in.trace(nil, nil, func(from *Spec, _ path) {
+			if port(from) < 0 {
+				s.ports = append(s.ports, from)
 			}
 		})
 		// The fold's input becomes the unmarked node, which its fingerprint covers. param sets that apart from a fold
 		// without All.
 		s.Inputs[0], s.param = in, "all"
-		return buildPairing(func(inputs []codec) pairing {
-			t := &bagFold{fold: fold(), from: s.ports, paths: paths}
-			for _, c := range inputs {
-				t.held = append(t.held, weights{codec: c})
-			}
-			return t
-		})
+		s.buildWith = func(codecOf func(*Spec) codec) builder {
+			paths := make([][]path, len(s.ports))
+			in.trace(codecOf, unchanged, func(from *Spec, p path) { paths[port(from)] = append(paths[port(from)], p) })
+			return buildPairing(func(inputs []codec) pairing {
+				t := &bagFold{fold: fold(), from: s.ports, paths: paths}
+				for _, c := range inputs {
+					t.held = append(t.held, weights{codec: c})
+				}
+				return t
+			})
+		}
 	}
 	return &marked
 }
 
-// buildTotal returns the builder of a CountBy, SumBy or AverageBy.
+// buildTotal returns the builder of a CountBy, SumBy or AverageBy. Over All it sets s.buildWith instead, and returns nil.
 func buildTotal(s *Spec, fold func() *groupFold) builder {
 	if in := s.Inputs[0]; in != nil && in.all != nil {
-		return in.all(s, fold)
+		in.all(s, fold)
+		return nil
 	}
 	return buildCore(func(in, _ codec) core {
 		f := fold()
@@ -99,16 +99,34 @@ func isSequence(handle any) bool {
 type path func(e any, each func(any))
 
 // trace calls found for each way by which elements come to s. found gets the node where the way begins, and a path that
-// applies the way's operators and finally then.
-func (s *Spec) trace(then path, found func(from *Spec, p path)) {
+// applies the way's operators and finally then. codecOf may be nil if the paths are not used.
+func (s *Spec) trace(codecOf func(*Spec) codec, then path, found func(from *Spec, p path)) {
 	if !s.merges() {
 		found(s, then)
 		return
 	}
+	// Filters and Unions pass on what has been through a codec already.
+	if codecOf != nil && s.keep == nil && s.Op != "union" {
+		then = throughCodec(codecOf(s), then)
+	}
 	for _, in := range s.Inputs {
 		if in != nil {
-			in.trace(func(e any, each func(any)) { s.yields(e, func(made any) { then(made, each) }) }, found)
+			in.trace(codecOf, func(e any, each func(any)) { s.yields(e, func(made any) { then(made, each) }) }, found)
 		}
+	}
+}
+
+// throughCodec returns a path that gives then each element as a reader would decode it. A time loses its zone that way, and an
+// empty slice may become nil. Only records can change. One that cannot be decoded has no other reader, and stays as it is.
+func throughCodec(c codec, then path) path {
+	if !holdsRecords(c) {
+		return then
+	}
+	return func(e any, each func(any)) {
+		if decoded, err := c.Decode(c.Append(nil, e)); err == nil {
+			e = decoded
+		}
+		then(e, each)
 	}
 }
 
@@ -131,7 +149,7 @@ func (s *Spec) merges() bool {
 type bagFold struct {
 	fold  *groupFold // used without its field seen, so that equal elements all count
 	from  []*Spec
-	paths []path
+	paths [][]path  // the ways that begin there
 	held  []weights // the elements that contribute
 }
 
@@ -151,7 +169,10 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 	for _, it := range in {
 		*steps++
 		made = made[:0]
-		if t.paths[port](it.Elem, collect); len(made) == 0 {
+		for _, p := range t.paths[port] {
+			p(it.Elem, collect)
+		}
+		if len(made) == 0 {
 			continue
 		}
 		was, is := held.add(it.Elem, it.Weight)

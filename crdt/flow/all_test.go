@@ -4,9 +4,11 @@ import (
 	"iter"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 )
 
@@ -64,6 +66,36 @@ func TestAverageOfAllFollowsItsLaw(t *testing.T) {
 		overAll(func(g []like) flow.Average { return flow.Average{Sum: total(g), Count: int64(len(g))} }))
 	l.graph = beforeNamed
 	l.check(t)
+}
+
+// The codec drops the zone. A Map, a FlatMap and the fold each follow a function that has set one.
+func TestAllSeesElementsAsTheirCodecDecodesThem(t *testing.T) {
+	t.Parallel()
+	times := crdt.Codec[time.Time]{
+		Append: func(b []byte, at time.Time) []byte { return numberCodec.Append(b, at.Unix()) },
+		Decode: func(b []byte) (time.Time, error) {
+			seconds, err := numberCodec.Decode(b)
+			return time.Unix(seconds, 0).UTC(), err
+		},
+	}
+	inTokyo := func(at time.Time) time.Time { return at.In(time.FixedZone("Tokyo", 9*3600)) }
+	hour := func(at time.Time) string { return at.Format("15") }
+	sales := flow.Input[time.Time]("sales")
+	moved := flow.Map("moved", sales, inTokyo)
+	late := flow.Filter("late", moved, func(at time.Time) bool { return at.Hour() > 20 })
+	twice := flow.FlatMap("twice", late, func(at time.Time) iter.Seq[time.Time] { return slices.Values([]time.Time{at, inTokyo(at)}) })
+	g, err := flow.Compile([]flow.Bound{
+		flow.Bind(sales, times, 0), flow.Bind(moved, times, 0), flow.Bind(late, times, 0), flow.Bind(twice, times, 0),
+		flow.Bind(flow.CountBy("count", flow.All(twice), hour), countCodec, 0),
+	})
+	require.NoError(t, err)
+	count, err := g.New("count")
+	require.NoError(t, err)
+	for _, weight := range []int64{+1, -1} {
+		out, err := count.Apply(0, change(times, weight, time.Date(2026, 4, 30, 23, 0, 0, 0, time.UTC)))
+		require.NoError(t, err)
+		require.Equal(t, change(countCodec, weight, flow.Entry[string, int64]{Key: "23", Value: 2}), out)
+	}
 }
 
 func TestFingerprintsWithAllAndOnce(t *testing.T) {

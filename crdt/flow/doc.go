@@ -14,6 +14,8 @@
 // positions of the declarations. Functions given to operators must be pure: they return the same result for the same
 // arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
 //
+// Each function gets its elements as their codec decodes them, so a time is in UTC, whatever an earlier function has made of it.
+//
 // Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats.
 // Operators hold such elements encoded, which costs an encoding for each access. Keys of groups and joins must be equal
 // by == exactly if their bytes are. A NaN is refused as input, and if a function returns one, the operator panics. In an

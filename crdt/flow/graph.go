@@ -99,6 +99,7 @@ type vertex struct {
 	spec   *Spec
 	inputs []codec
 	bound  Bound
+	build  builder
 }
 
 // Compile checks the nodes and makes a graph of them. Every node needs a name of its own, its functions and its
@@ -207,7 +208,7 @@ func (c *compiler) visit(s *Spec) *vertex {
 		c.report(s, what)
 		whole = false
 	}
-	v := &vertex{spec: s, bound: b, info: NodeInfo{
+	v := &vertex{spec: s, bound: b, build: s.build, info: NodeInfo{
 		Name: s.Name, Op: s.Op, Source: s.Source, Keyed: s.Keyed, Place: s.Place,
 	}}
 	// h becomes NodeInfo.Fingerprint, and code NodeInfo.Code. Both hash the node and then the same hash of each input.
@@ -249,6 +250,7 @@ func (c *compiler) visit(s *Spec) *vertex {
 			u := c.visit(from)
 			v.inputs, v.info.Inputs = append(v.inputs, u.bound.Boxed()), append(v.info.Inputs, u.info.Name)
 		}
+		v.build = s.buildWith(func(between *Spec) codec { return c.visit(between).bound.Boxed() })
 	}
 	if v.info.Fingerprint = h.Sum64(); coded {
 		v.info.Code = code.Sum64()
@@ -300,7 +302,7 @@ func (g *Graph) New(name string) (*Operator, error) {
 		return nil, fmt.Errorf("flow: the graph has no node %q; it has %s", name, g.names())
 	}
 	v := g.named[name]
-	return &Operator{info, v.spec.build(v.inputs, v.bound.Boxed())}, nil
+	return &Operator{info, v.build(v.inputs, v.bound.Boxed())}, nil
 }
 
 // CodecOf returns the codec with which the node n is bound in g. Hosts make the node's Materialized with it.

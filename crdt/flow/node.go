@@ -40,7 +40,9 @@ type Spec struct {
 	repeats bool    // of a source: a weight says how often a list or a text has the element
 	ports   []*Spec // of an operator over All: what it reads in place of Inputs
 	// all is set only in the Spec that All returns. It completes the declaration s of a fold over that Spec.
-	all func(s *Spec, fold func() *groupFold) builder
+	all func(s *Spec, fold func() *groupFold)
+	// buildWith replaces build in a fold over All, which needs the codecs of the nodes between its ports and itself.
+	buildWith func(codecOf func(*Spec) codec) builder
 }
 
 // builder makes an empty instance of a node from the codecs of its inputs and of its output.
