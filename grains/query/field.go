@@ -66,7 +66,8 @@ func (f Field[E, T]) pathIn(*E) string { return f.path }
 
 // Words matches the rows in which each word of the search begins a word of one of the fields, whatever their case and accents.
 // So "cafe ro" finds "Café in Rome". In scripts without spaces, such as Chinese, Japanese and Thai, each letter begins a word.
-// All rows match a search without words.
+// Emoji are words too. Other symbols, such as € and +, count only in a search that has nothing else. All rows match a search
+// that is empty, or has only spaces and punctuation.
 //
 // Each field is a string, a pointer to one, or a slice of strings. A source refuses any other with [ErrInvalid].
 func Words[E any](search string, field AnyField[E], more ...AnyField[E]) Condition[E] {

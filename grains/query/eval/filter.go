@@ -182,7 +182,7 @@ func (f *filter) words(at string, fields, json []byte) (condition, error) {
 		return nil, wrong(at+".words", "%v", err)
 	}
 	terms := searchTerms(search)
-	if f.terms += len(terms); f.terms > MaxWords {
+	if f.terms += terms.len(); f.terms > MaxWords {
 		return nil, tooLarge(at+".words", "a query", MaxWords, "words")
 	}
 	add := func(text value) { f.buffer = append(appendWords(f.buffer, text.bytes), endOfWord) }
@@ -195,12 +195,7 @@ func (f *filter) words(at string, fields, json []byte) (condition, error) {
 				add(v)
 			}
 		}
-		for _, term := range terms {
-			if !bytes.Contains(f.buffer, term) {
-				return false
-			}
-		}
-		return true
+		return terms.match(f.buffer)
 	}, nil
 }
 

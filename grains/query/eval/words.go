@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"bytes"
 	_ "embed"
 	"strings"
 	"sync"
@@ -30,14 +31,54 @@ const endOfWord = '\n'
 
 func separates(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !unicode.IsMark(r) }
 
-// searchTerms returns the form of each word of a search.
-func searchTerms(search string) (terms [][]byte) {
-	for _, word := range strings.FieldsFunc(search, separates) {
-		if term := appendWords(nil, []byte(word)); len(term) > 0 {
-			terms = append(terms, term)
+// terms has the form of each word of a search. If the search has an optional boundary, split has the words that result from
+// ending a word there.
+type terms struct{ joined, split [][]byte }
+
+func searchTerms(search string) (t terms) {
+	joined := wordWriter{}
+	joined.writeText([]byte(search))
+	if t.joined = termsOf(joined.form); joined.hasOptional {
+		split := wordWriter{splits: true}
+		split.writeText([]byte(search))
+		t.split = termsOf(split.form)
+	}
+	return t
+}
+
+// termsOf returns the words of a form. It leaves out symbols, unless there is nothing else.
+func termsOf(form []byte) [][]byte {
+	var words, symbols [][]byte
+	for word := range bytes.SplitSeq(form, []byte{endOfWord}) {
+		if len(word) == 0 {
+			continue
+		}
+		if first, _ := utf8.DecodeRune(word[1:]); classOf(first) == symbol {
+			symbols = append(symbols, word)
+		} else {
+			words = append(words, word)
 		}
 	}
-	return terms
+	if words == nil {
+		return symbols
+	}
+	return words
+}
+
+func (t terms) len() int { return max(len(t.joined), len(t.split)) }
+
+// match says whether the form of a text has all words of the search.
+func (t terms) match(form []byte) bool {
+	return containsAll(form, t.joined) || t.split != nil && containsAll(form, t.split)
+}
+
+func containsAll(form []byte, words [][]byte) bool {
+	for _, word := range words {
+		if !bytes.Contains(form, word) {
+			return false
+		}
+	}
+	return true
 }
 
 // The Hangul syllables are numbered by their first consonant, their vowel and their last consonant: see chapter 3.12 of the
@@ -48,12 +89,44 @@ const (
 	noTail, vowels, tails       = 0x11A7, 21, 28
 )
 
-// appendWords appends the form of a text.
+// appendWords appends the form of a text. A text with an optional boundary is there twice: joined, and split.
 func appendWords(form, text []byte) []byte {
 	w := wordWriter{form: form}
+	if w.writeText(text); w.hasOptional {
+		w = wordWriter{form: append(w.form, endOfWord), splits: true}
+		w.writeText(text)
+	}
+	return w.form
+}
+
+// class is what a character does in a text.
+type class uint8
+
+const (
+	separator class = iota
+	letter          // or a digit
+	unspaced        // a letter of a script without spaces
+	emoji
+	symbol
+)
+
+type wordWriter struct {
+	form        []byte
+	last        class
+	halfFlag    bool // the last character is the first of the two that make a flag
+	splits      bool // an optional boundary ends a word
+	hasOptional bool // the text has such a boundary
+}
+
+func (w *wordWriter) writeText(text []byte) {
 	for _, r := range string(text) {
-		if r < utf8.RuneSelf {
-			w.write(unicode.ToLower(r))
+		if 'A' <= r && r <= 'Z' {
+			r += 'a' - 'A'
+		}
+		if w.last == letter && 'a' <= r && r <= 'z' { // the usual case
+			w.form = append(w.form, byte(r))
+		} else if r < utf8.RuneSelf {
+			w.write(r)
 		} else if firstSyllable <= r && r <= lastSyllable {
 			w.writeSyllable(r - firstSyllable)
 		} else if folded, listed := folds()[r]; listed {
@@ -64,13 +137,6 @@ func appendWords(form, text []byte) []byte {
 			w.write(unicode.ToLower(r))
 		}
 	}
-	return w.form
-}
-
-type wordWriter struct {
-	form     []byte
-	inWord   bool
-	unspaced bool // the last letter is of a script without spaces
 }
 
 func (w *wordWriter) writeSyllable(n rune) {
@@ -81,26 +147,94 @@ func (w *wordWriter) writeSyllable(n rune) {
 	}
 }
 
+// write takes a folded character.
 func (w *wordWriter) write(r rune) {
 	switch {
-	case separates(r):
-		w.form, w.inWord = append(w.form, endOfWord), false
-	case r >= utf8.RuneSelf && unicode.IsMark(r):
-		if w.inWord && !isAccent(r) {
+	case r < utf8.RuneSelf:
+	case isOptionalBoundary(r):
+		if w.hasOptional = true; w.splits {
+			w.write(' ')
+		}
+		return
+	case isIgnored(r), w.last == emoji && isSkinTone(r):
+		return
+	case unicode.IsMark(r), isFlagTag(r):
+		if w.last != separator && !(unicode.IsMark(r) && isAccent(r)) {
 			w.form = utf8.AppendRune(w.form, r)
 		}
+		return
 	default:
-		unspaced := isUnspaced(r)
-		if !w.inWord || unspaced || w.unspaced {
+		r = plainLetter(r)
+	}
+	c, endsFlag := classOf(r), w.halfFlag && isFlagLetter(r)
+	if w.last != separator && c != w.last && (c == separator || c >= emoji || w.last >= emoji) {
+		w.form = append(w.form, endOfWord)
+	}
+	if c != separator {
+		if !endsFlag && (c != letter || w.last != letter) {
 			w.form = append(w.form, ' ')
 		}
-		w.form, w.inWord, w.unspaced = utf8.AppendRune(w.form, r), true, unspaced
+		w.form = utf8.AppendRune(w.form, r)
 	}
+	w.last, w.halfFlag = c, isFlagLetter(r) && !endsFlag
 }
+
+func classOf(r rune) class {
+	switch {
+	case !separates(r) && isUnspaced(r):
+		return unspaced
+	case !separates(r):
+		return letter
+	case 0x1F000 <= r && r <= 0x1FAFF, // with the emoji that are newer than Go's tables
+		0x2300 <= r && r <= 0x2BFF && unicode.IsSymbol(r),
+		r == '‼', r == '⁉', r == '〰', r == '〽':
+		return emoji
+	case r != utf8.RuneError && unicode.IsSymbol(r), unicode.IsNumber(r):
+		return symbol
+	}
+	return separator
+}
+
+// plainLetter maps the digits of all scripts to those of ASCII, katakana to hiragana, and the bold and italic letters of
+// mathematics to plain ones. These follow patterns, and so need no lines in folds.txt.
+func plainLetter(r rune) rune {
+	switch {
+	case r < utf8.RuneSelf:
+	case 'ァ' <= r && r <= 'ヶ':
+		return r - 'ァ' + 'ぁ'
+	case 0x1D400 <= r && r <= 0x1D6A3:
+		return 'a' + (r-0x1D400)%26
+	case unicode.IsDigit(r): // Unicode has digits in runs from 0 to 9.
+		first := r
+		for unicode.IsDigit(first - 1) {
+			first--
+		}
+		return '0' + (r-first)%10
+	}
+	return r
+}
+
+const zeroWidthSpace, nonJoiner = 0x200B, 0x200C
+
+// isOptionalBoundary says whether people type a space, an apostrophe or nothing in place of a character. Persian has the
+// non-joiner inside words, Catalan the middle dot, and Ukrainian, Uzbek and Hawaiian have modifier apostrophes.
+func isOptionalBoundary(r rune) bool {
+	return r == zeroWidthSpace || r == nonJoiner || r == '·' || 0x02B9 <= r && r <= 0x02BF
+}
+
+// isIgnored says whether a character only changes how a word is laid out: it is invisible, or the tatweel that stretches Arabic.
+func isIgnored(r rune) bool { return r == 0x0640 || unicode.Is(unicode.Cf, r) && !isFlagTag(r) }
+
+func isSkinTone(r rune) bool { return 0x1F3FB <= r && r <= 0x1F3FF }
+
+// Two flag letters are the flag of a country. Tags after a black flag make that of a region, such as Scotland.
+func isFlagLetter(r rune) bool { return 0x1F1E6 <= r && r <= 0x1F1FF }
+func isFlagTag(r rune) bool    { return 0xE0020 <= r && r <= 0xE007F }
 
 // isAccent says whether people leave a mark out when they search. The marks of other scripts are vowels that they type.
 func isAccent(mark rune) bool {
 	return mark < 0x0700 || // Latin, Greek, Cyrillic, Hebrew and Arabic
+		0x0898 <= mark && mark <= 0x08FF || 0x180B <= mark && mark <= 0x180F || // more of Arabic; Mongolian variation selectors
 		0x1AB0 <= mark && mark <= 0x1AFF || 0x1DC0 <= mark && mark <= 0x20FF || // more diacritical marks
 		0xFE00 <= mark && mark <= 0xFE2F || mark >= 0xE0100 // variation selectors and half marks
 }
