@@ -35,6 +35,7 @@ type Spec struct {
 
 	keep   func(any) bool                   // of a Filter: its function
 	stored func(input, output codec) Stored // of a StoreBy
+	order  func(a, b any) int               // of an OrderBy or a StoreBy: compares two of its entries by their values
 
 	yields  path    // of a Map, FlatMap, Filter or Union: what it makes of an element
 	repeats bool    // of a source: a weight says how often a list or a text has the element

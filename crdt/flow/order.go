@@ -1,8 +1,12 @@
 package flow
 
 import (
+	"bytes"
 	"fmt"
 	"math"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // OpOrderBy is the Op of the nodes that OrderBy and StoreBy declare.
@@ -18,7 +22,61 @@ const OpOrderBy = "order-by"
 func OrderBy[K comparable, E any](name string, in Node[E], by func(E) K, cmp func(a, b E) int) Node[Entry[K, E]] {
 	s := declare(OpOrderBy, name, in.spec)
 	s.refuse(by == nil || cmp == nil, "one of its functions is nil")
-	return node[Entry[K, E]](s, buildTop("OrderBy", boxedFunc(by), math.MaxInt, boxedOrder(cmp), entries[K, E]()))
+	order, entry := boxedOrder(cmp), entries[K, E]()
+	s.order = byValues(entry, order)
+	return node[Entry[K, E]](s, buildTop("OrderBy", boxedFunc(by), math.MaxInt, order, entry))
+}
+
+//go:noinline
+func byValues(entry twoParts, cmp func(a, b any) int) func(a, b any) int {
+	return func(a, b any) int {
+		_, a = entry.split(a)
+		_, b = entry.split(b)
+		return cmp(a, b)
+	}
+}
+
+// Order returns the order of the pages of an OrderBy or a StoreBy, and nil for any other node. It is meant for hosts.
+//
+// compare takes the encoded values of two entries, and returns 0 only for equal bytes. It fails if a value cannot be decoded,
+// or with a *Panicked. It decodes both values, except that it remembers the last y. It is not safe for concurrent use.
+func (b Bound) Order() (compare func(x, y string) (int, error)) {
+	s := b.spec
+	if s == nil || s.order == nil {
+		return nil
+	}
+	key, _, _ := splitTwo(b.boxed.Append(nil, nil)) // of the zero entry
+	text := crdt.StringCodec[string]()
+	entryOf := func(value string) []byte { return appendTwo(nil, string(key), value, text, text) }
+	var last string
+	var decoded any // of last
+	return func(x, y string) (order int, err error) {
+		if decoded == nil || y != last {
+			e, err := b.boxed.Decode(entryOf(y))
+			if err != nil {
+				return 0, err
+			}
+			last, decoded = y, e
+		}
+		e, err := b.boxed.Decode(entryOf(x))
+		if err != nil {
+			return 0, err
+		}
+		defer func() {
+			if v := recover(); v != nil {
+				err = &Panicked{Node: s.Name, Place: s.Place, Value: v}
+			}
+		}()
+		switch order = s.order(e, decoded); {
+		case x == y:
+			return 0, nil
+		case order != 0:
+			return order, nil
+		case s.stored != nil:
+			return bytes.Compare(entryOf(x), entryOf(y)), nil
+		}
+		return strings.Compare(y, x), nil
+	}
 }
 
 // Page calls each with the encoded entries of one group of an OrderBy, in order, until it returns false. from is an encoded

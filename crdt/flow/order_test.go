@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -84,4 +85,37 @@ func TestPageRefusesBadQuestionsAndGoesOn(t *testing.T) {
 	require.ErrorContains(t, err, "has no pages")
 	_, err = flow.Compile([]flow.Bound{flow.Bind(in, numberCodec, 0), flow.Bind(flow.OrderBy("sorted", in, one, nil), numberEntries, 0)})
 	require.ErrorContains(t, err, "one of its functions is nil")
+}
+
+func TestOrderIsThatOfThePages(t *testing.T) {
+	t.Parallel()
+	words := flow.Input[string]("words")
+	one, vowels := func(string) string { return "" }, func(word string) int64 { return int64(strings.Count(word, "a")) }
+	entries := flow.EntryCodec(textCodec, textCodec)
+	require.Nil(t, flow.Bind(words, textCodec, 0).Order())
+	for _, view := range []flow.Node[flow.Entry[string, string]]{
+		flow.OrderBy("view", words, one, func(a, b string) int { return int(vowels(a) - vowels(b)) }), flow.StoreBy("view", words, one, vowels),
+	} {
+		bound, all := flow.Bind(view, entries, 0), strings.Fields("banana fig apple kiwi pear papaya lime mango")
+		g, err := flow.Compile([]flow.Bound{flow.Bind(words, textCodec, 0), bound})
+		require.NoError(t, err)
+		op, err := g.New("view")
+		require.NoError(t, err)
+		_, err = op.Apply(0, change(textCodec, 1, all...))
+		require.NoError(t, err)
+		var paged []string
+		_, err = op.Page(entries.Append(nil, flow.Entry[string, string]{}), false, func(b []byte) bool {
+			e, err := entries.Decode(b)
+			paged = append(paged, e.Value)
+			return err == nil
+		})
+		require.NoError(t, err)
+		compare := bound.Order()
+		slices.SortFunc(all, func(a, b string) int {
+			order, err := compare(a, b)
+			require.NoError(t, err)
+			return order
+		})
+		require.Equal(t, paged, all)
+	}
 }

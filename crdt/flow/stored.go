@@ -47,6 +47,7 @@ func (s *Spec) store(by, rank func(any) any, byRank func(a, b any) int, entry tw
 	}
 	slices.Reverse(filters)
 	s.refuse(source != nil && source.Op != "input", "only Filters may stand between an index of grains and a StoreBy; use OrderBy for other inputs")
+	s.order = byValues(entry, byRank)
 	s.stored = func(rows, entries codec) Stored { return &stored{source.Name, filters, by, rank, entry, rows, entries} }
 	return func(inputs []codec, entries codec) engine {
 		var x, y []byte

@@ -23,11 +23,11 @@
 //
 // # Comparisons
 //
-// Strings compare by their bytes, and false is less than true. NaN equals itself, and is greater than all numbers. Structs and
-// arrays compare field by field. Slices and maps do not compare: see [Contains] and [HasKey].
+// Strings compare by their bytes, except in an order with [Order.Alphabetical]. False is less than true. NaN equals itself, and is
+// greater than all numbers. Structs and arrays compare field by field. Slices and maps do not compare: see [Contains] and [HasKey].
 //
 // A field behind a nil pointer is null. Null equals only null, is neither less nor greater than anything, and comes first in an
-// ascending order. [Not] matches exactly the rows that its condition does not.
+// ascending order, unless that has [Order.NullsLast]. [Not] matches exactly the rows that its condition does not.
 //
 // A query cannot use a field with the tag json:"-", and ignores such fields inside a struct that it compares. But it
 // cannot compare a whole element of a set, or a whole key of a map, that has one: name the other fields instead.

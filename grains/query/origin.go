@@ -41,7 +41,7 @@ func (o origin) compile(kind wire.Kind, json string) (*eval.Result, error) {
 		return nil, o.named(errNoSchema)
 	}
 	table := transcode.New(&wire.Schema{Package: kind.Table().Package, Kinds: []wire.KindSchema{*described}, Types: types})
-	q, err := eval.Compile(table.Kind(kind.Name()), o.grouped, []byte(json))
+	q, err := eval.CompileHosted(table.Kind(kind.Name()), kind, o.grouped, []byte(json))
 	switch {
 	case errors.Is(err, wire.ErrTooLarge):
 		return nil, o.named(err)

@@ -29,6 +29,16 @@ func (q Query[E]) OrderBy(fields ...Order[E]) Query[E] {
 	return Query[E](with(string(q), "order", array(texts)))
 }
 
+// InDeclaredOrder keeps the order of a view that flow.OrderBy or flow.StoreBy has declared. That order decides between the rows
+// that the fields of [Query.OrderBy] leave equal, or between all rows if there are no such fields. A query of the whole view has
+// the groups in the order of their keys.
+//
+// Next then contains the whole last row. So a view whose rows have a field with the tag json:"-" refuses the query with
+// [ErrInvalid], as does any source without a declared order. A row that enters or leaves the result costs O(log n) decodings.
+func (q Query[E]) InDeclaredOrder() Query[E] {
+	return Query[E](with(string(q), "declaredOrder", "true"))
+}
+
 // Size sets the most rows of a page, from 1 to 10,000. A page has fewer if they would take more than 1 MiB.
 func (q Query[E]) Size(rows int) Query[E] {
 	return Query[E](with(string(q), "size", strconv.Itoa(rows)))
@@ -39,7 +49,7 @@ func (q Query[E]) After(next string) Query[E] {
 	return Query[E](with(string(q), "after", quoted(next)))
 }
 
-// with sets a member of a query. A text that is no JSON object stays as it is, so that a source refuses it.
+// with sets a member of a query, or of one field of its order. A text that is no JSON object stays as it is, so that a source refuses it.
 func with(query, name, json string) string {
 	var members []string
 	err := transcode.Members([]byte(query), func(other string, value []byte) error {
@@ -56,6 +66,19 @@ func with(query, name, json string) string {
 
 // Order is a field and a direction: see [Field.Asc] and [Field.Desc].
 type Order[E any] struct{ json string }
+
+// Alphabetical orders a string as a dictionary does: adam, Émile, Zoe. Letters decide first, then accents, and then case.
+// Spaces and punctuation come before digits, and digits before letters. The order is the same for all languages, so Ö sorts with
+// O, also in a Swedish name. Conditions such as [Field.Lt] still compare bytes.
+//
+// A source refuses a field that is not a string, or a pointer to one, with [ErrInvalid].
+func (o Order[E]) Alphabetical() Order[E] { return Order[E]{with(o.json, "alphabetical", "true")} }
+
+// NullsLast puts the rows whose field is null after all others. That is the default only in a descending order.
+func (o Order[E]) NullsLast() Order[E] { return Order[E]{with(o.json, "nulls", `"last"`)} }
+
+// NullsFirst puts the rows whose field is null before all others. That is the default only in an ascending order.
+func (o Order[E]) NullsFirst() Order[E] { return Order[E]{with(o.json, "nulls", `"first"`)} }
 
 // Condition says whether a row of type E matches. All rows meet the zero Condition.
 type Condition[E any] struct{ json string }

@@ -47,7 +47,8 @@ func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
 		if err != nil {
 			return nil, err
 		}
-		compiled, err := eval.Compile(k, r.Group != nil, r.Body)
+		hosted, _ := v.Engine.Hosted(k.Name)
+		compiled, err := eval.CompileHosted(k, hosted, r.Group != nil, r.Body)
 		return &viewQuery{query{data: d, compiled: compiled}, v}, err
 	}
 	if r.Group != nil {

@@ -16,7 +16,8 @@
 // A key never has a field that JSON leaves out. So neither the order nor a cursor tells anything about such a field.
 //
 // query.go compiles a query, with filter.go for its conditions and path.go for the fields that it names. value.go reads encoded
-// rows, result.go and sorted.go keep the matches, and feed.go turns a variable into rows.
+// rows, result.go and sorted.go keep the matches, and feed.go turns a variable into rows. words.go prepares texts for a search,
+// and collate.go for an alphabetical order. declared.go has the one order that calls the application's code.
 //
 // # Terms
 //
@@ -43,8 +44,16 @@
 //
 // A word is a run of letters, digits and marks. Its characters are decomposed (NFKD) and their case is folded. The accents of
 // Latin, Greek and Cyrillic, and the vowel points of Hebrew and Arabic, are dropped. Some Latin letters without a decomposition
-// are spelled out, such as ø and æ. Decomposition covers the characters below U+3100, Hangul syllables, the Latin ligatures,
-// and the full-width and half-width forms.
+// are spelled out, such as ø and æ. Letters for which keyboards differ count as one, such as the Arabic and the Persian kaf, or
+// hiragana and katakana. So do the digits of all scripts. Decomposition covers the characters below U+3190, Hangul syllables, the
+// presentation forms of Latin, Hebrew and Arabic letters, and the full-width and half-width forms.
+//
+// Invisible characters, such as the soft hyphen, the joiner and marks of direction, are ignored. So is the Arabic tatweel. Some
+// characters stand where other people type a space, an apostrophe or nothing: the non-joiner, the zero-width space, the middle
+// dot and the modifier apostrophes. A text or a search that has one is tried both as one word and as two.
+//
+// A run of emoji is a word, in which each emoji or flag begins a word. Skin tones are ignored. Other symbols are words in the same
+// way, but a search uses them only if it has no other word. So "5 €" finds "5 EUR", and "€" does not find everything.
 //
 // Chinese, Japanese, Thai, Lao, Khmer and Burmese have no spaces. There each letter begins a word, so a search finds any part of
 // a text.

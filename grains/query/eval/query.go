@@ -39,6 +39,8 @@ type Query struct {
 	byKey bool
 	size  int
 	after cursor
+	// declared is the view's own order, if the query keeps it. It then breaks ties: see declared.go.
+	declared *declaredOrder
 	// signature is a hash of how sort keys are made. A cursor has it too.
 	signature uint32
 }
@@ -46,7 +48,10 @@ type Query struct {
 // sorting is one field of an order.
 type sorting struct {
 	*path
-	descending bool
+	descending   bool
+	alphabetical bool // see collate.go
+	// greatestNull says that null is greater than all values. Otherwise it is less.
+	greatestNull bool
 }
 
 // cursor is the end of a page. The zero value is before all rows.
@@ -56,8 +61,14 @@ type cursor struct {
 }
 
 // Compile checks the JSON of a query against a set, a map or a view. Grouped says that the rows are those of one key of the
-// view. The error is a *transcode.Error, which matches wire.ErrTooLarge beyond a limit.
+// view. The error is a *transcode.Error, which matches wire.ErrTooLarge beyond a limit. Compile refuses a query that keeps a
+// view's declared order: see [CompileHosted].
 func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
+	return CompileHosted(k, wire.Kind{}, grouped, json)
+}
+
+// CompileHosted is [Compile] for a node that hosts the source as the kind hosted, and so has the code of a declared order.
+func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byte) (*Query, error) {
 	q := &Query{where: func(value) bool { return true }, size: UsualSize}
 	if err := q.setRows(k, grouped); err != nil {
 		return nil, err
@@ -65,7 +76,7 @@ func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
 	if len(json) == 0 || string(json) == null {
 		json = []byte("{}")
 	}
-	given, err := members("query", json, []string{"where", "order", "size", "after"})
+	given, err := members("query", json, []string{"where", "order", "declaredOrder", "size", "after"})
 	if err != nil {
 		return nil, err
 	}
@@ -82,6 +93,9 @@ func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
 				return nil, err
 			}
 		}
+	}
+	if err := q.setDeclared(hosted, grouped, given["declaredOrder"]); err != nil {
+		return nil, err
 	}
 	q.finishOrder()
 	return q, q.setAfter(given["after"])
@@ -117,7 +131,7 @@ func (q *Query) setOrder(json []byte) error {
 		if len(q.order) == MaxOrder {
 			return tooLarge(at, "an order", MaxOrder, "fields")
 		}
-		given, err := members(at, json, []string{"field", "descending"})
+		given, err := members(at, json, []string{"field", "descending", "alphabetical", "nulls"})
 		if err != nil {
 			return err
 		}
@@ -125,13 +139,34 @@ func (q *Query) setOrder(json []byte) error {
 		if err != nil {
 			return err
 		}
-		descending := string(given["descending"])
-		if descending != "" && descending != null && descending != "true" && descending != "false" {
-			return wrong(at+".descending", "give true or false")
+		s := sorting{path: p}
+		if s.descending, err = boolean(at+".descending", given["descending"]); err != nil {
+			return err
 		}
-		q.order = append(q.order, sorting{p, descending == "true"})
+		if s.alphabetical, err = boolean(at+".alphabetical", given["alphabetical"]); err != nil {
+			return err
+		}
+		if s.alphabetical && p.typ.Class != transcode.String {
+			return wrong(at+".alphabetical", "%s has no alphabetical order. Name a string", p.typ.Name)
+		}
+		if nulls := given["nulls"]; nulls != nil && string(nulls) != null {
+			place, _ := transcode.Text(nulls) // Anything else is neither of the two.
+			if place != "first" && place != "last" {
+				return wrong(at+".nulls", `give "first" or "last"`)
+			}
+			s.greatestNull = (place == "last") != s.descending
+		}
+		q.order = append(q.order, s)
 		return checkOrdered(at+".field", p.typ)
 	})
+}
+
+// boolean reads an optional member, which is false by default.
+func boolean(at string, json []byte) (bool, error) {
+	if text := string(json); text != "" && text != null && text != "true" && text != "false" {
+		return false, wrong(at, "give true or false")
+	}
+	return string(json) == "true", nil
 }
 
 func (q *Query) setSize(json []byte) error {
@@ -145,7 +180,7 @@ func (q *Query) setSize(json []byte) error {
 
 // finishOrder adds what breaks ties: the key of a map, or the whole row. It then computes the signature from the numbers,
 // directions and types of the order's fields. So a cursor is refused if another order, or a build with other fields, has
-// made it.
+// made it. Options add to the signature only where they are set, so that earlier releases accept the other cursors.
 func (q *Query) finishOrder() {
 	ties := &path{typ: q.filter.row}
 	if q.byKey {
@@ -159,20 +194,36 @@ func (q *Query) finishOrder() {
 			text = fmt.Appendf(text, "%d.", f.Number)
 		}
 		text, _ = s.typ.ToJSON(fmt.Appendf(text, "%t %d ", s.descending, s.typ.Class), nil) // The zero value shows the fields.
+		if s.alphabetical || s.greatestNull {
+			text = fmt.Appendf(text, "%t %t ", s.alphabetical, s.greatestNull)
+		}
+	}
+	if q.declared != nil {
+		text, q.order = append(text, "declared"...), q.order[:len(q.order)-1]
 	}
 	hash := fnv.New32a()
 	_, _ = hash.Write(text) // It cannot fail.
 	q.signature = hash.Sum32()
 }
 
-// appendKey appends the sort key of a row.
-func (q *Query) appendKey(key []byte, row value) []byte {
+// appendKey appends the sort key of a row. encoded is the row as the source has it.
+func (q *Query) appendKey(key []byte, row value, encoded []byte) []byte {
 	for _, s := range q.order {
 		begin := len(key)
-		key = s.in(row).appendNullable(key)
+		switch v := s.in(row); {
+		case v.typ == nil && s.greatestNull:
+			key = append(key, present+1)
+		case v.typ != nil && s.alphabetical:
+			key = appendAlphabetical(append(key, present), v.bytes)
+		default:
+			key = v.appendNullable(key)
+		}
 		for i := begin; s.descending && i < len(key); i++ {
 			key[i] = ^key[i] // no key begins with another, so this reverses their order
 		}
+	}
+	if q.declared != nil {
+		key = q.declared.appendRow(key, encoded)
 	}
 	return key
 }
@@ -192,7 +243,7 @@ func (q *Query) setAfter(json []byte) error {
 	text, _ := transcode.Text(json) // Anything else has no prefix either.
 	text, hasPrefix := strings.CutPrefix(text, nextPrefix)
 	b, err := base64.RawURLEncoding.DecodeString(text)
-	if !hasPrefix || err != nil || len(b) < nextHeader || binary.BigEndian.Uint32(b) != q.signature {
+	if !hasPrefix || err != nil || len(b) < nextHeader || binary.BigEndian.Uint32(b) != q.signature || !q.declared.accepts(string(b[nextHeader:])) {
 		return wrong("after", "this is not the next of a page with this order and these fields. Start again with the first page")
 	}
 	q.after = cursor{string(b[nextHeader:]), binary.BigEndian.Uint32(b[4:])}

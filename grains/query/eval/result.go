@@ -33,10 +33,14 @@ type Result struct {
 }
 
 // NewResult returns the result over an empty source.
-func (q *Query) NewResult() *Result { return &Result{query: q} }
+func (q *Query) NewResult() *Result { return &Result{query: q, matches: sorted{declared: q.declared}} }
 
 // NewJSONResult is NewResult for a reader of JSON. Rows that differ only in what JSON leaves out count as one, as in a read.
-func (q *Query) NewJSONResult() *Result { return &Result{query: q, merges: !q.byKey} }
+func (q *Query) NewJSONResult() *Result {
+	r := q.NewResult()
+	r.merges = !q.byKey
+	return r
+}
 
 // reserveEvery is by how many bytes a result grows before Apply asks for more.
 const reserveEvery = 1 << 20
@@ -59,7 +63,7 @@ func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bo
 	for _, row := range change {
 		encoded = append(encoded[:0], row.Elem...)
 		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
-			key, concerns = r.query.appendKey(key[:0], v), true
+			key, concerns = r.query.appendKey(key[:0], v, encoded), true
 			r.addWeight(string(key), row)
 		}
 		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveEvery {
@@ -69,7 +73,7 @@ func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bo
 			reserved = grown
 		}
 	}
-	return concerns, nil
+	return concerns, r.matches.failure
 }
 
 // CheckSource refuses a source that has too many rows or bytes.
@@ -115,7 +119,7 @@ func (r *Result) SourceBytes() int { return int(r.sourceBytes + rowOverhead*r.so
 // Work returns about what Apply and the next page cost, as the number of bytes that cost as much to send.
 func (q *Query) Work(change []Row) (work int) {
 	for _, row := range change {
-		work += rowOverhead + len(row.Elem)*(len(q.order)+q.filter.conditions)
+		work += rowOverhead + len(row.Elem)*(len(q.order)+q.filter.conditions+q.declared.work())
 	}
 	return work + rowOverhead*q.size
 }

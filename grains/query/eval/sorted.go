@@ -1,9 +1,11 @@
 package eval
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"sort"
+	"strings"
 )
 
 // match is a row that the filter has passed.
@@ -15,8 +17,17 @@ type match struct {
 	weight int64
 }
 
-func (m *match) before(other *match) bool {
-	return m.key < other.key || m.key == other.key && m.tie < other.tie
+// compare orders two matches. A search passes the match that it looks for as other.
+func (s *sorted) compare(m, other *match) int {
+	if s.declared != nil {
+		order, err := s.declared.compare(m.key, other.key)
+		s.failure = cmp.Or(s.failure, err)
+		return order
+	}
+	if order := strings.Compare(m.key, other.key); order != 0 {
+		return order
+	}
+	return strings.Compare(m.tie, other.tie)
 }
 
 // blockSize bounds a block. A change moves half a block in memory.
@@ -26,6 +37,9 @@ const blockSize = 256
 type sorted struct {
 	blocks [][]*match
 	len    int
+
+	declared *declaredOrder // nil if keys compare by their bytes
+	failure  error          // the first one of the declared order
 }
 
 // position is that of a match. The end is behind the last match of the last block.
@@ -36,10 +50,10 @@ func (s *sorted) search(m *match) (at position, found *match) {
 	if s.len == 0 {
 		return at, nil
 	}
-	at.block = sort.Search(len(s.blocks)-1, func(i int) bool { return !s.blocks[i][len(s.blocks[i])-1].before(m) })
+	at.block = sort.Search(len(s.blocks)-1, func(i int) bool { return s.compare(s.blocks[i][len(s.blocks[i])-1], m) >= 0 })
 	block := s.blocks[at.block]
-	at.index = sort.Search(len(block), func(i int) bool { return !block[i].before(m) })
-	if at.index < len(block) && !m.before(block[at.index]) {
+	at.index = sort.Search(len(block), func(i int) bool { return s.compare(block[i], m) >= 0 })
+	if at.index < len(block) && block[at.index].key == m.key && block[at.index].tie == m.tie {
 		found = block[at.index]
 	}
 	return at, found

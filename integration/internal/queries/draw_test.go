@@ -87,13 +87,15 @@ func (c change) sql() string {
 // column is a field of rows of type E.
 type column[E any] struct {
 	name      string // in SQL; "" if it has no order
+	isText    bool
 	asc, desc query.Order[E]
 	condition func(*rand.Rand) (query.Condition[E], string)
 }
 
 func columnOf[E, T any](name string, pick func(*E) *T, values ...T) column[E] {
 	f := query.FieldOf(pick)
-	return column[E]{name, f.Asc(), f.Desc(), func(r *rand.Rand) (query.Condition[E], string) {
+	_, isText := any(values[0]).(string)
+	return column[E]{name, isText, f.Asc(), f.Desc(), func(r *rand.Rand) (query.Condition[E], string) {
 		v, other, n := one(r, values...), one(r, values...), r.IntN(7)
 		if strings.HasPrefix(sql(v), "NULL") {
 			n %= 3
@@ -161,19 +163,37 @@ func drawCondition[E any](r *rand.Rand, columns []column[E], depth int) (query.C
 	return query.Not(a), "NOT (" + inSQL + ")"
 }
 
+// rootCollation is the order of ICU for no particular language.
+const rootCollation = ` COLLATE "und-x-icu"`
+
+// drawOrder returns an order by the column, with some of its options.
+func (c column[E]) drawOrder(descending bool, r *rand.Rand) (query.Order[E], string) {
+	order, name, direction, nulls := c.asc, c.name, " ASC", " NULLS FIRST"
+	if descending {
+		order, direction, nulls = c.desc, " DESC", " NULLS LAST"
+	}
+	if c.isText && r.IntN(2) == 0 {
+		order, name = order.Alphabetical(), name+rootCollation
+	}
+	switch r.IntN(3) {
+	case 0:
+		order, nulls = order.NullsFirst(), " NULLS FIRST"
+	case 1:
+		order, nulls = order.NullsLast(), " NULLS LAST"
+	}
+	return order, name + direction + nulls
+}
+
 // drawQuery returns the query of a seed, and a statement that prints all its rows on one line.
 func drawQuery[E any](seed int, columns []column[E]) (q query.Query[E], statement string) {
-	r := rand.New(rand.NewPCG(uint64(seed), 1))
+	r, options := rand.New(rand.NewPCG(uint64(seed), 1)), rand.New(rand.NewPCG(uint64(seed), 3))
 	condition, where := drawCondition(r, columns, 3)
 	var order []query.Order[E]
 	orderBy := ""
 	for range r.IntN(4) {
-		switch c := one(r, columns...); {
-		case c.name == "":
-		case r.IntN(2) == 0:
-			order, orderBy = append(order, c.asc), orderBy+c.name+" NULLS FIRST, "
-		default:
-			order, orderBy = append(order, c.desc), orderBy+c.name+" DESC NULLS LAST, "
+		if c := one(r, columns...); c.name != "" {
+			o, inSQL := c.drawOrder(r.IntN(2) != 0, options)
+			order, orderBy = append(order, o), orderBy+inSQL+", "
 		}
 	}
 	statement = "SELECT coalesce(jsonb_agg(" + wholeRow + " ORDER BY " + orderBy + "id), '[]') FROM items WHERE " + where + ";\n"

@@ -119,3 +119,20 @@ func (e *events) last() string {
 	all := append([]string{"no event"}, e.all()...)
 	return all[len(all)-1]
 }
+
+// checkPages compares all pages of a query.
+func checkPages[E any](t *testing.T, want []E, about string, size int, read func(after string) query.Page[E]) {
+	for rest, after := want, ""; ; rest = rest[size:] {
+		page := read(after)
+		checkPage(t, page, rest, len(want), about, size)
+		if after = page.Next; after == "" {
+			return
+		}
+	}
+}
+
+func checkPage[E any](t *testing.T, page query.Page[E], rest []E, total int, about string, size int) {
+	require.Equal(t, rest[:min(size, len(rest))], page.Items, about)
+	require.Equal(t, total, page.Total, about)
+	require.Equal(t, len(rest) > size, page.Next != "", about)
+}

@@ -83,6 +83,8 @@ func Shared() []grains.Kind {
 		variable.CounterKind(Visits).WithCode(0x7c56debcd67ed5b9),
 		wire.NewNode(Filed, wire.WithoutNaN(codecElementFlowEntryOfStringAndRecord), 0x80d023db5f1472af).WithCode(0x9393d01918f98306),
 		wire.NewNode(Listed, codecElementFlowEntryOfStringAndItem, 0x1b29e6ef199f32b3).WithCode(0x1311a38ebcc07517),
+		wire.NewNode(lines, codecLine, 0x333304af315e461a).WithCode(0x8a268f84f902054c),
+		wire.NewNode(Dearest, codecElementFlowEntryOfStringAndLine, 0xe7c4518eb2d5c461).WithCode(0xcdebe0afb013a0f7),
 	})
 }
 
@@ -101,6 +103,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "visits", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "filed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Record]"}}}},
 			{Name: "listed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Item]"}}}},
+			{Name: "lines", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"Line"}}}},
+			{Name: "dearest", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,Line]"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{{Name: "queries.Clerk", Is: "grain", Ref: "Clerk", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Find", Result: "[]string", Args: []wire.FieldSchema{{Number: 1, Name: "q", Type: "string"}}}}}},
 		Types: map[string]wire.TypeSchema{
@@ -114,6 +118,12 @@ func GrainSchema() *wire.Schema {
 				{Number: 5, Name: "Done", Type: "bool"},
 				{Number: 6, Name: "Place", Type: "Place"},
 				{Number: 7, Name: "Secret", Type: "string", JSON: "-"},
+			}},
+			"Line": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Trip", Type: "string"},
+				{Number: 2, Name: "ID", Type: "string"},
+				{Number: 3, Name: "Title", Type: "string"},
+				{Number: 4, Name: "Cents", Type: "int64"},
 			}},
 			"Place": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "City", Type: "string"},
@@ -143,6 +153,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.RWSet[string]":      {Class: "RWSet", Of: []string{"string"}},
 			"crdt.Set[Item]":          {Class: "Set", Of: []string{"Item"}},
 			"entry[string,Item]":      {Class: "entry", Of: []string{"string", "Item"}},
+			"entry[string,Line]":      {Class: "entry", Of: []string{"string", "Line"}},
 			"entry[string,Record]":    {Class: "entry", Of: []string{"string", "Record"}},
 			"map[string]int64":        {Class: "map", Of: []string{"string", "int64"}},
 		},
@@ -348,6 +359,51 @@ func readItem(b []byte, v *Item) error {
 	}
 }
 
+func _(v *Line) { type runGoGenerate Line; _ = runGoGenerate{v.Trip, v.ID, v.Title, v.Cents} } // fails if there is a new field
+
+func appendLine(b []byte, v *Line) []byte {
+	if len(v.Trip) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Trip)
+	}
+	if len(v.ID) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.ID)
+	}
+	if len(v.Title) > 0 {
+		b = wire.AppendText(append(b, 0x1a), v.Title)
+	}
+	if v.Cents != 0 {
+		b = wire.AppendVarint(append(b, 0x20), wire.ZigZag(v.Cents))
+	}
+	return b
+}
+
+var fieldsOfLine = wire.Fields{
+	{0x0a, "Line.Trip"},
+	{0x12, "Line.ID"},
+	{0x1a, "Line.Title"},
+	{0x20, "Line.Cents"},
+}
+
+func readLine(b []byte, v *Line) error {
+	r := wire.NewReader(b, fieldsOfLine)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Line.Trip
+			v.Trip = r.Text()
+		case 0x12: // Line.ID
+			v.ID = r.Text()
+		case 0x1a: // Line.Title
+			v.Title = r.Text()
+		case 0x20: // Line.Cents
+			v.Cents = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *Place) { type runGoGenerate Place; _ = runGoGenerate{v.City, v.Floor} } // fails if there is a new field
 
 func appendPlace(b []byte, v *Place) []byte {
@@ -429,11 +485,29 @@ func decodeRecord(b []byte) (v Record, err error) {
 	return v, nil
 }
 
+func encodeLine(b []byte, v Line) []byte {
+	if b != nil {
+		return appendLine(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendLine(s.Bytes(), &v))
+}
+
+func decodeLine(b []byte) (v Line, err error) {
+	if err := readLine(b, &v); err != nil {
+		var none Line // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
 	codecElementFlowEntryOfStringAndItem   = flow.EntryCodec(codecString, codecItem)
+	codecElementFlowEntryOfStringAndLine   = flow.EntryCodec(codecString, codecLine)
 	codecElementFlowEntryOfStringAndRecord = flow.EntryCodec(codecString, codecRecord)
 	codecInt64                             = wire.IntCodec[int64]()
 	codecItem                              = wire.Codec[Item]{Append: encodeItem, Decode: decodeItem}
+	codecLine                              = wire.Codec[Line]{Append: encodeLine, Decode: decodeLine}
 	codecQueryQueryOfItem                  = wire.StringCodec[query.Query[Item]]()
 	codecRecord                            = wire.Codec[Record]{Append: encodeRecord, Decode: decodeRecord, Clone: cloneRecord}
 	codecSliceOfString                     = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}

@@ -103,23 +103,6 @@ func (s shape[E]) rows(seed, step int, inJSON bool) []E {
 // checker requires that a reader has the rows that PostgreSQL has after a change.
 type checker func(step int, about string)
 
-// checkPages compares all pages of a query.
-func checkPages[E any](t *testing.T, want []E, about string, size int, read func(after string) query.Page[E]) {
-	for rest, after := want, ""; ; rest = rest[size:] {
-		page := read(after)
-		checkPage(t, page, rest, len(want), about, size)
-		if after = page.Next; after == "" {
-			return
-		}
-	}
-}
-
-func checkPage[E any](t *testing.T, page query.Page[E], rest []E, total int, about string, size int) {
-	require.Equal(t, rest[:min(size, len(rest))], page.Items, about)
-	require.Equal(t, total, page.Total, about)
-	require.Equal(t, len(rest) > size, page.Next != "", about)
-}
-
 // inGo checks a watch of the first page, and reads of all pages.
 func (s shape[E]) inGo(ctx context.Context, t *testing.T, seed int, source *query.Source[E]) checker {
 	q, _ := drawQuery(seed, s.columns)
@@ -234,5 +217,24 @@ func TestResultsEqualThoseOfPostgreSQL(t *testing.T) {
 				offline.write(t, silo, change{Record{Item: Item{ID: id}}, true})
 			}
 		}
+	})
+}
+
+func TestNamesSortAsInPostgreSQL(t *testing.T) {
+	names := strings.Split("adam|Adam|Ádám|Adams|Émile|Emil|emile|Emily|Zoe|Zoë|Åsa|Ærø|Aesop|Łukasz|Luke|Lucía|Øystein|Özil|Ozzy|Oscar|"+
+		"O'Brien|O’Neil|Obama|de Vries|De Niro|Dean|Anne-Marie|Anne Sophie|Annemarie|Müller|Mueller|Muller|Strauß|Strauss|Straut|"+
+		"Nguyễn|Nguyen|Đặng|Dang|İpek|Ivan|Çelik|Čapek|Cruz|3M|10cc|_draft|#1|(none)|$5|🙂|Άννα|Βασίλης|αλέξης|Ωρίων|"+
+		"Андрей|ёлка|Елена|Жанна|Иван|Йосиф|Игорь|Ірина|Євген|Ґалаґан|Јован|Љубица|Яна|דוד|אברהם|"+
+		"أحمد|بابک|پدرام|تارا|چنگیز|حسن|کاوه|گیتی|لیلا|अमित|राज|김민준|이서연|あきら|カズ|さくら|中村|田中", "|")
+	var values []string
+	for _, name := range names {
+		values = append(values, "("+sql(name)+")")
+	}
+	want := askPostgres(t, "SELECT name FROM (VALUES "+strings.Join(values, ",")+") AS t(name) ORDER BY name"+rootCollation+";")
+	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
+		require.NoError(t, Tags.On(c).Add(t.Context(), names...))
+		settle()
+		q := query.Where[string]().OrderBy(query.FieldOf(func(name *string) *string { return name }).Asc().Alphabetical())
+		require.Equal(t, want, must(query.On(c, Tags).Page(t.Context(), q.Size(len(names)))).Items)
 	})
 }

@@ -2,6 +2,7 @@
 package queries
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -61,6 +62,20 @@ var (
 	ByID   = variable.By[string](variable.Map[string, Item]("by-id"))
 	Items  = variable.By[string](variable.Set[Item]("items"))
 	Listed = flow.Map("listed", flow.Each(Items), func(e flow.Entry[string, Item]) flow.Entry[string, Item] { return e })
+)
+
+// Line is an item without its secret.
+type Line struct {
+	Trip, ID, Title string
+	Cents           int64
+}
+
+// Dearest has the most expensive items of each key first.
+var (
+	lines = flow.Map("lines", flow.Each(ByID), func(e flow.Entry[string, flow.Entry[string, Item]]) Line {
+		return Line{e.Key, e.Value.Key, e.Value.Value.Title, e.Value.Value.Cents}
+	})
+	Dearest = flow.OrderBy("dearest", lines, func(l Line) string { return l.Trip }, func(a, b Line) int { return cmp.Compare(b.Cents, a.Cents) })
 )
 
 // Variables without keys.

@@ -2,11 +2,13 @@ package queries
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -19,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/query/eval"
@@ -126,6 +129,33 @@ func TestADeviceQueriesAViewThatItComputes(t *testing.T) {
 		want := query.Page[Record]{Items: []Record{mine}, Total: 1, Local: true}
 		require.Equal(t, want, must(records.Page(ctx, "")))
 		require.Equal(t, want, live.last(t))
+	})
+}
+
+// The view's own pages say what its order is, also among the many rows that cost the same.
+func TestAQueryKeepsTheDeclaredOrder(t *testing.T) {
+	simulated(t, graintest.Config{}, func(t *testing.T, c *graintest.Cluster) {
+		ctx, a, d := t.Context(), apiOf(c, 1), device(c)
+		require.NoError(t, d.Hold(ctx, ByID.At(d, "trip")))
+		q := query.Where(query.Words("tea", query.FieldOf(func(l *Line) *string { return &l.Title }))).InDeclaredOrder().Size(2)
+		const path = "/queries/dearest?group=trip"
+		sources := []*query.Source[Line]{query.In(c, Dearest, "trip"), query.In(d.Local(), Dearest, "trip")}
+		inGo, byHTTP := []*watched[Line]{watch(ctx, sources[0], q), watch(ctx, sources[1], q)}, a.watch(ctx, path, string(q))
+		for n := range 16 {
+			item := Item{Title: []string{"tea", "Iced tea", "taxi"}[n%3], Cents: int64(n * 7 % 4)}
+			require.NoError(t, ByID.At(c, "trip").Set(ctx, fmt.Sprint(n%11), item))
+			settle()
+			want := slices.DeleteFunc(must(dataflow.In(c, Dearest, "trip").Page(ctx, "", 20)).Items, func(l Line) bool { return l.Title == "taxi" })
+			for i, source := range sources {
+				checkPage(t, inGo[i].last(t), want, len(want), "live", 2)
+				checkPages(t, want, "in Go", 2, func(after string) query.Page[Line] { return must(source.Page(ctx, q.After(after))) })
+			}
+			require.Contains(t, byHTTP.last(), a.ok(t, "POST", path, string(q)))
+			checkPages(t, want, "by HTTP", 2, func(after string) (page query.Page[Line]) {
+				require.NoError(t, json.Unmarshal([]byte(a.ok(t, "POST", path, string(q.After(after)))), &page))
+				return page
+			})
+		}
 	})
 }
 
