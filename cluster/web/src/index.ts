@@ -8,7 +8,7 @@ export { type Client, type ClientOptions, createClient } from "./client.js";
 export { type Fate, MartinelliError } from "./errors.js";
 export type { HttpOptions } from "./http.js";
 export { local, type LocalOptions, type LocalPagedRef, type LocalQueryRef, type Origin } from "./local.js";
-export { type Condition, from, type OrderField, type Query } from "./query.js";
+export { type Condition, from, fromOrdered, type OrderField, type OrderOptions, type Query } from "./query.js";
 export type { CallOptions } from "./retry.js";
 export type { Family, GrainRef, ObserverRef, SagaRef, StreamRef } from "./schema.js";
 export type { Connection } from "./socket.js";

@@ -5,7 +5,7 @@ import { encodeUntyped, type Json } from "./codec.js";
 import { MartinelliError } from "./errors.js";
 import { withOrigin } from "./local.js";
 import type { Target } from "./protocol.js";
-import { checkLimit, type Page, pageOf, type PagedRef, type Rows } from "./variables.js";
+import { checkLimit, type Page, pageOf, type PagedRef, type QueryRef, type Rows } from "./variables.js";
 
 type Scalar = string | number | bigint | boolean | Date | Uint8Array;
 
@@ -56,7 +56,18 @@ type PathOfOrder<F> = F extends { path: infer Path; type: infer T } ? (false ext
 /** A field by which rows of the type `R` can be ordered: names joined by dots, or "" for the whole row. */
 export type OrderField<R> = PathOfOrder<Field<R>>;
 
-/** Says which rows of the type `R` match. It has one operator. `words` matches if each of its words begins a word of the fields. */
+/** Options of one field of an order. Silos and offline nodes of a release without them refuse the query. */
+export interface OrderOptions {
+  /** Orders a string as a dictionary does: adam, Émile, Zoe. By default strings compare by their bytes. */
+  alphabetical?: boolean | undefined;
+  /** Where the rows go whose field is null. By default they are first in an ascending order, and last in a descending one. */
+  nulls?: "first" | "last" | undefined;
+}
+
+/**
+ * Says which rows of the type `R` match. With several operators, as in `{ field, ge, le }`, a row must meet all of them.
+ * `words` matches if each of its words begins a word of the fields.
+ */
 export type Condition<R> =
   | Test<Field<R>>
   | { field: PathOfText<Field<R>> | readonly PathOfText<Field<R>>[]; words: string }
@@ -69,13 +80,13 @@ export interface Query<R> extends PagedRef<R> {
   /** Keeps the rows that meet all conditions, and the earlier ones. It skips what is falsy, as in `user && { field: "owner", eq: user }`. */
   where(...conditions: (Condition<R> | false | "" | null | undefined)[]): Query<R>;
   /** Orders the rows that the earlier fields leave equal. */
-  orderBy(field: OrderField<R>, direction?: "asc" | "desc"): Query<R>;
+  orderBy(field: OrderField<R>, direction?: "asc" | "desc", options?: OrderOptions): Query<R>;
   /** The query without its source, as a Go `query.Query` has it. A variable can store it, and {@link from} runs it. */
   readonly text: string;
 }
 
 /** The JSON of a query. A stored one may have members of a later release, which only the silos and the node can judge. */
-type Body = { where?: Json; order?: Json[] | null; size?: number | null; after?: string | null };
+type Body = { where?: Json; order?: Json[] | null; declaredOrder?: boolean | null; size?: number | null; after?: string | null };
 
 /** Finds the strings and the numbers of valid JSON. */
 const literals = /"(?:[^"\\]|\\.)*"|[-\d][-+.\de]*/gi;
@@ -90,6 +101,19 @@ function parse(text: string): Body {
   const body = text ? parseExactly(text) : null;
   if (typeof body !== "object" || Array.isArray(body)) throw new TypeError("A stored query is a JSON object. Store the text of a query");
   return body ?? {};
+}
+
+/** Gives each operator of a condition a condition of its own, as silos require. It leaves what is malformed for them to refuse. */
+function separate(condition: Json): Json {
+  if (typeof condition !== "object" || condition === null || Array.isArray(condition)) return condition;
+  const { field, ...operators } = condition;
+  const named = field === undefined ? {} : { field };
+  const parts = Object.entries(operators).map(([operator, operand]): Record<string, Json> => {
+    if (operator === "not") return { not: separate(operand) };
+    if (operator === "and" || operator === "or") return { [operator]: Array.isArray(operand) ? operand.map(separate) : operand };
+    return { ...named, [operator]: operand };
+  });
+  return parts.length > 1 ? { and: parts } : { ...named, ...parts[0] };
 }
 
 function decodePage<R>(source: Rows<R>, answer: Json): Page<R> {
@@ -110,11 +134,15 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
     target,
     text: JSON.stringify(body),
     where(...conditions) {
-      const [first, ...others] = [body.where, ...conditions].filter(Boolean).map(encodeUntyped);
+      const [first, ...others] = [body.where, ...conditions].filter(Boolean).map(encodeUntyped).map(separate);
       return queryOf(source, first ? { ...body, where: others.length > 0 ? { and: [first, ...others] } : first } : body);
     },
-    orderBy: (field, direction) =>
-      queryOf(source, { ...body, order: [...(body.order ?? []), { field: field as string, descending: direction === "desc" }] }),
+    orderBy(field, direction, { alphabetical, nulls } = {}) {
+      // An option that is not set is left out, because earlier releases refuse its name.
+      const options = { ...(alphabetical ? { alphabetical } : {}), ...(nulls ? { nulls } : {}) };
+      const sorting = { field: field as string, descending: direction === "desc", ...options };
+      return queryOf(source, { ...body, order: [...(body.order ?? []), sorting] });
+    },
     page({ limit = body.size ?? 50, after = body.after ?? "" } = {}) {
       checkLimit(limit);
       return { target: { ...target, query: { ...body, size: limit, after } }, decode: isVariable ? withOrigin(decode) : decode };
@@ -129,4 +157,12 @@ function queryOf<R>(source: Rows<R>, body: Body): Query<R> {
  */
 export function from<R>(source: Rows<R>, stored?: string | null): Query<R> {
   return queryOf(source, parse(stored ?? ""));
+}
+
+/**
+ * Is {@link from} for the rows of one key of an ordered view, and keeps the order that the view declares in Go. That order decides
+ * between the rows that `orderBy` leaves equal. The query is refused if the rows have a field that JSON leaves out.
+ */
+export function fromOrdered<R>(source: QueryRef<R> & Rows<R>, stored?: string | null): Query<R> {
+  return queryOf(source, { ...parse(stored ?? ""), declaredOrder: true });
 }

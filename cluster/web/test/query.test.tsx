@@ -6,7 +6,7 @@ import { parseHTML } from "linkedom";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
-import { type Condition, from } from "../src/index.js";
+import { type Condition, from, fromOrdered } from "../src/index.js";
 import { MartinelliProvider, type Pages, usePages } from "../src/react.js";
 import * as $ from "../src/schema.js";
 import { ByOwner, Cards, Items, Likes, Motto, Open, type Parcel, Prices, Steps } from "./app.js";
@@ -53,6 +53,36 @@ test("each value has the JSON form of its Go type", () => {
   assert.match(from(Open).where({ field: "", eq: card }).text, /ofLaterBuild/);
 });
 
+test("a condition with several operators requires all of them", () => {
+  const where = (condition: Condition<Shipment>) => (JSON.parse(shipments.where(condition).text) as { where: object }).where;
+  const range = { field: "to.zip", ge: 1, le: 5 } as const;
+  const both = {
+    and: [
+      { field: "to.zip", ge: 1 },
+      { field: "to.zip", le: 5 },
+    ],
+  };
+  assert.deepEqual(where(range), both);
+  assert.deepEqual(where({ or: [{ not: range }, { and: [range] }] }), { or: [{ not: both }, { and: [both] }] });
+  assert.deepEqual(where({ field: "tags", words: "a", contains: "b", not: range }), {
+    and: [{ field: "tags", words: "a" }, { field: "tags", contains: "b" }, { not: both }],
+  });
+  const place = { field: "to", eq: { city: "Rome", zip: 1 } } as const;
+  assert.deepEqual(where(place), place, "a value is no condition");
+});
+
+test("only the options that are set are sent", () => {
+  const sent = (query: { text: string }) => JSON.parse(query.text) as object;
+  assert.deepEqual(sent(shipments.orderBy("to.city", "asc", { alphabetical: true, nulls: "last" })), {
+    order: [{ field: "to.city", descending: false, alphabetical: true, nulls: "last" }],
+  });
+  assert.deepEqual(
+    sent(shipments.orderBy("to.city", "asc", { alphabetical: false, nulls: undefined })),
+    sent(shipments.orderBy("to.city")),
+  );
+  assert.deepEqual(sent(fromOrdered(ByOwner("ada"), '{"size":3}')), { size: 3, declaredOrder: true });
+});
+
 /** It is never called. `tsc` fails if one of the marked lines compiles. */
 export function mistakes(): void {
   // @ts-expect-error: there is no such field
@@ -89,6 +119,12 @@ export function mistakes(): void {
   shipments.orderBy("parcel");
   // @ts-expect-error: the row of a map has a key and a value
   from(Prices("a")).orderBy("price");
+  // @ts-expect-error: the second bound has another type
+  shipments.where({ field: "to.zip", ge: 1, le: "5" });
+  // @ts-expect-error: nulls are first or last
+  shipments.orderBy("to.zip", "asc", { nulls: "never" });
+  // @ts-expect-error: this view declares no order
+  fromOrdered(Open);
   // @ts-expect-error: a counter has no rows
   from(Likes("a"));
   // @ts-expect-error: a list is no source

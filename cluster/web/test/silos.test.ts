@@ -3,7 +3,16 @@ import { after, test, type TestContext } from "node:test";
 
 import WebSocket from "ws";
 
-import { type Client, type ClientOptions, createClient, createHttpClient, from, type LiveRef } from "../src/node.js";
+import {
+  type Client,
+  type ClientOptions,
+  createClient,
+  createHttpClient,
+  from,
+  fromOrdered,
+  type LiveRef,
+  type Query,
+} from "../src/node.js";
 import * as app from "./app.js";
 import { eventually, startCluster, startSilo } from "./cluster.js";
 import { beforeKill, testTogether } from "./together.js";
@@ -54,12 +63,29 @@ for (const by of ["http", "socket"]) {
         .orderBy("title", "desc");
       await eventually(async () => assert.deepEqual((await client.get(query.page())).items, [cards[2], cards[0]]));
     }
+    await eventually(async () => assert.deepEqual((await client.get(fromOrdered(app.ByOwner(by)).page())).items, cards));
     await client.variable(app.Cards).remove(...cards);
     await eventually(async () => assert.equal((await client.get(from(app.ByOwner(by)).page())).total, 0));
     await assert.rejects(client.get(from(app.Cards, '{"where":{"field":"gone","eq":1}}').page()), {
       code: "BadRequest",
       field: "where.field",
     });
+  });
+
+  test(`${by}: queries take ranges and options of the order`, async (t) => {
+    const client = open(t);
+    const owner = `names by ${by}`;
+    const cards = ["Zoe", "adam", "Émile", "Bo"].map((title) => ({ owner, title, open: true }));
+    await client.variable(app.Cards).add(...cards);
+    const titles = async (query: Query<app.Card>) => {
+      const first = await client.get(query.page({ limit: 2 }));
+      const rest = first.next ? (await client.get(query.page({ after: first.next }))).items : [];
+      return [...first.items, ...rest].map((card) => card.title);
+    };
+    const own = from(app.Cards).where({ field: "owner", eq: owner });
+    assert.deepEqual(await titles(own.orderBy("title", "asc", { alphabetical: true, nulls: "last" })), ["adam", "Bo", "Émile", "Zoe"]);
+    assert.deepEqual(await titles(own.where({ field: "title", ge: "C", le: "b" })), ["Zoe", "adam"]);
+    await client.variable(app.Cards).remove(...cards);
   });
 
   test(`${by}: calls carry values, keys and the principal`, async (t) => {
