@@ -45,7 +45,7 @@ type elementType struct {
 	zero   func() encoding // of the zero value
 	scalar bool            // the type has no fields
 	mask   func() string   // see mask.go
-	// migrated says that the type has several versions.
+	// migrated says that the type may have several versions.
 	migrated bool
 }
 
@@ -62,7 +62,7 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 		}
 		return codec.Append(to, e), nil
 	}
-	t := newElementType(reflect.TypeOf((*E)(nil)).Elem(), isMigrated(codec), recode, func(b []byte) (any, error) { return codec.Decode(b) })
+	t := newElementType(reflect.TypeOf((*E)(nil)).Elem(), recode, func(b []byte) (any, error) { return codec.Decode(b) })
 	t.written = crdt.EncodedCodec(codec)
 	t.zero = func() encoding {
 		defer ignorePanic() // of a migration's way back. No bytes are the zero of the first version
@@ -72,7 +72,8 @@ func elementTypeOf[E any](codec wire.Codec[E]) *elementType {
 	return t
 }
 
-func newElementType(of reflect.Type, migrated bool, recode func(to, b []byte) ([]byte, error), value func([]byte) (any, error)) *elementType {
+func newElementType(of reflect.Type, recode func(to, b []byte) ([]byte, error), value func([]byte) (any, error)) *elementType {
+	migrated := isMigrated(recode)
 	decode := func(b []byte) (encoding, error) {
 		scratch := wire.NewScratch()
 		again, err := recode(scratch.Bytes(), b)

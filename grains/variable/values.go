@@ -42,13 +42,13 @@ func valueCodec[V any](codec wire.Codec[V]) (c wire.Codec[V]) {
 	return c
 }
 
-// isMigrated says whether a codec writes a version after the first.
-//
-//go:noinline
-func isMigrated[V any](codec wire.Codec[V]) (migrated bool) {
+// isMigrated says whether a type may have a version after the first. It recodes the zero value of the first version, and takes
+// a failure for that of a migration.
+func isMigrated(recode func(to, b []byte) ([]byte, error)) (migrated bool) {
 	migrated = true
-	defer ignorePanic() // of a migration's way back
-	return wire.VersionOf(codec.Append(nil, *new(V))) != 1
+	defer ignorePanic()
+	zero, err := recode(nil, nil)
+	return err != nil || wire.VersionOf(zero) != 1
 }
 
 // rowCodec returns the codec of a variable's values for graphs and queries, which tell rows apart by their encodings. It reads
@@ -57,7 +57,7 @@ func isMigrated[V any](codec wire.Codec[V]) (migrated bool) {
 //go:noinline
 func rowCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
 	c := codec
-	if isMigrated(codec) {
+	if elementTypeOf(codec).migrated {
 		c.Append = func(b []byte, v V) []byte { return append(b, wire.Newest(codec.Append(nil, v))...) }
 	}
 	return c
