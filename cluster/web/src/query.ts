@@ -107,7 +107,7 @@ function parse(text: string): Body {
 function separate(condition: Json): Json {
   if (typeof condition !== "object" || condition === null || Array.isArray(condition)) return condition;
   const { field, ...operators } = condition;
-  const named = field === undefined ? {} : { field };
+  const named: Record<string, Json> = field === undefined ? {} : { field };
   const parts = Object.entries(operators).map(([operator, operand]): Record<string, Json> => {
     if (operator === "not") return { not: separate(operand) };
     if (operator === "and" || operator === "or") return { [operator]: Array.isArray(operand) ? operand.map(separate) : operand };
