@@ -35,8 +35,9 @@ func (l Level) Of(n int) int {
 type Consistency struct {
 	Level   Level
 	Session *Session
-	Once    *Once // of one write
-	Tail    *Tail // of one read
+	Once    *Once    // of one write
+	Tail    *Tail    // of one read
+	Raw     *RawRead // of one read
 	// Followed says that a read must show every change that watchers on this silo were told of. A process sets it, because
 	// such a change is why it runs.
 	Followed bool
@@ -81,6 +82,18 @@ type Tail struct {
 	Novelties     [][]byte // set by the engine: the new parts of the deltas since the position
 	// Reset is set by the engine of a device when it has read the whole state. That state replaces what the watcher knows.
 	Reset bool
+	// Now is set by the reader, for one read. That read does not wait for a change, and brings the reader as far as a read
+	// without a Tail would. It may return both novelties and the state. Clients by WebSocket and nodes of a mesh ignore it.
+	Now bool
+}
+
+// RawRead says that a reader calls only State of the object that it gets. So a state from another node need not be decoded.
+// Engines may ignore it.
+type RawRead struct {
+	// Max is the size in bytes above which the reader does not want the state. Zero means any size.
+	Max int
+	// Withheld is set by the engine if the state is larger than Max. It is the size, or a lower bound. The reader gets no object.
+	Withheld int
 }
 
 // LendingLattice is a Lattice whose replicas hold rights, as those of a bounded counter do. An operation may use rights up,

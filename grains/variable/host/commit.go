@@ -215,6 +215,8 @@ func (c *committer) publish(batch []*entry) {
 			e.variable.joined = e.own
 		}
 	}
+	c.trails.publishing.Lock()
+	defer c.trails.publishing.Unlock()
 	for _, e := range batch {
 		if e.pos != 0 {
 			c.position.noteJoined(e.pos)

@@ -151,7 +151,7 @@
 //
 //	sessions.mu or replicator.receiving, replicator.mu, variable.mu, table.mu
 //	family.sorting, table.mu
-//	watchers.mu, trails.mu, unlogged.mu
+//	trails.publishing, watchers.mu, trails.mu, unlogged.mu
 //
 // The ledger's goroutine holds the last three together, and then only tries a variable's lock. unlogged.mu may also be taken
 // under replicator.mu. The locks of the queue, the receipts, the idle lists and the deleted tags are leaves. Nobody holds any

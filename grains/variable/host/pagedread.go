@@ -121,7 +121,7 @@ func (s *pagedReads) tick() {
 
 // read answers opRead. r.pages says that the reader takes pages. It then has the first r.from bytes of the version
 // r.version. The reply's more says that pages follow, and answered that its body is the answer to r.question and not a
-// state.
+// state. A state of more than r.amount bytes is withheld, unless that is 0: the reply then has answered, and the size as version.
 func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, error) {
 	v := s.table.get(id)
 	if l, ok := k.Lattice.(wire.AnsweringLattice); ok && len(r.question) > 0 {
@@ -148,7 +148,10 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 	}
 	limit := s.cfg.Limit - overhead
 	if state == nil {
-		if state = v.State(); len(state) <= limit || !r.pages {
+		if state = v.State(); r.amount > 0 && uint64(len(state)) > r.amount {
+			return reply{answered: true, version: uint64(len(state))}, nil
+		}
+		if len(state) <= limit || !r.pages {
 			return bounded(id, state, s.cfg.Limit)
 		}
 		of.version = max(1, xxh3.Hash(state))
@@ -184,7 +187,9 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wi
 	return 0, advance(how.Tail, id, func(r request) (reply, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*tailTime)
 		defer cancel()
-		r.pin = d.pin
+		if r.pin = d.pin; r.resumed {
+			r.applied = max(after, c.recent.of(id))
+		}
 		return c.atReplica(ctx, r, self, true)
 	}, func() error {
 		_, err := c.readState(ctx, id, after, d, use, self)
@@ -209,6 +214,10 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 			r.question = nil
 		}
 	}
+	raw := wire.ConsistencyOf(ctx).Raw
+	if raw != nil && question == nil {
+		r.amount = uint64(raw.Max)
+	}
 	var state []byte
 	for {
 		answer, err := c.atReplica(ctx, r, self, true)
@@ -216,6 +225,10 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 			return 0, err
 		}
 		d.served(id, answer.stamps)
+		if answer.answered && r.amount > 0 {
+			raw.Withheld = int(answer.version)
+			return answer.at, nil
+		}
 		if answer.answered {
 			if err := question.Answered(answer.body); err != nil {
 				return 0, fmt.Errorf("variable %v: the answer of a replica: %w", id, &wire.DecodeFailure{Err: err})
@@ -230,10 +243,18 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 		if !answer.more {
 			break
 		}
+		if r.amount > 0 && uint64(len(state)) > r.amount { // Earlier releases send a state of any size.
+			raw.Withheld = len(state)
+			return at, nil
+		}
 		if len(answer.body) == 0 {
 			return 0, fmt.Errorf("variable %v: %w", id, &wire.DecodeFailure{Err: errors.New("an empty page of its state")})
 		}
 		r.version, r.from, r.question = answer.version, uint64(len(state)), nil
+	}
+	if raw != nil && len(state) > 0 {
+		use(encodedState{state: state})
+		return at, nil
 	}
 	object := k.Lattice.New()
 	if len(state) > 0 {
@@ -244,3 +265,11 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	use(object)
 	return at, nil
 }
+
+// encodedState is the object for a reader with a wire.RawRead.
+type encodedState struct {
+	wire.Object
+	state []byte
+}
+
+func (s encodedState) State() []byte { return s.state }

@@ -41,7 +41,10 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 		if how.Tail == nil {
 			return read()
 		}
-		return advance(how.Tail, id, func(r request) (reply, error) { return h.trails.tail(ctx, id, r, tailTime) }, read)
+		return advance(how.Tail, id, func(r request) (reply, error) {
+			r.applied = max(after, h.remote.recent.of(id))
+			return h.tailAt(ctx, target{by, k, id}, r, func() (reply, error) { return h.trails.tail(ctx, id, r, tailTime) })
+		}, read)
 	}, func() (err error) {
 		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
 		if ctx.Err() != nil && h.remote.recent.of(id) > 0 { // the copy here may lack the commit that the replica was waiting for

@@ -192,7 +192,7 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 	var stamps []wire.Stamp
 	switch r.op {
 	case opTail:
-		return h.trails.serveTail(ctx, t.id, r)
+		return h.tailAt(ctx, t, r, func() (reply, error) { return h.trails.serveTail(ctx, t.id, r) })
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:

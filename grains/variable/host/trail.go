@@ -40,6 +40,9 @@ type trails struct {
 	lifetime *lifetime
 	table    *table
 
+	// publishing is held from before the committer reports a batch as joined until the trails have it. It is taken before mu.
+	publishing sync.Mutex
+
 	mu    sync.Mutex
 	of    map[wire.ID]*trail
 	bytes int
@@ -99,6 +102,10 @@ func (ts *trails) expire(now time.Time) {
 	}
 }
 
+// isCurrent is the body of a reply that reaches the end of the trail. It is sent only to a request with resumed (wire.Tail.Now).
+// Earlier releases ignore that flag and send no body, so the reader then reads the state.
+var isCurrent = []byte{1}
+
 // after returns the novelties of a variable from number on, up to limit bytes. of is the id of the trail that the watcher
 // knows. The reply has the next position in version and at; its more says that the watcher must read the state. If there is
 // nothing new, after returns a channel that is closed at the next novelty. It begins a trail if there is none.
@@ -126,6 +133,7 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (a
 		if t.grown == nil {
 			t.grown = make(chan struct{})
 		}
+		answer.body = isCurrent
 		return answer, nil, t.grown
 	}
 	for size := 0; of == t.id && t.first <= answer.at && answer.at < end; answer.at++ {
@@ -140,6 +148,9 @@ func (ts *trails) after(id wire.ID, of, number uint64, limit int, small bool) (a
 	if answer.at == number {
 		answer.at, answer.more = end, true
 		return answer, nil, nil
+	}
+	if answer.at == end {
+		answer.body = isCurrent
 	}
 	return answer, slices.Clone(t.novelties[number-t.first : answer.at-t.first]), nil
 }
@@ -165,8 +176,13 @@ func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Dur
 		return reply{}, errClosed
 	}
 	limit, small := ts.cfg.Limit-overhead, r.stranger && !r.pages
+	if r.resumed {
+		ts.publishing.Lock()
+	}
 	answer, novelties, grown := ts.after(id, r.version, r.from, limit, small)
-	if grown != nil && !ts.table.deleted.has(id) {
+	if r.resumed {
+		ts.publishing.Unlock()
+	} else if grown != nil && !ts.table.deleted.has(id) {
 		select {
 		case <-grown:
 			answer, novelties, _ = ts.after(id, r.version, r.from, limit, small)
@@ -180,21 +196,34 @@ func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Dur
 		ts.end(id)
 		return reply{}, err
 	}
+	if !r.resumed {
+		answer.body = nil
+	}
 	for _, n := range novelties { // not under the lock, which all writers need
 		answer.items = answer.items.with(item{delta: n})
 	}
 	return answer, nil
 }
 
+// tailAt answers opTail by serve. For a request with resumed, it first waits for all that a read would wait for.
+func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (reply, error)) (reply, error) {
+	if r.resumed {
+		if _, _, err := h.readAs(ctx, t, demands{}, r.applied, h.table.err); err != nil {
+			return reply{}, err
+		}
+	}
+	return serve()
+}
+
 // advance moves a tail on by asking one replica. read reads the state at the same replica.
 func advance(t *wire.Tail, id wire.ID, ask func(request) (reply, error), read func() error) error {
-	r := request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number}
+	r := request{op: opTail, kind: id.Kind(), key: id.Key(), version: t.Trail, from: t.Number, pages: t.Now, resumed: t.Now}
 	answer, err := ask(r)
 	if err == nil && answer.answered { // see smallTail
 		r.pages = true
 		answer, err = ask(r)
 	}
-	if err == nil && answer.more {
+	if err == nil && (answer.more || t.Now && len(answer.body) == 0) {
 		err = read()
 	}
 	next := wire.Tail{Trail: answer.version, Number: answer.at}

@@ -153,3 +153,59 @@ func TestAnInterestStaysAwayFromAClosedReplica(t *testing.T) {
 		require.ErrorIs(t, err, errClosed)
 	})
 }
+
+// earlierRelease makes replicas ignore what release 2c29b50 does not know of a read.
+type earlierRelease struct{ Transport }
+
+func (e earlierRelease) Request(ctx context.Context, to view.SiloID, payload []byte) ([]byte, error) {
+	r, err := decodeRequest(payload)
+	if err != nil {
+		return nil, err
+	}
+	r.resumed, r.amount = false, 0
+	return e.Transport.Request(ctx, to, r.append(nil))
+}
+
+func TestAReaderCatchesUpWithoutWaiting(t *testing.T) {
+	t.Parallel()
+	for _, earlier := range []bool{false, true} {
+		simulate(t, 1, func(t *testing.T, w *world) {
+			var transport Transport = wires{w, -1, 0}
+			if earlier {
+				transport = earlierRelease{transport}
+			}
+			c, tail := NewClient(w.views, w.kinds, transport, 0), new(wire.Tail)
+			catchUp := func() (gotState bool) {
+				began := time.Now()
+				tail.Now = true
+				ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Tail = tail })
+				require.NoError(t, c.Read(ctx, theBag, func(wire.Object) { gotState = true }))
+				require.Less(t, time.Since(began), tailTime)
+				return gotState
+			}
+			require.True(t, catchUp())
+			require.Equal(t, earlier, catchUp(), "an earlier release does not say that its answer is current")
+			require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
+			require.Equal(t, earlier, catchUp())
+			require.Len(t, tail.Novelties, 1)
+
+			c.Committed(theBag, 7)
+			began := time.Now()
+			catchUp()
+			require.GreaterOrEqual(t, time.Since(began), lagTime, "it waits for the caller's own commit, as a read does")
+		})
+	}
+}
+
+func TestALargeStateIsWithheld(t *testing.T) {
+	t.Parallel()
+	simulate(t, 1, func(t *testing.T, w *world) {
+		require.NoError(t, bag.On(w.on(0)).Add(t.Context(), strings.Repeat("x", 1000)))
+		for most, withheld := range map[int]bool{0: false, 999: true, 2000: false} {
+			raw, size := wire.RawRead{Max: most}, 0
+			ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Raw = &raw })
+			require.NoError(t, NewClient(w.views, w.kinds, wires{w, -1, 0}, 0).Read(ctx, theBag, func(o wire.Object) { size = len(o.State()) }))
+			require.Equal(t, []bool{withheld, !withheld}, []bool{raw.Withheld > 1000, size > 1000}, most)
+		}
+	})
+}
