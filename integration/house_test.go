@@ -50,6 +50,7 @@ var house = []struct {
 	{path: "grains/dataflow/record", wasm: true},
 	{path: "grains/dataflow", wasm: true},
 	{path: "grains/dataflow/follow", wasm: true},
+	{path: "grains/variable/copies", wasm: true},
 	{path: "grains/query/eval", wasm: true},
 	{path: "grains/query", wasm: true},
 	{path: "grains/rules", wasm: true},

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/device"
 	"github.com/martinelli-go/martinelli/cluster/internal/derive"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -50,6 +51,14 @@ func needsReplicas(how wire.Consistency) bool {
 func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	n, how := (*Node)(e), wire.ConsistencyOf(ctx)
 	switch {
+	case how.Tail != nil && how.Tail.Now:
+		return named(id, n.whenHeld(ctx, id, func() error {
+			state, err := n.machine.Pull(id, how.Tail)
+			if state != nil {
+				use(state)
+			}
+			return err
+		}))
 	case how.Tail != nil: // the read is one step of a watch
 		return named(id, n.tail(ctx, id, how.Tail, use))
 	case n.groupOf(ctx) != nil:
@@ -68,6 +77,14 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 		}
 		return err
 	}))
+}
+
+// Copies is for copies.Of. A read in a group must show the changes of that group, which no copy has.
+func (e *engine) Copies(ctx context.Context) *copies.Set {
+	if (*Node)(e).groupOf(ctx) != nil {
+		return nil
+	}
+	return e.shared
 }
 
 // siloAfterFlush waits until the silos have the pending changes of a variable, and returns the engine of the session.

@@ -18,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/derive"
 	"github.com/martinelli-go/martinelli/cluster/mirror"
 	"github.com/martinelli-go/martinelli/cluster/remote"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -35,6 +36,7 @@ type Node struct {
 	kinds  map[string]wire.Kind
 	writer *writer
 	copies *mirror.Copies // of the views that silos compute
+	shared *copies.Set    // of the variables that queries read
 	peers  *peer.Peers
 	link   *remote.Link // nil without Config.Sync
 	// principal is the only one that silos may name; "" for any.
@@ -89,6 +91,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.place = wire.NewPlace((*engine)(n))
 	n.life, n.end = context.WithCancel(context.Background())
+	n.shared = copies.New((*engine)(n).Read, 0)
 	n.writer = newWriter(n, s)
 	opened := time.Now()
 	n.machine = device.New(device.Config{
@@ -329,6 +332,7 @@ func (n *Node) Close() error {
 		n.mu.Lock()
 		n.closed = true
 		n.mu.Unlock()
+		n.shared.Close(ErrClosed)
 		n.end()
 		if d := n.derived.Load(); d != nil {
 			d.Close()

@@ -3,12 +3,14 @@ package engine
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
@@ -190,6 +192,9 @@ type Door struct {
 	Logins logins.Registry
 	engine atomic.Pointer[Engine]
 	closed atomic.Bool
+	// copies outlast the engines, so that a live query goes on when a silo starts another incarnation.
+	copies     *copies.Set
+	makeCopies sync.Once
 	// Barrier makes the Door refuse everything but calls while it is barred. On a client, the router refuses the calls.
 	wire.Barrier
 }
@@ -198,7 +203,30 @@ type Door struct {
 func (d *Door) Open(e *Engine) { d.engine.Store(e) }
 
 // Close refuses all that comes from now on, for good.
-func (d *Door) Close() { d.closed.Store(true) }
+func (d *Door) Close() {
+	d.closed.Store(true)
+	_, why := d.enter()
+	d.sharedCopies().Close(why)
+}
+
+// Copies is for copies.Of. It returns nil while the door refuses reads.
+func (d *Door) Copies(context.Context) *copies.Set {
+	if _, err := d.enter(); err != nil {
+		return nil
+	}
+	return d.sharedCopies()
+}
+
+func (d *Door) sharedCopies() *copies.Set {
+	d.makeCopies.Do(func() {
+		d.copies = copies.New(func(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+			ctx, cancel := calling.Bounded(ctx) // All readers of the copy wait for this request.
+			defer cancel()
+			return d.Read(ctx, variable, use)
+		}, 0)
+	})
+	return d.copies
+}
 
 func (d *Door) enter() (*Engine, error) {
 	if d.closed.Load() {

@@ -6,11 +6,13 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	grains "github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -29,9 +31,11 @@ type Silo struct {
 	// MaxMessage and MaxKey are those of the silo's Config.
 	MaxMessage int
 	MaxKey     int
-	Router     *link.Router
-	Blocks     *blocks.Coordinator
-	Observers  wire.ObserverHost
+	// CopyBytes bounds the copies of variables that visitors share. Zero means the default of package copies.
+	CopyBytes int64
+	Router    *link.Router
+	Blocks    *blocks.Coordinator
+	Observers wire.ObserverHost
 	// Replicas carries requests about variables to other silos.
 	Replicas variables.Transport
 	// ServeCall and ServeVariables serve, at this silo, what would otherwise be sent to another.
@@ -48,6 +52,7 @@ type Clients struct {
 	silo            Silo
 	variables       *variables.Client
 	engine          engine.Engine // for variables, in blocks and outside
+	copies          *copies.Set   // of the variables that visitors read
 	observerProxies observerProxies
 	deniedWrites    deniedWrites
 	debts           debts
@@ -61,6 +66,11 @@ func NewClients(s Silo) *Clients {
 	// at whichever silo their next session is.
 	c.variables = variables.NewClient(s.Views, s.Kinds, replicas{s.Replicas, &c.silo}, s.MaxMessage+protocol.Slack).ForSessions()
 	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds}
+	c.copies = copies.New(func(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+		ctx, cancel := calling.Bounded(ctx)
+		defer cancel()
+		return c.variables.Read(ctx, variable, use)
+	}, s.CopyBytes)
 	return c
 }
 
@@ -88,8 +98,11 @@ func (c *Clients) Attach(g *Guest) (detach func()) {
 	return func() { c.observerProxies.leave(g) }
 }
 
-// Close ends the observers that wait for their clients to come back.
-func (c *Clients) Close() { c.observerProxies.close() }
+// Close ends the observers that wait for their clients to come back, and the copies of variables.
+func (c *Clients) Close() {
+	c.observerProxies.close()
+	c.copies.Close(fmt.Errorf("the silo is stopping. Try another: %w", wire.ErrNotExecuted))
+}
 
 // handle serves a service, inside the attempt that a request names.
 func (c *client) handle(service session.Service, serve func(*client, context.Context, *protocol.Request) protocol.Reply) {

@@ -29,7 +29,8 @@ type Quota struct {
 	//
 	// By default the shares are 1,024 and 8 MiB, and the spares 8,192 and 64 MiB before that division.
 	Calls, Bytes int
-	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. Share: 64 MiB. Spare: 512 MiB.
+	// Memory bounds the bytes of its messages that arrive, are served, or wait to be read. The silo's copy of each
+	// variable that it watches or queries by Silo.API counts once. Share: 64 MiB. Spare: 512 MiB.
 	//
 	// An answer that does not fit becomes grains.ErrUnknown, and a device connects again.
 	Memory int

@@ -23,7 +23,7 @@ import (
 // Package api serves each request of Silo.API through the methods of a Visitor, on the request's goroutine. A method builds
 // the protocol.Request that a client would send, and ask passes it through the quotas to the same handler that serves
 // sessions. The visitor also does what a client does for itself: it gives calls their ids. visitor_once.go serves requests
-// with idempotency keys, and visitor_views.go views.
+// with idempotency keys, visitor_views.go views, and visitor_copies.go the shared copies of variables.
 //
 // Visitor.ids makes the ids. It gets its number from the ledger (Register) when the first call needs one. Settle gives an id up
 // when nobody will ask for its outcome, and r.Answered tells the ledger which outcomes it may forget.

@@ -185,8 +185,8 @@ type Config struct {
 	// is lost. A longer pause keeps grains in memory for readers that are gone. Default 1 minute.
 	ReaderPause time.Duration
 	// MemoryLimit is how many bytes the process may use. When more than three quarters of that are alive on the heap,
-	// idle variables and the grains that were idle the longest leave memory early. Default: GOMEMLIMIT, if it is set;
-	// negative: no limit.
+	// idle variables and the grains that were idle the longest leave memory early. The copies of variables for the watches
+	// and queries of Silo.API may take half of it. Default: GOMEMLIMIT, if it is set; negative: no limit.
 	MemoryLimit int64
 	// StateCache is about how many bytes of memory hold the states, journals and reminders of the ledgers. The rest is read from
 	// DataDir when it is needed. A silo without a DataDir keeps all in memory. Default 128 MiB.

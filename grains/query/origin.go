@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/grains/query/eval"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -34,8 +35,8 @@ type origin struct {
 
 func (o origin) named(err error) error { return fmt.Errorf("query of %.300v: %w", o.id, err) }
 
-// compile checks the JSON of a query against the schema of the source, and returns its result over no rows.
-func (o origin) compile(kind wire.Kind, json string) (*eval.Result, error) {
+// compile checks the JSON of a query against the schema of the source.
+func (o origin) compile(kind wire.Kind, json string) (*eval.Query, error) {
 	described, types := kind.Schema()
 	if described == nil || kind.Table().Package == "" {
 		return nil, o.named(errNoSchema)
@@ -48,17 +49,88 @@ func (o origin) compile(kind wire.Kind, json string) (*eval.Result, error) {
 	case err != nil:
 		return nil, o.named(fmt.Errorf("%w: %v", ErrInvalid, err))
 	}
-	return q.NewResult(), nil
+	return q, nil
 }
 
-// variableRows reads the whole state of a set or a map, and returns its rows.
-func (o origin) variableRows(ctx context.Context) ([]eval.Row, error) {
+// copyFor returns the request for the copy of a set or a map.
+func (o origin) copyFor(q *eval.Query) copies.Request {
+	kind, _ := o.engine.Hosted(o.id.Kind())
+	return q.Copy(kind.Variable(), o.id, false)
+}
+
+// variablePage answers a query of a set or a map: from the node's copy if ctx allows that, and else from a read of the whole state.
+func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, error) {
+	live := q.NewLive(false)
+	if shared := copies.Of(ctx, o.engine); shared != nil {
+		r, _, err := shared.Open(ctx, o.copyFor(q))
+		if err != nil {
+			return eval.Page{}, err
+		}
+		defer r.Close()
+		if _, err := live.Update(ctx, r); err != nil {
+			return eval.Page{}, err
+		}
+		return live.Page(), nil
+	}
 	var state []byte
 	if err := o.engine.Read(ctx, o.id, func(object wire.Object) { state = object.State() }); err != nil {
-		return nil, err
+		return eval.Page{}, err
 	}
-	kind, _ := o.engine.Hosted(o.id.Kind())
-	return eval.NewFeed(kind.Variable(), o.id.Key()).Join(state)
+	form, release, err := o.copyFor(q).Decode(state)
+	if err != nil {
+		return eval.Page{}, err
+	}
+	defer release()
+	if err := live.Scan(ctx, form); err != nil {
+		return eval.Page{}, err
+	}
+	return live.Page(), nil
+}
+
+// watchVariable calls show after each update of a query of a set or a map, until that returns false. An update has all changes
+// since the last one.
+func (o origin) watchVariable(ctx context.Context, q *eval.Query, w *watcher, show func(changed bool, err error) bool) {
+	r, err := o.follow(ctx, q)
+	if err != nil {
+		show(false, err)
+		return
+	}
+	defer r.Close()
+	for live := q.NewLive(false); err == nil; {
+		var concerns bool
+		if concerns, err = live.Update(ctx, r); err != nil {
+			break
+		}
+		if w.result = live.Result; w.result != nil && !show(w.turn(concerns), nil) {
+			return
+		}
+		wire.AwaitNext(ctx, func(leaving <-chan struct{}) (left bool) {
+			select {
+			case <-r.Woken():
+				err = ctx.Err()
+			case <-ctx.Done():
+				err = ctx.Err()
+			case <-leaving:
+				err, left = wire.ErrStreamLost, true
+			}
+			return left
+		})
+	}
+	show(false, err)
+}
+
+// follow returns a reader of the node's copy. It starts a private copy if the node shares none with ctx, or if no replica answers
+// now. The method of a stream gets one too, because it must not keep its turn while the copy loads.
+func (o origin) follow(ctx context.Context, q *eval.Query) (*copies.Reader, error) {
+	if wire.BlockOf(ctx) != nil {
+		return nil, fmt.Errorf("waiting in an atomic block: %w: wait before the block", wire.ErrUnsupported)
+	}
+	if shared := copies.Of(ctx, o.engine); shared != nil && ctx.Value(wire.StreamKey{}) == nil {
+		if r, _, err := shared.Open(ctx, o.copyFor(q)); !copies.IsTransient(err) || errors.Is(err, wire.ErrOverloaded) {
+			return r, err
+		}
+	}
+	return copies.Private(context.WithValue(ctx, wire.StreamKey{}, nil), o.engine.Read).Follow(o.copyFor(q)), nil
 }
 
 // entryOf returns the encoding of a flow.Entry.
@@ -77,11 +149,16 @@ type watcher struct {
 // take applies a change of the source, and says whether there is a new page to show.
 func (w *watcher) take(change []eval.Row) (changed bool, err error) {
 	concerns, err := w.result.Apply(change, nil)
-	if err != nil || w.begun && !concerns {
-		return false, err
+	return err == nil && w.turn(concerns), err
+}
+
+// turn takes the page of the result after a change, and says whether it is new.
+func (w *watcher) turn(concerns bool) (changed bool) {
+	if w.begun && !concerns {
+		return false
 	}
 	page := w.result.Page()
 	changed = !w.begun || !page.Equal(w.shown)
 	w.shown, w.begun = page, true
-	return changed, nil
+	return changed
 }

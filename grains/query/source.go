@@ -14,7 +14,7 @@ import (
 
 // A Source answers a query at the caller, in three steps. open compiles the query against the schema (origin.go). The rows
 // of the variable or view are read, and applied to the eval.Result in their encoding. The rows of the page are then decoded.
-// Watch applies each later change to the same Result.
+// Watch applies each later change to the same Result. The queries of a variable share the node's copy of its rows (origin.go).
 
 // Source is a set, a map or a view at a place, whose rows have type E. The rows of a map are its entries. Its methods may be
 // called from any goroutine.
@@ -24,8 +24,8 @@ import (
 type Source[E any] struct {
 	origin
 	codec func(wire.Kind) (wire.Codec[E], bool)
-	all   func(context.Context) (iter.Seq[E], error) // nil for a variable
-	watch func(ctx context.Context, changed func(added, removed []E, err error) bool)
+	all   func(context.Context) (iter.Seq[E], error)                                  // nil for a variable
+	watch func(ctx context.Context, changed func(added, removed []E, err error) bool) // likewise
 	local bool
 }
 
@@ -57,10 +57,7 @@ func In[K comparable, E any](p variable.Place, n flow.Node[flow.Entry[K, E]], ke
 }
 
 func ofVariable[E any](p variable.Place, h Collection[E], codec func(wire.Kind) (wire.Codec[E], bool)) *Source[E] {
-	watch := func(ctx context.Context, changed func(added, removed []E, err error) bool) {
-		h.Watch(ctx, nil)(func(c variable.Change[E], err error) bool { return changed(c.Added, c.Removed, err) })
-	}
-	return &Source[E]{origin: origin{engine: wire.Of(p), id: h.ID()}, codec: codec, watch: watch}
+	return &Source[E]{origin: origin{engine: wire.Of(p), id: h.ID()}, codec: codec}
 }
 
 // viewHandle is a dataflow.View or a dataflow.Group.
@@ -118,35 +115,34 @@ func (s *Source[E]) Check(q Query[E]) error {
 // Page answers a query. It reads the whole source, and works wherever that does. A row that keeps its position is on exactly
 // one page, whatever else changes meanwhile.
 func (s *Source[E]) Page(ctx context.Context, q Query[E]) (Page[E], error) {
-	result, codec, err := s.open(q)
+	compiled, codec, err := s.open(q)
 	if err != nil {
 		return Page[E]{}, err
 	}
-	rows, err := s.rows(ctx, codec)
-	if err == nil {
-		_, err = result.Apply(rows, nil)
+	var page eval.Page
+	if s.all == nil {
+		page, err = s.variablePage(ctx, compiled)
+	} else {
+		page, err = s.viewPage(ctx, compiled, codec)
 	}
 	if err != nil {
 		return Page[E]{}, s.named(err)
 	}
-	return s.decodePage(codec, result.Page())
+	return s.decodePage(codec, page)
 }
 
 // Watch yields the page of a query, and yields it again whenever it has changed. After the first page, a change costs
-// O(log n) and the page. The sequence ends with an error, as a Watch of the source does. Atomic blocks and processes cannot watch.
+// O(log n) and the page. A slow reader skips the pages that are out of date. The sequence ends with an error, as a Watch of the
+// source does. Atomic blocks and processes cannot watch.
 func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], error] {
 	return func(yield func(Page[E], error) bool) {
-		result, codec, err := s.open(q)
+		compiled, codec, err := s.open(q)
 		if err != nil {
 			yield(Page[E]{}, err)
 			return
 		}
-		w := watcher{result: result}
-		s.watch(ctx, func(added, removed []E, err error) bool {
-			changed := false
-			if err == nil {
-				changed, err = w.take(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1))
-			}
+		var w watcher
+		show := func(changed bool, err error) bool {
 			var page Page[E]
 			if changed {
 				page, err = s.decodePage(codec, w.shown)
@@ -156,11 +152,22 @@ func (s *Source[E]) Watch(ctx context.Context, q Query[E]) iter.Seq2[Page[E], er
 				return false
 			}
 			return !changed || yield(page, nil)
+		}
+		if s.all == nil {
+			s.watchVariable(ctx, compiled, &w, show)
+			return
+		}
+		w.result = compiled.NewResult()
+		s.watch(ctx, func(added, removed []E, err error) bool {
+			if err != nil {
+				return show(false, err)
+			}
+			return show(w.take(appendRows(appendRows(nil, codec, removed, -1), codec, added, +1)))
 		})
 	}
 }
 
-func (s *Source[E]) open(q Query[E]) (*eval.Result, wire.Codec[E], error) {
+func (s *Source[E]) open(q Query[E]) (*eval.Query, wire.Codec[E], error) {
 	kind, _ := s.engine.Hosted(s.id.Kind())
 	codec, hosted := s.codec(kind)
 	if !hosted {
@@ -169,22 +176,22 @@ func (s *Source[E]) open(q Query[E]) (*eval.Result, wire.Codec[E], error) {
 	if s.all != nil && kind.Variable() != nil { // flow.From or flow.Each, whose elements need not be the rows of the schema
 		return nil, codec, s.named(errNoView)
 	}
-	result, err := s.compile(kind, string(q))
-	return result, codec, err
+	compiled, err := s.compile(kind, string(q))
+	return compiled, codec, err
 }
 
-func (s *Source[E]) rows(ctx context.Context, codec wire.Codec[E]) (rows []eval.Row, err error) {
-	if s.all == nil {
-		return s.variableRows(ctx)
-	}
+func (s *Source[E]) viewPage(ctx context.Context, q *eval.Query, codec wire.Codec[E]) (eval.Page, error) {
 	all, err := s.all(ctx)
 	if err != nil {
-		return nil, err
+		return eval.Page{}, err
 	}
+	var rows []eval.Row
 	for e := range all {
 		rows = append(rows, eval.Row{Elem: string(codec.Append(nil, e)), Weight: 1})
 	}
-	return rows, nil
+	result := q.NewResult()
+	_, err = result.Apply(rows, nil)
+	return result.Page(), err
 }
 
 func appendRows[E any](rows []eval.Row, codec wire.Codec[E], elements []E, weight int64) []eval.Row {

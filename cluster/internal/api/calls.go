@@ -30,7 +30,7 @@ func (h *handler) caller(v *gateway.Visitor) *caller {
 	c := &caller{handler: h, visitor: v}
 	c.data = front.Data{
 		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
-		Pace: v.Pace, Admit: c.admit, Sealer: v, KeepsKeys: true,
+		Pace: v.Pace, Admit: c.admit, Sealer: v, Guard: v, KeepsKeys: true,
 	}
 	return c
 }

@@ -89,16 +89,17 @@ func (all *fields) stateOf(f transcode.Field) []byte {
 
 func (s composed) open(v *variable, c *contents) joiner {
 	object, root := v.lattice.New(), s.root(v)
-	show := func() ([]byte, error) { return v.show(root, object.State()) }
+	show := func(state []byte) ([]byte, error) { return v.show(root, state) }
 	if typeWithoutJSON(root) != "" {
-		show = func() ([]byte, error) { return v.marshal(root, object) }
+		show = func([]byte) ([]byte, error) { return v.marshal(root, object) }
 	}
 	return func(delta []byte) error {
 		if _, err := object.Join(delta); err != nil {
 			return err
 		}
-		json, err := show()
-		c.value = string(json)
+		state := object.State()
+		json, err := show(state)
+		c.value, c.bytes = string(json), 2*len(state) // The state may keep removed keys, which the value does not show.
 		return err
 	}
 }
@@ -188,7 +189,7 @@ func (s composed) operation(w *write) []byte {
 	}
 	w.variable = w.within(root)
 	draft := w.draft(root, before)
-	w.unread, w.expected = cmp.Or(unread, w.unread), nil
+	w.unread = cmp.Or(unread, w.unread)
 	if draft == nil { // The idempotency key must be taken even so: in a later state a repetition might change something.
 		return leastState()
 	}
@@ -232,7 +233,7 @@ func (w *write) draftStruct(t *transcode.Type) []byte {
 
 // inside calls change with a write for a part of the body, and then copies that write's errors, content and effect to w.
 func (w *write) inside(path string, t *transcode.Type, json []byte, change func(*write)) {
-	part := &write{variable: w.within(t), ctx: w.ctx, as: w.as, members: w.object(path, json), expected: map[string]bool{}}
+	part := &write{variable: w.within(t), ctx: w.ctx, as: w.as, members: w.object(path, json)}
 	change(part)
 	w.fail(below(path, part.check()))
 	w.note(string(part.content))

@@ -200,7 +200,10 @@ func (c *Conn) serve(t *task) {
 	}
 }
 
-func (t *task) update(u Update) Object { return Object{}.Int("id", t.ID).Raw("update", u.JSON) }
+func (t *task) update(u Update) Object {
+	const envelope = 64 // enough for the id and an ack
+	return make(Object, 0, envelope+len(u.JSON)).Int("id", t.ID).Raw("update", u.JSON)
+}
 
 // awaitCredit holds an update back until the client wants it. The sockets of browsers take all that comes.
 func (c *Conn) awaitCredit(t *task) error {

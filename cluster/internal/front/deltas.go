@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -55,9 +56,9 @@ func (f *deltaFeed) read(context.Context) ([]byte, error) {
 	if !ok {
 		return nil, Wrong("method", "a silo sends deltas only in a watch")
 	}
-	var n readResult
-	n.at.Trail, n.at.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
-	n.state, n.err = node.Pull(f.id, &n.at)
+	var n copies.Answer
+	n.At.Trail, n.At.Number, _ = numberPair(f.after) // Any other text asks for the whole state.
+	n.State, n.Err = node.Pull(f.id, &n.At)
 	return f.update(n)
 }
 
@@ -70,13 +71,14 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 	if err != nil || len(theirs) > 0 && (len(theirs) == saltBytes || len(theirs)%(sketchRows*cellBytes) != saltBytes) {
 		return Wrong("after", "this is no sketch. Leave it out to get the whole state")
 	}
+	read := f.Engine.Read
 	// The first read brings the whole state, and later ones novelties. A state, also a later one from a replica that does
 	// not know the position, is sent whole if it is small or the editor cannot sketch. The first is also sent whole to an
 	// editor that has nothing, and is otherwise compared with the sketch. A later large state ends the watch.
-	for n, first := f.ask(ctx, wire.Tail{}), true; ; n, first = f.await(ctx, wire.Tail{Trail: n.at.Trail, Number: n.at.Number}), false {
+	for n, first := copies.Ask(ctx, read, f.id, new(wire.Tail), 0), true; ; n, first = copies.Await(ctx, read, f.id, wire.Tail{Trail: n.At.Trail, Number: n.At.Number}), false {
 		var json []byte // nil: the editor has to send a new sketch
 		switch {
-		case n.err != nil || !canSketch || len(n.state) <= smallState || first && len(theirs) == 0:
+		case n.Err != nil || !canSketch || len(n.State) <= smallState || first && len(theirs) == 0:
 			json, err = f.update(n)
 		case first:
 			json, err = f.difference(n, theirs)
@@ -94,13 +96,13 @@ func (f *deltaFeed) watch(ctx context.Context, emit Emit) error {
 }
 
 // difference returns the update with what a sketch lacks of a text, or nil if the sketch is too small to tell.
-func (f *deltaFeed) difference(n readResult, theirs []byte) ([]byte, error) {
-	release, err := f.hold(indexBytes*len(n.state) + len(theirs))
+func (f *deltaFeed) difference(n copies.Answer, theirs []byte) ([]byte, error) {
+	release, err := f.hold(indexBytes*len(n.State) + len(theirs))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	text, err := crdt.DecodeText(n.state)
+	text, err := crdt.DecodeText(n.State)
 	if err != nil {
 		return nil, err
 	}
@@ -109,24 +111,24 @@ func (f *deltaFeed) difference(n readResult, theirs []byte) ([]byte, error) {
 		return nil, nil
 	}
 	delta := shapeJSON(lacking, func(content string) string { return textForm{}.show(f.variable, content) })
-	return Object{}.Text("at", n.position()).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
+	return Object{}.Text("at", positionOf(n)).Text("sum", decimal(sum)).Raw("deltas", array([]string{delta})).End(), nil
 }
 
-func (n readResult) position() string { return decimal(n.at.Trail) + "." + decimal(n.at.Number) }
+func positionOf(n copies.Answer) string { return decimal(n.At.Trail) + "." + decimal(n.At.Number) }
 
 // update returns the JSON for the result of a read. With a whole state it adds a new seed, under which the editor may write.
-func (f *deltaFeed) update(n readResult) ([]byte, error) {
-	if n.err != nil {
-		return nil, n.err
+func (f *deltaFeed) update(n copies.Answer) ([]byte, error) {
+	if n.Err != nil {
+		return nil, n.Err
 	}
-	release, err := f.hold(indexBytes * len(n.state))
+	release, err := f.hold(indexBytes * len(n.State))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	o, encoded := Object{}.Text("at", n.position()), n.at.Novelties
-	if n.state != nil {
-		o, encoded = withSeed(o, ""), append(encoded, n.state)
+	o, encoded := Object{}.Text("at", positionOf(n)), n.At.Novelties
+	if n.State != nil {
+		o, encoded = withSeed(o, ""), append(encoded, n.State)
 		if f.Friend != "" {
 			o = o.Raw("shared", withSeed(Object{}, f.Friend).End())
 		}

@@ -3,8 +3,9 @@
 //
 // [Data] has the operations. A [Conn] speaks the protocol of the socket. docs/http.md has the JSON forms of variables.
 //
-// A read or a watch finds its source: a variable, a view, a page or a query (front.go). For a variable, a follower joins the
-// deltas of replicas into a copy as JSON (follower.go, variable.go). A write turns its body into one encoded operation for the
+// A read or a watch finds its source: a variable, a view, a page or a query (front.go). The readers of a variable share a copy
+// of it (package copies): as JSON (variable.go), or as rows (query.go). A follower checks each reader's rights (follower.go).
+// A write turns its body into one encoded operation for the
 // engine (write.go). What differs between the types of variables is in their shapes (shapes.go, sequence.go, composed.go).
 //
 // # Terms
@@ -26,7 +27,7 @@
 // A variable (variable.go) is a named variable with its shape and its types. types[0] is the type of the elements or keys, and
 // types[1] that of a map's values. Its methods element and entry return JSON, or "" for what this build cannot read.
 //
-// A contents (variable.go) is the JSON of a variable: one value, a sequence, or elements with counts. A shape's open returns a
+// A contents (contents.go) is the JSON of a variable: one value, a sequence, or elements with counts. A shape's open returns a
 // joiner, which keeps a contents current. Each flush of the contents returns the update for watchers.
 //
 // A write (write.go) is the state of one request while a shape reads its body. Its methods take members and encode them. They
@@ -38,7 +39,6 @@
 //     because the first request may be what has changed the state.
 //   - content is the body in a canonical form, which note adds to. Two requests with one key must have the same content.
 //   - effect says what making the write twice would do: see [Effect].
-//   - expected has the elements that show the write. The socket waits for them before it sends the ack.
 //
 // # The WebSocket
 //

@@ -2,141 +2,173 @@ package front
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file keeps a copy of one variable current, for reads, watches and queries. It long-polls a replica: a read with a
-// wire.Tail waits for the deltas after a position, or returns the whole state if the replica does not know that position.
-// The variable's shape joins what arrives into the contents (variable.go).
+// This file connects one request with the copy of its variable that all readers of the node share (package copies). The copy
+// knows no rights. So a follower asks the Guard before it begins, before each update that it sends, and every few seconds.
 
 const (
-	// giveUpAfter is how long a watch goes on while no replica answers.
-	giveUpAfter = 30 * time.Second
-	// pollEvery is the least time between two requests that bring nothing.
-	pollEvery = 500 * time.Millisecond
-	// echoTime is how long a write may take to come back as a novelty. Then the whole state is read.
-	echoTime = 50 * time.Millisecond
+	// recheckEvery is how often the right to read is checked while a watch has nothing to send.
+	recheckEvery = 5 * time.Second
+	// smallRead is the size up to which a plain read decodes a state for itself, which is cheaper than starting a copy.
+	smallRead = 64 << 10
 )
 
-// follower keeps a copy of a variable. It joins what replicas send, so it does not go back when another one takes over. It
-// asks only when its owner is ready, so nothing piles up for a slow one. One goroutine at a time may use it.
+// Guard checks the rights and quotas of a caller who shares copies of variables with other principals.
+type Guard interface {
+	// SharedCopies returns the copies, and the name under which Data.Hold is charged for them.
+	SharedCopies() (_ *copies.Set, payer string)
+	// BeginRead calls read as one request of the caller, if the caller may read the variable. The fetched bytes count as its work.
+	BeginRead(ctx context.Context, id wire.ID, read func(context.Context) (fetched int, err error)) error
+	// MayRead asks the rules again.
+	MayRead(context.Context, wire.ID) error
+	// WasRechecked says whether the application may have withdrawn rights to the variable in the last seconds.
+	WasRechecked(wire.ID) bool
+	// BeginWatch counts a watch until end, or refuses it.
+	BeginWatch() (end func(), err error)
+}
+
+// shared returns the node's copies, or nil if the request cannot use them. It completes req with who pays.
+func (v *variable) shared(ctx context.Context, req *copies.Request) (set *copies.Set) {
+	if req.Hold = v.Hold; v.Guard == nil {
+		return copies.Of(ctx, v.Engine)
+	}
+	set, req.Payer = v.Guard.SharedCopies()
+	return set
+}
+
+func (v *variable) beginRead(ctx context.Context, read func(context.Context) (fetched int, err error)) error {
+	if v.Guard != nil {
+		return v.Guard.BeginRead(ctx, v.id, read)
+	}
+	_, err := read(ctx)
+	return err
+}
+
+// confirmRead checks the right again if it may have ended since beginRead. Call it after the data has been taken.
+func (v *variable) confirmRead(ctx context.Context) error {
+	if v.Guard == nil || !v.Guard.WasRechecked(v.id) {
+		return nil
+	}
+	return v.Guard.MayRead(ctx, v.id)
+}
+
+// readOnce calls one of two functions: viaCopy with a reader of the shared copy, or alone with a form of its own. It uses the
+// latter if the node shares no copies, and for a state of at most small bytes that has no copy yet.
+func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, viaCopy func(*copies.Reader) error, alone func(copies.Form) error) error {
+	var r *copies.Reader
+	var state []byte
+	set := v.shared(ctx, &req)
+	err := v.beginRead(ctx, func(ctx context.Context) (fetched int, err error) {
+		if set == nil {
+			state, err = v.state(ctx)
+			return len(state), err
+		}
+		if small > 0 && !set.Has(req.Key) {
+			a := set.Ask(ctx, v.id, small)
+			if fetched = len(a.State) + a.Withheld; a.Err != nil || fetched <= small {
+				state = a.State
+				return fetched, a.Err
+			}
+		}
+		var more int
+		r, more, err = set.Open(ctx, req)
+		return fetched + more, err
+	})
+	if err != nil {
+		return err
+	}
+	if r != nil {
+		defer r.Close()
+		err = viaCopy(r)
+	} else {
+		form, release, refusal := req.Decode(state)
+		if refusal != nil {
+			return refusal
+		}
+		defer release()
+		err = alone(form)
+	}
+	if err != nil {
+		return err
+	}
+	return v.confirmRead(ctx)
+}
+
+// follower is the reader of a watch. One goroutine at a time may use it.
 type follower struct {
-	contents
-	ctx  context.Context
-	of   *variable
-	join joiner
-	at   wire.Tail
-
-	coming chan readResult // one: the answer to the request that is on its way; nil if there is none
-	giveUp context.CancelFunc
+	*copies.Reader
+	of       *variable
+	ticker   *time.Ticker     // nil without a Guard
+	due      <-chan time.Time // of the ticker
+	endWatch func()
+	begun    bool // check has been called
 }
 
-// readResult is the answer to a read.
-type readResult struct {
-	at    wire.Tail
-	state []byte
-	err   error
-}
-
-func (v *variable) follow(ctx context.Context) *follower {
-	f := &follower{contents: newContents(), ctx: ctx, of: v}
-	f.join = v.shape.open(v, &f.contents)
-	return f
+// follow returns a follower of a copy that is as fresh as the replica.
+func (v *variable) follow(ctx context.Context, req copies.Request) (_ *follower, err error) {
+	f, set := &follower{of: v, endWatch: func() {}}, v.shared(ctx, &req)
+	if set == nil {
+		set = copies.Private(ctx, v.Engine.Read)
+	}
+	if v.Guard != nil {
+		if f.endWatch, err = v.Guard.BeginWatch(); err != nil {
+			return nil, err
+		}
+	}
+	if err := v.beginRead(ctx, func(ctx context.Context) (fetched int, err error) {
+		f.Reader, fetched, err = set.Open(ctx, req)
+		return fetched, err
+	}); err != nil {
+		f.endWatch()
+		return nil, err
+	}
+	if v.Guard != nil {
+		f.ticker = time.NewTicker(recheckEvery)
+		f.due = f.ticker.C
+	}
+	return f, nil
 }
 
 func (f *follower) close() {
-	f.forget()
-	f.release()
+	if f.ticker != nil {
+		f.ticker.Stop()
+	}
+	f.Close()
+	f.endWatch()
 }
 
-// forget cancels the read that is under way.
-func (f *follower) forget() {
-	if f.coming != nil {
-		f.giveUp()
-		f.coming = nil
+// wait returns when the copy may have changed, or interrupt has a value.
+func (f *follower) wait(ctx context.Context, interrupt <-chan struct{}) error {
+	select {
+	case <-f.Woken():
+	case <-f.due:
+		return f.check(ctx)
+	case <-interrupt:
+	case <-ctx.Done():
 	}
+	return ctx.Err()
 }
 
-// next starts a read unless one is under way, and returns the channel of its result. Give that result to take.
-func (f *follower) next() <-chan readResult {
-	if f.coming == nil {
-		ctx, giveUp := context.WithCancel(f.ctx)
-		coming, at := make(chan readResult, 1), f.at
-		f.coming, f.giveUp = coming, giveUp
-		go func() { coming <- f.of.await(ctx, at) }()
+// check returns an error if the caller may no longer read. Call it between taking a change and sending it, so that no change
+// from after the end of a right is sent. If the rules cannot be evaluated, it retries for as long as a copy would.
+func (f *follower) check(ctx context.Context) error {
+	if !f.begun || f.of.Guard == nil {
+		f.begun = true
+		return f.of.confirmRead(ctx)
 	}
-	return f.coming
-}
-
-func (v *variable) ask(ctx context.Context, after wire.Tail) readResult {
-	state, err := v.state(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Tail = &after }))
-	return readResult{after, state, err}
-}
-
-// await reads until a delta or a state follows the position. It retries passing errors, for giveUpAfter since the last
-// answer.
-func (v *variable) await(ctx context.Context, after wire.Tail) readResult {
-	for answered := time.Now(); ctx.Err() == nil; {
-		asked := time.Now()
-		n := v.ask(ctx, after)
-		passing := errors.Is(n.err, wire.ErrNotExecuted) || errors.Is(n.err, wire.ErrUnknown)
-		if n.err == nil && n.state == nil && len(n.at.Novelties) == 0 {
-			answered = time.Now()
-		} else if !passing || time.Since(answered) > giveUpAfter {
-			return n
-		}
-		backoff.Sleep(ctx, pollEvery-time.Since(asked))
-	}
-	return readResult{err: ctx.Err()}
-}
-
-// take joins the result of a read into the contents, and charges their memory.
-func (f *follower) take(n readResult) error {
-	if f.forget(); n.err != nil {
-		return n.err
-	}
-	if n.at.Reset { // A device has taken a change back, or renamed it.
-		f.clear()
-		f.join = f.of.shape.open(f.of, &f.contents)
-	}
-	deltas := n.at.Novelties
-	if n.state != nil {
-		deltas = append(deltas, n.state)
-	}
-	for _, delta := range deltas {
-		if err := f.join(delta); err != nil {
+	for began := time.Now(); ; {
+		err := f.of.Guard.MayRead(ctx, f.of.id)
+		if !copies.IsTransient(err) || time.Since(began) > copies.Patience {
 			return err
 		}
-	}
-	f.at = wire.Tail{Trail: n.at.Trail, Number: n.at.Number}
-	return f.charge(f.of.Data)
-}
-
-// refresh reads the whole state.
-func (f *follower) refresh() error {
-	f.forget()
-	return f.take(f.of.ask(f.ctx, wire.Tail{}))
-}
-
-// catchUp returns when the contents include a write that has returned. It waits until they show what write.expected says. If
-// that is empty, or does not show within echoTime, it reads the whole state.
-func (f *follower) catchUp(expected map[string]bool) error {
-	if len(expected) == 0 {
-		return f.refresh()
-	}
-	for late := time.After(echoTime); !f.shows(expected); {
-		select {
-		case n := <-f.next():
-			if err := f.take(n); err != nil {
-				return err
-			}
-		case <-late: // Somebody else may have undone it.
-			return f.refresh()
+		if !backoff.Sleep(ctx, copies.RetryPause) {
+			return ctx.Err()
 		}
 	}
-	return nil
 }

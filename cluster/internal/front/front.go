@@ -23,6 +23,8 @@ type Data struct {
 	Follow func(ctx context.Context, name string, changed func(Change) bool) error
 	// Hold counts memory until release, or refuses it.
 	Hold func(bytes int) (release func(), err error)
+	// Guard is set if the caller shares copies of variables with other principals. Default: it reads through the copies of Engine.
+	Guard Guard
 	// Pace counts the work of a query, as bytes that cost as much to send. It waits if others need the silo.
 	Pace func(ctx context.Context, bytes int)
 	// Admit is asked before the body of a write is decoded. It counts what that takes, until release.
@@ -157,7 +159,7 @@ func (d *Data) Watch(ctx context.Context, r *Request, emit Emit) error {
 func (d *Data) Write(ctx context.Context, r *Request) error {
 	v, err := d.variable(r)
 	if err == nil {
-		_, err = v.write(ctx, r)
+		err = v.write(ctx, r)
 	}
 	return err
 }

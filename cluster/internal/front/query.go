@@ -1,22 +1,21 @@
 package front
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/martinelli-go/martinelli/grains/query/eval"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
 // This file answers queries of variables and views. Package eval compiles a query and keeps its result. This file feeds it
-// the changes of the source, charges their work and memory, and emits the page whenever that changes. It reads the source as
-// a read or a watch does, so the same rules are asked at the same times.
+// the changes of a view, or the node's shared copy of a variable. It charges their work and memory, and emits the page whenever
+// that changes. It reads the source as a read or a watch does, so the same rules are asked at the same times.
 
 // QueryMethod is the method of a read or a watch whose body is a query.
 const QueryMethod = "query"
-
-// decodedBytes is about how many bytes of memory a byte of a delta takes while it becomes rows.
-const decodedBytes = 4
 
 // lightQuery is the size up to which compiling a query costs no more than any request.
 const lightQuery = 1 << 10
@@ -78,7 +77,7 @@ func (q *query) apply(ctx context.Context, change []eval.Row) error {
 	defer func() { growth.release() }()
 	concerns, err := q.result.Apply(change, func(grown int) error {
 		growth.bytes = grown
-		return growth.charge(q.data)
+		return cmp.Or(ctx.Err(), growth.charge(q.data))
 	})
 	q.stale = q.stale || concerns
 	return err
@@ -106,58 +105,63 @@ type variableQuery struct {
 
 func (q *variableQuery) target() wire.ID { return q.of.id }
 
-// rowShape lets a follower keep the result of a query in place of the JSON of a variable.
-type rowShape struct {
-	Shape
-	ctx   context.Context
-	query *query
-}
-
-func (s rowShape) open(v *variable, c *contents) joiner {
-	hosted, _ := v.Engine.Hosted(v.id.Kind())
-	feed, q := eval.NewFeed(hosted.Variable(), v.id.Key()), s.query
-	q.reset()
-	return func(delta []byte) error {
-		if err := eval.CheckSource(0, int64(len(delta))); err != nil { // first, because a lack of memory invites a retry
-			return err
-		}
-		release, err := v.hold(decodedBytes * len(delta))
-		if err != nil {
-			return err
-		}
-		defer release()
-		change, err := feed.Join(delta)
-		if err == nil {
-			err = q.apply(s.ctx, change)
-		}
-		c.bytes = q.result.SourceBytes() + q.result.Bytes()
-		return err
+// open returns the request for the rows of the variable, and the query over them. Memory is what the query takes besides the copy.
+func (q *variableQuery) open(memory *contents) (copies.Request, *eval.Live) {
+	hosted, _ := q.data.Engine.Hosted(q.of.id.Kind())
+	live := q.compiled.NewLive(true)
+	live.Pace, live.Reserve = q.data.Pace, func() error {
+		memory.bytes = live.Bytes()
+		return memory.charge(q.data)
 	}
+	return q.compiled.Copy(hosted.Variable(), q.of.id, true), live
 }
 
-func (q *variableQuery) follow(ctx context.Context) *follower {
-	v := *q.of
-	v.shape = rowShape{v.shape, ctx, &q.query}
-	return v.follow(ctx)
+// settle takes the result of an update, and charges it.
+func (q *variableQuery) settle(live *eval.Live, memory *contents) error {
+	q.result, memory.bytes = live.Result, live.Bytes()
+	return memory.charge(q.data)
 }
 
 func (q *variableQuery) read(ctx context.Context) ([]byte, error) {
-	f := q.follow(ctx)
-	defer f.close()
-	state, err := q.of.state(ctx)
-	if err := f.take(readResult{state: state, err: err}); err != nil {
+	memory := newContents()
+	defer func() { memory.release() }()
+	req, live := q.open(&memory)
+	err := q.of.readOnce(ctx, req, 0, func(r *copies.Reader) error {
+		_, err := live.Update(ctx, r)
+		return err
+	}, func(f copies.Form) error { return live.Scan(ctx, f) })
+	if err == nil {
+		err = q.settle(live, &memory)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return q.result.JSON()
 }
 
 func (q *variableQuery) watch(ctx context.Context, emit Emit) error {
-	f := q.follow(ctx)
+	memory := newContents()
+	defer func() { memory.release() }()
+	req, live := q.open(&memory)
+	f, err := q.of.follow(ctx, req)
+	if err != nil {
+		return err
+	}
 	defer f.close()
-	err := f.refresh()
+	emitIfAllowed := func(u Update) error {
+		if err := f.check(ctx); err != nil {
+			return err
+		}
+		return emit(u)
+	}
 	for err == nil {
-		if err = q.emit(emit); err == nil {
-			err = f.take(<-f.next())
+		if q.stale, err = live.Update(ctx, f.Reader); err == nil && q.stale {
+			if err = q.settle(live, &memory); err == nil {
+				err = q.emit(emitIfAllowed)
+			}
+		}
+		if err == nil {
+			err = f.wait(ctx, nil)
 		}
 	}
 	return err

@@ -20,7 +20,7 @@ type variableQueue struct {
 	woken    chan struct{}          // one: there is a job, or a watcher has stopped
 
 	watchers []*task
-	follower *follower // nil without watchers
+	follower *watcher // nil without watchers
 }
 
 // enqueue gives a job to the queue of a variable. The caller holds mu.
@@ -65,20 +65,24 @@ func (q *variableQueue) next() (job func(*variableQueue)) {
 
 // listen is the job while there is no other: it waits for a change of the variable, or until the queue is woken.
 func (q *variableQueue) listen() {
-	select {
-	case <-q.woken:
-	case n := <-q.follower.next():
-		q.tell(q.follower.take(n), 0)
-	}
+	_ = q.tell(q.follower.wait(q.conn.life, q.woken), 0, nil) // The watchers have got the error.
 }
 
-// tell sends the watchers what has changed, or the error of their follower. Ack is the id of a write, or 0.
-func (q *variableQueue) tell(err error, ack int64) {
+// tell sends the watchers what has changed, or ends them with err or the error of their follower. Ack is the id of a write, or 0.
+// Whole is as in watcher.next.
+func (q *variableQueue) tell(err error, ack int64, whole *Update) error {
+	var update Update
+	var changed bool
+	if err == nil {
+		update, changed, err = q.follower.next(q.conn.life, whole)
+	}
+	if err == nil && ack != 0 && !changed { // The update is sent even so.
+		err = q.follower.check(q.conn.life)
+	}
 	if err != nil {
 		q.dismiss(err)
-		return
+		return err
 	}
-	update, changed := q.follower.flush()
 	for _, t := range q.watchers {
 		if ack != 0 {
 			_ = q.conn.send(t.update(update).Int("ack", ack)) // An error ends the connection.
@@ -86,36 +90,42 @@ func (q *variableQueue) tell(err error, ack int64) {
 			_ = q.conn.send(t.update(update))
 		}
 	}
+	return nil
 }
 
 // dismiss ends the watchers that have stopped, or all with an error.
 func (q *variableQueue) dismiss(err error) {
-	var stay []*task
-	for _, t := range q.watchers {
-		if err != nil || t.ctx.Err() != nil {
+	q.watchers = slices.DeleteFunc(q.watchers, func(t *task) bool {
+		ends := err != nil || t.ctx.Err() != nil
+		if ends {
 			q.conn.finish(t, nil, err)
-		} else {
-			stay = append(stay, t)
 		}
-	}
-	if q.watchers = stay; len(stay) == 0 && q.follower != nil {
+		return ends
+	})
+	if len(q.watchers) == 0 && q.follower != nil {
 		q.follower.close()
 		q.follower = nil
 	}
 }
 
 func (q *variableQueue) watch(t *task) {
-	q.watchers = append(q.watchers, t)
 	context.AfterFunc(t.ctx, func() { signal(q.woken) })
+	err := wire.ErrPanic // unless the watch begins or fails
+	defer func() {
+		if err != nil {
+			q.conn.finish(t, nil, err)
+		}
+	}()
 	if q.follower == nil {
-		q.follower = q.variable.follow(q.conn.life)
-		if err := q.follower.refresh(); err != nil {
-			q.dismiss(err)
+		if q.follower, err = q.variable.newWatcher(q.conn.life); err != nil {
 			return
 		}
-		q.follower.flush()
 	}
-	_ = q.conn.send(t.update(q.follower.whole())) // An error ends the connection.
+	var whole Update
+	if err = q.tell(nil, 0, &whole); err == nil { // The earlier watchers must reach the same value.
+		q.watchers = append(q.watchers, t)
+		_ = q.conn.send(t.update(whole)) // An error ends the connection.
+	}
 }
 
 var errStopped = fmt.Errorf("the write was stopped before its turn: %w", wire.ErrNotExecuted)
@@ -127,8 +137,7 @@ func (q *variableQueue) write(t *task) {
 	}
 	err := wire.ErrPanic // unless the write returns
 	defer func() { q.conn.finish(t, nil, err) }()
-	expected, err := q.variable.write(t.ctx, t.Request)
-	if err == nil && q.follower != nil {
-		q.tell(q.follower.catchUp(expected), t.ID)
+	if err = q.variable.write(t.ctx, t.Request); err == nil && q.follower != nil {
+		_ = q.tell(q.follower.CatchUp(q.conn.life), t.ID, nil) // The watchers have got the error, and the write has succeeded.
 	}
 }

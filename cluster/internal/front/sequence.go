@@ -53,10 +53,9 @@ type sequenceContents interface {
 	all() []byte
 	// flush returns the splices since the last flush, and the hash of the state.
 	flush() (splices []string, _ digest)
-	has(op string) bool
 }
 
-// sequenceCopy is a follower's copy of a text or a list. From the first flush on it is watched, and collects the splices of
+// sequenceCopy is the copy of a text or a list. From the first flush on it is watched, and collects the splices of
 // each delta.
 type sequenceCopy[L sequenceState[L]] struct {
 	of      *variable
@@ -72,7 +71,7 @@ const indexBytes = 16
 func (s sequence[L, F]) open(v *variable, c *contents) joiner {
 	codec, measured := s.form.codec(v), 0
 	held := &sequenceCopy[L]{of: v, form: s.form, state: crdt.EmptyState(codec)}
-	// A follower opens again after a reset. Watchers then get the whole value, because no splices lead to it.
+	// A copy opens again after a reset. Watchers then get the whole value, because no splices lead to it.
 	c.sequence, c.replaced, c.bytes = held, c.sequence != nil, 0
 	return func(b []byte) error {
 		delta, err := codec.Decode(b)
@@ -99,11 +98,6 @@ func (c *sequenceCopy[L]) flush() (splices []string, _ digest) {
 	return splices, digest(c.state.Hash())
 }
 
-func (c *sequenceCopy[L]) has(op string) bool {
-	delta, err := c.form.codec(c.of).Decode([]byte(op))
-	return err == nil && delta.LessOrEqual(c.state)
-}
-
 func spliceJSON(at, remove int, insert []byte) string {
 	return string(Object{}.Int("at", int64(at)).Int("remove", int64(remove)).Raw("insert", insert).End())
 }
@@ -120,15 +114,11 @@ func (s sequence[L, F]) wrote(ctx context.Context, v *variable) ([]byte, error) 
 	return s.form.inserted(v, delta), nil
 }
 
-func (s sequence[L, F]) operation(w *write) (op []byte) {
+func (s sequence[L, F]) operation(w *write) []byte {
 	if w.members["delta"] != nil {
-		op = s.signedDelta(w)
-	} else {
-		op = s.byPositions(w)
+		return s.signedDelta(w)
 	}
-	// A copy shows the write when it includes the operation: see sequenceCopy.has.
-	w.expected = map[string]bool{string(op): true}
-	return op
+	return s.byPositions(w)
 }
 
 // byPositions makes the edits of a write, one after another, on the state that it reads.

@@ -12,7 +12,7 @@ import (
 )
 
 // This file has the shapes of the plain types of variables: sets, maps, counters, registers and flags. Each has two halves.
-// open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents (variable.go) equal to that.
+// open serves reads and watches: it joins deltas into a state, and keeps the JSON in a contents (contents.go) equal to that.
 // operation serves writes: it takes the members of the body from a write (write.go), and encodes the operation for the
 // engine.
 
@@ -165,10 +165,6 @@ type registerMap struct{}
 
 func (registerMap) open(v *variable, c *contents) joiner {
 	return joining(crdt.RegisterMapCodec(v.keyCodec(), verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
-		c.hasKey = func(key string) bool {
-			_, has := state.Get(key)
-			return has
-		}
 		state.JoinTrace(delta,
 			func(key, value string) { c.add(v.entry(key, value), +1) },
 			func(key, value string) { c.add(v.entry(key, value), -1) })
@@ -184,12 +180,6 @@ func (registerMap) operation(w *write) []byte {
 
 func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 	deleted := w.elements("delete", false)
-	// The contents of a map has entries. So a deletion is expected by its encoded key, and not as the JSON that elements has
-	// noted.
-	clear(w.expected)
-	for _, key := range deleted {
-		w.expected[key] = false
-	}
 	for _, key := range w.withMask(deleted) {
 		op.Remove = append(op.Remove, crdt.RegisterMapRemove[string]{Key: key})
 	}
@@ -197,8 +187,6 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 		key, json := w.keyed(path, json)
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
-		delete(w.expected, key)
-		w.expected[w.entry(key, value)] = true
 	})
 	checkPartial(w, crdt.RegisterMapCodec(verbatim, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))

@@ -2,15 +2,15 @@ package front
 
 import (
 	"context"
-	"maps"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
-// This file reads and watches one variable. A follower (follower.go) brings its deltas, and the variable's shape joins them
-// into a contents. That has the variable as JSON, and each flush returns the update since the last one.
+// This file reads and watches one variable. The node's copy of it is a jsonCopy: the variable's shape joins each delta into a
+// contents (contents.go), which has the variable as JSON. A change is encoded once, and all watchers send the same bytes.
 
 // variable is one variable that a request has named.
 type variable struct {
@@ -18,6 +18,7 @@ type variable struct {
 	id      wire.ID
 	shape   Shape
 	lattice wire.Lattice
+	class   string            // the name of the lattice in the schema
 	types   []*transcode.Type // of its elements, or of its keys and values
 }
 
@@ -32,7 +33,7 @@ func (d *Data) variable(r *Request) (*variable, error) {
 		return nil, Refuse(Unsupported, "this node cannot show variable %s. Ask a silo", k.Name)
 	}
 	types := k.Value.Through(hosted.Variable().Values).Of
-	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, types}, CheckKey(k, r.Key)
+	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, k.Value.Lattice, types}, CheckKey(k, r.Key)
 }
 
 func (v *variable) target() wire.ID { return v.id }
@@ -55,148 +56,158 @@ func (v *variable) entry(key, value string) string {
 	return string(Object{}.Raw("key", []byte(key)).Raw("value", json).End())
 }
 
-// state returns the encoded state. It is nil if a wire.Tail in ctx has got novelties instead.
+// state returns the encoded state.
 func (v *variable) state(ctx context.Context) (state []byte, err error) {
 	err = v.Engine.Read(ctx, v.id, func(o wire.Object) { state = o.State() })
 	return state, err
 }
 
-func (v *variable) read(ctx context.Context) ([]byte, error) {
-	f := v.follow(ctx)
-	defer f.close()
-	state, err := v.state(ctx)
-	if err := f.take(readResult{state: state, err: err}); err != nil {
+func (v *variable) read(ctx context.Context) (json []byte, err error) {
+	err = v.readOnce(ctx, v.jsonCopy(), smallRead, func(r *copies.Reader) error {
+		return r.Next(func(f copies.Form, _ []any, _ bool) { json = slices.Clone(f.(*jsonCopy).json()) })
+	}, func(f copies.Form) error {
+		json = f.(*jsonCopy).all()
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
-	return f.all(), nil
+	return json, nil
 }
 
 func (v *variable) watch(ctx context.Context, emit Emit) error {
-	f := v.follow(ctx)
-	defer f.close()
-	if err := f.refresh(); err != nil {
+	w, err := v.newWatcher(ctx)
+	if err != nil {
 		return err
 	}
-	f.flush()
-	for update, changed := f.whole(), true; ; update, changed = f.flush() {
-		if changed {
-			if err := emit(update); err != nil {
-				return err
-			}
+	defer w.close()
+	for ; err == nil; err = w.wait(ctx, nil) {
+		update, changed, err := w.next(ctx, nil)
+		if err == nil && changed {
+			err = emit(update)
 		}
-		if err := f.take(<-f.next()); err != nil {
+		if err != nil {
 			return err
 		}
-	}
-}
-
-// contents is a variable as JSON, and how it has changed since the last flush. It has a value, a sequence or elements.
-type contents struct {
-	value, flushed string
-
-	sequence sequenceContents
-	replaced bool // the sequence is not that of the last flush
-
-	counts map[string]int  // of each element: several dots or encodings may look alike
-	had    map[string]bool // of those that were touched, whether they were there at the last flush
-	sum    digest
-	hasKey func(encoded string) bool // only of a map
-
-	bytes   int
-	release func() // the memory that was charged
-}
-
-func newContents() contents {
-	return contents{counts: map[string]int{}, had: map[string]bool{}, release: func() {}}
-}
-
-// charge counts the present size against the memory of the reader.
-func (c *contents) charge(d *Data) error {
-	c.release()
-	c.release = func() {}
-	release, err := d.hold(c.bytes + 2*len(c.value))
-	if err == nil {
-		c.release = release
 	}
 	return err
 }
 
-// clear removes all elements.
-func (c *contents) clear() {
-	for e, count := range c.counts {
-		c.add(e, -count)
-	}
+// watcher is the follower of a jsonCopy.
+type watcher struct {
+	*follower
+	position string // of the last update
 }
 
-// elementBytes is about what an element takes in memory, besides its text and its encoding.
-const elementBytes = 128
-
-// add counts an element n times more. It ignores "".
-func (c *contents) add(element string, n int) {
-	if element == "" {
-		return
+func (v *variable) newWatcher(ctx context.Context) (*watcher, error) {
+	f, err := v.follow(ctx, v.jsonCopy())
+	if err != nil {
+		return nil, err
 	}
-	before := c.counts[element]
-	if _, touched := c.had[element]; !touched {
-		c.had[element] = before > 0
-	}
-	if c.counts[element] += n; before+n == 0 {
-		delete(c.counts, element)
-	}
-	c.bytes += n * (elementBytes + 2*len(element))
+	return &watcher{follower: f}, nil
 }
 
-// all returns the value, or the elements in the order of their texts.
-func (c *contents) all() []byte {
+// next returns all changes since the last call as one update, and whether a reader would notice them. The first has the whole
+// value. If whole is not nil, next also sets it to the whole value after the update. The rules are asked only for changes, and for
+// whole.
+func (w *watcher) next(ctx context.Context, whole *Update) (update Update, changed bool, err error) {
+	err = w.Next(func(f copies.Form, changes []any, complete bool) {
+		c := f.(*jsonCopy)
+		update = c.since(changes, complete)
+		if changed = (len(changes) > 0 || !complete) && update.Position != w.position; whole != nil {
+			*whole = c.wholeUpdate()
+		}
+	})
+	if err == nil && (changed || whole != nil) {
+		err = w.check(ctx)
+	}
+	w.position = update.Position
+	return update, changed, err
+}
+
+// jsonCopy is the copies.Form of plain reads and watches. Its changes are of type *change.
+type jsonCopy struct {
+	contents
+	of      *variable
+	join    joiner
+	removed copies.Tombstones
+	cached  Update // the whole value; zero if it has changed since it was last needed
+}
+
+func (v *variable) jsonCopy() copies.Request {
+	return copies.Request{Key: copies.Key{Variable: v.id, Form: "JSON"}, New: func() copies.Form {
+		of := *v
+		of.Data = nil // The copy outlives the caller.
+		return &jsonCopy{contents: newContents(), of: &of}
+	}}
+}
+
+// Weigh implements copies.Form.
+func (c *jsonCopy) Weigh(size int, state []byte) (int, error) {
+	if _, isSequence := c.of.shape.(sequential); isSequence {
+		return indexBytes * size, nil
+	}
+	live, removed := copies.Count(c.of.class, state)
+	return 2*size + copies.EntryBytes*(live+removed), nil
+}
+
+// Join implements copies.Form.
+func (c *jsonCopy) Join(delta []byte, replace bool) error {
+	if replace || c.join == nil { // A device has taken a change back, or renamed it.
+		c.clear()
+		c.join, c.removed = c.of.shape.open(c.of, &c.contents), copies.Tombstones{}
+	}
+	c.cached = Update{}
+	c.removed.Note(c.of.class, delta)
+	return c.join(delta)
+}
+
+// Flush implements copies.Form.
+func (c *jsonCopy) Flush() (_ any, bytes int) {
+	if flushed := c.flush(); flushed != nil {
+		return flushed, 2 * len(flushed.update.JSON)
+	}
+	return nil, 0
+}
+
+// Bytes implements copies.Form.
+func (c *jsonCopy) Bytes() int { return c.size() + c.removed.Bytes() }
+
+func (c *jsonCopy) wholeUpdate() Update {
+	if c.cached.JSON == nil {
+		c.cached = c.whole()
+	}
+	return c.cached
+}
+
+// json returns the value of the variable, which the caller must not change.
+func (c *jsonCopy) json() []byte {
+	json := c.wholeUpdate().JSON
+	return json[len(`{"value":`) : len(json)-len(`}`)]
+}
+
+// since returns the changes that lead to the present contents as one update.
+func (c *jsonCopy) since(changes []any, complete bool) Update {
+	if !complete || c.value != "" || slices.ContainsFunc(changes, func(one any) bool { return one.(*change).whole }) {
+		return c.wholeUpdate()
+	}
+	if len(changes) == 1 {
+		return changes[0].(*change).update
+	}
+	var splices []string
+	net := map[string]int{}
+	for _, one := range changes {
+		one := one.(*change)
+		splices = append(splices, one.splices...)
+		for _, e := range one.added {
+			net[e]++
+		}
+		for _, e := range one.removed {
+			net[e]--
+		}
+	}
 	if c.sequence != nil {
-		return c.sequence.all()
+		return c.spliced(splices).update
 	}
-	if c.value != "" {
-		return []byte(c.value)
-	}
-	return array(slices.Sorted(maps.Keys(c.counts)))
-}
-
-// whole returns the first update of a watcher. The contents must be flushed.
-func (c *contents) whole() Update { return c.sum.whole(c.all()) }
-
-// flush returns what has changed since the last flush.
-func (c *contents) flush() (_ Update, changed bool) {
-	if c.sequence != nil {
-		var splices []string
-		if splices, c.sum = c.sequence.flush(); c.replaced {
-			c.replaced = false
-			return c.whole(), true
-		}
-		return c.sum.update(Object{}.Raw("splices", array(splices))), len(splices) > 0
-	}
-	if c.value != "" {
-		changed, c.flushed, c.sum = c.value != c.flushed, c.value, digestOf(c.value)
-		return c.whole(), changed
-	}
-	var added, removed []string
-	for _, e := range slices.Sorted(maps.Keys(c.had)) {
-		if has := c.counts[e] > 0; has && !c.had[e] {
-			added = append(added, e)
-		} else if !has && c.had[e] {
-			removed = append(removed, e)
-		}
-	}
-	c.had = map[string]bool{}
-	c.sum += digestOf(added...) - digestOf(removed...)
-	return c.sum.change(added, removed), len(added)+len(removed) > 0
-}
-
-// shows says whether the contents agree with write.expected.
-func (c *contents) shows(expected map[string]bool) bool {
-	for e, present := range expected {
-		has := c.counts[e] > 0 || c.sequence != nil && c.sequence.has(e) // For a sequence, e is the operation.
-		if !present && c.hasKey != nil {                                 // A deletion from a map names only the key.
-			has = c.hasKey(e)
-		}
-		if has != present {
-			return false
-		}
-	}
-	return true
+	return netChange(net).encoded(c.sum).update
 }

@@ -217,11 +217,11 @@ func (v *view) watchCounting(ctx context.Context, emit Emit) error {
 		if err := shown.charge(v.Data); err != nil {
 			return err
 		}
-		switch update, changed := shown.flush(); {
+		switch flushed := shown.flush(); {
 		case c.Whole:
 			return emit(shown.whole())
-		case changed:
-			return emit(update)
+		case flushed != nil:
+			return emit(flushed.update)
 		}
 		return nil
 	})

@@ -30,21 +30,19 @@ type write struct {
 	unread  error        // why a state that it requires could not be read, or does not fit a splice
 	unclear error        // why a removal is not clear in that state
 
-	content  []byte // as in Once
-	effect   Effect
-	expected map[string]bool // the elements that must be there (true) or gone (false) afterwards; empty if that would not show the write
+	content []byte // as in Once
+	effect  Effect
 }
 
-// write makes a write, and returns write.expected.
-func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, error) {
+func (v *variable) write(ctx context.Context, r *Request) error {
 	if v.Admit != nil {
 		release, err := v.Admit(ctx, r)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer release()
 	}
-	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft(), expected: map[string]bool{}}
+	w := &write{variable: v, ctx: ctx, as: crdt.NewDraft()}
 	w.members = w.object("", r.Body)
 	op := v.shape.operation(w)
 	// Only the engine knows whether a key has been used. So a request that may be a repetition goes there with its refusal,
@@ -52,15 +50,15 @@ func (v *variable) write(ctx context.Context, r *Request) (map[string]bool, erro
 	refusal, mayRepeat := cmp.Or(w.unread, w.unclear), r.Once != "" && v.KeepsKeys
 	switch err := w.check(); {
 	case err != nil:
-		return nil, err
+		return err
 	case refusal != nil && !mayRepeat:
-		return nil, refusal
+		return refusal
 	case w.unread != nil:
 		op = nil
 	case op == nil:
-		return nil, nil
+		return nil
 	}
-	return w.expected, v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
+	return v.Engine.Mutate(WithOnce(ctx, Once{r.Once, w.content, w.effect, refusal}), v.id, op)
 }
 
 func (w *write) fail(err error) { w.err = cmp.Or(w.err, err) }
@@ -141,7 +139,7 @@ func (w *write) elements(name string, present bool) (all []string) {
 		if !present && w.err == nil {
 			w.notePartial(path, json, e)
 		}
-		all, w.expected[w.element(e)] = append(all, e), present
+		all = append(all, e)
 	})
 	return all
 }

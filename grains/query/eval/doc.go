@@ -16,8 +16,9 @@
 // A key never has a field that JSON leaves out. So neither the order nor a cursor tells anything about such a field.
 //
 // query.go compiles a query, with filter.go for its conditions and path.go for the fields that it names. value.go reads encoded
-// rows, result.go and sorted.go keep the matches, and feed.go turns a variable into rows. words.go prepares texts for a search,
-// and collate.go for an alphabetical order. declared.go has the one order that calls the application's code.
+// rows, result.go and sorted.go keep the matches, and feed.go turns a variable into rows. rows.go keeps those as a copy that
+// queries share, and live.go runs a query over that copy. words.go prepares texts for a search, and collate.go for an
+// alphabetical order. declared.go has the one order that calls the application's code.
 //
 // # Terms
 //

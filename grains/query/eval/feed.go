@@ -18,11 +18,18 @@ type Feed struct {
 func NewFeed(k *wire.VariableKind, key string) Feed { return Feed{k.NewFeed(), key, k.Family} }
 
 // Join returns the change that a delta or a state brings.
-func (f Feed) Join(delta []byte) ([]Row, error) {
+func (f Feed) Join(delta []byte) ([]Row, error) { return f.take(delta, false) }
+
+// take is Join. With replace, the delta is a state that takes the place of the copy.
+func (f Feed) take(delta []byte, replace bool) ([]Row, error) {
 	if err := CheckSource(0, int64(len(delta))); err != nil {
 		return nil, err
 	}
-	batch, err := f.feed.Join(f.key, delta)
+	join := f.feed.Join
+	if replace {
+		join = f.feed.(flow.ReplacingFeed).Replace
+	}
+	batch, err := join(f.key, delta)
 	if err != nil {
 		return nil, err
 	}

@@ -35,6 +35,8 @@ type Query struct {
 	where  condition
 	order  []sorting // ends with what breaks ties
 	isMap  bool
+	// lattice is that of the source, if it is a variable.
+	lattice string
 	// byKey says that the key of a map breaks ties. Otherwise the whole row does.
 	byKey bool
 	size  int
@@ -69,7 +71,7 @@ func Compile(k *transcode.Kind, grouped bool, json []byte) (*Query, error) {
 
 // CompileHosted is [Compile] for a node that hosts the source as the kind hosted, and so has the code of a declared order.
 func CompileHosted(k *transcode.Kind, hosted wire.Kind, grouped bool, json []byte) (*Query, error) {
-	q := &Query{where: func(value) bool { return true }, size: UsualSize}
+	q := &Query{where: func(value) bool { return true }, size: UsualSize, lattice: k.Value.Lattice}
 	if err := q.setRows(k, grouped); err != nil {
 		return nil, err
 	}

@@ -11,6 +11,9 @@ import (
 // A Result holds all rows of the source that match a query, sorted by their keys (sorted.go). Its user calls Apply with the
 // source's rows and then with each change, and Page or JSON for the page that the query asks for. A Result also estimates
 // its memory and its work, so that a caller can limit them.
+//
+// The result of a Live has a window: it keeps only so many matches from the cursor on, and counts the others. That requires
+// distinct rows, which enter and leave with the weights +1 and -1.
 
 // The limits of a source, and of the encoded rows of a page.
 const (
@@ -30,6 +33,10 @@ type Result struct {
 
 	sourceRows, sourceBytes int64
 	matchBytes              int
+
+	window        int    // 0: it keeps all matches
+	before, after int    // how many matches it has not kept: before the cursor, and from bound on
+	bound         *match // all kept matches come before it; it is valid while after is not 0
 }
 
 // NewResult returns the result over an empty source.
@@ -58,13 +65,22 @@ func (r *Result) Apply(change []Row, reserve func(grown int) error) (concerns bo
 	if err := CheckSource(r.sourceRows, r.sourceBytes); err != nil {
 		return false, err
 	}
+	return r.match(change, reserve)
+}
+
+// match is Apply without the limits of the source.
+func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bool, err error) {
 	var encoded, key []byte
 	before, reserved := r.matchBytes, 0
 	for _, row := range change {
 		encoded = append(encoded[:0], row.Elem...)
 		if v := alone(r.query.filter.row, encoded); r.query.where(v) {
 			key, concerns = r.query.appendKey(key[:0], v, encoded), true
-			r.addWeight(string(key), row)
+			if r.window == 0 {
+				r.addWeight(string(key), row)
+			} else {
+				r.addToWindow(key, row)
+			}
 		}
 		if grown := r.matchBytes - before; reserve != nil && grown >= reserved+reserveEvery {
 			if err := reserve(grown); err != nil {
@@ -90,6 +106,29 @@ func CheckSource(rows, bytes int64) error {
 // These are about what a row takes in memory besides its bytes: in the copy of a variable, and as a match.
 const rowOverhead, matchOverhead = 128, 96
 
+// addToWindow keeps a match if it falls into the window, and else counts it.
+func (r *Result) addToWindow(key []byte, row Row) {
+	switch {
+	case string(key) < r.query.after.key:
+		r.before += int(row.Weight)
+	case r.after > 0 && (string(key) > r.bound.key || string(key) == r.bound.key && (r.merges || row.Elem >= r.bound.tie)):
+		r.after += int(row.Weight)
+	default:
+		if r.addWeight(string(key), row); r.matches.len > r.window {
+			block := len(r.matches.blocks) - 1
+			last := position{block, len(r.matches.blocks[block]) - 1}
+			r.bound = r.matches.blocks[block][last.index]
+			r.remove(last, r.bound)
+			r.after++
+		}
+	}
+}
+
+// hasPage says whether the window has the whole page, and shows whether another follows.
+func (r *Result) hasPage() bool {
+	return r.after == 0 || r.matches.len > r.query.size+int(r.query.after.rows) || r.Page().Next != ""
+}
+
 // addWeight adds the weight of a row to its match. It inserts the match if that is new, and removes it if no weight is left.
 func (r *Result) addWeight(key string, row Row) {
 	m := &match{key: key, tie: row.Elem, row: row.Elem, weight: row.Weight}
@@ -100,14 +139,26 @@ func (r *Result) addWeight(key string, row Row) {
 	switch {
 	case found == nil && m.weight > 0:
 		r.matches.insert(at, m)
-		r.matchBytes += matchOverhead + len(m.key) + len(m.row)
+		r.matchBytes += r.sizeOf(m)
 	case found == nil: // a row leaves that is not among the matches
 	case found.weight+m.weight > 0:
 		found.weight += m.weight
 	default:
-		r.matches.remove(at)
-		r.matchBytes -= matchOverhead + len(found.key) + len(found.row)
+		r.remove(at, found)
 	}
+}
+
+func (r *Result) remove(at position, m *match) {
+	r.matches.remove(at)
+	r.matchBytes -= r.sizeOf(m)
+}
+
+// sizeOf returns about how much memory a match takes. In a window, its row belongs to the shared copy.
+func (r *Result) sizeOf(m *match) int {
+	if r.window > 0 {
+		return matchOverhead + len(m.key)
+	}
+	return matchOverhead + len(m.key) + len(m.row)
 }
 
 // Bytes returns about how much memory the result and its query take.
@@ -118,10 +169,15 @@ func (r *Result) SourceBytes() int { return int(r.sourceBytes + rowOverhead*r.so
 
 // Work returns about what Apply and the next page cost, as the number of bytes that cost as much to send.
 func (q *Query) Work(change []Row) (work int) {
+	bytes := 0
 	for _, row := range change {
-		work += rowOverhead + len(row.Elem)*(len(q.order)+q.filter.conditions+q.declared.work())
+		bytes += len(row.Elem)
 	}
-	return work + rowOverhead*q.size
+	return q.work(len(change), bytes)
+}
+
+func (q *Query) work(rows, bytes int) int {
+	return rowOverhead*(rows+q.size) + bytes*(len(q.order)+q.filter.conditions+q.declared.work())
 }
 
 // Page is a part of a result.
@@ -140,7 +196,7 @@ func (p Page) Equal(other Page) bool {
 // fields. So Page begins at the first of them, and skips as many as the cursor has counted. A page ends at the query's size
 // or at maxPageBytes, but has at least one row.
 func (r *Result) Page() Page {
-	page, after := Page{Total: r.matches.len}, r.query.after
+	page, after := Page{Total: r.before + r.matches.len + r.after}, r.query.after
 	start, _ := r.matches.search(&match{key: after.key})
 	var last cursor
 	bytes := 0

@@ -96,7 +96,8 @@ func (s *Edges) edgeParts() []gateway.Part {
 func (s *Edges) edgeClients() *gateway.Clients {
 	return gateway.NewClients(gateway.Silo{
 		Self: s.Self.ID, Views: s.Self.Views, Kinds: s.Kinds, MaxMessage: s.MaxMessage, MaxKey: s.MaxKey,
-		Router: s.Hosts.Grains.Router, Blocks: s.Hosts.Blocks, Observers: &s.Hosts.Observers,
+		CopyBytes: max(s.Hosts.Grains.MemoryLimit, 0) / 2,
+		Router:    s.Hosts.Grains.Router, Blocks: s.Hosts.Blocks, Observers: &s.Hosts.Observers,
 		Replicas:  link.Transport{Peers: s.Self.Peers.With(link.ServiceVariables)},
 		ServeCall: s.Hosts.Grains.Serve, MayUse: s.Policy.MayUse, MayAsk: s.Policy.MayAsk,
 		ServeVariables: func(ctx context.Context, b []byte) ([]byte, error) { return s.Variables.ServeRequest(ctx, "", b) },

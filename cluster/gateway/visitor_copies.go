@@ -1,0 +1,60 @@
+package gateway
+
+import (
+	"context"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/quota"
+	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// All visitors of a silo read variables through one set of copies, which follows the replicas with the silo's own rights. This file
+// implements front.Guard, by which package front checks the rights and quotas of each visitor.
+
+// SharedCopies implements front.Guard.
+func (v *Visitor) SharedCopies() (_ *copies.Set, payer string) { return v.copies, v.guest.Principal }
+
+// BeginRead implements front.Guard.
+func (v *Visitor) BeginRead(ctx context.Context, id wire.ID, read func(context.Context) (fetched int, err error)) error {
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+	return v.ask(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Read, To: id}, func(ctx context.Context, _ *protocol.Request) protocol.Reply {
+		if err := v.guest.MayRead(ctx, wire.Reading{Variable: id}); err != nil {
+			return protocol.Reply{Error: err}
+		}
+		fetched, err := read(requiring(ctx, wire.Consistency{})) // As in Read, what the handler's context requires does not count.
+		if fetched > chunkWork {
+			v.guest.sessionQuota.account.Answered(int64(fetched), 0, time.Now())
+		}
+		return protocol.Reply{Error: err}
+	}).Error
+}
+
+// MayRead implements front.Guard.
+func (v *Visitor) MayRead(ctx context.Context, id wire.ID) (err error) {
+	if v.Context().Err() != nil {
+		return errUnavailable
+	}
+	if v.guest.AuthorizeRead == nil {
+		return nil
+	}
+	defer v.recoverPanic(session.ServiceVariables, &err)
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+	return v.guest.MayRead(ctx, wire.Reading{Variable: id})
+}
+
+// WasRechecked implements front.Guard.
+func (v *Visitor) WasRechecked(id wire.ID) bool { return v.guest.wasRechecked(id) }
+
+// BeginWatch implements front.Guard.
+func (v *Visitor) BeginWatch() (end func(), err error) {
+	if err := v.guest.sessionQuota.take(quota.Readers); err != nil {
+		return nil, err
+	}
+	return func() { v.guest.sessionQuota.give(quota.Readers) }, nil
+}

@@ -1,0 +1,115 @@
+package eval
+
+import (
+	"context"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
+)
+
+// A query over a shared copy keeps only the matches of its page and some that follow, and counts the others. When removals have
+// used those up, it scans the copy again, and keeps twice as many. So it scans at most log n times, unless it falls behind.
+
+const (
+	// spareRows is how many matches beyond its page a query keeps at first.
+	spareRows = 32
+	// scanRows is how many rows a scan takes between two checks of its context.
+	scanRows = 1024
+)
+
+// Live is a query over the copy that [Query.Copy] has asked for. One goroutine at a time may use it.
+type Live struct {
+	// Result is nil until the first update.
+	*Result
+	// Pace is told of work before it is done, as [Query.Work] counts it, and may wait. Reserve is called now and then while the
+	// result grows, and its error stops the update. Both may be nil.
+	Pace    func(ctx context.Context, work int)
+	Reserve func() error
+
+	query  *Query
+	asJSON bool
+	window int
+}
+
+// NewLive returns a query that has seen no rows. AsJSON is as in [Query.Copy].
+func (q *Query) NewLive(asJSON bool) *Live {
+	return &Live{query: q, asJSON: asJSON, window: q.size + spareRows}
+}
+
+// Update applies all changes that a reader has not taken yet, and says whether the page may have changed. It evaluates the
+// query outside the lock of the copy, and stops when ctx ends.
+func (l *Live) Update(ctx context.Context, r *copies.Reader) (concerns bool, err error) {
+	for again := false; ; again = true {
+		var all []string
+		var changes []any
+		scans := false
+		if err := r.Next(func(f copies.Form, since []any, complete bool) {
+			if changes, scans = since, again || !complete; scans {
+				all = slices.Clone(f.(*rows).all)
+			}
+		}); err != nil {
+			return false, err
+		}
+		if scans {
+			return true, l.scan(ctx, all)
+		}
+		var change []Row
+		for _, c := range changes {
+			change = append(change, c.([]Row)...)
+		}
+		if change == nil {
+			return false, nil
+		}
+		if l.Pace != nil {
+			l.Pace(ctx, l.query.Work(change))
+		}
+		if concerns, err = l.apply(ctx, change); err != nil || l.hasPage() {
+			return concerns, err
+		}
+		l.window *= 2
+	}
+}
+
+// Scan evaluates the query over a form that is no part of a shared copy.
+func (l *Live) Scan(ctx context.Context, f copies.Form) error { return l.scan(ctx, f.(*rows).all) }
+
+func (l *Live) scan(ctx context.Context, all []string) error {
+	change := make([]Row, 0, min(len(all), scanRows))
+	for {
+		if l.Pace != nil {
+			bytes := 0
+			for _, row := range all {
+				bytes += len(row)
+			}
+			l.Pace(ctx, l.query.work(len(all), bytes))
+		}
+		l.Result = &Result{query: l.query, merges: l.asJSON && !l.query.byKey, window: l.window}
+		for part := range slices.Chunk(all, scanRows) {
+			change = change[:0]
+			for _, row := range part {
+				change = append(change, Row{Elem: row, Weight: 1})
+			}
+			if _, err := l.apply(ctx, change); err != nil {
+				return err
+			}
+		}
+		if l.hasPage() { // It fails only if many rows have the key of the cursor.
+			return nil
+		}
+		l.window *= 2
+	}
+}
+
+// apply is Result.Apply for rows that the copy has checked.
+func (l *Live) apply(ctx context.Context, change []Row) (concerns bool, err error) {
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
+	if l.Reserve == nil {
+		return l.match(change, nil)
+	}
+	if concerns, err = l.match(change, func(int) error { return l.Reserve() }); err == nil && l.matchBytes >= reserveEvery {
+		err = l.Reserve()
+	}
+	return concerns, err
+}

@@ -1,0 +1,135 @@
+package eval
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/variable/copies"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file is the copy of a set or a map that all queries of a node share. live.go runs a query over it.
+
+// rows is a copies.Form. It has each distinct row once, so its changes are []Row with the weights +1 and -1.
+type rows struct {
+	feed    Feed
+	lattice string
+	// merged is the path of the whole row if rows with equal sort keys count as one, and else nil.
+	merged *path
+
+	all     []string
+	index   map[string]indexed // by the row, or by its sort key if such rows count as one
+	ids     []string           // the key in index of each row in all; nil if that is the row
+	count   int64              // the sum of the weights
+	bytes   int64              // of the rows, times their weights
+	idBytes int
+	removed copies.Tombstones
+
+	flushed bool
+	change  []Row // since the last flush, if there was one
+}
+
+type indexed struct{ at, weight int32 }
+
+// indexOverhead is about what a row takes in rows.all and rows.index.
+const indexOverhead = 64
+
+// Copy returns the request for the copy of a variable that a query of it runs over. AsJSON is as in NewJSONResult.
+func (q *Query) Copy(k *wire.VariableKind, id wire.ID, asJSON bool) copies.Request {
+	name, lattice, merged := "rows", q.lattice, (*path)(nil)
+	if asJSON && !q.byKey {
+		name, merged = "rows as JSON", &path{typ: q.filter.row}
+	}
+	return copies.Request{Key: copies.Key{Variable: id, Form: name}, New: func() copies.Form {
+		return &rows{feed: NewFeed(k, id.Key()), lattice: lattice, merged: merged}
+	}}
+}
+
+// decodingBytes is about how many bytes of memory a byte of a state takes while it becomes rows.
+const decodingBytes = 3
+
+// Weigh implements copies.Form.
+func (r *rows) Weigh(size int, state []byte) (int, error) {
+	live, removed := copies.Count(r.lattice, state)
+	return decodingBytes*size + copies.EntryBytes*(live+removed), CheckSource(int64(live), int64(size))
+}
+
+// Join implements copies.Form.
+func (r *rows) Join(delta []byte, replace bool) error {
+	change, err := r.feed.take(delta, replace)
+	if err != nil {
+		return err
+	}
+	if replace {
+		r.removed = copies.Tombstones{}
+	}
+	r.removed.Note(r.lattice, delta)
+	if r.index == nil {
+		r.index, r.all = make(map[string]indexed, len(change)), make([]string, 0, len(change))
+	}
+	var encoded, key []byte
+	for _, row := range change {
+		id := row.Elem
+		if r.merged != nil {
+			encoded = append(encoded[:0], row.Elem...)
+			key = r.merged.in(alone(r.merged.typ, encoded)).appendNullable(key[:0])
+			id = string(key)
+		}
+		r.add(id, row)
+	}
+	return CheckSource(r.count, r.bytes+int64(r.removed.KeyBytes()))
+}
+
+// add changes the weight of a row. The last row takes the place of one that leaves.
+func (r *rows) add(id string, row Row) {
+	e, had := r.index[id]
+	if !had && row.Weight < 0 {
+		return
+	}
+	r.count, r.bytes = r.count+row.Weight, r.bytes+row.Weight*int64(len(row.Elem))
+	if !had {
+		e.at, r.all = int32(len(r.all)), append(r.all, row.Elem)
+		if r.merged != nil {
+			r.ids, r.idBytes = append(r.ids, id), r.idBytes+len(id)
+		}
+		r.note(row.Elem, +1)
+	}
+	if e.weight += int32(row.Weight); e.weight > 0 {
+		r.index[id] = e
+		return
+	}
+	r.note(r.all[e.at], -1)
+	last := len(r.all) - 1
+	moved := r.all[last]
+	r.all[e.at] = moved
+	r.all = slices.Delete(r.all, last, last+1)
+	if r.merged != nil {
+		moved = r.ids[last]
+		r.ids[e.at] = moved
+		r.ids, r.idBytes = slices.Delete(r.ids, last, last+1), r.idBytes-len(id)
+	}
+	r.index[moved] = indexed{e.at, r.index[moved].weight}
+	delete(r.index, id)
+}
+
+func (r *rows) note(row string, weight int64) {
+	if r.flushed {
+		r.change = append(r.change, Row{Elem: row, Weight: weight})
+	}
+}
+
+// Flush implements copies.Form.
+func (r *rows) Flush() (_ any, bytes int) {
+	change := r.change
+	if r.change, r.flushed = nil, true; change == nil {
+		return nil, 0
+	}
+	for _, row := range change {
+		bytes += indexOverhead + len(row.Elem)
+	}
+	return change, bytes
+}
+
+// Bytes implements copies.Form. The feed's state has the bytes of each row too.
+func (r *rows) Bytes() int {
+	return int(2*r.bytes+(copies.EntryBytes+indexOverhead)*r.count) + r.idBytes + r.removed.Bytes()
+}
