@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -63,17 +64,34 @@ func (w *world) withoutLost(ids []int64) []int64 {
 }
 
 // watchQuery follows the newest rows of a map. It returns the check against the final value.
+//
+// Three such queries share the client's copy of the map: one is prompt, one is slow, and one starts again every few seconds.
 func (w *world) watchQuery(key string) (check func(final []int64)) {
-	const size = 5
+	const forever = time.Duration(math.MaxInt64)
+	checks := []func([]int64){
+		w.watchNewest(key, 5, 0, forever), w.watchNewest(key, 1, 2*time.Second, forever), w.watchNewest(key, 3, 0, 3*time.Second),
+	}
+	return func(final []int64) {
+		for _, check := range checks {
+			check(final)
+		}
+	}
+}
+
+// watchNewest is one query of watchQuery. It pauses after each page, and starts again at the first page that comes after restart.
+func (w *world) watchNewest(key string, size int, pause, restart time.Duration) (check func(final []int64)) {
 	newest := query.Where(app.RowValue.Gt(0)).OrderBy(app.RowValue.Desc()).Size(size)
 	var shown atomic.Pointer[query.Page[flow.Entry[int64, int64]]]
 	go func() {
 		for backoff.Sleep(w.alive, 300*time.Millisecond) {
+			began := time.Now()
 			for page, err := range query.At(w.main.client, app.Rows, key).Watch(w.alive, newest) {
 				if err != nil {
 					break
 				}
-				shown.Store(&page)
+				if shown.Store(&page); !backoff.Sleep(w.alive, pause) || time.Since(began) > restart {
+					break
+				}
 			}
 		}
 	}()
