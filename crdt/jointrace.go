@@ -33,7 +33,7 @@ func (m *RegisterMap[K, V]) JoinTrace(delta *RegisterMap[K, V], born, died func(
 		v V
 	}
 	var before []was // of the keys that the delta writes
-	if died != nil && m != delta {
+	if died != nil && m != delta && !m.IsEmpty() {
 		for k := range delta.list().all {
 			if v, live := m.Get(k.v); live && delta.entries.leads(k) {
 				before = append(before, was{k.v, v})

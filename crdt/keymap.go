@@ -62,6 +62,16 @@ func (m keyMap[K, V]) count(b []byte, k kept[K]) {
 	meter.Entry(b, others, unsafe.Sizeof(k.v), unsafe.Sizeof([]string{}))
 }
 
+// manyKeys is the size from which a map is allocated at once. Growing step by step moves each entry twice on average.
+const manyKeys = 1 << 10
+
+// expect makes room for n keys in a map that is still empty, if they are many.
+func (m *keyMap[K, V]) expect(n int) {
+	if n >= manyKeys && len(m.plain) == 0 {
+		m.plain = make(map[K]V, n)
+	}
+}
+
 func (m *keyMap[K, V]) put(k kept[K], v V) {
 	if k.as == nil {
 		if m.plain == nil {

@@ -3,6 +3,8 @@ package crdt
 import (
 	"fmt"
 	"iter"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 type mapEntry[V any] struct {
@@ -193,6 +195,11 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 	}
 	m.keys, m.values = either(m.keys, delta.keys), either(m.values, delta.values)
 	var novelty *RegisterMap[K, V]
+	if n := len(delta.entries.plain); n >= manyKeys && m.IsEmpty() { // All entries will win.
+		novelty = m.like()
+		m.entries.expect(n)
+		novelty.entries.expect(n)
+	}
 	for k, e := range delta.entries.all {
 		novelty = m.write(novelty, k, e)
 	}
@@ -286,9 +293,24 @@ func (m *RegisterMap[K, V]) EncodedSize(keys Codec[K], values Codec[V]) int {
 	return len(m.Append(nil, keys, values))
 }
 
+// likelyEntries counts the fields of a large encoded map. The bytes are not checked yet, so the result stays in proportion to them.
+func likelyEntries(b []byte) (n int) {
+	const entryBytes = 32
+	most := len(b) / entryBytes
+	for ; most >= manyKeys && n < most; n++ {
+		_, _, size := protowire.ConsumeField(b)
+		if size < 0 {
+			break
+		}
+		b = b[size:]
+	}
+	return n
+}
+
 // DecodeRegisterMap reads a map that fills b. Other bytes give a *DecodeError.
 func DecodeRegisterMap[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (*RegisterMap[K, V], error) {
 	m := NewRegisterMap(keys, values)
+	m.entries.expect(likelyEntries(b))
 	r := reader{message: "RegisterMap", b: b}
 	r.version()
 	var last []byte
