@@ -563,6 +563,10 @@ bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are ki
 	@.ci/chromium
 	$(GO) run ./integration/bench web $(ARGS)
 
+.PHONY: bench-lists
+bench-lists: ## measure the watchers and queries of a large map, beside 2c29b50, against their bars (five minutes after the first build, 2 GB)
+	$(GO) run ./integration/bench lists $(ARGS)
+
 .PHONY: bench-text
 bench-text: integration/bench/internal/text/peers/node_modules/.installed ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
 	$(GO) run ./integration/bench text $(ARGS)

@@ -306,6 +306,7 @@ var house = []struct {
 	{path: "integration/internal/purses"},
 	{path: "integration/bench/internal/change"},
 	{path: "integration/bench/internal/compile"},
+	{path: "integration/bench/internal/lists"},
 	{path: "integration/bench/internal/fair/server"},
 	{path: "integration/bench/internal/fair"},
 	{path: "integration/bench/crdt"},
