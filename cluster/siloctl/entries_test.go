@@ -93,7 +93,8 @@ func TestTheCheckFindsWhatTheSilosWouldRefuse(t *testing.T) {
 		require.Regexp(t, `line 3: the entry "z" has .*Nothing was stored`, siloctl(exitUnhealthy, "import", table, "--kind", "ads", "--entries"))
 
 		valid := fileWith(t, "all.jsonl", `{"kind":"Account","key":"ada","value":1}`+"\n"+`{"kind":"ordered","key":"a","tag":"t1","value":1}`)
-		require.Regexp(t, `(?s)line 2 is kept.*1 would be created, 0 replaced, 0 unchanged, 1 kept`, siloctl(exitUnhealthy, "import", valid, "--check"))
+		require.Regexp(t, `(?s)line 2 is kept.*1 would be created, 0 replaced, 0 unchanged, 1 kept`, siloctl(exitHealthy, "import", valid, "--check"))
+		siloctl(exitHealthy, "import", valid, "--check", "--progress", filepath.Join(t.TempDir(), "missing", "progress"))
 		require.Contains(t, siloctl(exitHealthy, "import", valid, "--check", "--create"), "2 states can be imported")
 		siloctl(exitHealthy, "import", fileWith(t, "ads.csv", "key,value\na,Rioja"), "--kind", "ads", "--entries", "--check")
 		require.Equal(t, before, exportOf(t, siloctl, "all.jsonl"))

@@ -20,14 +20,14 @@ import (
 )
 
 // This file is the command import, a dataCommand. It reads its file three times, so that a bad file stores nothing: checkAll
-// validates every line against the schema, rehearse has the silos decide about each line without writing, and storeAll then
+// validates every line against the schema, dryRun has the silos decide about each line without writing, and storeAll then
 // sends the lines in batches. No line may be stored twice, because the application may have changed its state in between. So
 // send notes each line in a progress file (import_progress.go) before the line leaves. When the command is repeated, such
 // lines are only compared with their states.
 
 const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos check the whole
-file first, and the command names the line of an error. --check stops there, with the exit code that the import would have.
-Then it stores each txn.State and grains.State by itself, as put does:
+file first, and the command names the line of an error. --check stops there, writes nothing, and prints the counts that
+the import would have. Otherwise the command stores each txn.State and grains.State by itself, as put does:
 
   not stored, and no tag in the line   it is created
   not stored, but a tag in the line    it is kept so: it was cleared, or this is another cluster. --create makes it
@@ -120,7 +120,7 @@ type importer struct {
 	done         imported
 	progress     *importProgress
 	overtaken    bool // a state has changed since an earlier run has stored its line
-	rehearsing   bool // the silos only check the lines
+	inDryRun     bool // the silos only check the lines
 	mayBeEntries bool // the file is CSV for a map or a set, and --entries is not given
 }
 
@@ -154,18 +154,14 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 		return fmt.Errorf("%w. Nothing was stored", err)
 	}
 	path := cmp.Or(in.progressFile, r.words[0]+".progress")
+	if r.check {
+		return in.checkOnly(ctx, path, into.Cluster)
+	}
 	if in.progress, err = openProgress(path, into.Cluster); err != nil {
 		return fmt.Errorf("%w. Name another file with --progress. Nothing was stored", err)
 	}
-	isNew := len(in.progress.earlier) == 0
-	if !isNew {
-		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", path)
-	}
-	if err := in.rehearse(ctx); err != nil {
-		return errors.Join(fmt.Errorf("%s: %w. Nothing was stored", r.words[0], err), in.progress.close(isNew))
-	}
-	if r.check {
-		return errors.Join(in.report(), in.explain(nil), in.progress.close(isNew))
+	if err := in.dryRun(ctx, path); err != nil {
+		return errors.Join(err, in.progress.close(len(in.progress.earlier) == 0))
 	}
 	err = in.storeAll(ctx)
 	needed := in.overtaken || len(in.done.InDoubt) > 0 // the exit code is 1, so somebody may run the command again
@@ -175,12 +171,26 @@ func importFile(ctx context.Context, r *dataInvocation) (err error) {
 	return errors.Join(in.report(), in.explain(err), in.progress.close(err == nil && !needed))
 }
 
+// checkOnly finishes an import with --check. It only reads the progress file. Lines that would be kept are no error, because
+// scripts import a file once it has passed the check.
+func (in *importer) checkOnly(ctx context.Context, progressPath, clusterID string) error {
+	earlier, err := readProgress(progressPath, clusterID)
+	if err != nil {
+		fmt.Fprintf(in.stderr, "siloctl: warning: %v. The import will require another file: name it with --progress\n", err)
+	}
+	in.progress = &importProgress{earlier: earlier}
+	if err := in.dryRun(ctx, progressPath); err != nil {
+		return err
+	}
+	return in.report()
+}
+
 func (in *importer) report() (err error) {
 	switch d := in.done; {
 	case in.json:
 		err = printJSON(in.stdout, d)
 	case in.check:
-		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", in.counted(d.States-d.Kept-len(d.InDoubt)), counted(d.Skipped, "other record"))
+		_, err = fmt.Fprintf(in.stdout, "%s can be imported; %s would be skipped\n", in.counted(d.States), counted(d.Skipped, "other record"))
 		if err == nil && d.Created+d.Replaced+d.Unchanged+d.Kept > 0 {
 			_, err = fmt.Fprintf(in.stdout, "%d would be created, %d replaced, %d unchanged, %d kept\n", d.Created, d.Replaced, d.Unchanged, d.Kept)
 		}
@@ -212,8 +222,6 @@ func (in *importer) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
-	case in.check && d.Kept+len(d.InDoubt) > 0:
-		return fmt.Errorf("%s would not be stored. Export the file again, or give the flag that the lines name", in.counted(d.Kept+len(d.InDoubt)))
 	case len(d.InDoubt) == 1:
 		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, and import the line from a new file if it is still needed")
 	case len(d.InDoubt) > 0:
@@ -365,24 +373,28 @@ func (in *importer) checkAll(ctx context.Context) error {
 	return err
 }
 
-// rehearse is the second pass. The silos decide about each line as they will in the third, and write nothing. With --check,
+// dryRun is the second pass. The silos decide about each line as they will in the third, and write nothing. With --check,
 // in.done keeps the outcomes.
-func (in *importer) rehearse(ctx context.Context) error {
+func (in *importer) dryRun(ctx context.Context, progressPath string) error {
+	if len(in.progress.earlier) > 0 {
+		fmt.Fprintf(in.stderr, "siloctl: an earlier run has not finished. The lines that %s names are only compared\n", progressPath)
+	}
 	before := in.done
-	in.rehearsing = true
+	in.inDryRun = true
 	err := in.storeAll(ctx)
-	in.rehearsing = false
+	in.inDryRun = false
 	if !in.check || err != nil {
 		in.done = before
 	}
 	switch {
 	case errors.Is(err, errors.ErrUnsupported) && in.entries:
-		return errors.New("--entries requires a later release on the silos: upgrade all of them")
+		return errors.New("--entries requires a later release on the silos: upgrade all of them. Nothing was stored")
 	case errors.Is(err, errors.ErrUnsupported):
 		fmt.Fprintln(in.stderr, "siloctl: warning: a silo has an earlier release, so the file was only checked against the schemas, and not against limits or stored values")
-		return nil
+	case err != nil:
+		return fmt.Errorf("%s: %w. Nothing was stored", in.words[0], err)
 	}
-	return err
+	return nil
 }
 
 // storeAll is the third pass. It stores the lines in batches.
@@ -410,7 +422,7 @@ func (in *importer) storeAll(ctx context.Context) error {
 
 // send stores the rows that no earlier import has sent. The others get the tag cluster.Doubted, so the silo only compares
 // them. It syncs the progress file before and after. For each row it returns the result, and the stage that earlier imports
-// had reached. During the rehearsal it stores and notes nothing.
+// had reached. During the dry run it stores and notes nothing.
 func (in *importer) send(ctx context.Context, rows []files.Row) (results []cluster.PutResult, earlier []lineStage, err error) {
 	all, lines := make([]cluster.Record, len(rows)), make([]lineID, len(rows))
 	earlier = make([]lineStage, len(rows))
@@ -421,11 +433,11 @@ func (in *importer) send(ctx context.Context, rows []files.Row) (results []clust
 		}
 		if earlier[i] = in.progress.earlier[lines[i]]; earlier[i] != lineOpen {
 			all[i].Tag = cluster.Doubted
-		} else if !in.rehearsing {
+		} else if !in.inDryRun {
 			in.progress.note(lines[i], lineSent)
 		}
 	}
-	if in.rehearsing {
+	if in.inDryRun {
 		results, err = in.to.CheckImport(ctx, all, in.rule)
 		return results, earlier, err
 	}
@@ -471,7 +483,7 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 	var results []cluster.PutResult
 	var earlier []lineStage
 	verb := "storing"
-	if in.rehearsing {
+	if in.inDryRun {
 		verb = "checking"
 	}
 	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s %s from line %d on", verb, in.counted(len(rows)), rows[0].Line)
@@ -488,7 +500,7 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 		if count != nil {
 			*count++
 		}
-		if in.rehearsing && !in.check { // the third pass names these lines
+		if in.inDryRun && !in.check { // the third pass names these lines
 			continue
 		}
 		if result.Outcome == cluster.Kept {

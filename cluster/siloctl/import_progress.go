@@ -58,6 +58,18 @@ func openProgress(path, clusterID string) (*importProgress, error) {
 	return p, nil
 }
 
+// readProgress returns the stages that earlier runs have noted, and creates or changes no file.
+func readProgress(path, clusterID string) (map[lineID]lineStage, error) {
+	file, err := os.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	p := &importProgress{file: file, earlier: map[lineID]lineStage{}}
+	return p.earlier, errors.Join(p.read(clusterID), file.Close())
+}
+
 // read fills p.earlier, and leaves the file's offset after the last whole entry. An entry that a crash has torn is ignored,
 // because nothing was sent after it.
 func (p *importProgress) read(clusterID string) error {

@@ -41,6 +41,7 @@ func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
 		require.NoError(t, err)
 
 		require.NoError(t, os.WriteFile(sheet, []byte("key,value\n"+rest+"mended,1\n"), 0o600))
+		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "46 would be created, 0 replaced, 254 unchanged, 1 kept")
 		said := siloctl(exitUnhealthy, append(command, "--from-line", "2")...)
 		requireBalance(t, s, "a0", 6)
 		require.Regexp(t, `(?s)line 2 is kept.*an earlier run.*46 created, 0 replaced, 254 unchanged, 1 kept`, said)
@@ -49,6 +50,7 @@ func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
 
 		_, elsewhere := bankWith(t)
 		require.Contains(t, elsewhere(exitUnhealthy, command...), "an import into another cluster")
+		require.Regexp(t, `(?s)warning: .*another cluster.*301 would be created`, elsewhere(exitHealthy, append(command, "--check")...))
 		require.NoError(t, os.Remove(sheet+".progress"))
 		require.Contains(t, elsewhere(exitHealthy, command...), "301 created")
 		require.NoFileExists(t, sheet+".progress")
