@@ -53,6 +53,7 @@ type importOptions struct {
 	fromLine          int
 	check, skipOthers bool
 	variables         bool
+	allowEmpty        bool
 }
 
 func importFlags(f *flag.FlagSet, o *dataOptions) {
@@ -63,6 +64,7 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	dropFlag(f, o)
 	f.BoolVar(&o.check, "check", false, "only check the file, and say what the import would do")
 	f.BoolVar(&o.entries, "entries", false, "read CSV with a row for each entry of the map or the set of --kind")
+	f.BoolVar(&o.allowEmpty, "allow-empty", false, "accept an empty file, which is how JSON Lines without records is exported")
 	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, runs, and the variables that --variables does not take")
 	f.BoolVar(&o.variables, "variables", false, "also store the sets, maps and registers of an export")
 	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
@@ -121,6 +123,7 @@ type importer struct {
 	progress     *importProgress
 	overtaken    bool // a state has changed since an earlier run has stored its line
 	inDryRun     bool // the silos only check the lines
+	hasHeader    bool // the file is CSV
 	mayBeEntries bool // the file is CSV for a map or a set, and --entries is not given
 }
 
@@ -261,6 +264,7 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	case err != nil:
 		return nil, err
 	case in.entries:
+		in.hasHeader = true
 		t, err := entriesTable(in.to.Catalog, in.kind)
 		return files.ReadTable(text, t, in.spelling), err
 	case files.IsLines(text) && in.state != "":
@@ -271,7 +275,7 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 		return nil, misuse("the file is no JSON Lines. For CSV give --kind")
 	}
 	_, noEntries := in.to.EntryColumns(in.kind)
-	in.mayBeEntries = noEntries == nil
+	in.hasHeader, in.mayBeEntries = true, noEntries == nil
 	state, err := in.to.State(in.kind, in.state)
 	return files.ReadTable(text, files.Table{Kind: in.kind, State: state}, in.spelling), err
 }
@@ -361,16 +365,18 @@ func (in *importer) checkAll(ctx context.Context) error {
 		in.showProgress("read %s", in.counted(in.done.States))
 		return nil
 	})
-	if err == nil && in.done.States+in.done.Skipped == 0 && in.fromLine > 1 {
+	switch {
+	case err != nil && in.mayBeEntries:
+		return fmt.Errorf("%w. If the file has a row for each entry, give --entries", err)
+	case err != nil || in.done.States+in.done.Skipped > 0:
+		return err
+	case in.fromLine > 1:
 		return fmt.Errorf("it has no record from line %d on", in.fromLine)
+	case !in.hasHeader && !in.allowEmpty: // a failed export or copy leaves the same file as an export without records
+		return errors.New("it has no record. If the export had none, give --allow-empty")
 	}
-	if err == nil && in.done.States+in.done.Skipped == 0 {
-		fmt.Fprintln(in.stderr, "siloctl: warning: the file has no record")
-	}
-	if err != nil && in.mayBeEntries {
-		err = fmt.Errorf("%w. If the file has a row for each entry, give --entries", err)
-	}
-	return err
+	fmt.Fprintln(in.stderr, "siloctl: warning: the file has no record")
+	return nil
 }
 
 // dryRun is the second pass. The silos decide about each line as they will in the third, and write nothing. With --check,

@@ -84,3 +84,16 @@ func TestAnImportThatWasKilledStoresNoLineTwice(t *testing.T) {
 		}
 	})
 }
+
+func TestAnEmptyFileIsImportedOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, siloctl := bankWith(t)
+		lines := fileWith(t, "all.jsonl", exportOf(t, siloctl, "all.jsonl"))
+		require.Contains(t, siloctl(exitUnhealthy, "import", lines), "give --allow-empty")
+		siloctl(exitUnhealthy, "import", lines, "--check")
+		siloctl(exitUnhealthy, "import", fileWith(t, "cut.csv", "\ufeff"), "--kind", "Account")
+		siloctl(exitHealthy, "import", lines, "--allow-empty")
+		siloctl(exitHealthy, "import", fileWith(t, "none.csv", exportOf(t, siloctl, "none.csv", "--kind", "Account")), "--kind", "Account")
+	})
+}
