@@ -126,7 +126,8 @@ func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutRes
 
 // CheckImport returns what [Data.Import] would return now, and stores nothing. The silos check each record against their limits,
 // their migrations and the stored value. They cannot foresee what a provider of states refuses, or what changes before the
-// import. The error is an errors.ErrUnsupported if a silo of an earlier release was asked.
+// import. A grains.State counts as absent while //grain:place local or least-loaded has not chosen the slot of its grain.
+// The error is an errors.ErrUnsupported if a silo of an earlier release was asked.
 func (d *Data) CheckImport(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
 	return d.putAll(ctx, o.rule(false), all, true)
 }

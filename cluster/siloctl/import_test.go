@@ -1,9 +1,11 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,9 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	sample "github.com/martinelli-go/martinelli/samples/bank"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 func TestAnImportThatHasStoppedStoresNoLineTwice(t *testing.T) {
@@ -95,5 +102,37 @@ func TestAnEmptyFileIsImportedOnlyOnRequest(t *testing.T) {
 		siloctl(exitUnhealthy, "import", fileWith(t, "cut.csv", "\ufeff"), "--kind", "Account")
 		siloctl(exitHealthy, "import", lines, "--allow-empty")
 		siloctl(exitHealthy, "import", fileWith(t, "none.csv", exportOf(t, siloctl, "none.csv", "--kind", "Account")), "--kind", "Account")
+	})
+}
+
+func TestACheckRecordsNoSlot(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		kinds := sample.Grains()
+		accounts := kinds[slices.IndexFunc(kinds, func(k grains.Kind) bool { return k.Name() == "bank.Account" })].Grain()
+		accounts.WithLedger, accounts.PreferLocal = false, true
+		_, siloctl := siloWith(t, silo.Config{Grains: kinds, Network: silo.NewNetwork()})
+		slots := func() (n int) {
+			dir := filepath.Join(t.TempDir(), "backup")
+			siloctl(exitHealthy, "backup", dir)
+			chain, err := backup.Open(dir)
+			require.NoError(t, err)
+			ledger, err := chain.File(backup.Ledger)
+			require.NoError(t, err)
+			defer ledger.Close()
+			require.NoError(t, commit.SnapshotStates(bufio.NewReader(ledger), func(w commit.Write) bool {
+				if w.Key.Grain.Kind() == "bank.Account" && w.Key.State == wire.PlaceState {
+					n++
+				}
+				return true
+			}))
+			return n
+		}
+		command := []string{"import", fileWith(t, "owners.csv", "key,value\nada,Ada\n"), "--kind", "Account", "--state", "owner"}
+		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "1 would be created")
+		require.Zero(t, slots())
+		siloctl(exitHealthy, command...)
+		require.Equal(t, 1, slots())
+		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "1 unchanged")
 	})
 }

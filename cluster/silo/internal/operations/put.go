@@ -150,10 +150,21 @@ func (p putting) put(ctx context.Context, to *target, r records.Record) (done re
 	}
 	if e.Part.Is == wire.IsTxnState {
 		err = p.putTransactional(ctx, commit.StateKey{Grain: id, State: e.Part.Number}, decide)
+	} else if p.checkOnly && p.isUnplaced(id) { // Replace would record a slot, which the grain's first call is to choose
+		_, err = decide(nil, false)
 	} else if err = p.holds(id); err == nil {
 		err = p.Hosts.Grains.Replace(ctx, id, state.Field{Number: e.Part.Number, Name: e.Part.Name}, decide)
 	}
 	return done, err
+}
+
+// isUnplaced says whether a grain has yet to choose its slot. It then has no state, except one from before //grain:place.
+func (s *Admin) isUnplaced(id wire.ID) bool {
+	if !s.Hosts.Kinds[id.Kind()].Grain().ChoosesSlot() {
+		return false
+	}
+	_, placed := s.Hosts.Grains.Directory.Find(id)
+	return !placed
 }
 
 func (t *target) storeOf(p *records.Part) wire.Store {
