@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // This file writes the changes that a put makes to a variable. Each change is measured before the first write, so that one
@@ -39,6 +40,9 @@ type change struct {
 // link.Overhead, of which it needs 5 KiB for the variable's name and the framing. Another KiB is left for dots and timestamps.
 const writeSlack = link.Overhead/2 - 6<<10
 
+// maxGlobalWrite bounds the encodings in one write of a global variable, whatever Config.MaxMessage is. It leaves the same room.
+const maxGlobalWrite = commit.MaxGlobalBytes - 6<<10
+
 // retryPause is the time between the attempts of a write that would leave a correction unfinished.
 const retryPause = 200 * time.Millisecond
 
@@ -53,6 +57,9 @@ func (h *Hosted) measure(own *transcode.Type, c *change) error {
 			return err
 		}
 		c.size += len(encoded)
+	}
+	if h.global && c.size > maxGlobalWrite {
+		return fmt.Errorf("the entry %.50s has %d bytes, and the limit for a global variable is %d. Shorten it: %w", c.key, c.size, maxGlobalWrite, wire.ErrTooLarge)
 	}
 	if limit := wire.MaxChangeOf(h.data.Engine); c.size > limit+writeSlack {
 		return fmt.Errorf("the entry %.50s has %d bytes, and the limit is %d. Shorten it, or raise the silos' Config.MaxMessage: %w", c.key, c.size, limit, wire.ErrTooLarge)

@@ -25,6 +25,7 @@ type Hosted struct {
 	*Kind
 	data   front.Data
 	values *wire.VariableValues // nil unless it is a map, a register or a list
+	global bool
 }
 
 // HostedAt returns nil unless the engine has a variable or a view of that name, with a schema.
@@ -38,7 +39,7 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: MostJSON}}
 	h.data.Follow = h.readOnce
 	if v := kind.Variable(); v != nil {
-		h.values = v.Values
+		h.values, h.global = v.Values, v.Global
 	}
 	return h
 }
