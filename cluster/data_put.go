@@ -116,7 +116,7 @@ func (e *RecordError) Unwrap() error { return e.Err }
 //
 // No record is stored twice, whatever the options are. If a silo fails while it has a record, Import only compares that with the
 // state: it is Unchanged or [InDoubt]. Import goes on with the others. Unless something else fails, the error is then a
-// grains.ErrUnknown that names the first record in doubt.
+// grains.ErrUnknown that names the first record in doubt. A large variable that is in doubt may be stored in part: see [Data.Put].
 //
 // The results are in the order of the records. After an error, the records without an Outcome were not stored. A
 // [*RecordError] names the first one that was refused. To go on later, give those in doubt the tag [Doubted].

@@ -102,9 +102,9 @@
 // line, and 34 on the disk. A state may be in one line only. --overwrite implies --create. The command names the first
 // ten lines that were kept, and each that is in doubt.
 //
-// An export holds one whole variable in memory at a time. With --entries, an import sends 16,384 rows in one request, and the
-// silo reads the whole variable for each request. A silo of an earlier release cannot check an import. The command then warns
-// and goes on, but refuses --entries.
+// An export holds one whole variable in memory at a time. With --entries, an import sends up to 16,384 rows or 4 MiB in one
+// request, and the silo reads the whole variable for each request. A silo of an earlier release cannot check an import. The
+// command then warns and goes on, but refuses --entries.
 //
 // If --kind stores JSON Lines under another kind, the tags are ignored, and the values must have the present version of
 // their own kind. A kind that the cluster does not know counts as an earlier name, with the same versions.

@@ -106,8 +106,6 @@ type imported struct {
 
 const (
 	keptLinesShown = 10
-	// doubtedLinesShown is what one batch of states can leave in doubt. --json has all lines.
-	doubtedLinesShown = importRows
 	// importRows and importBytes bound what is stored between two reports of progress. Entries have records.MostEntries.
 	importRows, importBytes = 1024, 16 << 20
 	// importGrace is how long an interrupted import waits for the answers that are due.
@@ -252,6 +250,16 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 	}
 	in.done.KeptLines = append(in.done.KeptLines, row.Line)
 	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), why)
+}
+
+// noteInDoubt prints what may have become of a line that was sent, and whose value is not there.
+func (in *importer) noteInDoubt(row files.Row) {
+	what := "was not stored, or has changed since"
+	if state, _ := in.to.State(row.Kind, row.State); state.Is == records.IsVariable && !in.entries {
+		what = "was not stored, was stored only in part, or has changed since. To complete it, import the line from a new file with --overwrite"
+	}
+	in.done.InDoubt = append(in.done.InDoubt, row.Line)
+	fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s %s\n", row.Line, in.subject(row), what)
 }
 
 // rows reads the file from its beginning.
@@ -514,9 +522,7 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 			in.noteKept(rows[i], result, earlier[i])
 		}
 		if result.Outcome == cluster.InDoubt {
-			if d.InDoubt = append(d.InDoubt, rows[i].Line); len(d.InDoubt) <= doubtedLinesShown {
-				fmt.Fprintf(in.stderr, "siloctl: line %d is in doubt: %s was not stored, or has changed since\n", rows[i].Line, in.subject(rows[i]))
-			}
+			in.noteInDoubt(rows[i])
 		}
 	}
 	if whole && errors.Is(err, grains.ErrUnknown) { // to stop here would have the administrator repeat lines that are stored

@@ -136,3 +136,22 @@ func TestACheckRecordsNoSlot(t *testing.T) {
 		require.Contains(t, siloctl(exitHealthy, append(command, "--check")...), "1 unchanged")
 	})
 }
+
+func TestAnImportOfVariablesSaysHowToCompleteWhatIsInDoubt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		network := silo.NewNetwork()
+		_, siloctl := bankOn(t, network)
+		const line = `{"kind":"bank.journal","key":"ada","value":["a","b"]}`
+		file := fileWith(t, "all.jsonl", line)
+		var lost atomic.Bool
+		network.Messages.Tamper(func(from, _ string, service actor.Service) (bool, time.Duration) {
+			progress, _ := os.ReadFile(file + ".progress") // it is written just before the first put
+			return from == "operator:1" && service == link.ServiceRecords && len(progress) > 0 && !lost.Swap(true), 0
+		})
+		require.Contains(t, siloctl(exitUnhealthy, "import", file), "stored only in part")
+		siloctl(exitHealthy, "put", "bank.journal", "ada", `["a"]`, "--if", "none")
+		require.Contains(t, siloctl(exitUnhealthy, "import", file, "--overwrite"), "from a new file with --overwrite")
+		require.Contains(t, siloctl(exitHealthy, "import", fileWith(t, "new.jsonl", line), "--overwrite"), "1 replaced")
+	})
+}
