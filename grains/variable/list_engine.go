@@ -37,16 +37,6 @@ func newMovableList(codec any, elem *elementType, toTyped func(crdt.AnyList) any
 	return listSource(l.lattice(crdt.MovableListCodec(elem.listed), values, toTyped, held), elem, flow.MovableListElements[encoding]).with(values)
 }
 
-// listSource is asSource for a list. Each of its feeds gets a codec of its own.
-func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements func(wire.Codec[encoding]) flow.Elements[L, encoding]) sourceLattice {
-	fresh := func() sourceLattice { return asSource(l, elements(elem.convertingOnce())) }
-	return sourceLattice{
-		lattice: l,
-		single:  func() flow.Feed { return fresh().single() },
-		family:  func(check func(string) error) flow.Feed { return fresh().family(check) },
-	}
-}
-
 // listDrafter is the engine of a list of either kind.
 type listDrafter[L anyList[L, encoding]] struct {
 	drafter[L]

@@ -64,25 +64,11 @@ func rowCodec[V any](codec wire.Codec[V]) wire.Codec[V] {
 }
 
 // identity returns what equal values have in common.
-func (e encoding) identity() encoding { return encoding(wire.Newest(e.bytes())) }
-
-// convertingOnce returns the codec for one feed of lists. A list decodes an element again when it is removed, and the feed must
-// then report the same bytes. So the codec remembers each value that it has migrated, for as long as the feed lives.
-func (t *elementType) convertingOnce() wire.Codec[encoding] {
-	if !t.migrated {
-		return t.listed
+func (e encoding) identity() encoding {
+	if wire.VersionOf(e.bytes()) == 1 {
+		return e // without a copy
 	}
-	converted := map[string]encoding{}
-	return wire.Codec[encoding]{Append: appendEncoding, Decode: func(b []byte) (encoding, error) {
-		if e, known := converted[string(b)]; known {
-			return e, nil
-		}
-		e, err := t.listed.Decode(b)
-		if version := wire.VersionOf(e.bytes()); err == nil && wire.VersionOf(wire.UpTo(b, version)) < version {
-			converted[string(b)] = e
-		}
-		return e, err
-	}}
+	return encoding(wire.Newest(e.bytes()))
 }
 
 // hasUnknown says whether a type is a struct with a grains.Unknown.

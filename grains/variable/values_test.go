@@ -2,6 +2,7 @@ package variable
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -111,6 +112,24 @@ func TestTheWayBackChangesNoFeed(t *testing.T) {
 			require.Empty(t, died, "%s: all writes have the same value", kind.Name())
 			require.Equal(t, i == 0, len(born) == 1, kind.Name())
 		}
+	}
+}
+
+func TestTheFeedOfAListForgetsOnlyRemovedValues(t *testing.T) {
+	t.Parallel()
+	feed := ListKind(List[names]("list"), migratedNames(reordering(), sortedNames)).Variable().NewFeed().(*migratingFeed)
+	values := make([][]byte, 1000)
+	for i := range values {
+		values[i] = plainNames.Append(nil, slices.Concat(guests, names{strconv.Itoa(i)}))
+	}
+	rows := flow.NewMaterialized(verbatim)
+	for i, delta := range writes(t, "list", values...) {
+		batch, err := feed.Join("", delta)
+		require.NoError(t, err)
+		_, _, err = rows.Apply(batch)
+		require.NoError(t, err)
+		require.Equal(t, 1, rows.Len(), "write %d", i)
+		require.Less(t, len(feed.converted), len(values)/2)
 	}
 }
 

@@ -1,0 +1,88 @@
+package variable
+
+import (
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A list decodes an element again when it is removed, and its feed must then report the same bytes as before. A migration may
+// return others at each call. So the feed of a migrated type remembers the values that it has migrated.
+
+// listSource is asSource for a list.
+func listSource[L crdt.Lattice[L]](l wire.Lattice, elem *elementType, elements func(wire.Codec[encoding]) flow.Elements[L, encoding]) sourceLattice {
+	if !elem.migrated {
+		return asSource(l, elements(elem.listed))
+	}
+	feed := func(of func(sourceLattice) flow.Feed) flow.Feed {
+		f := &migratingFeed{elem: elem, converted: map[string]encoding{}, limit: spareConverted}
+		f.fullFeed = of(asSource(l, elements(wire.Codec[encoding]{Append: appendEncoding, Decode: f.decode}))).(fullFeed)
+		return f
+	}
+	return sourceLattice{
+		lattice: l,
+		single:  func() flow.Feed { return feed(func(s sourceLattice) flow.Feed { return s.single() }) },
+		family: func(check func(string) error) flow.Feed {
+			return feed(func(s sourceLattice) flow.Feed { return s.family(check) })
+		},
+	}
+}
+
+// fullFeed is what the feeds of package flow implement.
+type fullFeed interface {
+	flow.HashedFeed
+	flow.ReplacingFeed
+}
+
+// migratingFeed is a feed of lists that migrates each value only once, for as long as a list has it.
+type migratingFeed struct {
+	fullFeed
+	elem      *elementType
+	converted map[string]encoding // by the stored bytes
+	previous  map[string]encoding // only during prune
+
+	size, limit int // the bytes of the encodings in converted, and how many of them start prune
+}
+
+// spareConverted is how many bytes of removed values even the feed of an empty list may remember.
+const spareConverted = 64 << 10
+
+func (f *migratingFeed) decode(b []byte) (e encoding, err error) {
+	if e, known := f.converted[string(b)]; known {
+		return e, nil
+	}
+	e, known := f.previous[string(b)]
+	if !known {
+		e, err = f.elem.listed.Decode(b)
+	}
+	if version := wire.VersionOf(e.bytes()); err == nil && wire.VersionOf(wire.UpTo(b, version)) < version {
+		f.converted[string(b)] = e
+		f.size += len(e)
+	}
+	return e, err
+}
+
+// Join implements flow.Feed.
+func (f *migratingFeed) Join(key string, delta []byte) ([]byte, error) {
+	defer f.prune()
+	return f.fullFeed.Join(key, delta)
+}
+
+// Replace implements flow.ReplacingFeed.
+func (f *migratingFeed) Replace(key string, state []byte) ([]byte, error) {
+	defer f.prune()
+	return f.fullFeed.Replace(key, state)
+}
+
+// prune forgets the values that no list has any more. It takes a snapshot, which decodes all the others. The limit grows with
+// the size of the snapshot, so the amortized cost is constant for each migrated byte.
+func (f *migratingFeed) prune() {
+	if f.size <= f.limit {
+		return
+	}
+	f.previous, f.converted, f.size, f.limit = f.converted, map[string]encoding{}, 0, spareConverted
+	for batch := range f.Snapshot(0) {
+		f.limit += 2 * len(batch)
+	}
+	f.previous = nil
+}
