@@ -39,9 +39,9 @@ import (
 //   - In a map or a register the later write wins, in whichever variable it was made. If the old variable is of a type without
 //     times, the application's write wins.
 //
-// A move needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old one,
-// and costs O(change). Its progress belongs to the pair of variables, so declare one move for a pair. [Unmoved] tells when the
-// old variable can be dropped.
+// A move needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old one
+// and of its converted elements, and costs O(change). Its progress belongs to the pair of variables, so declare one move for
+// a pair. [Unmoved] tells when the old variable can be dropped.
 //
 // The old variable is a Set, RWSet, GSet, Map, Register, Counter or GCounter, or the keys of an ORMap. The new one is a
 // Set, RWSet, Map, Register, Counter or GCounter. A set gains an element when the first old element converts to it, and

@@ -183,9 +183,9 @@ func TestAMoveGoesOnWhereItsSiloDied(t *testing.T) {
 		becomes(t, Signs.On(c).All, numbered("W", n)...)
 
 		before := converted.Load()
-		require.NoError(t, Words.On(c).Remove(all, "w7"))
+		require.NoError(t, Words.On(c).Change(all, []string{"new"}, []string{"w7"}))
 		moved(t, c.Silo(0), index, moveWords)
-		require.EqualValues(t, 1, converted.Load()-before, "a change costs what it changes")
+		require.EqualValues(t, 1, converted.Load()-before, "a change converts only what it adds")
 	})
 }
 

@@ -61,6 +61,8 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 		return nil, err
 	}
 	weights := map[any]int{} // by the keys that trace tells
+	// An element is converted only when it comes, so that it takes away the same value when it goes.
+	converted := map[any]any{}
 	c := &Carrier{Copy: l.New().(wire.Copyable), Timed: target.timed()}
 	c.join = func(delta []byte, step int64, write bool) (func(context.Context) error, error) {
 		var touched []any
@@ -80,13 +82,19 @@ func NewCarrier[A, B any](p Place, from MoveSource[A], to MoveTarget[B], convert
 		changes := make([]elementChange, 0, len(touched))
 		for _, key := range touched {
 			one := before[key]
-			// An element that was absent before, and is absent now, is no change.
+			if weights[key] > 0 && one.change == 0 {
+				converted[key] = convert(one.value.(A))
+			}
+			one.value = converted[key]
 			if weights[key] > 0 {
 				one.change++
-			} else if delete(weights, key); one.change == 0 {
-				continue
+			} else {
+				delete(weights, key)
+				delete(converted, key)
+				if one.change == 0 { // It was absent before, and is absent now.
+					continue
+				}
 			}
-			one.value = convert(one.value.(A))
 			changes = append(changes, one)
 		}
 		return target.take(changes, write), nil
