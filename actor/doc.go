@@ -1,6 +1,5 @@
-// Package actor carries requests and notifications between nodes (silos and
-// clients), and offers the turn lock on which grains run one call at a time.
-// It knows nothing of grains: a payload is bytes.
+// Package actor, which is internal, carries requests and notifications between nodes (silos and clients), and offers
+// the turn lock on which grains run one call at a time. It knows nothing of grains: a payload is bytes.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A [Node] has an address and an incarnation, a number that is new at each start of its

@@ -371,6 +371,7 @@ var soleImporters = map[string][]string{
 type listed struct {
 	ImportPath string
 	Name       string
+	Doc        string // the first sentence of the package comment
 	GoFiles    []string
 	Imports    []string
 	Deps       []string
@@ -380,7 +381,7 @@ type listed struct {
 
 func list(t *testing.T, env ...string) map[string]listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,GoFiles,Imports,Deps,TestGoFiles,TestImports,XTestImports", "../...")
+	cmd := exec.Command("go", "list", "-e", "-deps=false", "-json=ImportPath,Name,Doc,GoFiles,Imports,Deps,TestGoFiles,TestImports,XTestImports", "../...")
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -462,6 +463,23 @@ func TestFixturesAreInternal(t *testing.T) {
 	}
 	// Tests and examples in cluster, grains and txn use these two, and Go would not let them into integration/internal.
 	require.ElementsMatch(t, []string{"integration/bank", "integration/sessions"}, importable, "move a fixture to integration/internal")
+}
+
+// Lists of packages show only the first sentence of each comment, so that sentence must warn of an engine.
+func TestEnginesSayThatTheyAreInternal(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../docs/stability.md")
+	require.NoError(t, err)
+	_, promised, _ := strings.Cut(string(page), "\n## Packages for applications\n")
+	promised, _, _ = strings.Cut(promised, "\n## ")
+	for path, l := range list(t) {
+		folders := strings.Split(path, "/")
+		exempt := l.Name == "main" || slices.Contains(folders, "internal") || folders[0] == "samples" || folders[0] == "integration" ||
+			strings.HasPrefix(path, "codegen/martinelli/template/") || strings.Contains(promised, "`"+path+"`")
+		if !exempt {
+			require.Contains(t, l.Doc, "Package "+l.Name+", which is internal,", "the first sentence of the engine %s", path)
+		}
+	}
 }
 
 // The top level is what docs/internals.md says, and no more.

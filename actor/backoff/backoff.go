@@ -1,5 +1,5 @@
-// Package backoff has the waits that engines share: a sleep that a context ends, a pause that doubles, ticks that coincide,
-// and the wait for goroutines at a stop.
+// Package backoff, which is internal, has the waits that engines share: a sleep that a context ends, a pause that
+// doubles, ticks that coincide, and the wait for goroutines at a stop.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // An idle silo spends most of its processor time on waking up. So its periodic loops, those of the membership, of

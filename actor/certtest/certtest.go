@@ -1,5 +1,5 @@
-// Package certtest makes certificates for tests: an authority of its own, for
-// names that mean nothing elsewhere.
+// Package certtest, which is internal, makes certificates for tests: an authority of its own, for names that mean
+// nothing elsewhere.
 // It is an engine, and not for applications: see docs/stability.md.
 package certtest
 

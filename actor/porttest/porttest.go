@@ -1,5 +1,5 @@
-// Package porttest reserves TCP ports for tests that listen on a port, close it, and need it again, or that need
-// several in a row, as a silo does.
+// Package porttest, which is internal, reserves TCP ports for tests that listen on a port, close it, and need it again,
+// or that need several in a row, as a silo does.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A port that the system picked is free for everybody again as soon as it is closed: the next listener on port 0 or

@@ -1,5 +1,5 @@
-// Package backup is the form of a cluster's backup on disk: a directory with the ledger's state, the states of all
-// variables, and a manifest, which is written last and has the size and hash of each file.
+// Package backup, which is internal, is the form of a cluster's backup on disk: a directory with the ledger's state,
+// the states of all variables, and a manifest, which is written last and has the size and hash of each file.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 //	backup.json  the Manifest

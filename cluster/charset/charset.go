@@ -1,5 +1,5 @@
-// Package charset reads texts as people's programs save them: in UTF-8 or UTF-16, with or without a byte-order mark,
-// and with the line ends of Windows, Unix or the old Mac. It can write a text back as it was.
+// Package charset, which is internal, reads texts as people's programs save them: in UTF-8 or UTF-16, with or without a
+// byte-order mark, and with the line ends of Windows, Unix or the old Mac. It can write a text back as it was.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 //	text, enc, err := charset.Decode(saved)

@@ -1,5 +1,5 @@
-// Package consensus hosts one replicated log, a hashicorp/raft group, on each
-// silo of a cluster and applies its entries to a state machine.
+// Package consensus, which is internal, hosts one replicated log, a hashicorp/raft group, on each silo of a cluster and
+// applies its entries to a state machine.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A [Store] is a silo's data directory, with the id by which others know it. Several

@@ -1,6 +1,6 @@
-// Package device is the state machine of an edge node: what it holds, the changes that it has made, and how both travel to
-// silos and peers. It has no I/O, clock or goroutine. Package edge drives it over a store and sessions, and a seeded
-// simulator drives it in tests.
+// Package device, which is internal, is the state machine of an edge node: what it holds, the changes that it has made,
+// and how both travel to silos and peers. It has no I/O, clock or goroutine. Package edge drives it over a store and
+// sessions, and a seeded simulator drives it in tests.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // The host calls a [Machine] and its [Friends] from any goroutine, but under one lock of its own. The package has no locks. After

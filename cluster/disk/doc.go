@@ -1,4 +1,4 @@
-// Package disk is what a silo keeps its files on, and how it replaces the small ones.
+// Package disk, which is internal, is what a silo keeps its files on, and how it replaces the small ones.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // All that a silo writes below its data directory goes through one [FS]: the logs, their snapshots, the variables

@@ -1,6 +1,6 @@
-// Package engine serves the code of a silo or a client that runs outside any grain: its calls, its variables, what it
-// follows and the atomic blocks that it begins. Silos and clients have one [Engine] each, behind a [Door] that closes
-// when they stop.
+// Package engine, which is internal, serves the code of a silo or a client that runs outside any grain: its calls, its
+// variables, what it follows and the atomic blocks that it begins. Silos and clients have one [Engine] each, behind a
+// [Door] that closes when they stop.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Packages cluster and cluster/silo fill in the Engine's parts. Generated code and the packages for applications call the Door

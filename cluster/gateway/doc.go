@@ -1,5 +1,5 @@
-// Package gateway is the silo's side of sessions (package session). It admits clients without a listening port and edge
-// nodes, and speaks for them in the cluster. Applications use it through Silo.Edges.
+// Package gateway, which is internal, is the silo's side of sessions (package session). It admits clients without a
+// listening port and edge nodes, and speaks for them in the cluster. Applications use it through Silo.Edges.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A [Handler] turns HTTP requests into sessions. A [Host] holds the sessions of one incarnation of a silo. Each session is a

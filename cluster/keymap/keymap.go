@@ -1,4 +1,4 @@
-// Package keymap finds millions of values by the keys that they hold.
+// Package keymap, which is internal, finds millions of values by the keys that they hold.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A Go map with string keys reads a thousand strings whenever a part of it grows. In a large heap each is a cache miss,

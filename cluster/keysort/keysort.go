@@ -1,5 +1,6 @@
-// Package keysort sorts millions of things by their keys. A sort that compares strings spends its time waiting for
-// memory. This one takes linear time if the keys differ within eight bytes after their common beginning.
+// Package keysort, which is internal, sorts millions of things by their keys. A sort that compares strings spends its
+// time waiting for memory. This one takes linear time if the keys differ within eight bytes after their common
+// beginning.
 // It is an engine, and not for applications: see docs/stability.md.
 package keysort
 

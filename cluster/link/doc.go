@@ -1,5 +1,6 @@
-// Package link routes calls to the silo that holds a grain, and requests to the leader of a log. It also has what an
-// atomic block sends with its calls. It knows the membership (package view) and messages (package actor), and hosts nothing.
+// Package link, which is internal, routes calls to the silo that holds a grain, and requests to the leader of a log. It
+// also has what an atomic block sends with its calls. It knows the membership (package view) and messages (package
+// actor), and hosts nothing.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // It is separate from package cluster because a client coordinates blocks. So package cluster imports the hosts, which need

@@ -1,5 +1,5 @@
-// Package live is the page on which a silo shows its cluster. Applications set
-// silo.Config.Live, and serve the silo's Handler.
+// Package live, which is internal, is the page on which a silo shows its cluster. Applications set silo.Config.Live,
+// and serve the silo's Handler.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Each silo describes itself with [Figures]. A [Watcher] on the silo that serves the page asks all members for theirs,

@@ -1,5 +1,5 @@
-// Package mirror keeps copies of views over a session, for clients without a listening port and for devices. It builds for the
-// browser.
+// Package mirror, which is internal, keeps copies of views over a session, for clients without a listening port and for
+// devices. It builds for the browser.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A copy that meets a silo first compares a hash of the whole. If that differs, set reconciliation finds the elements that

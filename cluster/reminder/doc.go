@@ -1,4 +1,5 @@
-// Package reminder calls the methods of grains by their schedules, and makes the durable calls that grains keep.
+// Package reminder, which is internal, calls the methods of grains by their schedules, and makes the durable calls that
+// grains keep.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // The reminders of a grain are a part of its transactional state, which a silo reads at its replica, or at the leader of their

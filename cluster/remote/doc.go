@@ -1,6 +1,6 @@
-// Package remote keeps a session (package session) with a silo, and makes calls, atomic blocks and operations on
-// variables through it. It is what clients without a listening port and edge nodes are made of. It builds for the
-// browser.
+// Package remote, which is internal, keeps a session (package session) with a silo, and makes calls, atomic blocks and
+// operations on variables through it. It is what clients without a listening port and edge nodes are made of. It builds
+// for the browser.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Packages cluster and edge call [Keep]. The [Link] that it returns dials, greets, and connects again whenever its session ends

@@ -1,5 +1,5 @@
-// Package replica keeps the variables of a node equal to those of its neighbours: it sends what is new,
-// and finds and repairs what differs. One Machine serves all variables that the node replicates.
+// Package replica, which is internal, keeps the variables of a node equal to those of its neighbours: it sends what is
+// new, and finds and repairs what differs. One Machine serves all variables that the node replicates.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Its host on a silo is package grains/variable/host. The host calls Machine.Step with one input at a time, carries the

@@ -1,5 +1,6 @@
-// Package session carries requests, answers and notifications both ways over one message connection. Clients without a
-// listening port and edge nodes speak it with a silo, and edge nodes with each other. It builds for the browser.
+// Package session, which is internal, carries requests, answers and notifications both ways over one message
+// connection. Clients without a listening port and edge nodes speak it with a silo, and edge nodes with each other. It
+// builds for the browser.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // The side that has dialled calls [Greet]. The other calls [AwaitHello], then [Admit] or [Refuse]. Then each side makes

@@ -1,5 +1,6 @@
-// Package view has the membership: which silos exist, which slots each may serve, and how they agree on that. It has
-// pure functions and plain state machines. Nothing here does I/O, reads a clock or starts a goroutine.
+// Package view, which is internal, has the membership: which silos exist, which slots each may serve, and how they
+// agree on that. It has pure functions and plain state machines. Nothing here does I/O, reads a clock or starts a
+// goroutine.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // # Terms

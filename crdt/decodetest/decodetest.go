@@ -1,5 +1,6 @@
-// Package decodetest fuzzes decoders of protobuf that read bytes of strangers. A decoder must not panic, and must allocate
-// in proportion to its input. All that it allocates counts, garbage too. [Golden] checks that a codec keeps its bytes.
+// Package decodetest, which is internal, fuzzes decoders of protobuf that read bytes of strangers. A decoder must not
+// panic, and must allocate in proportion to its input. All that it allocates counts, garbage too. [Golden] checks that
+// a codec keeps its bytes.
 // It is an engine, and not for applications: see docs/stability.md.
 package decodetest
 

@@ -1,6 +1,7 @@
-// Package meter bounds the memory that untrusted bytes decode to. An element of a list takes the size of its type,
-// however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit of its own. Instead the
-// code that receives untrusted bytes first decodes a copy of them with [Scale.Weigh]. That is a trial.
+// Package meter, which is internal, bounds the memory that untrusted bytes decode to. An element of a list takes the
+// size of its type, however few bytes it has on the wire. Stored values must always decode, so no decoder has a limit
+// of its own. Instead the code that receives untrusted bytes first decodes a copy of them with [Scale.Weigh]. That is a
+// trial.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Before a decoder allocates, it reports the size and the bytes that it is reading. If those bytes lie inside the copy of a

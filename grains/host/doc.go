@@ -1,5 +1,5 @@
-// Package host runs grains: it makes their activations, admits calls to them one turn at a time, and
-// keeps their transactional state on behalf of atomic blocks.
+// Package host, which is internal, runs grains: it makes their activations, admits calls to them one turn at a time,
+// and keeps their transactional state on behalf of atomic blocks.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A silo makes one [Host] each time that it joins the cluster. Generated code reaches it through the interfaces of package

@@ -1,5 +1,5 @@
-// Package wire is what generated code and hosts share: identities, codecs, the sealed interfaces Place
-// and Caller, and the tables ([]Kind) by which a package tells a silo what it can host.
+// Package wire, which is internal, is what generated code and hosts share: identities, codecs, the sealed interfaces
+// Place and Caller, and the tables ([]Kind) by which a package tells a silo what it can host.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // It is exported for generated code and for silos. Applications use

@@ -1,5 +1,5 @@
-// Package commit holds the machines of atomic blocks: locks, decisions, recovery. They are plain state
-// machines without I/O, clocks or goroutines; hosts drive them over a log and a network.
+// Package commit, which is internal, holds the machines of atomic blocks: locks, decisions, recovery. They are plain
+// state machines without I/O, clocks or goroutines; hosts drive them over a log and a network.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Package txn/host drives [Block], [Router] and [Recovery]. Package grains/host drives [Turnstile], [Versions] and [Lines]. A silo

@@ -1,6 +1,6 @@
-// Package host coordinates atomic blocks: it runs a block's function, collects what its participants did,
-// submits the one entry that decides, and tells the participants. Silos and clients run one Coordinator
-// each.
+// Package host, which is internal, coordinates atomic blocks: it runs a block's function, collects what its
+// participants did, submits the one entry that decides, and tells the participants. Silos and clients run one
+// Coordinator each.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // The rules are package commit's; this package gives them goroutines, clocks and messages. A block that

@@ -1,5 +1,5 @@
-// Package pebblefs is the file system that pebble is given. It keeps a failure of the disk from pebble, and finds the damaged and
-// missing files that pebble would pass over.
+// Package pebblefs, which is internal, is the file system that pebble is given. It keeps a failure of the disk from
+// pebble, and finds the damaged and missing files that pebble would pass over.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Pebble is the key-value database under ledgers, variables and local states. Its owner calls [Open], which checks the

@@ -1,4 +1,4 @@
-// Package causal checks histories of linked regions for transactional causal consistency.
+// Package causal, which is internal, checks histories of linked regions for transactional causal consistency.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // It is for tests, in the simulator and on real processes. It imports nothing of the module, so it shares no code with what it checks.

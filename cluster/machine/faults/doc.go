@@ -1,4 +1,4 @@
-// Package faults switches safety checks off, to prove that tests notice.
+// Package faults, which is internal, switches safety checks off, to prove that tests notice.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // The switches work only in a build with the tag faults. The tests of a package set a [Switch] of one machine or host.

@@ -1,6 +1,6 @@
-// Package replay makes a test under testing/synctest deterministic: the same seed gives the same order of goroutines,
-// of map iterations, of select cases and of timers, and the same random numbers. It is an engine for the simulator and
-// for "martinelli test". Applications use graintest.Explore.
+// Package replay, which is internal, makes a test under testing/synctest deterministic: the same seed gives the same
+// order of goroutines, of map iterations, of select cases and of timers, and the same random numbers. It is an engine
+// for the simulator and for "martinelli test". Applications use graintest.Explore.
 //
 // A driver builds the test binary with [Build], and starts one process per seed with [Command]. In that process, the test
 // calls [Test] in place of synctest.Test.

@@ -1,4 +1,4 @@
-// Package tuning has the durations, thresholds and switches of the commit path.
+// Package tuning, which is internal, has the durations, thresholds and switches of the commit path.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // No result depends on them, and nodes need not agree on them.

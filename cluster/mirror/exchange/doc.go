@@ -1,4 +1,5 @@
-// Package exchange is what a copy of a view and its silo say to each other; see package mirror. It has no I/O.
+// Package exchange, which is internal, is what a copy of a view and its silo say to each other; see package mirror. It
+// has no I/O.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A guest is the client or device that has the copy. It asks on session.ServiceViews. The columns are the Type, what the

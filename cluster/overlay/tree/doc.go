@@ -1,5 +1,6 @@
-// Package tree is the bookkeeping of epidemic broadcast trees (Leitão, Pereira and Rodrigues, "Epidemic Broadcast Trees",
-// SRDS 2007). It sends nothing and has no clock. Its user owns the neighbours, the messages and the time.
+// Package tree, which is internal, is the bookkeeping of epidemic broadcast trees (Leitão, Pereira and Rodrigues,
+// "Epidemic Broadcast Trees", SRDS 2007). It sends nothing and has no clock. Its user owns the neighbours, the messages
+// and the time.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A node passes a new payload on over its eager links, and announces it over its lazy ones. All links begin eager. A node

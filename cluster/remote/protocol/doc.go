@@ -1,5 +1,5 @@
-// Package protocol holds the messages between the engine of package remote and package gateway: protobuf, encoded by
-// hand. Decoded bytes alias their message. It builds for the browser.
+// Package protocol, which is internal, holds the messages between the engine of package remote and package gateway:
+// protobuf, encoded by hand. Decoded bytes alias their message. It builds for the browser.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // No message can name a principal, a calling grain or a block of another session. The silo adds what it knows of those.

@@ -1,5 +1,6 @@
-// Package peering holds what silos and edge nodes exchange so that the devices of one principal can connect to each
-// other: a [Ticket] to trust each other by, and [Signal]s to find each other. It builds for the browser.
+// Package peering, which is internal, holds what silos and edge nodes exchange so that the devices of one principal can
+// connect to each other: a [Ticket] to trust each other by, and [Signal]s to find each other. It builds for the
+// browser.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A ticket names a principal, and no variables, because all devices of a principal have the same rights. Each device

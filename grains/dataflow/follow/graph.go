@@ -1,5 +1,6 @@
-// Package follow is what silos, clients and devices share to keep copies of views: the readers that watch a copy, the part of
-// the graph that a view needs, and the error of an operator that has panicked. It builds for the browser.
+// Package follow, which is internal, is what silos, clients and devices share to keep copies of views: the readers that
+// watch a copy, the part of the graph that a view needs, and the error of an operator that has panicked. It builds for
+// the browser.
 // It is an engine, and not for applications: see docs/stability.md.
 package follow
 

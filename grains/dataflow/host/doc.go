@@ -1,6 +1,6 @@
-// Package host is what a silo runs for dataflow: the ingresses of sources, operators, the copies of
-// outputs that readers follow, and processes.
-// It has no network of its own (Transport) and keeps no variables (Variables).
+// Package host, which is internal, is what a silo runs for dataflow: the ingresses of sources, operators, the copies of
+// outputs that readers follow, and processes. It has no network of its own (Transport) and keeps no variables
+// (Variables).
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A silo makes one [Host] each time that it joins the cluster. A client has only a [Follower], which keeps copies of

@@ -1,5 +1,6 @@
-// Package record is the format of the hidden family in which silos note what each process has written for each of its keys.
-// After a move or a restart, or on a device, a process writes only the difference to its record. Silos and devices share it.
+// Package record, which is internal, is the format of the hidden family in which silos note what each process has
+// written for each of its keys. After a move or a restart, or on a device, a process writes only the difference to its
+// record. Silos and devices share it.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // A record is a set of entries. An entry has a mark (written or doubtful), the id of the run of the process that made it, a

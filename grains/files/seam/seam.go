@@ -1,5 +1,5 @@
-// Package seam is what package files and a silo know of each other. A silo reaches the code that serves files only through
-// a declared store, so a program without one does not link that code.
+// Package seam, which is internal, is what package files and a silo know of each other. A silo reaches the code that
+// serves files only through a declared store, so a program without one does not link that code.
 // It is an engine, and not for applications: see docs/stability.md.
 package seam
 

@@ -1,4 +1,4 @@
-// Package purse has grains that pay each other, rightly and wrongly, for the tests of graintest.
+// Package purse, which is internal, has grains that pay each other, rightly and wrongly, for the tests of graintest.
 // It is an engine, and not for applications: see docs/stability.md.
 package purse
 

@@ -1,4 +1,5 @@
-// Package eval answers queries that are written at run time: it filters, orders and pages encoded rows.
+// Package eval, which is internal, answers queries that are written at run time: it filters, orders and pages encoded
+// rows.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Package query runs it for Go code, and package front for JSON. It knows a row's fields only from the schema table, so it is

@@ -1,4 +1,4 @@
-// Package copies keeps one decoded copy of a variable for all its readers on a node.
+// Package copies, which is internal, keeps one decoded copy of a variable for all its readers on a node.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Package front uses it for reads, watches and queries as JSON, and package query for queries in Go. Programs for the browser link it.

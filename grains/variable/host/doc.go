@@ -1,5 +1,5 @@
-// Package host keeps the replicas of variables that a silo holds: it stores them, lets places on the silo
-// write and read them, and keeps them equal to the other replicas.
+// Package host, which is internal, keeps the replicas of variables that a silo holds: it stores them, lets places on
+// the silo write and read them, and keeps them equal to the other replicas.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // Each silo opens one [Host]. Handles of package variable read and write through it, the ledger gives it the deltas of atomic

@@ -1,4 +1,4 @@
-// Package transcode turns JSON into the encoding of generated code, and back.
+// Package transcode, which is internal, turns JSON into the encoding of generated code, and back.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // It needs only the schema tables that grainc writes, and none of the application's types. docs/http.md has the JSON form of
