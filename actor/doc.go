@@ -98,7 +98,8 @@
 //
 // # Terms
 //
-//   - silo: a server process of the cluster. A client is any other node.
+// The [glossary] defines the common terms. This package also uses these:
+//   - client: here any node that is not a silo.
 //   - principal: the name in a node's TLS certificate; empty without TLS.
 //   - envelope: a request, a reply, a notification, a cancellation or a hello. It names its sender's address and incarnation.
 //     A hello comes first on each connection, and says only that.
@@ -129,4 +130,6 @@
 // metrics of an overloaded silo count only the refusals that reach it.
 //
 // [Config.HeapFloor] reserves address space and does not set GOGC, because that setting belongs to the application.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package actor

@@ -28,12 +28,13 @@
 //
 // # Terms
 //
-//   - silo: a server process of the cluster. The ledger is the silos' Raft log of transactions, with the states of grains
-//     (virtual actors). A variable is a CRDT.
+// The [glossary] defines the common terms. This package also uses these:
 //   - base: the earlier backup that an incremental one builds on. A chain is a backup with all its bases.
 //   - file: ledger, variables or streams. A stored file is one of package grains/files.
 //   - piece: one record of a file, or a part of a long record, with a key by which the pieces are sorted.
 //   - section: consecutive pieces, about 2 KiB of them.
 //   - outline: the keys, sizes and hashes of the next sections.
 //   - changes: the steps (copy, skip, add) that make a file from that of the base.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package backup

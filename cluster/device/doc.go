@@ -8,11 +8,11 @@
 //
 // # Terms
 //
-//   - A silo is a server of the cluster, and a principal is the user who is logged in. The ledger is the Raft log that
-//     applies the changes of devices. A session is one connection to a silo.
-//   - A variable is a CRDT with a kind and a key. Its lattice is its type. A delta is a part of its state, which is merged by Join.
-//   - A change is one operation on one variable. To hand it in is to send it to the ledger. A group is changes that take effect
-//     together or not at all.
+// The [glossary] defines the common terms. This package also uses these:
+//   - The principal is the user who is logged in. The ledger applies the changes of devices. A session is one
+//     connection to a silo.
+//   - A variable has a kind and a key. Its lattice is its type, and Join merges its deltas.
+//   - A change is one operation on one variable. To hand it in is to send it to the ledger.
 //   - A dot is an actor and a counter. It names one addition or write within a variable. A [crdt.Run] is consecutive dots.
 //   - The store is the device's database. records.go lists its records.
 //   - The base of a variable is its state as the silos have it. Its log is the changes that the base lacks, in causal order. The
@@ -220,4 +220,6 @@
 // A page downloads this package as WebAssembly, so code that it does not use must stay unlinked. A Machine reaches Friends only
 // through friendHooks, which NewFriends sets. The constants [PeersLinked] and siloLinked guard the code for peers and for silos.
 // Do not reach any such code through an interface or a function value that is always set.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package device

@@ -22,6 +22,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - A node is a client or a device. A guest is the silo's record of a node that has a session. A visitor is a guest without
 //     a connection: the handler of Silo.API calls its methods. A [Reception] checks logins and makes visitors.
 //   - The function who is the application's. It returns the principal of an HTTP request.
@@ -46,7 +47,6 @@
 //     seen. A new era begins whenever the cluster may have gone back in time.
 //   - In views*.go, a group is the rows of one key of a view, as in dataflow.Group.
 //   - A ticket is the secret by which peers trust each other. A signal is a message by which they set up a connection.
-//   - Claims (wire.Claims) are what a login says of its user: a name, an email address and roles. Rules read them.
 //   - A dot names one addition to a variable, by an actor and a counter. A run (crdt.Run) is consecutive dots of one actor.
 //   - An opening (commit.Opening) is the time from one opening of a device's database to the next. The device makes its dots
 //     under the opening's name. The ledger gives them names of its own when it applies the change.
@@ -216,4 +216,6 @@
 // only 16 calls of a session could run at a time, and calls that wait for each other would hang. The principal's share
 // bounds the first burst of large results: a result beyond it becomes ErrUnknown. When no room is left, one request at a time
 // may still go on. Decoders count a list before they make room for it.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package gateway

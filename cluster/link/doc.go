@@ -54,11 +54,10 @@
 //
 // # Terms
 //
-//   - grain: an object named by its kind and key (a wire.ID). A turn is one call of a grain while it runs. A
-//     wire.Invocation is a method with its arguments.
-//   - slot: one of 4,096 parts of the key space of grains. A silo serves its slots only while it has a lease.
-//   - atomic block, block: a transaction over grains and variables (CRDTs). Its id is the number of its coordinator (Client)
-//     and a sequence number (Seq). A call from outside any grain has such an id too, its root, which a repetition keeps.
+// The [glossary] defines the common terms. This package also uses these:
+//   - wire.ID: the kind and key of a grain. A wire.Invocation is a method with its arguments.
+//   - id of a block: the number of its coordinator (Client) and a sequence number (Seq). A call from outside any grain
+//     has such an id too, its root, which a repetition keeps.
 //   - ledger: a Raft log that decides blocks. Ledger 0 is on all silos, and orders what blocks do to variables. Ledgers 1 to
 //     view.Ledgers.Count, if any, are on some silos each. A position is the index of an entry, and a format is a version of
 //     the ledger's encoding.
@@ -86,4 +85,6 @@
 //   - Branch.Lane: the serial execution of blocks that collide.
 //   - station, in [ReportStation]: an instance of a dataflow operator or source on one silo.
 //   - guests, in [GuestsVersion]: clients and devices.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package link

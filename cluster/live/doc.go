@@ -14,11 +14,14 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - Figures are the counters and gauges that one silo reports. A sample is one such report.
 //   - A round asks each member once for its figures.
 //   - A probe is a request by which a silo tests its connection to another. A peer, here, is that other silo.
 //   - A link is the pair of directions between two silos.
 //   - A flow is an output of a dataflow graph. Its followers are what receives that output on a silo.
-//   - A trouble is background work that fails, as a silo reports it. A problem is a sentence that the page shows, with advice.
+//   - A problem is a sentence that the page shows, with advice.
 //   - A voter is a silo that votes in the membership log.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package live

@@ -14,7 +14,8 @@
 //
 // # Terms
 //
-//   - A tick is one due call of a reminder. A single tick is that of a reminder which does not recur.
+// The [glossary] defines the common terms. This package also uses these:
+//   - A single tick is that of a reminder which does not recur.
 //   - Work is ticks and durable calls. Both are stored as a wire.Reminder, and a durable call has Post set. Events that atomic
 //     blocks publish are durable calls too.
 //   - The keeper of a durable call is the grain that stores it. It may call another grain.
@@ -27,7 +28,7 @@
 //     reminder if it has an exception for it. Claims and exceptions are explained under Rounds.
 //   - A sweep removes finished work from the ledger.
 //   - A slot is a part of a kind's keys. Config.Holds gives its fencing token, which grows with each new holder.
-//   - A turn is one execution of a grain's method. A try is one call of the method for a tick or a durable call.
+//   - A try is one call of the method for a tick or a durable call.
 //   - A plan computes the times of a reminder's ticks (plan.go). That of a single tick or a durable call has the type once.
 //   - Room is the memory that one list may fill: mostFetched entries. A durable call is stuck while it waits for another try, or for
 //     a busy grain.
@@ -157,4 +158,6 @@
 // martinelli_durable_calls_pending includes the calls on disk. A silo counts those every 10 seconds, or up to five
 // minutes apart if counting takes long. While one of several ledgers does not answer, the count may be too low. The
 // other metrics and siloctl status show only what is in memory.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package reminder

@@ -7,8 +7,8 @@
 //
 // # Terms
 //
-//   - An activation is one grain in memory. A turn is one call at an activation. "The turn" is also the right to
-//     run there, which one call has at a time.
+// The [glossary] defines the common terms. This package also uses these:
+//   - "The turn" is also the right to run at an activation, which one call has at a time.
 //   - A grant (view.Grant) is a slot with its fencing token. The standing (view.Standing) says which grants this silo
 //     may serve now, and until when its lease lasts. To fence a turn or an activation is to take all further effects
 //     from it.
@@ -231,4 +231,6 @@
 // Blocks do not depend on that. The ledger commits an attempt only if each version that it has read is still current.
 // The host has to record every version that an attempt has seen, and to give no two values one name. So it dooms an
 // attempt that sees two versions of a state, or that comes back to a lock which it has released early.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package host

@@ -69,25 +69,11 @@
 //
 // # Terms
 //
-// From docs/glossary.md:
-//
-//   - A silo is a server. A client hosts nothing. A device keeps copies of variables, changes them also offline, and hands
-//     its changes in to a silo. A principal is the name of a user, a client or a device. A rule says what a principal may do.
-//   - A build is one compiled version of the application, and a release one version of the framework.
-//   - A grain is a virtual actor. Its activation is its memory on one silo, and a turn is one call of it while that runs. A
-//     slot is one of the parts into which grains are divided among silos.
-//   - An atomic block, or block, is a transaction. The ledger is the Raft log that decides blocks, with the resulting states.
-//     A provider is a storage backend.
-//   - A reminder is a stored schedule for a method. A durable call is stored, and made until it succeeds. A dead letter is such
-//     work that is out of tries.
-//   - A variable is a replicated CRDT, and a family has one for each key. A delta is a change, as a small state. A dot names
-//     one addition, by an actor (a replica, the ledger or a device) and that actor's count. A global variable is shared by
-//     regions, which are linked clusters.
-//   - An operator is one step of a dataflow graph, and a view is its output. A process is a function that runs again when
-//     what it has read changes. Invariants and triggers are processes that run an action. A move is a process that carries the
-//     changes of an old variable over to a new one.
-//
-// The package's own:
+// The [glossary] defines the common terms. This package also uses these:
+//   - A dot names one addition, by an actor (a replica, the ledger or a device) and that actor's count. A global
+//     variable is shared by regions, which are linked clusters.
+//   - Invariants and triggers are processes that run an action. A move is a process that carries the changes of an old
+//     variable over to a new one.
 //
 //   - grainc is the code generator. A stub is the type that it writes to call a grain.
 //   - A node is a silo, a client or a device. In [NodeKind] it is a variable or an operator of a dataflow graph.
@@ -113,4 +99,6 @@
 //   - An opening ([Writer]) is the name under which a device makes changes. It is new each time the device opens its database.
 //   - An ingress is the instance of a source of a dataflow graph. It numbers the updates that enter the graph.
 //   - A page is a program for the browser, except in [Query]. Code is kept out of reach of pages so that they stay small.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package wire

@@ -7,15 +7,13 @@
 //
 // # Terms
 //
-//   - A silo is a server of the cluster. A grain is a virtual actor, an activation is its instance on a silo, and a turn is one call
-//     of it while that runs. A principal is an authenticated user. A slot is a part of the key space of grains, which one silo serves.
-//   - A block (atomic block) is a transaction. A ledger is a state machine, replicated by Raft, that decides blocks.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A state ([StateKey]) is a value that a ledger stores under a grain's id (kind and key) and a number. Fields, journals and
 //     reminders (wire.ReminderState) are the application's. [SlotState] and the numbers just above wire.ReminderState, such as
 //     wire.PlaceState, are for the records of silos: see [OfApplication].
-//   - A variable is a CRDT, whose state is at replicas outside the ledger. A family is the variables of one kind. An operation says
-//     what to change. The ledger turns it into a delta, a small state that replicas join. A dot names one addition by an actor (a
-//     writer's id) and a counter, and a crdt.Run is a range of one actor's dots.
+//   - The state of a variable is at replicas outside the ledger. An operation says what to change. The ledger turns it
+//     into a delta, a small state that replicas join. A dot names one addition by an actor (a writer's id) and a
+//     counter, and a crdt.Run is a range of one actor's dots.
 //   - An [Attempt] is one try of a block: the block's [ID] (a client number and a sequence number) and the try's number N. A version
 //     of a state is named after the attempt that has made it. A read is stale if its version is not the current one.
 //   - A call from outside has an ID too. A block that it causes may have its own ID, and is then a part of that call (Decision.Call).
@@ -46,8 +44,7 @@
 //
 // For devices:
 //
-//   - A device keeps copies of variables in a local database, and changes them also while offline. Its peers are the other devices
-//     of its principal, and its friends are devices of other principals. The gateway is the part of a silo that serves devices.
+//   - A device's friends are devices of other principals. The gateway is the part of a silo that serves devices.
 //   - A [Change] is one operation of a device. A [Group] is changes that take effect all or none. A unit is a group, or a change
 //     that stands alone. To hand in is to bring changes to the ledger ([HandIn]).
 //   - An [Opening] is one incarnation of a device: the time from one opening of its database to the next. It has a random name,
@@ -302,4 +299,6 @@
 //   - The ledger keeps the counts of a forgotten device for good, up to 256 KiB. A device cannot tell that it is a copy, so only the
 //     ledger knows which changes were never applied. The counts must fit into a message. Beyond that size the ledger drops them, and
 //     notes that it does not know.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package commit

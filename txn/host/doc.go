@@ -19,13 +19,14 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An attempt is one try of a block. Its name (commit.Attempt) is the block's id and a number from 1. The version of a state is
 //     the name of the attempt that wrote it, and zero if the state is absent. It is tentative until that attempt is decided.
-//   - A participant is a grain that an attempt has called. A turn is one execution of a grain's method.
+//   - A participant is a grain that an attempt has called.
 //   - A decision (commit.Decision) is the commit record of an attempt: the versions that it has read, its writes of states, its
 //     operations on variables (Ops), and its checks. A check says that no entry has changed a variable since some position.
-//   - A ledger is a Raft log with the states that it decides. A position is the number of an entry. Ledger 0 has the variables and
-//     the client numbers. With several ledgers, ledgers 1 and up have the states of grains.
+//   - A position is the number of an entry of a ledger. Ledger 0 has the variables and the client numbers. With several
+//     ledgers, ledgers 1 and up have the states of grains.
 //   - A block that spans ledgers commits in two phases. Its home is the ledger that decides. Each other one first logs a prepare,
 //     which holds the block's states until a commit.Finish brings the outcome.
 //   - An id is a client number, which ledger 0 gives to a silo or a client, and a sequence. A commit.Confirm lets the ledger forget
@@ -140,4 +141,6 @@
 // A [Move] removes each value from the old provider once it has copied it. So a value that is still there is always the
 // right one, a cleared value needs no tombstone, and the move can be reversed in the middle. Each silo enrols in the
 // ledger before it first loads a kind, so no move begins without regard to it (locations.go).
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package host

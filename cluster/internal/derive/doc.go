@@ -20,6 +20,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - The node is settled while it is online and no change of its own waits for the silos.
 //   - A job is one key of a process, and a run is one call of the process's function for that key. A turn is the wire.Engine
 //     that a run gets.
@@ -31,7 +32,7 @@
 //   - A wire.Tail is both that position and the output of Pull, which sets its Novelties or its Reset.
 //   - A batch is an encoded list of elements with weights: positive for those that come, negative for those that go. A copy
 //     (wire.Materialized) is the present elements of a view. Applying a batch to it gives those that are born and have died.
-//   - A group of a view is its rows with one key. A group of changes is changes of a device that take effect together.
+//   - A group of a view is its rows with one key, as opposed to a device's group of changes.
 //   - A frontier says which updates a copy has. Only frontiers with the same Ingress can be compared. So a view that is
 //     computed here draws a random Ingress whenever it starts from scratch.
 //   - The record (package record) is a hidden family in which the silos list the elements that each job has assigned to sets.
@@ -54,4 +55,6 @@
 //
 // In the order in which they may be taken: view.mu, localView.mu or scheduler.writing, the node's own lock, Host.mu or scheduler.mu.
 // Nobody calls the node under the last two.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package derive

@@ -7,11 +7,10 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - A friend is a device of another principal. The author of a change is the principal who has made it, and a carrier is a device
 //     that passes it on or hands it in.
-//   - A silo is a server of the cluster, and the ledger is the Raft log that applies changes. A variable is a CRDT, and a
-//     family is variables of one kind that differ by key. A change is one operation on a variable. A group is changes that take
-//     effect together. A peer is another device of the same principal. Hooks are the application's functions that decide on rights.
+//   - A change is one operation on a variable. Hooks are the application's functions that decide on rights.
 //   - A dot is an actor and a counter, and names one addition or write. An operation observes the dots that it removes or replaces.
 //     The ledger gives each dot that it applies a name of its own, and Receipt.Became translates to those names.
 //   - A scope is a variable, or a range: the variables of a family whose keys have a prefix. A grant lets a principal read or write
@@ -60,4 +59,6 @@
 // each check off, and requires a violation. Outside tests, Faults.Passes(check, ok) is just ok.
 //
 // make bench-edge ARGS="--only friends" measures signed changes beside unsigned ones.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package friend

@@ -8,12 +8,12 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - The hooks are the application's functions Authorize and AuthorizeRead. Rules are asked before them.
 //   - A wire.Asked is the context of one decision. It has the details of the request, and records what the decision has used.
 //   - A fresh read shows all that was committed. A decision is unsure if a fresh read was not possible. Its refusal then says
 //     "try again", and is not final.
 //   - A range is the keys of a family that begin with a prefix. A room is one of package presence.
-//   - A block is an atomic block, and a group is changes of a device that take effect together.
 //   - A grant is the right that a device shows to its friends: devices of other principals, with which it exchanges changes
 //     directly.
 //
@@ -25,4 +25,6 @@
 //   - Written has the variables that the session has changed lately.
 //   - Before returns the earlier operations of the same block on a variable. Reads is told of each variable that is read.
 //   - Admits says why replicas would refuse an operation of a device.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package guard

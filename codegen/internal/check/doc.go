@@ -40,15 +40,15 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - directive: a comment such as //grain:readonly. Those of a method give it its traits.
 //   - kind: the name under which a cluster knows the grains of one interface, such as "wine.User".
 //   - implementation (Impl): a struct that embeds grains.Implements. A state is a field of it that silos store.
 //   - declared name: the string in the declaration of a variable, a stream or a saga, as opposed to the name of its Go
 //     variable.
 //   - handle: the type through which code reads and writes a variable, such as variable.SetHandle. It says which CRDT that is.
-//   - ledger: a Raft log with the states that it decides. A slot is a share of a kind's keys, which one silo hosts at a time.
 //   - journal: a state that is stored as events. Its method Fold computes the value from them.
-//   - build: one version of the application. Several run at once during an upgrade, and devices may keep an old one.
+//   - builds: several run at once during an upgrade, and devices may keep an old one.
 //   - node: a flow.Node, which is an operator of a dataflow graph and its view.
 //   - Rule: a dataflow.Rule, which is a process, an invariant, a trigger, a bind or a move. It is no rule of permissions.
 //   - lattice: a CRDT type. A dot store is what an ORMap holds under each key.
@@ -68,4 +68,6 @@
 //   - lineage: the first fingerprint of an interface. Builds can call each other if they have the same lineage.
 //   - code: of a variable or a node, a hash of what it computes that survives renames. It is made from the normal form
 //     (normal.go).
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package check

@@ -23,13 +23,12 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - The source is the set, the map or the view that is queried. A row is one of its elements, in its protobuf encoding.
 //   - A weight is positive for a row that enters the source, and negative for one that leaves.
 //   - An operator is that of a condition, such as "eq".
 //   - A page is a part of a result. Where the size of code matters, it is a program for the browser.
 //   - A parameter named at is the position in the query's JSON, such as "where.and[1]", for errors.
-//   - A family is a kind of variable with one variable for each key. A view is the output of a dataflow graph. A delta is one change
-//     of a variable, as replicas exchange it.
 //
 // # Types and encodings
 //
@@ -62,4 +61,6 @@
 //
 // The tables of x/text are too large for a page. So folds.txt has the few that are needed, and
 // "go test -run TestFolds -rewrite" writes that file from x/text.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package eval

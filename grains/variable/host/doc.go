@@ -8,6 +8,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - A store is a silo's database of variables. Its actor mints the dots of the writes that the silo makes. For each
 //     variable it keeps an own record, such as its dot counter or its row of a counter.
 //   - A keeper is a silo that the membership places variables on: one that serves or still votes. A dead voter counts because
@@ -22,10 +23,9 @@
 //   - A stamp names a state that a replica has shown. Session tokens consist of stamps.
 //   - A stranger is a user who is not trusted, and whose writes are checked more strictly.
 //   - A dot names one change: an actor, and a number from that actor's counter. A state's context is the dots that it has seen.
-//   - The ledger is the Raft log that commits atomic blocks (transactions). It mints their dots as an actor of its own.
-//   - A device keeps copies of variables, and changes them offline. It hands its changes in at a silo's gateway, which has
-//     the ledger commit them. A device's group is changes that take effect together.
-//   - A level says how many replicas a read or a write must reach: wire.One, wire.Majority or wire.All.
+//   - The ledger mints the dots of atomic blocks as an actor of its own.
+//   - A device hands its changes in at a silo's gateway, which has the ledger commit them.
+//   - A level is wire.One, wire.Majority or wire.All.
 //   - An incarnation is one start of a silo. In a view it is Joining, Active, Leaving or Dead. Up means not Dead.
 //   - A region is one of several linked clusters. They share the variables that are declared global.
 //   - A position is an index in the ledger's log; in a [Progress], it is a count of fsyncs. Fields named Run hold an
@@ -199,4 +199,6 @@
 // 64 variables stay unwritten; the first write in a minute may wait 0.1 s where blocks change thousands of variables a second.
 // And after a crash the replica gets the rest from the ledger again, which requires a majority. Until then its reads may lack
 // the last second of blocks. Package tuning has the thresholds of unlogged.go.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package host

@@ -43,16 +43,19 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - The encoding is the protobuf form that generated codecs write. To encode is to turn JSON into it, and to decode is the reverse.
 //   - A value is alone if it fills a message: a struct as its fields, most other types as field 1. It is wrapped if that
 //     message is a field of another message.
 //   - A layer holds a stored value in one version of its type: see migrate.go of package wire.
-//   - A kind is one declaration of the application: a grain (a virtual actor), a variable (a replicated CRDT), a view (the
-//     result of a dataflow graph), a stream of events, or a saga (a workflow). A signal is a value that is sent to a saga.
+//   - A kind is one declaration of the application: a grain, a variable, a view, a stream or a saga. A signal is a
+//     value that is sent to a saga.
 //   - A lattice is the type of a variable. A page is a program for the browser.
 //
 // # Tests
 //
 // "make test-random" generates random interfaces. It passes random values from Go through JSON, the OpenAPI schemas and the
 // generated TypeScript back to Go, and compares their bytes. "go test -fuzz FuzzJSON" searches for input that is misread.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package transcode

@@ -36,10 +36,11 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - A ticket (peering.Ticket) has one secret seed for each of seven days. Its Group identifies the principal and the cluster.
 //     Tickets of one Group have the same seed for the same day.
 //   - A node's id (peering.NodeID) is random, new at each start, and no secret. A day (peering.Day) is a day of UTC.
-//   - A principal is a user. A sibling is a device of the same principal. A friend is a device of another principal.
+//   - A sibling is a device of the same principal. A friend is a device of another principal.
 //   - Credentials (grant.Credentials) are the key and the certificate by which a node proves its principal to friends.
 //   - A binding is bytes that are unique to one side of one connection. A proof is a signature or an HMAC of them.
 //   - A link is the entry of one connected node in Peers.links.
@@ -61,4 +62,6 @@
 //
 // In browsers, an rtc is an RTCPeerConnection with one data channel. Its found has this side's ICE candidates. Its channel is a
 // session.Conn, with the Go channels opened and ended. Peers.newRTC(true) tolerates a failed state until the channel has opened.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package peer

@@ -8,14 +8,16 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
 //     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - A store is a declared store of files, a seam.Store. Only Self.Store is the silo's data directory.
 //   - Package seam has the interfaces between package grains/files and a silo.
 //   - A name identifies the bytes of one file at the provider. There it has the cluster's id as its folder.
 //   - The marker is a small object at the provider, whose name the ledger keeps. A provider without it lacks the cluster's
 //     files.
 //   - To sweep is to remove the bytes that no file has any more. One silo does it for the cluster.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package files

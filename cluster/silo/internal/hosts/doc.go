@@ -7,6 +7,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
 //     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
 //   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
@@ -16,8 +17,7 @@
 //     silos.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - The backfill is the background work that converts stored values to a new version, or moves them to another provider.
 //   - A row is one slot in a view, with its holder: a view.Row. To seal a row is to let no new work begin there, because the
 //     slot moves. The row is drained when its work has ended. A pin is work that runs elsewhere, and that the seal waits for.
@@ -27,9 +27,11 @@
 //     of its grains. A wound is the notice that aborts an attempt in favour of an older one.
 //   - In stamps.go a store is a provider of states outside the ledgers. A stamp is a small record that shows how recent such
 //     a store is.
-//   - A family is a kind of variables with keys. A process may run for each key of a family, which is its Of.
+//   - A process may run for each key of a family, which is its Of.
 //   - A kind's states are in the ledger or at an outside provider. blocks.Ends returns that provider, and the one to which
 //     the states move, or nil. blocks.Outside returns those of the two that are not the ledger.
 //   - A process acts if it has effects outside, as invariants and triggers do. It keeps a record for each key, and retires
 //     by deleting it.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package hosts

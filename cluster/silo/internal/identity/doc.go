@@ -6,6 +6,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
 //     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
 //     types.
@@ -14,11 +15,13 @@
 //     silo has.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - 2c29b50 is the commit of the previous release, and 811117a that of the one before it.
+//   - 2c29b50, in this package's comments, is release 0.4, and 811117a is release 0.3.
 //   - A mark is a note of how far an incarnation has come: a consensus.Run. The silo writes one into its store every two
 //     seconds, and tells the voters. A directory that lacks a mark which others know is an old copy.
 //   - The witnesses are the silos that the next start of this store asks about its marks.
 //   - A store is dismissed when it can never be a member again: the cluster has removed it, or it is an old copy.
 //   - An incarnation has outlived the one before it if it can prove that one's process dead.
 //   - A group is a Raft group. A voter is a store with a vote in the membership log.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package identity

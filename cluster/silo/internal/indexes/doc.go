@@ -24,6 +24,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
 //     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
 //     types.
@@ -31,8 +32,7 @@
 //     silos.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - An index is a dataflow source with one state of each grain of a kind: a wire.Index.
 //   - An order is one flow.StoreBy: a sorted view of an index that is kept on disk. Its rows are key-value pairs in the
 //     ledger's database.
@@ -50,4 +50,6 @@
 //   - The roll is the record in ledger 0 of all fields that have had copies. An incarnation enrols by adding itself there.
 //   - A round of a field is a number on the roll. It grows whenever the copies may have become stale.
 //   - The backfill is the background work that visits every stored value of a field: see package backfill.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package indexes

@@ -36,6 +36,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - A store is the database of one ledger: a cache, and pebble below it. It is not the silo's data directory, as in other
 //     packages.
 //   - A generation is one map of the cache. To seal it is to end its changes, and have it written to pebble.
@@ -52,6 +53,7 @@
 //     for a state that is removed or does not exist. Such an entry, or row, hides older values.
 //   - A goroutine calls enter before it uses pebble, and leave afterwards. The store does not close pebble in between. The
 //     first failure (store.fail) ends the store for good, and enter refuses from then on.
-//   - A region is a cluster that is linked with others. A region's log is the rows with the writes that those may still
-//     lack.
+//   - A region's log is the rows with the writes that those may still lack.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package ledgerdb

@@ -32,6 +32,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
 //     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
 //     types.
@@ -44,8 +45,7 @@
 //     it.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - A group is a Raft group. A part of a store is its identity in one ledger's group.
 //   - A seed is the state with which a ledger begins after a restore.
 //   - To govern a ledger is to add, promote and remove its replicas, and to hand its lead over. Only its leader does that.
@@ -67,4 +67,6 @@
 //   - The members of a group are its replicas. Their version (consensus.Members.Version) grows with each change of them.
 //   - The placement is the silos that should have each ledger, with the one that should lead first. Each silo computes it
 //     from its view.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package ledgers

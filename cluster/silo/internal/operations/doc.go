@@ -20,6 +20,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
 //     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
 //     types.
@@ -30,8 +31,7 @@
 //     silos.
 //   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
 //     it.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - An order is an administrator's request. A refusal is an error that asking again, or elsewhere, would not mend.
 //   - A stamp names a silo's incarnation and how many replicas or snapshots it has received. If it has changed since a
 //     purge, old bytes may have come back.
@@ -46,9 +46,11 @@
 //   - Silos keep records of their own in the ledgers, such as dead letters and the claims of slots.
 //   - A process is a function of the dataflow that runs for each key of a variable. Its records are variables of the kind
 //     record.Name, in which it notes what it has assigned.
-//   - A region is a cluster that is linked with others. A global variable is one that all regions share. Ledger 0 keeps a
-//     log of their writes for the other regions. To scrub that log is to remove what it has of deleted variables.
+//   - A global variable is one that all regions share. Ledger 0 keeps a log of their writes for the other regions. To
+//     scrub that log is to remove what it has of deleted variables.
 //   - To catch up (the CatchUp methods) is to wait until this silo has all that was committed before the call.
 //   - The backfill converts stored values to a new version in the background. Its Service also knows each kind's provider
 //     (Backfill.States).
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package operations

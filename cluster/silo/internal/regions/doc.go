@@ -26,6 +26,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
 //     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
 //   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
@@ -36,10 +37,8 @@
 //     it.
 //   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
 //     TCP.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
-//   - A region is a cluster that is linked with others. A global variable is one that all regions share. Its writes go
-//     through ledger 0.
+//   - Examine methods report troubles (health warnings): see package health.
+//   - A global variable is one that all regions share. Its writes go through ledger 0.
 //   - A link fetches the global writes of one other region. A stream is one HTTP request of a link, whose answer is a
 //     sequence of frames.
 //   - A region catches up by states, in a transfer, when the sender's log no longer has the writes that it lacks.
@@ -48,4 +47,6 @@
 //   - An origin names the writes that one region makes between two restores. They are numbered from 1. A vector covers
 //     another if it has all of that one's writes.
 //   - A kind is the declared name of a variable. A position is the number of an entry in ledger 0.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package regions

@@ -6,6 +6,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
 //     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
 //     types.
@@ -14,8 +15,7 @@
 //     silo has.
 //   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
 //     silos.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - A figure is a measured value.
 //   - A station is one running instance of a dataflow operator. A link carries an operator's output to a station or a view,
 //     unless it is called a link between silos or regions.
@@ -28,4 +28,6 @@
 //     serve or leave, and those whose stores still vote.
 //   - A log is a Raft group: the membership log or a ledger. Only its leader knows which replicas answer and are up to date.
 //   - The level Majority makes a read or a write of a variable wait for most of that variable's replicas.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package reports

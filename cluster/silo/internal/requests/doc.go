@@ -7,6 +7,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
 //     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
 //   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
@@ -21,8 +22,9 @@
 //   - A cut is a snapshot read: the values of one moment, which a leader keeps for a read-only block.
 //   - An attempt is one try of a block, and a notice is a message about it. A wound is the notice that aborts it for an
 //     older block.
-//   - A principal is the authenticated name of a client. The Policy asks silo.Config.Authorize what a principal may do, and
-//     knows which principal owns each client number.
+//   - The Policy asks silo.Config.Authorize what a principal may do, and knows which principal owns each client number.
 //   - The coordinator of a block is the node that runs it and proposes its decision. That may be a client.
 //   - The form of an entry is the lowest format that can read it.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package requests

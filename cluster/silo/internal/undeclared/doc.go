@@ -10,6 +10,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
 //     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
 //     types.
@@ -17,10 +18,11 @@
 //     silo has.
 //   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
 //     silos.
-//   - A trouble is a failure of background work, which siloctl status shows. Examine methods report troubles: see package
-//     health.
+//   - Examine methods report troubles (health warnings): see package health.
 //   - The keepers are the silos that keep variables.
 //   - To offer pieces is to send their hashes. The receiver answers which pieces it wants.
 //   - The ledger owes a change of a variable until all silos have confirmed that they have stored it.
 //   - A variable is undeclared on a silo whose build lacks its kind, which is its declared name.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package undeclared

@@ -6,6 +6,7 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
 //     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
 //   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
@@ -14,7 +15,7 @@
 //     silos.
 //   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
 //     it.
-//   - 2c29b50 is the commit of the previous release, and 811117a that of the one before it.
+//   - 2c29b50, in this package's comments, is release 0.4, and 811117a is release 0.3.
 //   - The versions of a member are the name-value pairs that it shows in the membership: view.Member.Versions. A setting is
 //     one of them.
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
@@ -24,4 +25,6 @@
 //   - A member counts in comparisons while it lives or its store votes. A dead voter is expected back, with the build that
 //     it had.
 //   - A global variable is one that several linked clusters, the regions, share. Ledger 0 lists which kinds are global.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package versions

@@ -24,16 +24,16 @@
 //
 // # Terms
 //
+// The [glossary] defines the common terms. This package also uses these:
 //   - A store is a declared collection of files. The provider keeps their bytes, in a directory or a bucket.
 //   - A name is the random name of one upload's bytes at the provider, and not a file's key. Callers see it as the file's tag.
 //   - Bytes are released when their record is replaced or deleted.
 //   - A change is one atomic block over the values above.
 //   - To tidy is to remove the bytes that this silo has just released. The sweep removes what any silo has left behind.
-//   - The ledger is the cluster's Raft log, with the values that it decides. An atomic block commits only if all that it has read is
-//     still current, and otherwise runs again. A block that only reads is checked in the same way.
+//   - An atomic block commits only if all that it has read is still current, and otherwise runs again. A block that
+//     only reads is checked in the same way.
 //   - An incarnation is a silo from when it joins the cluster until it stops or joins again. seam.Silo.Life ends with it.
 //   - The owner of a file is the principal that has uploaded it. A file is Counted if it takes room in its owner's quota.
-//   - The rules are the application's permissions. A trouble is a problem that a silo shows in its status.
 //
 // # The states of a note
 //
@@ -43,4 +43,6 @@
 //	upload     neither Released nor Abandoned is set: the upload may still commit
 //	abandoned  Abandoned has the time at which the upload was given up: it can no longer commit
 //	released   Released is set: a record had these bytes, and was replaced or deleted
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package host
