@@ -1,5 +1,5 @@
-// Package crdt provides conflict-free replicated data types (CRDTs). Replicas change them without asking each
-// other, and are equal once they have received the same changes, in any order and any number of times.
+// Package crdt provides conflict-free replicated data types (CRDTs). Replicas change them without coordination, and
+// converge once they have received the same changes, in any order and any number of times.
 //
 //	counters     [Counter] (up and down), [GCounter] (up), [LexCounter], [BoundedCounter] (never below zero),
 //	             [ResetCounter]
@@ -12,10 +12,10 @@
 //	sequences    [Text], [List], [MovableList]; with a [Cursor], and a [History] for undo
 //	composition  [Pair], [LexPair], structs by a [Layout]
 //
-// Each is a [Lattice]. Every change returns a delta, a small state of the same type. Joining the delta into
-// another replica has the same effect there. Join returns the novelty: the smallest delta that the receiver did
-// not hold yet, or nil. Only the novelty has to be sent on, stored, or fed into a dataflow. If deltas were lost, a
-// replica sends its Digest, and the other one answers with Since.
+// Each is a [Lattice]. Every change returns a delta, a small state of the same type. Joining the delta into another
+// replica has the same effect there. Join returns the novelty: the smallest delta that the receiver did not hold yet,
+// or nil. Only the novelty has to be forwarded, stored, or fed into a dataflow. If deltas were lost, a replica sends
+// its Digest, and the other one answers with Since.
 //
 // # Example
 //
@@ -37,15 +37,15 @@
 //
 // A replica stores laptop.Append(nil, codec) and onLaptop.Append(nil), both before it sends a delta.
 //
-// The size of a state depends on what it holds and on the number of replicas, not on how many changes there were: of what
-// was removed, the causal context ([Context]) remembers one [Run], a range of consecutive dots, for each replica.
-// If one Minter serves several parts of a composition, their contexts get gaps, which cost 2 bytes for each change.
-// [Effect] closes them, and so does [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage
-// that was ever inserted.
+// The size of a state depends on what it holds and on the number of replicas, not on how many changes there were: of
+// what was removed, the causal context ([Context]) remembers one [Run], a range of consecutive dots, per replica. If
+// one Minter serves several parts of a composition, their contexts get gaps, which cost 2 bytes per change. [Effect]
+// closes them, and so does [CloseGaps]. Sequences are the exception: they keep a few bytes for each passage that was
+// ever inserted.
 //
-// The values of an [ORMap] share its context, so they are not lattices but dot stores, whose mutators change
-// nothing and return a [Change]. Update hands one the value and takes its change; maps in maps nest the
-// closures, and their codecs:
+// The values of an [ORMap] share its context, so they are not lattices but dot stores, whose mutators change nothing
+// and return a [Change]. Update passes the value to a function and applies the change that it returns. For nested maps,
+// nest the closures and the codecs:
 //
 //	type inner = *crdt.MapStore[string, *crdt.CounterStore]
 //	stock, m := crdt.NewORMap[string, inner](), &crdt.Minter{Actor: 1}
@@ -67,9 +67,9 @@
 // safe for concurrent use while it is changed. Reading or joining a delta does not change it.
 //
 // An operation type ([SetOp], [CounterOp], [RegisterOp], [RegisterMapOp]) is a change before it has an identity.
-// Prepare reads what the operation needs of the state. Effect makes the delta, later and at another replica, which
-// only needs its own [Minter], [CounterRow] or name. Atomic blocks record operations. All types, and compositions of
-// them, can also be changed by a draft, which is a delta without an identity; see [Operation].
+// Prepare reads what the operation needs of the state. Effect makes the delta, later and at another replica, which only
+// needs its own [Minter], [CounterRow] or name. Transactions record operations. All types, and compositions of them,
+// can also be changed by a draft, which is a delta without an identity; see [Operation].
 //
 // A state keeps the bytes of elements that another build has written with other fields: see [Codec] and [Layout].
 //
@@ -84,11 +84,11 @@
 //
 // # Reasons
 //
-// [Lattice] has no mutators and no codecs. What a change means is the type's business. Codecs depend on the types of
-// elements, so they stand beside the type, in a [Codec].
+// [Lattice] has no mutators and no codecs. Each type defines what its changes mean. Codecs depend on the types of
+// elements, so they are kept separate from the type, in a [Codec].
 //
-// The parts of a composition keep a causal context each. One context for the whole would change the encoding, which silos
-// of the last release read, and would lose data in programs that use a [Minter] for each part.
+// The parts of a composition keep a causal context each. One context for the whole would change the encoding, which
+// silos of the previous release read, and would lose data in programs that use a [Minter] for each part.
 //
 // The writer of a text or a list chooses the ids of what it inserts (see [Pen]), and they never change. If a replica replaced
 // them, that would break runs, reorder concurrent insertions and invalidate cursors. An editor can also build on an edit that

@@ -1,8 +1,8 @@
-// Package grains is the programming model of virtual actors.
+// Package grains provides the virtual actor programming model.
 //
-// A grain is an object with a name that always exists. It is activated at its first call, on the silo that
-// holds the slot of its name, and runs one call (a turn) at a time. It is defined as a Go interface that
-// embeds [Keyed], and implemented by a struct that embeds [Implements]:
+// A grain is a named object that always exists. It is activated by its first call, on the silo that holds the slot for
+// its name, and runs one call (a turn) at a time. You define it as a Go interface that embeds [Keyed], and implement it
+// with a struct that embeds [Implements]:
 //
 //	// Counter counts; its key is what is counted.
 //	type Counter interface {
@@ -26,36 +26,36 @@
 //
 // # Calls
 //
-// A call runs at most once. Arguments and results that can change are copied, on local calls too.
+// A call runs at most once. Mutable arguments and results are copied, even in local calls.
 //
-// An error that the method returns arrives with its text. It is the same error for errors.Is and errors.As if it is
-// an exported error of the interface's package: a variable Err…, or a struct. Any other is a *[RemoteError]. A result
-// that is returned together with an error is dropped, and so is an element that an iterator yields with one. An error
-// that the method did not return is a *[CallError]: see Errors.
+// An error that the method returns reaches the caller with its text. It still matches with errors.Is and errors.As if
+// it is an exported error of the interface's package: a variable Err…, or a struct. Any other error arrives as a
+// *[RemoteError]. A result that is returned together with an error is dropped, and so is an element that an iterator
+// yields with one. An error that the method did not return is a *[CallError]: see Errors.
 //
-// A call whose context has no deadline gets one of 30 seconds when it leaves the node. On the same silo, such a
-// call waits at most 30 seconds for its turn. A method that runs is never stopped, but if the call came from another
+// A call whose context has no deadline gets a timeout of 30 seconds when it leaves the node. On the same silo, such a
+// call waits at most 30 seconds for its turn. A running method is never interrupted, but if the call came from another
 // process, the method's context ends. That context may report context.Canceled where the caller's deadline has passed.
 // A call on the same silo returns when its method does. If the context ends while the method has given up its turn, the
-// method gets the next turn, ahead of the calls that wait.
+// method gets the next turn, ahead of queued calls.
 //
-// A method with the directive //grain:idempotent or //grain:readonly may run more than once: if nobody can say
-// whether the call ran, it is repeated until its context ends. Inside an atomic block it is not repeated. A block
-// that an idempotent method begins commits once if the call comes from outside the grains. If a grain makes the
-// call, each run of the method may commit a block, so the method must be idempotent including its blocks.
+// A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call
+// is unknown, the call is retried until its context ends. It is not retried inside a transaction. A transaction that an
+// idempotent method begins commits once if the call comes from outside any grain. If a grain makes the call, each
+// execution of the method may commit a transaction, so the method's transactions must be idempotent too.
 //
 // References may be arguments, results, and parts of them. Calls through a received reference are made as the
 // receiver.
 //
 // # One-way calls
 //
-// A method with //grain:oneway returns only an error, and its caller does not wait for it. The call returns nil
-// when it is on its way, or an error that is [ErrNotExecuted]: [ErrOverloaded] if 10,000 one-way calls of the node,
-// or 64 MiB, are already on their way. The node goes on trying until the deadline of the context, or for 30 seconds
-// without one. Cancelling the context does not stop it. The call arrives once or not at all. Order is not kept,
-// neither among one-way calls nor with others. Errors of the method, and calls that found no grain, are counted
-// (Stats of silos, OneWay of clients) and logged at debug level. Inside an atomic block the call is refused
-// ([ErrOneWayInBlock]). A node that stops waits for the calls that are on their way.
+// A method with //grain:oneway returns only an error, and its caller does not wait for it (fire and forget). The call
+// returns nil once it is queued for sending, or an error that matches [ErrNotExecuted]. That error is [ErrOverloaded]
+// if the node already has 10,000 one-way calls, or 64 MiB, in flight. The node retries until the context's deadline, or
+// for 30 seconds if there is none. Cancelling the context does not stop it. Delivery is at most once, and unordered,
+// both among one-way calls and relative to other calls. Errors of the method, and calls that found no grain, are
+// counted (Stats of silos, OneWay of clients) and logged at debug level. Inside a transaction the call is rejected
+// ([ErrOneWayInBlock]). A node that shuts down waits for the calls that are in flight.
 //
 // # Iterators
 //
@@ -68,46 +68,46 @@
 //		…
 //	}
 //
-// Nothing is called before the loop begins, and each loop runs the method anew. The method runs in turns of its grain.
-// It continues until it has yielded a batch, of at most 100 elements or 64 KiB and fewer at first, and then waits
-// until the loop has used them. Other calls of the grain run meanwhile, so what the method has read before a yield
-// may have changed after it. Leaving the loop ends the method: its yield returns false. The method's context lasts as
-// long as the loop, and has no deadline.
+// Nothing is called before the loop begins, and each loop runs the method again. The method runs in turns of its grain.
+// It continues until it has yielded a batch, of at most 100 elements or 64 KiB and fewer at first, and then waits until
+// the loop has consumed them (backpressure). Other calls of the grain run meanwhile, so what the method has read before
+// a yield may have changed after it. Leaving the loop ends the method: its yield returns false. The method's context
+// lasts as long as the loop, and has no deadline.
 //
 // What the method has yielded is sent within 20 milliseconds, even if it takes hours to yield the next element. If it
-// waits with [Receive], other calls of the grain run meanwhile. Any other wait keeps them waiting until the next yield.
-// Only an iterator that is read inside an atomic block keeps its turn, and its elements, until a batch is whole.
+// waits with [Receive], other calls of the grain run meanwhile. Any other wait holds them up until the next yield. Only
+// an iterator that is read inside a transaction keeps its turn, and its elements, until a batch is complete.
 //
-// An error that the method yields arrives in its place, and the loop goes on if the method does. An error of the
-// call itself is the last element: [ErrStreamLost] if the grain has moved or ended, or if the loop took longer than
-// a minute over a batch (silo.Config.ReaderPause). Lost replies are requested again: no element comes twice, and none
-// is left out. A method must not yield inside an atomic block that it has begun ([ErrYieldInBlock]). A grain can have
-// 64 open iterators, and a silo about 2,000 (silo.Config.CallBytes). One more fails with [ErrOverloaded].
+// An error that the method yields arrives in its place, and the loop continues if the method does. An error of the call
+// itself is the last element: [ErrStreamLost] if the grain has moved or ended, or if the loop took longer than a minute
+// to consume a batch (silo.Config.ReaderPause). Lost replies are requested again: no element is duplicated or skipped.
+// A method must not yield inside a transaction that it has begun ([ErrYieldInBlock]). A grain can have 64 open
+// iterators, and a silo about 2,000 (silo.Config.CallBytes). One more fails with [ErrOverloaded].
 //
 // # Values and interceptors
 //
-// A [Value] is a string that travels with a call and with all calls that follow from it: a tenant, a language, a
-// request id. An [Interceptor] is code around calls, where they are made and where they run. Package grains/telemetry
-// has interceptors for OpenTelemetry.
+// A [Value] is a string that is propagated with a call and with all calls that it causes, such as a tenant, a language
+// or a request id. An [Interceptor] is middleware that wraps calls, on the caller's side and on the grain's side.
+// Package grains/telemetry has interceptors for OpenTelemetry.
 //
 // # Overload
 //
-// The number of waiting calls is limited at each grain (silo.Config.Queue) and at each silo (Calls), and so is the
-// size of their arguments at a silo (CallBytes). A call over a limit is refused at once with [ErrOverloaded], and is
-// not repeated automatically.
+// The number of waiting calls is limited at each grain (silo.Config.Queue) and at each silo (Calls), and so is the size
+// of their arguments at a silo (CallBytes). A call over a limit is rejected immediately with [ErrOverloaded]
+// (backpressure), and is not retried automatically.
 //
 // # Errors
 //
-// An error of the call itself, which its method did not return, is a *[CallError], the same wherever the grain is.
-// errors.Is finds one of these in it:
+// An error of the call itself, which the method did not return, is a *[CallError], wherever the grain runs. It matches
+// one of these with errors.Is:
 //
-//	error                 did the method run?    does calling again help?
+//	error                 did the method run?    does a retry help?
 //	ErrNotExecuted        no                     usually, after a while; it includes those marked *
-//	ErrUnknown            perhaps                if running twice does no harm; else ask txn.Outcome
-//	ErrOverloaded *       no                     later; at once makes it worse
+//	ErrUnknown            perhaps                if the method is idempotent; else ask txn.Outcome
+//	ErrOverloaded *       no                     later; an immediate retry makes it worse
 //	ErrNoLease *          no                     at another silo, or later
 //	ErrNoSuchMethod *     no                     when the silo has been upgraded
-//	ErrOneWayInBlock *    no                     after the block
+//	ErrOneWayInBlock *    no                     after the transaction
 //	ErrTooLarge *         no: its arguments      never
 //	ErrTooLarge alone     yes: its result        never
 //	ErrCycle              no                     not in this chain of calls
@@ -115,19 +115,19 @@
 //	ErrDenied             no                     when Config.Authorize allows it
 //	ErrIncompatible       no                     never, between these two builds
 //	ErrPanic              yes, in part           if it does not panic again
-//	ErrFenced             no: its caller is over no: return
+//	ErrFenced             no: caller is fenced   no: return
 //	ErrStreamLost         yes, in part           by ranging again
 //	ErrAborted            without effect         yes
 //
-// Errors without a mark do not match [ErrNotExecuted], so that a caller that repeats calls after an ErrNotExecuted
-// does not loop for ever. If OnActivate of a grain fails or panics, the call did not run: the error is an
-// ErrNotExecuted that also wraps OnActivate's error, and the next call tries to activate the grain again. After an
-// ErrOneWayInBlock, or arguments that are too large, repeating the same call does not help: check for those first.
+// Errors without an asterisk do not match [ErrNotExecuted], so that a caller that retries on ErrNotExecuted does not
+// loop forever. If OnActivate of a grain fails or panics, the call did not run: the error is an ErrNotExecuted that
+// also wraps OnActivate's error, and the next call tries to activate the grain again. After an ErrOneWayInBlock, or
+// arguments that are too large, retrying the same call does not help: check for those first.
 //
 // If a call ended because its context ended, errors.Is finds context.Canceled or context.DeadlineExceeded. It also
 // finds ErrNotExecuted if the call was not sent or did not get its turn, and ErrUnknown if it was sent and not
-// answered. The same holds for the 30 seconds of a call without a deadline. An iterator whose context ends when its
-// method may have begun is an [ErrStreamLost].
+// answered. The same applies to the 30-second timeout of a call without a deadline. An iterator whose context ends when
+// its method may have begun is an [ErrStreamLost].
 //
 // If a method returns the error of a call that it has made, that is the method's own error. In it, errors.As finds
 // the *CallError of that other call, whose PassedOn is true. It matches what the original error matched, except
@@ -136,41 +136,40 @@
 //
 // # Turns
 //
-// A silo runs turns only while it reaches a majority of the silos. If it was paused or cut off for some seconds,
-// its turns have no further effect: see [ErrFenced]. The context of a turn ends with the turn.
+// A silo runs turns only while it can reach a majority of the silos (a quorum). If it was paused or cut off for some
+// seconds, its turns have no further effect: see [ErrFenced]. The context of a turn ends with the turn.
 //
-// Methods that change nothing can be marked //grain:readonly. Their turns run in parallel with each other, and never
-// beside another turn. A call that changes something goes before read-only calls that arrive later. Inside an atomic
-// block read-only methods run alone, because there the turn is a lock. A read-only method that begins a block has the
-// turn alone from then on. Other turns may have run before it gets the turn.
+// Methods that change nothing can be marked //grain:readonly. Their turns run in parallel with each other, but never
+// with any other turn. A call that changes something takes priority over read-only calls that arrive later. Inside a
+// transaction, read-only methods run exclusively, because the turn acts as a lock there. A read-only method that begins
+// a transaction holds the turn exclusively from then on. Other turns may have run before it gets that exclusive turn.
 //
-// A turn that waits for another grain keeps its own grain occupied, unless its method is marked //grain:reentrant.
-// Then other turns may run while it waits for a call that it has made outside of any block, and its code continues
-// when it has the turn again. Fields that it has read before may have changed. If it makes several calls at a time,
-// on goroutines of its own, it continues when the last has returned. Such goroutines must not use the fields.
-// Other turns also run while any method waits with [Receive].
+// A turn that waits for another grain keeps its own grain occupied, unless its method is marked //grain:reentrant. Then
+// other turns may run while it waits for a call that it has made outside of any transaction, and its code continues
+// when it has the turn again. Fields that it has read before may have changed. If it makes several calls at a time, on
+// goroutines of its own, it continues when the last has returned. Such goroutines must not use the fields. Other turns
+// also run while any method waits with [Receive].
 //
-// A call that comes back to a grain which waits for it, A → B → A, runs in three cases: the waiting turn is of a
-// reentrant method; all waiting turns of A and the call itself are read-only; or everything is inside one atomic
-// block (package txn). Otherwise it fails at once with [ErrCycle], which names the chain. Two calls that cross, A → B
-// and B → A at the same time, are not a chain: they wait until a deadline ends one of them.
+// A call that cycles back to a grain which is waiting for it, A → B → A, runs in three cases: the waiting turn belongs
+// to a reentrant method; all waiting turns of A and the call itself are read-only; or everything is inside one
+// transaction (package txn). Otherwise it fails immediately with [ErrCycle], which names the chain. Two calls that
+// cross, A → B and B → A at the same time, are not a chain: they deadlock until a deadline ends one of them.
 //
 // # Upgrades
 //
-// Silos and clients of an old and a new build work side by side, so that silos can be replaced one by one while
-// calls go on. grainc accepts only changes that can be mixed: new methods and fields, and renamed ones
-// (//grain:was). Old code ignores a field that it does not know. State that it writes lacks the field, unless the
-// struct embeds [Unknown]: embed it in everything that is kept in a [txn.State], or write new fields only when no
-// old silo is left.
+// Silos and clients of an old and a new build work side by side, so that a rolling upgrade can replace silos while
+// calls continue. grainc accepts only compatible changes: new methods and fields, and renamed ones (//grain:was). Old
+// code ignores a field that it does not know. State that it writes lacks the field, unless the struct embeds [Unknown]:
+// embed it in everything that is kept in a [txn.State], or write new fields only when no old silo is left.
 //
-// A method that only the new build has fails with [ErrNoSuchMethod] while the grain is on an old silo. The call did
-// not run, and it runs when that silo has been replaced. Builds whose lock files have no common history refuse each
+// A method that only the new build has fails with [ErrNoSuchMethod] while the grain is on an old silo. The call did not
+// run, and it can run once that silo has been replaced. Builds whose lock files have no common history refuse each
 // other with [ErrIncompatible]. Both errors name kind, versions and nodes.
 //
 // # Reminders
 //
-// A reminder calls a method of a grain by a schedule, whether the grain is in memory or not, and whichever silos there
-// are. The method is one of the grain's interface, with the directive //grain:reminder:
+// A reminder calls a method of a grain on a schedule, whether or not the grain is in memory, and regardless of which
+// silos are running. The method must be in the grain's interface, and have the directive //grain:reminder:
 //
 //	type Tenant interface {
 //		grains.Keyed[string]
@@ -178,95 +177,100 @@
 //		PayRent(ctx context.Context, t grains.Tick) error
 //	}
 //
-// For each such method grainc writes a function that sets its [Schedule], and one that ends it:
+// For each such method grainc writes a function that sets its [Schedule], and one that clears it:
 //
 //	err := SetTenantPayRent(ctx, tenant, grains.Cron("0 6 1 * *"))
 //	err = ClearTenantPayRent(ctx, tenant)
 //
-// Inside an atomic block they are a part of the block. The method is called at least once for each tick: twice if a silo
-// dies at the wrong moment. Ticks that were due while no silo could deliver them come as one, whose Missed says how many
-// others there were.
+// Inside a transaction, these functions are part of the transaction. The method is called at least once per tick, and
+// may be called twice if a silo dies. Ticks that were due while no silo could deliver them are coalesced into one,
+// whose Missed field counts the others.
 //
-// Ticks that were due before their block committed come as one too.
+// Ticks that were due before their transaction committed are coalesced too.
 //
 // # Durable calls
 //
-// A call of a method with //grain:durable is stored, and returns nil. Silos make it until the method returns nil. Inside
-// an atomic block it is made if the block commits. The method may run more than once: [CallKey] is the same each time.
+// A call of a method with //grain:durable is stored, and returns nil. Silos then retry it until the method returns nil.
+// Inside a transaction, the call is made only if the transaction commits. The method may run more than once. [CallKey]
+// is the same each time, so it can serve as an idempotency key.
 //
-// The silo checks a call before it stores it, also in a block:
+// The silo validates a call before it stores it, even in a transaction:
 //
 //   - The call, with its values and its key, must fit silo.Config.MaxMessage. Otherwise the error is [ErrTooLarge].
 //   - A grain stores up to 1,024 calls with 1 MiB of arguments, and together they must fit MaxMessage. Otherwise the
-//     error is [ErrOverloaded]. Calls that have succeeded or were given up do not count. While the grain's calls are
+//     error is [ErrOverloaded]. Calls that have succeeded or were abandoned do not count. While the grain's calls are
 //     running, a new one first waits for room, unless none has finished for five seconds.
 //   - The silo's build must be able to decode the arguments. Otherwise the error names the field.
 //
 // # Background work
 //
-// //grain:timeout limits one try of a durable, reminder or subscribed method. The default is 24 hours. The time begins
-// when the method gets its turn, on whichever silo that is. A declared timeout is the deadline of the method's context,
-// so the calls that the method makes may take as long. With the default, each of those calls keeps its limit of 30
-// seconds. If a method ignores its context, its try fails at most a minute later, and it keeps the grain's turn until
-// it returns.
+// //grain:timeout limits one attempt of a durable, reminder or subscribed method. The default is 24 hours. The timeout
+// starts when the method gets its turn, on whichever silo that is. A declared timeout is the deadline of the method's
+// context, so the calls that the method makes may take as long. With the default, each of those calls keeps its limit
+// of 30 seconds. If a method ignores its context, its attempt fails at most a minute later, and it keeps the grain's
+// turn until it returns.
 //
-// An error, a panic and a timeout are failed tries. Waiting for the turn is not a try, nor is a tick or a durable call
-// that a silo's death cuts off. An event whose answer is lost has used a try. So has a durable call whose grain fails to
-// activate. A tick uses none then, and waits for up to three and a half days.
+// An error, a panic and a timeout each count as a failed attempt. Waiting for the turn does not count as an attempt,
+// and neither does a tick or a durable call that is interrupted by the death of a silo. An event whose acknowledgement
+// is lost does use an attempt, and so does a durable call whose grain fails to activate. A tick whose grain fails to
+// activate uses no attempt, and waits for up to three and a half days.
 //
-// Background work also uses no try if it returns or wraps the error of a call whose grain has lost its silo, or
-// of a transaction that was aborted or is in doubt after the loss of any silo. It is repeated, a tick with the same Due. Five
-// minutes after the first such failure, they count like any other. If the method's own grain moves meanwhile, that time
-// begins anew, and a recurring reminder goes on with its last due tick.
+// Background work also uses no attempt if it returns or wraps the error of a call whose grain has lost its silo, or of
+// a transaction that was aborted or is in doubt after the loss of any silo. The work is retried, and a tick keeps its
+// Due. Starting five minutes after the first such failure, these failures count like any other. If the method's own
+// grain moves meanwhile, the five minutes start again, and a recurring reminder continues with its last due tick.
 //
-// When its grain moves, a method has 30 seconds to return. Otherwise it begins again on the next silo. So does a tick
-// that returns an error during the move, and it uses no try. If a silo stops with a deadline, the time ends three seconds
-// before that. If no other silo takes the grain, the method has half of the time until the deadline.
+// When its grain moves, a method has a grace period of 30 seconds to return. Otherwise it restarts on the next silo. A
+// tick that returns an error during the move also restarts there, and uses no attempt. If a silo shuts down with a
+// deadline, the grace period ends three seconds before that deadline. If no other silo takes over the grain, the method
+// gets half of the time until the deadline.
 //
-// A slow method holds up the other calls of its grain, unless it is reentrant or waits in [Receive]. Others can still
-// store durable calls at that grain, and list, set and clear its reminders. Such a request takes effect while the
-// method runs. It waits for about 20 milliseconds behind durable calls and events, however many there are, and for about a
-// second behind other methods. In two cases it waits longer, but after a second it overtakes the backlog:
+// A slow method holds up the other calls of its grain, unless it is reentrant or waits in [Receive]. Other callers can
+// still store durable calls at that grain, and list, set and clear its reminders. Such a request takes effect while the
+// method runs. It waits for about 20 milliseconds behind durable calls and events, however many there are, and for
+// about a second behind other methods. In two cases it waits longer, but after a second it overtakes the backlog:
 //
-//   - If an open block has changed the grain's reminders, the request waits for that block.
-//   - The request waits for the turn if it is part of a block that has a plan, that also calls the grain's methods, or
-//     that used the grain before the method began.
+//   - If an open transaction has changed the grain's reminders, the request waits for that transaction.
+//   - The request waits for the turn if it is part of a transaction that has a plan, that also calls the grain's
+//     methods, or that used the grain before the method began.
 //
-// Package cluster/reminder has the bounds on memory and on calls under way.
+// Package cluster/reminder documents the limits on memory and on calls in flight.
 //
 // # Expiry
 //
-// With //grain:expire at a [State] or a txn.State, silos delete the value so long after its last write. The duration is
-// between a second and 100 years: 90s, 1h30m, or whole days as in 30d. All values of a field have the same duration.
-// Journals do not expire.
+// //grain:expire on a [State] or a txn.State sets a time to live (TTL): silos delete the value that long after its last
+// write. The TTL is between one second and 100 years, written as 90s, 1h30m, or whole days as in 30d. All values of a
+// field have the same TTL. Journals do not expire.
 //
-//   - For a txn.State the time begins again with each Update whose block commits, at the cost of one more record in
-//     that block. At the end the silo calls Delete in a block.
-//   - For a State it begins again with each Save, even one that fails. That costs an entry of the ledger before the
-//     save, at any provider. At the end the silo calls Clear, so unsaved changes are lost too.
+//   - For a txn.State, the TTL restarts with each Update whose transaction commits, at the cost of one more record in
+//     that transaction. When it expires, the silo calls Delete in a transaction.
+//   - For a State, the TTL restarts with each Save, even one that fails. That costs one ledger entry before the save,
+//     with any provider. When it expires, the silo calls Clear, so unsaved changes are lost too.
 //
-// The activation ends with the value, so no field keeps what OnActivate has made of it. Indexes follow the deletion.
+// The grain is deactivated when the value expires, so no field keeps anything that OnActivate derived from the value.
+// Indexes reflect the deletion.
 //
-// Each such value has a reminder named "expiry of FIELD". So the time is in backups, and passes with Advance of
-// graintest. [Reminders] and siloctl get show it as the reminder's At. The tick activates the grain and takes a turn,
-// and the value can be read until then. Interceptors see it as the method ExpireState. It is tried until it succeeds.
-// Code on a silo can keep a value until its next write with [ClearReminder]. Clients can neither call that method, nor
-// set or clear its reminder.
+// Each such value has a reminder named "expiry of FIELD". The expiry time is therefore included in backups, and
+// graintest's Advance can reach it. [Reminders] and siloctl get show it as the reminder's At. The tick activates the
+// grain and takes a turn, and the value can be read until then. Interceptors see it as the method ExpireState. It is
+// retried until it succeeds. Code on a silo can keep a value until its next write with [ClearReminder]. Clients can
+// neither call that method, nor set or clear its reminder.
 //
-// In a deployment:
+// When you deploy a change:
 //
-//   - Only writes of a build with the directive set the time. So finish the deployment that adds it within the
-//     duration.
-//   - A new duration counts from each value's next write.
+//   - Only writes of a build with the directive set the expiry time. So finish the deployment that adds the directive
+//     within one TTL.
+//   - A new TTL applies from each value's next write.
 //   - A build without the directive deletes nothing, and drops the reminders when they are due.
-//   - A new value of siloctl put or import gets the whole duration. A put over a value, or a migration, leaves the time
-//     as it was.
+//   - A value that siloctl put or import creates gets the full TTL. A put over an existing value, or a migration,
+//     leaves the expiry time unchanged.
 //
-// After a restore, a provider and the ledger can be of different times. So a State is also saved with its time, which
-// overrides the reminder. The silos then read the kind once, and make the missing reminders. That requires a provider
-// with List and Ping, as local, NATS and PostgreSQL have. A provider that goes back by less than 15 seconds may not be
-// noticed. A value that release 811117a has saved lacks its time, or has an old one if its struct embeds [Unknown]. So a
-// value without a time, and every value of such a struct, lasts at least for its duration after a restore.
+// After a restore, a provider and the ledger can reflect different points in time. So a State is also saved with its
+// expiry time, which overrides the reminder. After the restore, the silos scan the kind once, and create the missing
+// reminders. That requires a provider with List and Ping, such as local, NATS or PostgreSQL. If a provider reverts by
+// less than 15 seconds, that may go unnoticed. A value that release 0.3 has saved lacks its expiry time, or has a stale
+// one if its struct embeds [Unknown]. So a value without an expiry time, and every value of such a struct, lasts for at
+// least its TTL after a restore.
 //
 // # Lifecycle
 //
@@ -274,47 +278,49 @@
 // error prevents the activation. OnDeactivate(context.Context) error is called after the last turn, unless the silo
 // dies or is cut off.
 //
-// A grain that nobody calls leaves memory after silo.Config.IdleAfter, or after the time in its directive
-// //grain:idle. If memory is short (Config.MemoryLimit), the grains that were idle the longest leave earlier.
-// [Deactivate] ends an activation early, and [KeepAlive] keeps it.
+// An idle grain is deactivated after silo.Config.IdleAfter, or after the time in its directive //grain:idle. If memory
+// is short (Config.MemoryLimit), the grains that have been idle the longest are deactivated earlier. [Deactivate] ends
+// an activation early, and [KeepAlive] extends it.
 //
-// A grain moves when silos come and go. What its activation holds in memory is then gone, unless the implementation
-// has the methods of [HandsOver].
+// A grain can move when silos join or leave. Its in-memory state is then lost, unless the implementation has the
+// methods of [HandsOver].
 //
-// A hook that panics fails only its own grain. A hook that hangs stops neither the silo nor its Stop:
+// A hook that panics fails only its own grain. A hook that hangs holds up neither the silo nor its shutdown:
 //
 //   - OnDeactivate has 30 seconds. A move of the grain's slot waits for it, with the other grains of that slot. At most
 //     32 idle grains run it at a time.
 //   - HandOver must return within 5 seconds after the move has begun. A grain whose turn takes longer moves without its
-//     memory.
-//   - A second after these times the silo goes on without the hook, whose calls and saves then fail with [ErrFenced].
+//     in-memory state.
+//   - One second after these timeouts, the silo continues without the hook, whose calls and saves then fail with
+//     [ErrFenced].
 //
 // siloctl grains lists the turns and the calls of OnDeactivate that hang.
 //
 // # Stateless workers
 //
-// An implementation with //grain:worker 8 is a stateless worker. It has up to 8 activations of each key on each silo,
-// and a call runs on the silo that makes it. Further calls wait. Two calls can reach different activations, and those
-// that are not needed leave memory like idle grains. A worker that calls its own key gets another activation, or
+// An implementation with //grain:worker 8 is a stateless worker. It has up to 8 activations per key and silo, and a
+// call runs on the silo that makes it. Further calls wait. Two calls can reach different activations, and those that
+// are not needed are deactivated like idle grains. A worker that calls its own key gets another activation, or
 // [ErrCycle] if none is free. grainc refuses saved state, iterators, reminders and durable calls in a worker.
 //
 // # Placement
 //
-// With //grain:place label=gpu, grains are only on silos that have the label gpu, with any value, in
-// silo.Config.Labels. label=zone=eu asks for one value. Those silos share the grains, also when one of them dies or
-// joins, and the others send calls there. If no silo has had the label, calls fail with [ErrNoSuchKind], which names
-// it. If the last such silo has gone, calls wait for another until their deadline. A silo reads its labels when it
-// starts. During the upgrade that adds the directive, silos with the old build have such grains too.
+// With //grain:place label=gpu, grains are placed only on silos that have the label gpu, with any value, in
+// silo.Config.Labels. label=zone=eu asks for one value. The grains are distributed among those silos, and redistributed
+// when one of them dies or joins, and the others send calls there. If no silo has had the label, calls fail with
+// [ErrNoSuchKind], which names it. If the last such silo has gone, calls wait for another until their deadline. A silo
+// reads its labels when it starts. During the upgrade that adds the directive, silos with the old build host such
+// grains too.
 //
 // Two strategies let the first call of a grain choose its silo:
 //
 //   - With //grain:place local it is the silo that makes the call. If a client makes it, the hash decides.
-//   - With //grain:place least-loaded it is the one of two random silos that has fewer activations. least-loaded=3
+//   - With //grain:place least-loaded it is whichever of two random silos has fewer activations. least-loaded=3
 //     compares three.
 //
-// The call chooses one of that silo's slots for good. The grain moves with the slot, and does not choose again after it
-// has left memory. The choice costs one entry of the ledger, and a small record that stays in every silo's memory.
-// Silos call such a grain directly, and calls of clients usually take one more hop.
+// The call chooses one of that silo's slots permanently. The grain moves with the slot, and does not choose again after
+// it has been deactivated. The choice costs one entry of the ledger, and a small record that stays in every silo's
+// memory. Silos call such a grain directly, and calls of clients usually take one more hop.
 //
 // A kind can change between these two strategies, but not between them and the hash. grainc refuses that if the
 // package's lock file knows the interface or its state. Silos do not check it, and two such builds could each activate

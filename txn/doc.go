@@ -1,5 +1,6 @@
-// Package txn provides atomic blocks. A block changes the transactional state of several grains, and variables, all
-// or nothing. Blocks are strictly serializable among each other.
+// Package txn provides transactions. A transaction changes the transactional state of several grains, and variables,
+// atomically: either all of its changes take effect, or none do. Transactions are strictly serializable with respect to
+// each other.
 //
 //	type account struct {
 //		grains.Implements[Account]
@@ -22,56 +23,58 @@
 //		})
 //	}
 //
-// # What a block is
+// # Atomic blocks
 //
-// The function that is passed to [Atomic] is the block. Whatever it does with the context that it is given (reads and
-// updates of [State], calls of grains that do so, operations on variables) takes effect together when it returns nil,
-// and not at all when it returns an error. It may be called several times, because a block that is in the way of an
-// older one is undone and tried again. So it must have no other effect.
+// The function that you pass to [Atomic] is the transaction's atomic block. Names in the API and in metrics use "block"
+// for the transaction. Everything that the function does with its context (reads and updates of [State], calls of
+// grains that do so, and operations on variables) takes effect together if it returns nil, and not at all if it returns
+// an error. The function may be called several times, because a transaction that conflicts with an older one is rolled
+// back and retried. It must therefore have no other side effects.
 //
-// A method that returns an error inside a block undoes nothing by itself: return the error from the
-// block to undo everything.
+// An error from a method inside a transaction does not roll anything back by itself. Return the error from the atomic
+// block to roll back the whole transaction.
 //
-// A block that is about to be repeated may see states of different grains that do not fit together.
+// An attempt that is about to be retried may see inconsistent states of different grains.
 //
 // # Locks
 //
-// Each grain's transactional state is locked by the block that touches it, until the block is submitted. Blocks do
-// not deadlock, even when they wait for turns of grains: an older block that needs what a younger one holds makes the
-// younger one release it and start again (wound-wait; Rosenkrantz, Stearns, Lewis 1978). A block that was begun in a
-// grain's turn gives up that turn between two tries: other turns may run there meanwhile.
+// Each grain's transactional state is locked by the transaction that touches it, until the transaction is submitted.
+// Transactions do not deadlock, even when they wait for turns of grains: an older transaction that needs what a younger
+// one holds makes the younger one release it and start again (wound-wait; Rosenkrantz, Stearns, Lewis 1978). A
+// transaction that was begun in a grain's turn gives up that turn between two attempts: other turns may run there
+// meanwhile.
 //
-// Clients take the time from the silos, so a wrong clock does no harm. The locks of a block that does not end in order
-// are released as follows:
+// Clients take the time from the silos, so a wrong clock does no harm. The locks of a transaction that does not finish
+// normally are released as follows:
 //
-//   - If a client's process ends inside a block, within 2 seconds.
+//   - If a client's process ends inside a transaction, within 2 seconds.
 //   - If the client is paused, or its machine does not answer, within 5 seconds.
-//   - If a block ends while one of its calls is unanswered, when the silos have been told. With more than 32 silos, the
-//     grains that this call has called stay locked for up to 2 seconds.
-//   - If the function of a session's block does not return, after silo.EdgeConfig.BlockTime. Any other function keeps
-//     its locks until it returns.
+//   - If a transaction ends while one of its calls is unanswered, when the silos have been told. With more than 32
+//     silos, the grains that this call has called stay locked for up to 2 seconds.
+//   - If the function of a session's transaction does not return, after silo.EdgeConfig.BlockTime. Any other function
+//     keeps its locks until it returns.
 //
 // # Commit
 //
-// The decision is one entry of a replicated log, the ledger. It contains what the block wrote, and for each state
-// that the block read, which attempt wrote that state. It takes effect only if everything that was read is still
-// current. Locks are released when the entry is submitted, before it is decided: a block that reads what an undecided
-// one wrote fails if that one fails.
+// The decision is one entry of a replicated log, the ledger. It contains what the transaction wrote, and for each state
+// that the transaction read, which attempt wrote that state. It takes effect only if everything that was read is still
+// current. Locks are released when the entry is submitted, before it is decided: a transaction that reads the writes of
+// an undecided one fails if that one fails.
 //
-// A block that only reads usually has no entry, and asks the ledger's leader instead. If a state has changed meanwhile,
-// the next try of an [Atomic] locks and has an entry, so that it cannot starve. For [ReadAtomic] and read-only methods,
-// see there. The first block of any other method always has an entry, because a retry of the call must not run the
-// method again.
+// A read-only transaction usually writes no entry, and asks the ledger's leader instead. If a state has changed
+// meanwhile, the next attempt of an [Atomic] takes locks and writes an entry, so that it cannot starve. [ReadAtomic]
+// describes its own behaviour and that of read-only methods. The first transaction of any other method always has an
+// entry, because a retry of the call must not run the method again.
 //
-// In a cluster with several ledgers, a block that spans them commits in two phases, and keeps its locks until it is
-// decided.
+// In a cluster with several ledgers, a transaction that spans them uses two-phase commit, and keeps its locks until it
+// is decided.
 //
 // # Busy grains
 //
-// Blocks that collide on one silo run serially instead of undoing each other, if all their grains are on that silo. A
-// block lets the next one begin when it is submitted, when it waits for another silo or a commit, and after 2 ms. A
-// silo turns serial execution on only while blocks often undo each other. So martinelli_block_lane_total may stay 0
-// while martinelli_block_retries_total is small.
+// Conflicting transactions run serially instead of aborting each other, if all their grains are on that silo. A
+// transaction lets the next one begin when it is submitted, when it waits for another silo or a commit, and after 2 ms.
+// A silo turns serial execution on only while transactions often abort each other. So martinelli_block_lane_total may
+// stay 0 while martinelli_block_retries_total is small.
 //
 // An [Atomic] keeps its grain's turn until it has committed, so a grain's transactions commit one by one. With
 // //grain:pipelined above the implementation of a method, the grain takes its next call while that method's transaction
@@ -79,82 +82,85 @@
 //
 //   - The grain has only [State] fields.
 //   - The method uses its context only in "return txn.Atomic(ctx, …)" or AtomicValue, and has no defer or go. Checks of
-//     arguments may come first. Wrap errors inside the block's function.
+//     arguments may come first. Wrap errors inside the atomic block.
 //
 // The method still keeps its turn if the silo has an incoming interceptor, or the call is one-way or background work. It
 // keeps it during the commit if the transaction changes more than States: a variable, reminder, event or durable call.
 //
-// Code that follows the transaction in a pipelined method would run beside other calls. To add such code, remove the
-// directive and run grainc.
+// Code that follows the transaction in a pipelined method would run concurrently with other calls. To add such code,
+// remove the directive and run grainc.
 //
-// A grain at which many blocks wait learns to release its lock early, when the call that changed it returns. The next
-// block builds on that change, and runs again if the first one fails. A block that is slow after such a call runs again
-// too.
+// A grain at which many transactions wait learns to release its lock early, when the call that changed it returns. The
+// next transaction builds on that change, and is retried if the first one fails. A transaction that is slow after such
+// a call is retried too.
 //
-// Blocks that share busy grains of several silos should name them beforehand: see [Planned].
+// Transactions that use contended grains on several silos should declare them in advance: see [Planned].
 //
 // # Grains with their ledger
 //
-// With //grain:place ledger, the grains of a kind are on the silo that leads their ledger. A block over such grains
-// sends no messages but those of the log. The grains move together with the lead, and never by load. The directive
-// applies while all silos that host the kind have it. A silo can have 128 such kinds. Kinds that are co-located by
-// //grain:group must all have it, or none.
+// With //grain:place ledger, the grains of a kind are on the silo that leads their ledger. A transaction over such
+// grains sends no messages but those of the log. The grains move when the leader changes, and never for load balancing.
+// The directive applies while all silos that host the kind have it. A silo can have 128 such kinds. Kinds that are
+// co-located by //grain:group must all have it, or none.
 //
 // With one ledger, martinelli_activations of these kinds is above 0 only on the silo whose
 // martinelli_log_leads{log="ledger"} is 1.
 //
 // # Variables
 //
-// A block's operations on variables take effect in the order in which blocks commit: a later block wins over
-// all that committed before it. That happens soon after the block has returned. The node that committed it
-// shows it from then on, and a device shows the writes of its own function. A read at another node may not show it yet.
-// A read inside a block shows the nearest replica, with the operations of the block itself. A block also removes from a
-// set what that replica shows. An element that has not arrived there counts as added concurrently, and stays.
+// A transaction's operations on variables take effect in the order in which transactions commit: a later transaction
+// wins over all that committed before it. That happens soon after the transaction has returned. The changes are visible
+// on the committing node from then on, and a device shows the writes of its own function. A read at another node may
+// not show it yet. A read inside a transaction returns the nearest replica's value, plus the transaction's own
+// operations. Likewise, a transaction removes from a set only what that replica has seen. An element that has not
+// arrived there counts as added concurrently, and stays.
 //
 // # Outcomes
 //
 // [Atomic] returns nil (committed), an error of the function or one that wraps [ErrAborted] (no effect), or an
-// *[InDoubt] that carries the block's id: ask [Outcome]. If the function fails because no silo could serve a call at
-// the moment, its error wraps ErrAborted too: begin the block again. The first block that a call from outside the
-// grains begins has the id of that call. After a [grains.ErrUnknown], [IDOf] returns this id, Outcome says what
-// became of the block, and [Retry] repeats the call so that it is executed at most once.
+// *[InDoubt] that carries the transaction's id: ask [Outcome]. If the function fails because no silo could serve a call
+// at the moment, its error wraps ErrAborted too: retry the transaction. The first transaction that a call from outside
+// the grains begins has the id of that call. After a [grains.ErrUnknown], [IDOf] returns this id, Outcome reports the
+// transaction's outcome, and [Retry] retries the call so that it is executed at most once.
 //
 // An InDoubt does not wrap the context's error. An ErrAborted is also a grains.ErrDenied if the principal may not
-// change one of the block's grains or variables, or its session may begin no block (silo.EdgeConfig.NoBlocks).
+// change one of the transaction's grains or variables, or if its session may not begin transactions
+// (silo.EdgeConfig.NoBlocks).
 //
 // # Mistakes
 //
-// These errors arise inside a block. Return them, and change the program:
+// These errors indicate a bug in the program, and arise inside a transaction. Return them, and fix the code:
 //
-//	ErrNoBlock              State or Validate was used outside a block: wrap the code in Atomic
-//	ErrOutsideBlock         the context is not the block's: pass on the one that the function received
+//	ErrNoBlock              State or Validate was used outside a transaction: wrap the code in Atomic
+//	ErrOutsideBlock         the context is not the transaction's: pass on the one that the function received
 //	ErrNestedUpdate         a call inside Update has updated the same state: call before or after Update
 //	ErrReadOnly             a readonly method or ReadAtomic has changed something: remove the directive, or use Atomic
 //	ErrUnsupported          a silo or the client runs a release that cannot validate or delete: finish the upgrade
-//	grains.ErrSaveInBlock   a grains.State was saved: save before or after the block
-//	grains.ErrOneWayInBlock a one-way call cannot be undone: call after the block, or mark the method durable
-//	grains.ErrYieldInBlock  nor can a yield: end the block first
+//	grains.ErrSaveInBlock   a grains.State was saved: save before or after the transaction
+//	grains.ErrOneWayInBlock a one-way call cannot be undone: call after the transaction, or mark the method durable
+//	grains.ErrYieldInBlock  a yield cannot be undone: end the transaction first
 //
 // # Sagas
 //
-// Work that calls other systems or takes days does not fit a block. Declare a [Saga] for it.
+// Work that calls other systems or takes days does not belong in a transaction. Declare a [Saga] for it.
 //
 // # How sagas run
 //
-// A run is a grain of the kind saga:NAME. Its one [State] holds position, data and signals (saga_record.go). Each block
-// that changes when the run has something to do also sets the run's reminder. The reminder's method makes steps until the
-// run has to wait (saga_drive.go). The reminder stays until that method has returned nil, so after a crash the next holder of
-// the slot calls it again.
+// A run is a grain of the kind saga:NAME. Its one [State] holds position, data and signals (saga_record.go). Each
+// transaction that changes the time of the run's next action also sets the run's reminder. The reminder's method
+// executes steps until the run has to wait (saga_drive.go). The reminder stays until that method has returned nil, so
+// after a crash the next holder of the slot calls it again.
 //
-// A Step runs in the block that advances the position. A Call runs outside of the turn, and its compensation is recorded
-// before its first try. So a call that was begun is always compensated, also after a final error: a silo may die between
-// a try and its record, and no try is known to be the first. Each block first checks that the run is still where the turn
-// saw it. Start expects a new id, so its first attempt loads nothing. If the run exists, the ledger refuses that attempt.
+// A Step runs in the transaction that advances the position. A Call runs outside of the turn, and its compensation is
+// recorded before its first attempt. So a call that was begun is always compensated, even after a final error: a silo
+// may die between an attempt and its record, and no attempt is known to be the first. Each transaction first checks
+// that the run is still where the turn saw it. Start expects a new id, so the first attempt of its transaction loads
+// nothing. If the run exists, the ledger refuses that attempt.
 //
 // The ledgers keep ordered lists of runs (saga_stored.go). Finished runs are listed by their end, with their status.
-// Unfinished ones are listed by their start, in one list for each class. A class is what decides whether a run is stuck:
-// its version, its call, its compensations, and whether five tries have failed. List merges the classes of a selection,
-// from all ledgers.
+// Unfinished ones are listed by their start, in one list for each class. A class is what decides whether a run is
+// stuck: its version, its call, its compensations, and whether five attempts have failed. List merges the classes of a
+// selection, from all ledgers.
 package txn
 
 // For maintainers

@@ -1,29 +1,31 @@
-// Package app is the whole main function of a server. [Main] runs a silo with its page, its API, a login and scheduled backups,
-// and takes the settings from the environment. docs/server.md puts such a program on a machine.
+// Package app provides the entire main function of a server. [Main] runs a silo with its web page, its API, login and
+// scheduled backups, and reads its settings from environment variables. docs/server.md explains how to deploy such a
+// program.
 //
 // The program has these commands:
 //
 //	app              serves until SIGINT or SIGTERM
-//	app backup       has the running server backed up into BACKUPS, and prints the new directory
+//	app backup       backs up the running server into BACKUPS, and prints the new directory
 //	app verify DIR   reads a whole backup
-//	app restore DIR  makes DATA from a backup, if it is missing or empty
+//	app restore DIR  restores DATA from a backup, if it is missing or empty
 //	app help         lists the settings
 //
-// It serves these paths at the address HTTP:
+// It serves these paths at the address in the setting HTTP:
 //
 //	/api/    silo.Silo.API, if Config.Serve names something
-//	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin atomic blocks
-//	/login/  what the page asks of package login, with OIDC_ISSUER
+//	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin transactions
+//	/login/  the page's requests to package login, with OIDC_ISSUER
 //	/        Config.Page
 //
 // With REGION, the linked regions of REGIONS reach silo.Silo.RegionHandler at /.martinelli/region.
 //
-// GET /.martinelli/readyz is always there, for a load balancer. Its status is 200 while the silo serves, and else 503.
+// GET /.martinelli/readyz is a readiness check for load balancers, and is always available. It returns 200 while the
+// silo is serving, and 503 otherwise.
 //
-// With OIDC_ISSUER, callers sign in there. A program without a page may set API_TOKEN instead. Callers then send that as
-// "Authorization: Bearer …", and have the principal "token:api".
+// If OIDC_ISSUER is set, callers sign in with that OpenID Connect provider. A program without a page may set API_TOKEN
+// instead. Callers then send that as "Authorization: Bearer …", and have the principal "token:api".
 //
-// For other choices, write a main on silo.Serve: see docs/deploy.md.
+// For any other setup, write your own main function with silo.Serve: see docs/deploy.md.
 package app
 
 // For maintainers.

@@ -1,6 +1,6 @@
-// Package discovery finds seeds: addresses of silos, through which a client or a new silo reaches the cluster. One
-// seed that answers is enough, whichever silo was started first. So a source may lag behind, and may name silos that
-// are gone.
+// Package discovery provides service discovery. It finds seeds: the addresses of silos through which a client or a new
+// silo reaches the cluster. One reachable seed is enough, regardless of which silo was started first. A source may
+// therefore be out of date, and may list silos that no longer exist.
 //
 // [Parse] reads a source from one line of text:
 //
@@ -11,8 +11,8 @@
 //	nats://10.0.0.9:4222/wine            silos that announce themselves over NATS       [NATS]
 //
 // A Kubernetes headless service has both kinds of DNS records. Use dns:silos.default.svc.cluster.local:7000 or
-// dns+srv:_silo._tcp.silos.default.svc.cluster.local. The SRV records also contain the port, and name each pod of a
-// stateful set by a name that stays when its address changes.
+// dns+srv:_silo._tcp.silos.default.svc.cluster.local. The SRV records also contain the port, and give each pod of a
+// StatefulSet a name that stays the same when its address changes.
 //
 // Seeds returns the seeds once, and Watch follows their changes:
 //
@@ -25,8 +25,8 @@
 //	withdraw, err := discovery.NATS{Servers: []string{"nats://10.0.0.9:4222"}, Name: "wine"}.Announce(ctx, s.Addr())
 //	defer withdraw(ctx)
 //
-// A connection to NATS that has closed for good is opened again.
+// If a connection to NATS closes permanently, the package reconnects.
 //
-// The package checks only that addresses are well formed. Whoever can write to a source can send clients and silos
+// The package checks only that addresses are well formed. Anyone who can write to a source can send clients and silos
 // to any address.
 package discovery

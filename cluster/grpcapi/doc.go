@@ -1,21 +1,22 @@
-// Package grpcapi serves grains by gRPC, gRPC-Web and Connect, for the .proto files that grainc writes.
+// Package grpcapi serves grains over gRPC, gRPC-Web and Connect, for the .proto files that grainc writes.
 //
-// It passes each call to the handler of Silo.API, inside the process. So both have the same principals, rules, quotas and
-// idempotency keys, and serve the same methods. docs/http.md has an example, and the codes of errors.
+// It passes each call to the handler of Silo.API, inside the process. Both therefore have the same principals, rules,
+// quotas and idempotency keys, and serve the same methods. docs/http.md has an example, and the error codes.
 //
 // # Serving
 //
-// gRPC requires HTTP/2, which silo.Serve has with and without TLS. In a server of your own without TLS, call
-// SetUnencryptedHTTP2 of its Protocols. [New] fails if a file describes another version of an interface than the generated
-// code. Two packages with the same name need a handler each.
+// gRPC requires HTTP/2, which silo.Serve supports with and without TLS. In a server of your own without TLS, call
+// SetUnencryptedHTTP2 of its Protocols. [New] fails if a file describes another version of an interface than the
+// generated code. Two packages with the same name need a handler each.
 //
-// Reflection needs no login, and shows all methods of the files. Nor does grpc.health.v1.Health/Check need one. It says SERVING
-// while the silo serves.
+// Server reflection requires no login, and lists all methods in the files. The health check grpc.health.v1.Health/Check
+// requires no login either. It returns SERVING while the silo is serving.
 //
 // # Calls
 //
-// The metadata grain-key has the text of the grain's key, and is required. Use grain-key-bin in its place for a key that is not
-// printable ASCII, or has a space at an end. idempotency-key works as by HTTP. With Connect, curl is enough:
+// The required metadata entry grain-key contains the grain's key as text. Use grain-key-bin in its place for a key that
+// is not printable ASCII, or that begins or ends with a space. idempotency-key works as it does over HTTP. With
+// Connect, curl is enough:
 //
 //	curl -H 'Authorization: Bearer TOKEN' -H 'Grain-Key: ada' --json '{"amount": 70}' https://shop.example:8443/shop.Account/Deposit
 //
@@ -23,21 +24,22 @@
 // JSON, and skipped in protobuf. A method that was renamed with //grain:was answers to both names. A call ends at the client's
 // deadline, or after APIConfig.Timeout.
 //
-// An error of the API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata has the
-// fate, and where they apply id, field, data in JSON, and reason: the sentence of the rule that has refused the call. A
-// google.rpc.RetryInfo says that sending the call again is safe.
+// An error of the API has a google.rpc.ErrorInfo. Its reason is the error's name, such as shop.TooPoor. Its metadata
+// contains fate, which says whether the call ran. Where they apply, it also contains id, field, data (in JSON) and
+// reason (the message of the rule that denied the call). A google.rpc.RetryInfo means that the call is safe to retry.
 //
 // # Limits
 //
 //   - Only methods of grains are served. Use Silo.API for variables, views, sagas, events and observers. A reference to an
 //     observer arrives empty.
 //   - An iterator ends when its stream is cancelled or lost, and does not resume.
-//   - Values pass through JSON inside the silo, so a call costs more than one by Silo.API.
+//   - Values pass through JSON inside the silo, so a call costs more than one through Silo.API.
 //   - A method gets UNIMPLEMENTED and does not run if its arguments or its result have a field with the tag json:"-". That
 //     field would arrive as zero.
-//   - A request has at most [Config.MaxMessage] bytes, also unpacked. As the API's JSON it has at most APIConfig.MaxBody.
-//   - A request is received after the login and the rules have admitted its sender, and then counts as that principal's Memory.
-//     In Connect's JSON, each object counts as 1 KiB.
+//   - A request has at most [Config.MaxMessage] bytes, both before and after decompression. Converted to the API's
+//     JSON, it has at most APIConfig.MaxBody.
+//   - A request is received after the login and the rules have admitted its sender, and then counts towards that
+//     principal's Memory quota. In Connect's JSON, each object counts as 1 KiB.
 //   - Protobuf's libraries refuse a string that is not UTF-8.
 package grpcapi
 

@@ -1,41 +1,45 @@
 // Package login lets users sign in with an OpenID Connect provider. Add [Grains] to the Config of each silo, call [New], and give
 // [Login.Who] to Silo.API and Silo.Edges. Mount the [Login] at /login/, where signIn of @martinelli/client/login finds it.
 //
-// Who accepts a bearer token that the provider has signed for a client in the audience, unless its azp names another client or
-// it is a logout token. Rules and grains get its name, e-mail address and roles as grains.Claims. Package logintest has a provider
-// for tests and development, and docs/security.md has the settings for common providers.
+// Who accepts a bearer token (a JWT) that the provider has signed for a client in the audience, unless its azp claim
+// names another client or it is a logout token. Rules and grains receive its name, e-mail address and roles as
+// grains.Claims. Package logintest has a provider for tests and development, and docs/security.md lists the settings
+// for common providers.
 //
 // # Principals
 //
-// A principal is "user:" and 26 random characters. The first login of a person makes it, and the ledger keeps it under a hash
-// of issuer and subject. So another issuer, even with another spelling of its address, gives everybody a new principal.
+// A principal is "user:" followed by 26 random characters. It is created at a person's first login, and the ledger
+// stores it under a hash of the issuer and subject. Changing the issuer, or even the spelling of its address, therefore
+// gives everybody a new principal.
 //
-// A silo remembers a principal for a minute, and then asks a grain again. If that fails, it goes on with what it remembers. So
-// a silo without a majority admits those who have used it in the last day. The ledger is written at the first login, when a
-// newer token has other claims, and else once an hour.
+// A silo caches a principal for a minute, and then asks a grain again. If that fails, it keeps using the cached value.
+// So a silo without a quorum still admits users who have used it within the last day. The ledger is written at the
+// first login, when a newer token has different claims, and otherwise once per hour.
 //
 // # Erasure
 //
-// The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL" erases
-// them, and the record that leads to the principal, and ends its sessions. For 30 days the ledger keeps the time of the erasure
-// under the hash. Meanwhile only a token whose auth_time is later, by the clocks of provider and silo, makes a new principal.
+// The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL"
+// erases them, and the record that leads to the principal, and ends its sessions. For 30 days the ledger keeps the time
+// of the erasure under the hash. Meanwhile only a token whose auth_time is later, by the clocks of provider and silo,
+// creates a new principal.
 //
-// Pages ask the provider for auth_time. In a token without that claim iat counts, so a renewal passes for a new login. With such a
-// provider, first close the account there.
+// Pages ask the provider for auth_time. If a token lacks that claim, iat is used instead, so a token refresh is
+// mistaken for a new login. With such a provider, first close the account there.
 //
 // # Client secrets
 //
-// With Config.ClientSecret, the silo adds the secret to the token requests of pages. It forwards only codes with PKCE, refresh
-// tokens and revocations, 64 at a time, and gives the provider seven seconds. It stores nothing, and returns no access token. If
-// the provider keeps refusing the secret, siloctl status reports the health warning "login".
+// With Config.ClientSecret, the silo adds the secret to the token requests of pages. It forwards only codes with PKCE,
+// refresh tokens and revocations, 64 at a time, with a timeout of seven seconds. It stores nothing, and returns no
+// access token. If the provider keeps refusing the secret, siloctl status reports the health warning "login".
 //
 // # Keys
 //
-// A silo fetches the provider's keys every five minutes, so a withdrawn key counts for that long. A token that no known key has
-// signed makes it fetch them at once, but only once in five seconds. While the provider is down, the known keys go on working, and
-// siloctl status reports the trouble "login".
+// A silo fetches the provider's signing keys every five minutes, so a withdrawn key stays valid for up to that long. A
+// token that is signed with an unknown key triggers an immediate fetch, at most once every five seconds. While the
+// provider is down, the known keys keep working, and siloctl status reports the health warning "login".
 //
-// A token is refused only if it is known to be bad. Otherwise the error wraps grains.ErrNotExecuted, and clients try again.
+// A token is refused only if it is known to be invalid. Otherwise the error wraps grains.ErrNotExecuted, and clients
+// retry.
 package login
 
 // For maintainers: Login.Who checks a token in three steps. provider.go verifies its signature, with the keys that keys.go

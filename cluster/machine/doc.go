@@ -1,11 +1,10 @@
-// Package machine is the form that the protocols of a cluster have: state machines that do no I/O.
+// Package machine defines the form of a cluster's protocols: state machines that do no I/O.
 //
-// A protocol is a plain struct with one method, Step. It takes the time and one input (a message that
-// arrived, a timer, a request of its own silo, the completion of a write) and appends what has to be
-// done about it (messages to send, records to log, answers to give). It reads no clock, starts no
-// goroutine, opens nothing and blocks on nothing: all that it knows came in through Step, so the same
-// inputs in the same order give the same effects. That is what lets a host drive it over real sockets
-// and disks, and package sim drive ten thousand of them in one process from a seed.
+// A protocol is a plain struct with one method, Step. It takes the time and one input (a message that arrived, a timer,
+// a request of its own silo, the completion of a write) and appends the resulting effects (messages to send, records to
+// log, answers to give). It reads no clock, starts no goroutine, opens nothing and blocks on nothing: everything that
+// it knows arrives through Step, so the same inputs in the same order give the same effects. That is what lets a host
+// drive it over real sockets and disks, and package sim drive ten thousand of them in one process from a seed.
 //
 // # Writing one
 //
@@ -30,11 +29,11 @@
 //		}
 //	}
 //
-// A machine that needs to know when a write is durable says so by an effect with a ticket and waits for
-// the input that carries the ticket back; meanwhile it accepts other inputs. Nothing that depends on
-// the write may leave the machine before that. Messages may be lost, doubled, reordered and delayed
-// without bound, unless the protocol says what it needs of its transport.
+// A machine that needs to know when a write is durable emits an effect with a ticket, and waits for the input that
+// carries the ticket back; meanwhile it accepts other inputs. Nothing that depends on the write may leave the machine
+// before that. Messages may be lost, duplicated, reordered and delayed without bound, unless the protocol says what it
+// needs of its transport.
 //
-// What an input refers to (byte slices, pointers) belongs to the machine from then on, and what an
-// effect refers to belongs to the host; neither is changed any more by its giver.
+// Whatever an input refers to (byte slices, pointers) is owned by the machine from then on, and whatever an effect
+// refers to is owned by the host. The previous owner must not modify it afterwards.
 package machine

@@ -1,67 +1,69 @@
-// Package mesh runs variables, views, processes and invariants on many equal nodes, without silos, leader or majority.
+// Package mesh runs variables, views, processes and invariants on many equal nodes, without silos, a leader or a
+// quorum.
 //
-// A [Node] is a variable.Place, so declarations and handles are those of silos:
+// A [Node] is a variable.Place, so declarations and handles are the same as on silos:
 //
 //	n, err := mesh.Open(ctx, mesh.Config{Name: "shop", Grains: shop.Grains(), Listen: "127.0.0.1:7101", Join: "127.0.0.1:7100"})
 //	…
 //	err = shop.Favorites.At(n, "alice").Add(ctx, "merlot")
 //
-// Reads and writes are local, and work without any neighbour. Nodes that are connected and have an [Interest] in a variable
-// converge on it. A node is no grains.Caller: calls of grains and atomic blocks do not compile.
+// Reads and writes are local, and work without any neighbour. Nodes that are connected and have an [Interest] in a
+// variable converge on it. A node is not a grains.Caller, so grain calls and transactions do not compile.
 //
-// Each process and each invariant runs at every node that was given it and holds what it reads. So repeating an action, also
-// much later, must do no harm. docs/mesh.md is the manual, and package meshtest simulates thousands of nodes.
+// Each process and each invariant runs at every node that was given it and holds what it reads. Actions must therefore
+// be idempotent, even when they are repeated much later. docs/mesh.md is the manual, and package meshtest simulates
+// thousands of nodes.
 //
 // # Processes
 //
 // After Open and SetInterest, processes wait until the node has caught up. They wait at most five seconds without a
-// neighbour, and 240 periods more with one. A process runs at most four times a period for one key.
+// neighbour, and 240 periods more with one. A process runs at most four times per period for one key.
 //
-// A process must compute the same on all nodes, also in two builds. While inputs differ between nodes, an output may go
-// back and forth. A process that sets a register should read it first, and write only a difference. It then also
-// corrects what a node with old inputs has written. Each node's writes travel, so in a large mesh give a process to
-// only a few nodes.
+// A process must compute the same result on all nodes, even across two builds. While inputs differ between nodes, an
+// output may oscillate. A process that sets a register should read it first, and write only if the value differs. It
+// then also corrects what a node with old inputs has written. Every node's writes are replicated, so in a large mesh
+// give a process to only a few nodes.
 //
 // An invariant's action also runs again at a node that restarts without its store, or from an old copy. A node that has
 // not heard of a raised threshold acts on the old one.
 //
-// If a process fails, panics or hangs, only its key waits. Its context ends after a minute. It is repeated for ever,
-// with pauses of up to 30 seconds.
+// If a process fails, panics or hangs, only its key waits. Its context ends after a minute. It is retried indefinitely,
+// with a backoff of up to 30 seconds.
 //
 // # Forwarding and delivering
 //
-// A node stores only its interest. It forwards a variable if it lies between two nodes that want it, and keeps a copy
-// in memory meanwhile. Changes go around nodes that want little, where the links allow it. Otherwise such nodes share
-// that work. With overlay.ClientServer, let the servers hold everything, so that clients need not forward. Each
-// interest is told to all nodes up to the next one that holds everything.
+// A node stores only the variables in its interest. It forwards a variable if it lies between two nodes that want it,
+// and keeps a copy in memory meanwhile. Changes are routed around nodes with a small interest, where the links allow
+// it. Otherwise such nodes share that work. With overlay.ClientServer, let the servers hold everything, so that clients
+// need not forward. Each interest is announced to all nodes up to the next one that holds everything.
 //
-// A stored variable is dormant while it is outside the interest, or the build lacks it. It is back when the node wants
-// it again.
+// A stored variable is dormant while it is outside the interest, or the build lacks it. It becomes active again when
+// the node wants it again.
 //
 // A node delivers each variable that leaves its interest: it keeps the variable in memory until a node that wants it
-// has stored it, however long that takes. A receiver without a store confirms from memory. A delivery costs a question
-// and a hash if both copies are equal, and otherwise the variable's size. With a store it goes on after a restart. A
-// variable that the build lacks waits in the store for a build that has it.
+// has stored it, however long that takes. A receiver without a store confirms from memory. A delivery costs one request
+// and a hash if both copies are equal, and otherwise the variable's size. With a store, the delivery resumes after a
+// restart. A variable that the build lacks waits in the store for a build that has it.
 //
 // A node that ceases to forward a variable delivers it too, because its writer may have left. It stores that copy as a
 // dormant variable if the delivery takes more than 64 periods, or at Close. Before that the copy is only in memory, and
 // a crash loses it.
 //
 // [Node.Sync] waits for the deliveries that a connected node wants. In other modes than deltasync.Tree it waits for one
-// try only.
+// attempt only.
 //
 // # Failures and changes
 //
-//   - If the disk is full or fails, the writes under way give grains.ErrUnknown, and later ones grains.ErrNotExecuted.
-//     The node goes on reading and forwarding, and tries the store again each period.
+//   - If the disk is full or fails, writes in progress fail with grains.ErrUnknown, and later ones with
+//     grains.ErrNotExecuted. The node continues to read and forward, and retries the store each period.
 //   - If the disk stalls, writes, SetInterest and Prune wait until their contexts end, and may have taken effect. Other
 //     nodes are not held up.
 //   - Open refuses a damaged store. Start with an empty Dir.
-//   - If a node gets another address or leaves for good, the others need to do nothing.
-//   - If a build adds a variable, old builds cannot forward it, and say so. It travels around them where the links
+//   - If a node gets another address or leaves permanently, the others need to do nothing.
+//   - If a build adds a variable, old builds cannot forward it, and report that. It travels around them where the links
 //     allow it, and reaches all after their upgrade.
 //   - If a build changes a variable's type, Open refuses a store with the other type. Neighbours exchange all other
-//     variables, and say why not this one.
+//     variables, and report why they cannot exchange this one.
 //
 // # What grows
 //
@@ -76,7 +78,7 @@
 //
 // Each end of a link of a spanning tree says what its side wants, and the link carries what both want. When that grows,
 // the two compare the new part. Nothing else is kept about a neighbour, so there is no list of members to clean up. In
-// a HyParView whose nodes differ, those that hold equally much also link to each other, as a group of the overlay.
+// a HyParView whose nodes differ, those that hold the same amount also link to each other, as a group of the overlay.
 //
 //	cluster/internal/spanning     ordered channels over the overlay's links, the tree, and packed rows of counters
 //	cluster/mesh/internal/spread  the state machine: routes by interest, sends deltas, compares hashes and digests

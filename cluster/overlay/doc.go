@@ -3,12 +3,12 @@
 //
 // # Memberships
 //
-// [Config.Membership] says which nodes are neighbours: [FullMesh], [ClientServer], [HyParView] or [Static].
-// All four share one kind of link. A node requests it and the other accepts. Then both send heartbeats,
-// and a link that is silent for [Config.Timeout] is dropped. Packets may be lost, doubled and reordered.
+// [Config.Membership] says which nodes are neighbours: [FullMesh], [ClientServer], [HyParView] or [Static]. All four
+// share one kind of link. A node requests it and the other accepts. Then both send heartbeats, and a link that is
+// silent for [Config.Timeout] is dropped. Packets may be lost, duplicated and reordered.
 //
-// Over TCP, a closed connection drops its link at once. A node tries its last eight failed neighbours again for an
-// hour, and its contacts for ever. So the parts of a partition find each other.
+// Over TCP, a closed connection drops its link at once. A node keeps retrying its last eight failed neighbours for an
+// hour, and its contacts indefinitely, so the sides of a partition reconnect when it heals.
 //
 // # Broadcast
 //
@@ -20,12 +20,12 @@
 // In one shared tree a path could be twice the depth, and concurrent senders would prune it apart. The price of
 // separate trees is memory for each active sender on each node.
 //
-// Unlike in the paper, links begin lazy. The first broadcast of a sender is announced at once and grafted
-// hop by hop. That takes three delays for each hop, but sends no payload twice.
+// Unlike in the paper, links begin lazy. The first broadcast of a sender is announced immediately and grafted hop by
+// hop. That takes three delays for each hop, but sends no payload twice.
 //
 // A broadcast is delivered at most once to each incarnation of a node, in no particular order. It reaches every
-// subscriber that is connected to a node that has it within [Config.Retain]. Nodes that join in that time get it too.
-// A node that comes back later loses it: see [Missed].
+// subscriber that is connected to a node that has it within [Config.Retain]. Nodes that join in that time get it too. A
+// node that comes back later misses it: see [Missed].
 //
 // So does a node that was cut off while more than [Config.RetainBytes] were broadcast. A broadcast is lost if its
 // sender crashes before a neighbour has it. Leave, and Stop of package host, hand the last broadcasts to the neighbours
@@ -33,17 +33,17 @@
 //
 // # Groups
 //
-// The subscribers of a [Group] form a HyParView of their own, with its own trees, whatever the membership is.
-// So no other node sees their payloads. They find each other by small adverts that go to everybody.
-// Clients of [ClientServer] link only to servers, so a server carries the groups of its clients.
+// The subscribers of a [Group] form a HyParView of their own, with its own trees, regardless of the membership. So no
+// other node sees their payloads. They find each other through small adverts that are broadcast to all nodes. Clients
+// of [ClientServer] link only to servers, so a server carries the groups of its clients.
 //
 // An advert goes out every 15 seconds, and a new subscriber has its links after a few seconds. A server that subscribes
 // to a group which it has carried for clients does not deliver the earlier broadcasts.
 //
 // # Faults and the monitor
 //
-// A [Hook] drops, delays, doubles or rewrites messages. A node with [Config.Monitor] collects the links of
-// the others, raises an [Alert] for each [Problem] that lasts, orders repairs, and keeps a [Snapshot] of each change.
+// A [Hook] drops, delays, duplicates or rewrites messages. A node with [Config.Monitor] collects the links of the
+// others, raises an [Alert] for each [Problem] that lasts, initiates repairs, and keeps a [Snapshot] of each change.
 //
 // Set Monitor on one node or a few, and list their addresses in host.Config.Monitors on all nodes. Nodes report their
 // links of [Everybody] every three seconds. A problem that lasts for three rounds raises an Alert, and a warning in the
@@ -62,9 +62,10 @@
 // An idle node needs about 10 KB. It keeps about 200 bytes for each sender of the last five minutes, and about 100
 // bytes and the payload for each broadcast of the last minute. It remembers at most 32,768 senders in a group.
 //
-// A node pushes at most 32 MiB at once. If a payload times its neighbours is more, the rest of them ask for it after
-// [Config.Graft]. Lost messages and changing links cost more copies and longer paths. A broadcast whose way leads
-// through a dead node waits for Graft, or for Timeout if the receiver has no other neighbour.
+// A node pushes at most 32 MiB at once. If the payload size times the number of neighbours exceeds that, the remaining
+// neighbours request the payload after [Config.Graft]. Lost messages and changing links cost more copies and longer
+// paths. A broadcast whose path leads through a dead node waits for Graft, or for Timeout if the receiver has no other
+// neighbour.
 //
 // The times in this comment hold for the default [Config.Heartbeat]. Silos and devices run no overlay: they keep their
 // own connections, and have broadcast trees of their own.

@@ -1,5 +1,5 @@
-// Package silo runs a server of a cluster. A silo hosts grains, variables, operators and processes, and keeps the
-// cluster's logs together with the other silos.
+// Package silo runs a server of a cluster. A silo hosts grains, variables, operators and processes, and replicates the
+// cluster's Raft logs together with the other silos.
 //
 //	s, err := silo.Start(ctx, silo.Config{Grains: wine.Grains(mail)})
 //	order, err := wine.GetUser(s, "alice").Purchase(ctx, "100062")
@@ -11,25 +11,26 @@
 //		Join: "127.0.0.1:7000,127.0.0.1:7010,127.0.0.1:7020",
 //	})
 //
-// If addresses are not known beforehand, Join can name where to find them (package discovery), and Expect how many
-// there are.
+// If the addresses are not known in advance, Join can name a source for service discovery (package discovery), and
+// Expect the number of silos.
 //
-// All silos of the list found the cluster together, once. Afterwards silos join and leave by being started and
+// All silos in the list bootstrap the cluster together, once. Afterwards silos join and leave by being started and
 // stopped. A silo that starts with an empty directory, and a Join that names any silo of the cluster, becomes a member
-// and receives its share of the grains. A silo that stops gives its grains to the others first.
+// and receives its share of the grains. A silo that shuts down gracefully first hands its grains over to the others.
 //
-// The cluster works while a majority of the voting silos (up to five) is up. Grains of a silo that dies are served
-// elsewhere when its lease has run out (Config.Silence, Config.Lease). A silo that is cut off, or paused for longer
-// than its lease, stops serving grains and joins again by itself; it serves variables all the time. The command siloctl
-// (package cluster/siloctl) founds, drains and removes silos by hand.
+// The cluster is available while a majority (a quorum) of the voting silos is up. At most five silos vote. If a silo
+// dies, its grains fail over to other silos when its lease has expired (Config.Silence, Config.Lease). A silo that is
+// partitioned, or paused for longer than its lease, stops serving grains and rejoins automatically. It serves variables
+// throughout. With the command siloctl (package cluster/siloctl), you can bootstrap a cluster, and drain and remove
+// silos manually.
 //
-// The manual says what to do after a failure: see docs/operations.md. The rest of this comment says how things work.
+// docs/operations.md explains what to do after a failure. The rest of this comment explains how a silo works.
 //
 // # Who is at an address
 //
-// Another cluster, another silo or an old copy of a data directory may answer at an address. So at the beginning of each
-// connection both silos name their cluster, their data directory and their incarnation. A connection to another cluster
-// is refused, and a request for one data directory is not sent to another.
+// Another cluster, another silo or an old copy of a data directory may answer at an address. So at the beginning of
+// each connection both silos identify their cluster, their data directory and their incarnation. A connection to
+// another cluster is refused, and a request for one data directory is not sent to another.
 //
 // Silos remember where each of the others was reached last. After all of them have moved, they find each other through
 // Config.Join and elect a leader, which records the new addresses. A silo may come back at the address of one that is
@@ -37,50 +38,51 @@
 //
 // # What clients can and cannot do
 //
-// Only silos can change the membership, send the changes of replicas, or say what they have logged. Silos trust each
-// other. Rules and hooks are asked about everything else, by the silo that runs the call, whoever has passed it on.
+// Only silos can change the membership, send the changes of replicas, or report what they have logged. Silos trust each
+// other. Everything else is checked against rules and hooks by the silo that runs the call, regardless of who forwarded
+// it.
 //
 //   - All messages of a connection must name the sender that was authenticated. A client cannot use the address of a silo
 //     or of another principal, and the replies of silos must come from silos.
-//   - The ids of calls and blocks begin with a number that the ledger has given to one principal. Others cannot ask for
-//     their outcome, get their replies, or end them.
-//   - A client at the silos' port proposes the changes of its atomic blocks to the ledger itself. Config.Authorize sees
-//     which grains and variables a block touches, but not whether their methods made the values. Such a client can also
-//     learn whether a variable has changed, though not what it holds.
+//   - The ids of calls and transactions begin with a number that the ledger has given to one principal. Others cannot
+//     ask for their outcome, get their replies, or end them.
+//   - A client at the silos' port proposes the changes of its transactions to the ledger itself. Config.Authorize sees
+//     which grains and variables a transaction touches, but not whether their methods produced the values. Such a
+//     client can also learn whether a variable has changed, though not what it holds.
 //
 // Only the silo's own account can read a data directory.
 //
 // # Copies of a data directory
 //
-// A silo notes in its directory how far it has come, every two seconds and at each start, and then tells the others. They
-// remember the newest note. A directory that lacks it is an old or a second copy, and [Start] returns a
-// *consensus.OldCopy. A directory that has lost only what nobody was told, as in a power cut, is not refused. Two kinds
-// of copies pass:
+// A silo records a progress marker in its directory every two seconds and at each start, and then reports it to the
+// other silos, which remember the newest one. A directory that lacks that marker is a stale or duplicate copy, and
+// [Start] returns a *consensus.OldCopy. A directory that has lost only unreported markers, as in a power failure, is
+// accepted. Two kinds of copies go undetected:
 //
-//   - A copy from after the last note that reached the others. That is up to two seconds, plus any time for which the
+//   - A copy from after the last marker that reached the others. That is up to two seconds, plus any time for which the
 //     silo was paused or cut off afterwards.
 //   - A copy that no witness contradicts. Before it opens its logs, a silo asks up to 16 of the silos that it knows,
 //     voters first, for a second at most. The copy passes if none answers, or if all that answer have missed the newer
-//     notes.
+//     markers.
 //
-// If all silos start from copies of one instant, the cluster goes back in time. Clients notice that, because they ask
-// twice a second how far their silo has come. A session token fails with variable.ErrSessionLost if the silo that served
-// it last has lost writes. While that silo is down, the error is variable.ErrBehind, unless new writes have given the
-// variable the hash of the lost state. Copies of different ages may refuse each other for good (*consensus.MixedCopies).
-// The silos that do start have lost what only the refused directories have.
+// If all silos start from copies of one instant, the cluster goes back in time. Clients notice that, because they poll
+// their silo's progress twice per second. A session token fails with variable.ErrSessionLost if the silo that served it
+// last has lost writes. While that silo is down, the error is variable.ErrBehind, unless new writes have given the
+// variable the hash of the lost state. Copies of different ages may refuse each other permanently
+// (*consensus.MixedCopies). The silos that do start have lost what only the refused directories have.
 //
-// A silo with a restored directory would found a cluster of its own, so it first asks the silos of Config.Join. It does
-// not start if one of them has a restored directory too, or belongs to another cluster than the one that was backed up
-// ([SecondRestore]). Running clients notice a restored cluster within about a second, once no silo of their own answers.
-// They work again if their own cluster comes back.
+// A silo with a restored directory would bootstrap a new cluster, so it first asks the silos of Config.Join. It does
+// not start if one of them has a restored directory too, or belongs to a different cluster from the one that was backed
+// up ([SecondRestore]). Running clients notice a restored cluster within about a second, once no silo of their own
+// answers. They work again if their own cluster comes back.
 //
 // # Restart after a crash
 //
 // On Linux, a silo with a data directory locks a small file, /dev/shm/martinelli-*. If the next process finds that file
 // unlocked, the old process is dead and not just paused, so its grains need not wait for its lease. A copy of the
 // directory, or of that file, proves nothing. A silo removes the file when it stops. One that is killed and never
-// restarts leaves it until the next reboot. Neither this proof nor a lease covers a snapshot of a silo's memory that is
-// resumed after the silo has run on.
+// restarts leaves the file until the next reboot. Neither this proof nor a lease covers a snapshot of a silo's memory
+// that is resumed after the silo has continued to run.
 //
 // # Disks
 //
@@ -88,106 +90,108 @@
 // needs 1.2 MB/s to stay within the default Config.DiskTimeout. When a disk has stalled, the silo closes its connections,
 // and [Run] returns without waiting for the disk.
 //
-// The snapshots of a ledger share their tables with DataDir/states by hard links. On a file system without those, each
-// snapshot and each start copies all states. So does a copy of the directory that does not keep links. The receipts of
-// devices are on disk too; a record of each device, or its tombstone, stays in memory.
+// The snapshots of a ledger share their tables with DataDir/states by hard links. On a file system without hard links,
+// each snapshot and each start copies all states. So does a copy of the directory that does not keep links. The
+// receipts of devices are on disk too; a record of each device, or its tombstone, stays in memory.
 //
-// A start does not read the ledger's tables. A silo finds damage in one when it reads that part, and ends with a
+// A start does not read the ledger's tables. A silo finds damage in one when it reads that part, and stops with a
 // *consensus.Damaged. Its next start checks all tables, and uses the snapshot before the newest if that does not share
 // the damaged table.
 //
 // # Zones
 //
-// Five silos vote, at most two in a zone. With fewer than five silos, or with zones such as of 4, 1 and 1 silos, three
-// vote, in three zones. Each replica of a ledger or a variable goes to a zone that has the fewest so far. Within a zone,
-// the silos have equal shares. A silo without a zone counts as a zone of its own.
+// Five silos vote, at most two in a zone. With fewer than five silos, or with uneven zones such as 4, 1 and 1 silos,
+// three silos vote, in three zones. Each replica of a ledger or a variable goes to a zone that has the fewest so far.
+// Within a zone, the silos have equal shares. A silo without a zone counts as a zone of its own.
 //
-// When a zone is lost, the others do not copy everything at once. With five voters and four living silos, one voter of
+// When a zone is lost, the others do not copy everything at once. With five voters and four live silos, one voter of
 // the lost zone keeps its vote, and the variables keep their replicas on it. The ledgers take turns, and each replaces
-// its replicas there after 30 to 85 seconds. The same holds after the crash of a silo that is alone in its zone. A ledger
-// does not wait if the silo of another of its replicas is being stopped or drained.
+// its replicas there after 30 to 85 seconds. The same holds after the crash of a silo that is alone in its zone. A
+// ledger does not wait if the silo of another of its replicas is being stopped or drained.
 //
 // When zones change, replicas move as when silos are added. A ledger has its new replica before it gives up the old one,
 // and a new replica of a variable serves once it has heard from the earlier ones. A new cluster takes some seconds to
 // spread its ledgers.
 //
-// While variables are placed by zones, store.json shows format 6, so that earlier releases refuse the directory. A format
-// in the membership would not do, because it would not count while one silo names no zone. The mark goes when the silo has
-// caught up without zones, unless the cluster has format 6 by then.
+// While variables are placed by zones, store.json shows format 6, so that earlier releases refuse the directory. A
+// format in the membership would not do, because it would not count while one silo names no zone. The mark is removed
+// when the silo has caught up without zones, unless the cluster has format 6 by then.
 //
 // # Several ledgers
 //
-// A grain is in the ledger 1 + slot mod Config.Ledgers. Ledger 0 is on all silos. It has the changes of variables by
-// blocks and devices, dead letters, idempotency keys, how far ticks and events are delivered, placements, and the numbers
-// of clients. States at another provider are in no ledger.
+// Grains are sharded by slot: a grain is in the ledger 1 + slot mod Config.Ledgers. Ledger 0 is on all silos. It stores
+// the changes that transactions and devices make to variables, dead letters, idempotency keys, the delivery progress of
+// ticks and events, placements, and the numbers of clients. States at another provider are in no ledger.
 //
 // Replicas and leaders are spread evenly over the silos, whatever their labels. When a silo joins, leaves or dies, the
-// leader of each ledger replaces one replica at a time: it copies the ledger to the new silo, gives that a vote, and
-// removes the old replica. The old silo keeps its files in DataDir/ledger-N, and goes on from them if the replica
-// returns. A silo that stops waits for this for a minute at most, and until a second before the deadline of the stop.
-// Requests that it still serves after it has closed its ledgers get up to 2 more seconds.
+// leader of each ledger replaces one replica at a time: it copies the ledger to the new silo, makes that replica a
+// voter, and removes the old replica. The old silo keeps its files in DataDir/ledger-N, and resumes from them if the
+// replica returns. A silo that shuts down waits for this for at most a minute, and no longer than until one second
+// before the shutdown deadline. Requests that it still serves after it has closed its ledgers get up to 2 more seconds.
 //
-// The silo that runs an index follows the leaders of all ledgers, and the index starts when each has answered. A block
-// within one ledger changes the rows of an index together.
+// The silo that runs an index follows the leaders of all ledgers, and the index starts when each has answered. A
+// transaction within one ledger changes the rows of an index together.
 //
 // # Costs with several ledgers
 //
 //   - A save or an append is one entry in the grain's ledger, which it may share with others. A load is a request to that
 //     ledger's leader.
-//   - A block that makes a durable call, schedules or publishes changes a state of the grain that keeps the work, and so
-//     uses that grain's ledger.
-//   - A block over several ledgers keeps its locks until it is decided, for a second at most after it is submitted. A
-//     block within one releases them when it is submitted.
-//   - A read-only block asks each ledger once, or twice if it uses several. If a state has changed meanwhile, it runs
-//     again on the values of one moment. If its states in two ledgers change all the time, it costs as much as a block
+//   - A transaction that makes a durable call, schedules or publishes changes a state of the grain that keeps the work,
+//     and so uses that grain's ledger.
+//   - A transaction over several ledgers keeps its locks until it is decided, for a second at most after it is
+//     submitted. A transaction within one releases them when it is submitted.
+//   - A read-only transaction asks each ledger once, or twice if it uses several. If a state has changed meanwhile, it
+//     runs again on a snapshot. If its states in two ledgers change all the time, it costs as much as a transaction
 //     that writes.
 //   - txn.Outcome, txn.Retry and a repeated idempotent call take up to 3 entries in each ledger, and wait for up to 4
 //     writes.
 //
-// Two costs do not fall with more silos:
+// Two costs do not decrease as silos are added:
 //
 //   - Every silo reads the lists of reminders from all leaders, with the rows of other silos. After a change of the
 //     membership, or when a ledger is back, it reads a row for every reminder that recurs. A million take about 4,000
 //     requests from each silo to each ledger, and ticks may be late meanwhile. A silo also asks each ledger about each
-//     kind when it fetches single ticks or durable calls. While calls wait on disk, it reads all their rows to count its
-//     own.
+//     kind when it fetches single ticks or durable calls. While calls wait on disk, it reads all their rows to count
+//     its own.
 //   - A backfill fetches all values of its saved state or journal from the leaders, and repeats that from time to time
 //     until the migration is removed. If the kind chooses its silo, every silo fetches all of them.
 //
 // # When a ledger does not answer
 //
-// If a leader stands still, a silo with a replica of that ledger asks the new leader as soon as it is elected. Other
-// silos, and requests that were under way, wait up to 2 seconds for the old one. While any ledger has no leader,
-// txn.Outcome and txn.Retry wait, unless the block is known to have committed. So does a client whose connection broke
-// during a commit.
+// If a leader hangs, a silo with a replica of that ledger asks the new leader as soon as it is elected. Other silos,
+// and requests that were in flight, wait up to 2 seconds for the old one. While any ledger has no leader, txn.Outcome
+// and txn.Retry wait, unless the transaction is known to have committed. So does a client whose connection broke during
+// a commit.
 //
-// If a ledger does not answer a silo for 4 seconds, its ticks, durable calls and sagas wait there, and so do those of all
-// kinds that choose their silo. Other work is up to 4 seconds late, once. If the ledger fails again within 30 seconds
-// after it is back, the silo leaves it alone for 4 seconds, and doubles that up to a minute. While a ledger does not
-// answer, or a block that changes reminders stays undecided, new recurring reminders of all ledgers stay in memory
-// between their ticks.
+// If a ledger does not answer a silo for 4 seconds, its ticks, durable calls and sagas wait there, and so do those of
+// all kinds that choose their silo. Other work is up to 4 seconds late, once. If the ledger fails again within 30
+// seconds after it is back, the silo backs off exponentially, from 4 seconds up to a minute. While a ledger does not
+// answer, or a transaction that changes reminders stays undecided, new recurring reminders of all ledgers stay in
+// memory between their ticks.
 //
 // # Moves by load
 //
 // With Config.BalanceEvery, silos count the calls of each slot in rounds. A round lasts for BalanceEvery at least, and
 // until one silo has had enough calls; idle silos send nothing. Slots move if a plan takes enough load off the busiest
-// silo in two rounds running. If that silo cannot be relieved, differences among the others stay. The leader logs each
-// plan that it carries out, and the metric martinelli_balance_calls_per_second has each silo's load.
+// silo in two consecutive rounds. If that silo cannot be relieved, differences among the others stay. The leader logs
+// each plan that it carries out, and the metric martinelli_balance_calls_per_second reports each silo's load.
 //
-//   - Load is the number of calls, with the ticks of timers. All calls count the same, and so do all silos. The work of
-//     variables, views and ledgers does not count.
+//   - Load is the number of calls, including the ticks of timers. All calls count the same, and so do all silos. The
+//     work of variables, views and ledgers does not count.
 //   - Calls of stateless workers and of grains with //grain:place local do not count, because they follow their callers.
 //     A local grain still moves with its slot. Grains with //grain:place ledger count, and stay.
-//   - A slot moves as a whole: with quiet grains, co-located grains, operators and processes. It may move to any zone.
-//     Replicas of ledgers and variables stay where they are.
+//   - A slot moves as a whole: including its quiet grains, co-located grains, operators and processes. It may move to
+//     any zone. Replicas of ledgers and variables stay where they are.
 //   - The slots of a kind that only some silos host move among those. Slots of other kinds make room, even that of a hot
 //     grain.
 //   - New calls wait for up to 250 ms during a move, or for two seconds if a silo fails just then. A slot with a longer
 //     turn or an open iterator stays, and is left out of the plans of 16 rounds.
-//   - If a silo does not answer the leader, that round and the next do not count. When silos or voters change, and after
-//     a restore, all silos get the same number of slots. Moves by load resume three rounds after those have arrived.
+//   - If a silo does not answer the leader, that round and the next do not count. When silos or voters change, and
+//     after a restore, all silos get the same number of slots. Load balancing resumes three rounds after those have
+//     arrived.
 //   - A silo with a hot grain may keep very few slots, and the others need memory for more grains. A new grain that is
-//     placed local or least-loaded gets a slot of its silo for good, so on a silo with few slots many of them share one.
+//     placed local or least-loaded gets a slot of its silo permanently, so on a silo with few slots many of them share
+//     one.
 package silo
 
 // For maintainers

@@ -14,19 +14,20 @@
 // positions of the declarations. Functions given to operators must be pure: they return the same result for the same
 // arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
 //
-// Each function gets its elements as their codec decodes them, so a time is in UTC, whatever an earlier function has made of it.
+// Each function gets its elements as their codec decodes them, so a time is in UTC, regardless of the time zone that an
+// earlier function gave it.
 //
 // Two elements are equal if their codec gives the same bytes. They may have slices, maps, pointers, times and floats.
 // Operators hold such elements encoded, which costs an encoding for each access. Keys of groups and joins must be equal
-// by == exactly if their bytes are. A NaN is refused as input, and if a function returns one, the operator panics. In an
-// element with slices or maps that is up to the codec, and generated ones refuse it.
+// under == if and only if their encodings are equal. A NaN is refused as input, and if a function returns one, the
+// operator panics. In an element with slices or maps that is up to the codec, and generated ones refuse it.
 //
 // # Operators
 //
-// Cost is the number of index accesses for each element that changes, where n is the size of its group. Held is what
-// an operator stores; this includes its output only where the table says so. Folds and operators with two different
-// inputs count an element once, however large its weight. Map, FlatMap, Filter and Union pass weights on. To have a count,
-// a sum or an average count equal contributions too, wrap its input in All.
+// In the table, "cost" is the number of index accesses per changed element, where n is the size of its group. "Held" is
+// what an operator stores; this includes its output only where the table says so. Folds and operators with two
+// different inputs count an element once, however large its weight. Map, FlatMap, Filter and Union pass weights on. To
+// have a count, a sum or an average count equal contributions too, wrap its input in All.
 //
 //	operator                 its collection                            cost            held
 //	From, Each, Input        a variable, a family, a test's feed       1               the elements
@@ -57,15 +58,15 @@
 // the element is derived. An element is in a collection while its weight is positive. Weights stay within ±2^47: a
 // change that would exceed this is refused as a whole (WeightError).
 //
-// A graph could carry the dots themselves instead. Then every operator would have to decide which dots its output
-// has seen, which goes wrong where two paths lead to one element. Weights avoid this. An operator that passes on
-// each element by itself (Map, Filter, Union) is linear: the change of its output is the operator applied to the
-// change of its input, and opposite changes cancel. So functions that are not injective and branches that meet again
-// need no special case. All other operators, which are the folds and those with two different inputs, begin with a
-// distinct. It passes on only when an element becomes present or absent. So a pair of a join has weight 1, and two
-// weights that are negative for a moment never make a positive one. See Budiu, Chajed, McSherry, Ryzhyk and Tannen,
-// "DBSP: Automatic Incremental View Maintenance for Rich Query Languages", VLDB 2023. Here, time is a sequence of
-// batches for each edge, and sources see each birth and death exactly once.
+// A graph could carry the dots themselves instead. Then every operator would have to decide which dots its output has
+// seen, which goes wrong where two paths lead to one element. Weights avoid this. An operator that passes on each
+// element by itself (Map, Filter, Union) is linear: the change of its output is the operator applied to the change of
+// its input, and opposite changes cancel. So functions that are not injective and branches that meet again need no
+// special case. All other operators, which are the folds and those with two different inputs, begin with a distinct. It
+// emits a change only when an element becomes present or absent. So a pair of a join has weight 1, and two weights that
+// are negative for a moment never make a positive one. See Budiu, Chajed, McSherry, Ryzhyk and Tannen, "DBSP: Automatic
+// Incremental View Maintenance for Rich Query Languages", VLDB 2023. Here, time is a sequence of batches for each edge,
+// and sources see each birth and death exactly once.
 //
 // # Sources
 //
@@ -87,8 +88,8 @@
 // until the birth arrives. AppendState and Restore save and restore an operator's state. Page reads a part of a
 // sorted group from an OrderBy.
 //
-// A program without a cluster can run a graph by hand, in one place. Errors are left out here. The last argument of
-// Bind tells versions of a node's function apart, and may be 0 if only one version of the program runs:
+// A program without a cluster can run a graph by hand, in one place. The example omits error handling. The last
+// argument of Bind tells versions of a node's function apart, and may be 0 if only one version of the program runs:
 //
 //	stock := flow.Input[E]("stock")
 //	scarce := flow.Filter("scarce", stock, func(e E) bool { return e.Value < 6 })

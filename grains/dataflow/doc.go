@@ -1,18 +1,19 @@
-// Package dataflow provides derived state: views, which are the outputs of incremental operators over variables, and
-// processes, which compute what operators cannot.
+// Package dataflow provides derived state: views, which are materialized views that incremental operators compute from
+// variables, and processes, which compute what operators cannot.
 //
 //	var Likes = flow.CountBy("likes", flow.Each(Favorites), func(e flow.Entry[UserID, WineID]) WineID { return e.Value })
 //
 //	likes, err := dataflow.On(c, Likes).All(ctx)
 //
 // Graphs are declared with package flow. Each operator is placed on a silo by the hash of its name. When a variable
-// changes, only the difference travels through the graph. If an operator's silo dies, the operator starts again on
-// another one, from the variables, and its readers receive the difference.
+// changes, only the difference travels through the graph. If an operator's silo dies, the operator restarts on another
+// silo and recomputes its state from the variables, and its readers receive the difference.
 //
 // # Views
 //
-// A silo or client that reads an operator's output keeps a copy, which follows the output. Reads are local after the
-// first. A view lags behind its variables by the time that messages take; its frontier says how far it has come.
+// A silo or client that reads an operator's output keeps a copy that is updated continuously, so all reads after the
+// first are local. A view lags behind its variables by the message latency. Its frontier says which updates it
+// includes.
 //
 // If all sources of a view are on every silo (variable.Everywhere), a reader that is cut off from the operators has a silo
 // on its own side compute the view. [In] reads sorted pages from an operator, without a copy.
@@ -22,10 +23,11 @@
 // # Processes
 //
 // A process is a function that reads variables and views, and writes variables. It runs on one silo at a time, and
-// again whenever something that it has read changes: at once for a variable, in rounds for a view. What it assigns
-// is written as the difference to what it wrote last. [Invariant], [Trigger], [Bind] and [Move] declare processes, too.
+// again whenever something that it has read changes: immediately for a variable, in rounds for a view. When it assigns
+// a value, only the difference from its previous output is written. [Invariant], [Trigger], [Bind] and [Move] declare
+// processes, too.
 //
-// A silo follows only the keys that it runs. If a process reads another key than its own, the silo follows that whole
+// A silo follows only the keys that it runs. If a process reads a key other than its own, the silo follows that whole
 // family.
 //
 // # Partitions
@@ -35,44 +37,44 @@
 // a client uses any silo that it reaches. Pages always wait for their operator.
 //
 // After the partition, the view follows its usual operator again, from a moment when both have the same inputs. So a
-// Watch sees nothing twice. Under constant writes that moment may be long in coming. A write that had reached the view
-// but not the reader's side is missing until the partition ends, and Change.Reset marks that.
+// Watch sees nothing twice. Under constant writes that can take a long time. A write that had reached the view but not
+// the reader's side is missing until the partition ends, and Change.Reset marks that.
 //
-// A source starts with all that the silos that are up have. If all replicas of some variables may be down, its views
-// lack those variables, and readers see the rest. For a process, reading such a view or listing such a family is an
-// error, so its outputs keep their last values. Processes and [Bind] wait until the silos are back or removed, which
+// A source starts with all the data that the running silos have. If all replicas of some variables may be down, its
+// views lack those variables, and readers see the rest. For a process, reading such a view or listing such a family is
+// an error, so its outputs keep their last values. Processes and [Bind] wait until the silos are back or removed, which
 // Config.Forget does after an hour. A silo that has started after the deaths counts only dead silos that still vote,
 // unless the variables have one replica.
 //
 // # Upgrades
 //
-// An operator is known by its name and its code. The code is a hash of its functions and all that they call, the types
-// of its elements, and everything upstream. Renaming does not change it if fields keep their numbers, unless a function
-// can see the names: see the section Graphs of command grainc. A new field in a variable's elements changes all views
-// of that variable.
+// An operator is identified by its name and its code. The code is a hash of its functions and all that they call, the
+// types of its elements, and everything upstream. Renaming does not change it if fields keep their numbers, unless a
+// function can see the names: see the section Graphs of command grainc. A new field in a variable's elements changes
+// all views of that variable.
 //
-// While two builds run, each reader follows the views of its own build, wherever it is connected. Operators in which
-// the builds agree run once. The others run once for each build, on silos that have it, and end about ten seconds after
-// their last reader. A process, and a Bind, reads the views of its silo's build.
+// During a rolling upgrade, each reader follows the views of its own build, wherever it is connected. Operators that
+// are identical in both builds run once. The others run once for each build, on silos that have it, and end about ten
+// seconds after their last reader. A process, and a Bind, reads the views of its silo's build.
 //
 // When no silo has a reader's build, the views that have changed fail with a [*BuildError], and so do their watches and
-// pages. They follow again when such a silo starts, on a device within 30 seconds. An offline device shows its last
-// copy. An upgraded device drops the copies that other code has made.
+// pages. They resume when such a silo starts, on a device within 30 seconds. An offline device shows its last copy. An
+// upgraded device drops the copies that different code computed.
 //
 // # Indexes of states at a provider
 //
 // The ledger keeps a copy of each indexed grains.State that is at a provider, and the index reads those copies. A copy
-// goes when its state is cleared or erased. The silos delete all copies when a build drops the index.
+// is deleted when its state is cleared or erased. The silos delete all copies when a build drops the index.
 //
-//   - A save costs two more writes of the ledger, and fails if either does. The provider may have the value then. A
-//     stored page asks ledger 0 once more.
+//   - A save costs two more writes of the ledger, and fails if either does. The provider may still have stored the
+//     value. A stored page asks ledger 0 once more.
 //   - If a save fails or its silo dies, the row stays as it was. About a second after the grain has a silo and a free
 //     turn, the row shows what the provider has.
 //   - The silos read all values of the provider once. They do so again after a restore of the cluster, and when they
-//     notice that the provider has gone back in time. Pages wait meanwhile, and views do not follow.
-//   - Reading a value needs a turn of its grain. If a grain hangs or cannot be loaded, the index goes on without it
-//     after two tries of up to 10 seconds. Its row is old or missing until it can be loaded, and siloctl status names
-//     the grain. The index does wait for a provider whose Ping fails.
+//     notice that the provider has reverted to an earlier state. Meanwhile pages wait, and views are not updated.
+//   - Reading a value needs a turn of its grain. If a grain hangs or cannot be loaded, the index continues without it
+//     after two attempts of up to 10 seconds. Its row is stale or missing until it can be loaded, and siloctl status
+//     names the grain. The index does wait for a provider whose Ping fails.
 //   - Pages and views also wait while any silo hosts the kind without the index or without a provider, as during the
 //     deployment that adds or drops either.
 //   - Config.States decides which states get copies. If it names a provider for a kind whose states stay in the ledger,

@@ -1,4 +1,4 @@
-// Package files keeps files by key, such as photos and attachments. docs/files.md is the manual.
+// Package files stores files by key, such as photos and attachments. docs/files.md is the manual.
 //
 //	var Photos = files.Of("photos", files.Limits{Size: 10 << 20, Quota: 1 << 30})
 //
@@ -6,23 +6,24 @@
 //	r, err := Photos.At(s, "alice/portrait").Open(ctx)
 //
 // The ledger has a small record for each file. The bytes are in the DataDir of a single silo, or at the [Provider] of
-// silo.Config.Files. They are streamed, and never held in memory as a whole.
+// silo.Config.Files. They are streamed, and never fully loaded into memory.
 //
 // Silos, grains and actions use this package. Other programs and pages use Silo.API, which serves a store at /files/NAME/KEY.
 //
 // # Permissions
 //
-// rules.Read allows downloading a file, and rules.Write uploading, replacing and deleting it. Hooks see a file as a variable of
-// the kind "files:NAME". An upload is asked about twice: before its first byte, and after its last.
+// rules.Read allows downloading a file, and rules.Write uploading, replacing and deleting it. Hooks see a file as a
+// variable of the kind "files:NAME". An upload is authorized twice: before its first byte, and after its last.
 //
 // # Rare cases
 //
 //   - A slow transfer keeps the login with which it began. Revoke ends it, and Recheck does not.
 //   - An upload of unknown size reserves 1 MiB of the quota, and then up to twice what it has received.
 //   - A request for several ranges gets the whole file.
-//   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A read of a range cannot.
-//     So a silo that has found a wrong hash checks the whole file before it sends any part of it by HTTP again.
-//   - A dropped store keeps its files, also in backups. To erase one of them, a silo must have some store.
+//   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A range read cannot
+//     check the hash. So a silo that has found a wrong hash checks the whole file before it sends any part of it over
+//     HTTP again.
+//   - A dropped store keeps its files, also in backups. To erase one of them, a silo must declare at least one store.
 package files
 
 // For maintainers: this package has only handles. Each method finds the silo's seam.Host through the caller's engine, and passes

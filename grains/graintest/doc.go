@@ -1,5 +1,5 @@
 // Package graintest runs whole clusters inside tests: silos and a client in one process, in memory. It works inside
-// testing/synctest, where leases and timeouts take no time, and [Cluster.Advance] lets months pass.
+// testing/synctest, where leases and timeouts run on a fake clock, and [Cluster.Advance] can skip months.
 //
 //	func TestPurchase(t *testing.T) {
 //		c := graintest.Start(t, 3, wine.Shop(labels))

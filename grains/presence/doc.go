@@ -1,4 +1,5 @@
-// Package presence has short-lived values in rooms, such as cursors and who is online. They pass neither the ledger nor a disk.
+// Package presence shares short-lived values in rooms, such as cursors and who is online. The values are never written
+// to the ledger or to disk.
 //
 //	var Cursors = presence.By[string](presence.Of[Cursor]("cursors"))
 //
@@ -7,41 +8,43 @@
 //	err = me.Set(Cursor{Line: 3})
 //	for others, err := range me.Others(ctx) { … }
 //
-// A room is a grain that keeps the values in memory. Each member renews its own, so a room that has moved fills again.
-// That happens at once for members that watch, and within 5 seconds for the others. Leave a room before you close the
-// member's client or device. Otherwise its value stays for up to 15 seconds.
+// A room is a grain that keeps the values in memory. Each member keeps renewing its own value, so a room that has moved
+// to another silo is repopulated. That happens immediately for members that watch, and within 5 seconds for the others.
+// Leave a room before you close the member's client or device. Otherwise its value stays for up to 15 seconds.
 //
 // # Limits and cost
 //
-//   - An encoded value has up to 2 KiB. All values of a room must fit silo.Config.MaxMessage, as they do with the
-//     default.
-//   - A room has up to 256 values and 1,024 watchers. A value that has gone counts for 15 more seconds. Once half of
-//     either are taken, the sessions of one principal get 4.
-//   - Those sessions show up to 4,096 values in one family on one silo. Beyond a limit the member tries again.
-//   - A change costs one call for each watcher. A watch waits for up to 5 seconds, which metrics show as the time of a
+//   - An encoded value can have up to 2 KiB. All values of a room together must fit in silo.Config.MaxMessage, as they
+//     do with the default.
+//   - A room can have up to 256 values and 1,024 watchers. A removed value counts for 15 more seconds. Once half of a
+//     room's values or watchers are taken, the sessions of each principal are limited to four.
+//   - The sessions of one principal can show up to 4,096 values per family and silo. A member that exceeds a limit
+//     retries.
+//   - A change costs one call per watcher. A watch waits for up to 5 seconds, which metrics report as the duration of a
 //     call.
 //
 // # Permissions
 //
 // rules.Read allows seeing the others, and rules.Show allows showing a value. Its Which sees the value.
 // Config.Authorize is asked about the methods Show, Hide and Watch. AuthorizeRead is asked about Watch too, with the
-// room as its Variable. Each call is checked, and counts against the quotas. So whoever loses a right gets at most one
-// more answer, also after Recheck.
+// room as its Variable. Each call is checked, and counts against the quotas. So a user who loses a permission gets at
+// most one more response, even after Recheck.
 //
 // # Changing a room
 //
-// While two builds run, a field is dropped if the room's silo lacks it. grainc refuses a changed type. A room may be
-// renamed or removed.
+// During a rolling upgrade, a field is dropped if the room's silo lacks it. grainc refuses a changed type. A room may
+// be renamed or removed.
 //
 // # HTTP
 //
 // A room has three methods at POST /grains/NAME/{key}/METHOD. The OpenAPI document and gRPC leave them out.
 //
-//	Show   member, number, value   member is a random text, and number grows with each call. Repeat it every 5 seconds
+//	Show   member, number, value   member is a random string, and number grows with each call. Repeat it every 5 seconds
 //	Hide   member, number
 //	Watch  member, after           waits for changes after a version, at first 0
 //
-// Watch returns version, peers, and the ids that are gone. If it returns whole, all others are gone.
+// Watch returns version, peers, and the ids that are gone. If it also returns whole, peers is the complete list, and
+// all other members are gone.
 package presence
 
 // For maintainers: presence.go has the declarations, kind.go the three methods and their messages, member.go the caller's side,

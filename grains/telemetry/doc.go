@@ -9,9 +9,9 @@
 // # Traces
 //
 // A call has a span where it is made, and a child span where it runs. Both are named by kind and method
-// ("wine.User/Purchase"). The trace travels with the call in the W3C format (traceparent, tracestate). A stream has a
-// span for each batch ("wine.User/Orders next batch"). Attributes: rpc.system.name "martinelli", rpc.method;
-// grains.outcome as below; error.type, the class of the error; grains.in_block; and, if Config.Keys says so,
+// ("wine.User/Purchase"). The trace context is propagated with the call in the W3C format (traceparent, tracestate). A
+// stream has a span for each batch ("wine.User/Orders next batch"). Attributes: rpc.system.name "martinelli",
+// rpc.method; grains.outcome as below; error.type, the class of the error; grains.in_block; and, if Config.Keys is set,
 // grains.key.
 //
 // # Metrics
@@ -20,7 +20,7 @@
 //
 //	rpc.client.call.duration   histogram, s   calls that are made here; its count is their number
 //	rpc.server.call.duration   histogram, s   calls that run here, without the wait for their turn
-//	grains.calls.active        calls under way, by grains.side
+//	grains.calls.active        calls in flight, by grains.side
 //	grains.panics              calls that panicked here
 //
 // Both histograms have the attribute grains.outcome:
@@ -28,7 +28,7 @@
 //	ok        it ran
 //	failed    it ran, and its method returned an error, or panicked
 //	refused   it did not run, and will not
-//	unknown   nobody can say whether it ran
+//	unknown   it may or may not have run
 //
 // Observe adds the silo's own counters:
 //
@@ -39,14 +39,14 @@
 //	grains.calls.waiting        calls that wait for their turn
 //	grains.calls.arguments      bytes of arguments of calls from elsewhere that run or wait
 //	grains.calls.refused        calls not executed (grains.reason): grain, silo, bytes, node, expired
-//	grains.oneway.pending       one-way calls on their way, or waiting for their turn
+//	grains.oneway.pending       one-way calls in flight, or waiting for their turn
 //	grains.oneway.calls         what became of them (grains.became): delivered, failed, undelivered, unknown, refused
 //	grains.messages.dropped     messages between nodes that were lost: no room, or no receiver
 //
 // # What may happen several times
 //
-// The calls of an atomic block are made again when the block is tried again, and each time they have spans and are
-// counted; see [grains.Interceptor]. The span of the call that began the block says whether the block has committed.
+// When a transaction is retried, its calls are made again, and each time they get spans and are counted; see
+// [grains.Interceptor]. The span of the call that began the transaction shows whether it committed.
 package telemetry
 
 // For maintainers: trace.go, measure.go and log.go have the interceptors, and outcome.go classifies errors for all of them.

@@ -15,26 +15,27 @@
 //
 // A declaration only names the variable and its type; grainc lists it among the package's kinds. On (of a single
 // variable) and At (of a family) return a handle on any [Place]: a client, a silo, a grain, or the turn of a process.
-// They make no call, and cost an allocation. Several goroutines may share a handle.
+// They make no remote call, and cost one allocation. Several goroutines may share a handle.
 //
 // In graphs of package dataflow, [Set], [GSet] and [RWSet] are collections of their elements, [Map] of its entries,
 // [ORMap] of its keys, and [Counter], [GCounter] and [Register] of one element. The compiler refuses flow.From of any other type.
 //
 // # What is promised
 //
-// A write returns when the nearest replica has applied and logged it, on disk if the silo has one. From there it
-// spreads. A read shows the nearest replica. All replicas that have received the same writes, in any order and any
-// number of times, hold the same value (strong eventual consistency). During a partition, every side that has a
-// replica goes on reading and writing. A variable is kept on three silos unless its declaration says otherwise.
+// A write returns when the nearest replica has applied and logged it, on disk if the silo has one. It is then
+// replicated asynchronously. A read returns the value of the nearest replica. All replicas that have received the same
+// writes, in any order and any number of times, hold the same value (strong eventual consistency). During a partition,
+// every side that has a replica can still read and write. A variable is kept on three silos unless its declaration says
+// otherwise.
 //
-// By default a read may miss a write that another replica has taken. [WithSession] gives read-your-writes and monotonic
-// reads, and [WithLevel] has more replicas take part. [Cursor] describes how to watch a variable, and [Growing] how to wait
-// for a threshold.
+// By default a read may miss a write that another replica has accepted. [WithSession] gives read-your-writes and
+// monotonic reads, and [WithLevel] sets a consistency level that involves more replicas. [Cursor] describes how to
+// watch a variable, and [Growing] how to wait for a threshold.
 //
-// Inside an atomic block (package txn) a write is an operation of the block: it is applied everywhere if the block
-// commits, and nowhere if it does not. Blocks write in the order in which they commit, and a later one wins. A read
-// inside a block shows what the block has written. Blocks can write a variable once the builds of all silos have it;
-// until then they get a [*NotEverywhere].
+// Inside a transaction (package txn) a write is an operation of the transaction: it is applied everywhere if the
+// transaction commits, and nowhere if it does not. Transactions write in the order in which they commit, and a later
+// one wins. A read inside a transaction sees that transaction's own writes. Transactions can write a variable once the
+// builds of all silos have it; until then they get a [*NotEverywhere].
 //
 // Elements of sets, and keys, are strings, integers, booleans, and arrays or structs of them.
 //
@@ -44,34 +45,34 @@
 // times and floats. It is stored encoded, so each read returns a copy. An empty slice or map comes back as nil, and a time in
 // UTC, without its monotonic reading. 0 and -0 are different values. A write with a NaN is refused.
 //
-// Such a value can be migrated: see docs/changing.md. A replica keeps the writer's bytes, and converts them in memory. So a
-// migration runs on every node that loads the value, and must be pure and quick. If it or its way back panics, that build does
-// not show the value. Nothing is lost, and siloctl get names the panic.
+// Such a value can be migrated: see docs/changing.md. A replica keeps the writer's bytes, and converts them in memory.
+// So a migration runs on every node that loads the value, and must be pure and quick. If it or its reverse migration
+// panics, that build does not show the value. Nothing is lost, and siloctl get names the panic.
 //
-// A writer stores each value in its own version and all earlier ones, and a build reads the latest that it has. A rule judges
-// only that version. So a silo puts off a value of a later version if a rule or a hook looks at the write.
+// A writer stores each value in its own version and all earlier ones, and a build reads the latest that it has. A rule
+// sees only that version. So a silo defers a value of a later version if a rule or a hook looks at the write.
 //
 // # Costs and errors
 //
-// On a silo that keeps the variable, a read takes a lock, and decodes the elements that it returns. A write waits for the disk,
-// together with all other writes that wait there. Elsewhere a write is a round trip to the nearest replica. So are reads that ask for one
-// thing: Contains, Len, Get, On, Count, and the Value of a counter. Other reads transfer the variable's whole state, with
-// a round trip for each message that it fills. A client that reads much of the same should follow a view (package
-// dataflow).
+// On a silo that keeps the variable, a read takes a lock, and decodes the elements that it returns. A write waits for
+// the disk, together with all other pending writes (group commit). Elsewhere a write is a round trip to the nearest
+// replica. So are reads that ask for one thing: Contains, Len, Get, On, Count, and the Value of a counter. Other reads
+// transfer the variable's whole state, with a round trip for each message that it fills. A client that reads the same
+// data often should follow a view (package dataflow).
 //
 // Errors wrap one of these:
 //
-//	grains.ErrNotExecuted  the write was not made, and repeating it is safe
+//	grains.ErrNotExecuted  the write was not made, and retrying it is safe
 //	grains.ErrUnknown      the write may have been made; adding to a set again does no harm, adding to a
 //	                       counter again may count twice, except with a Once
 //	grains.ErrTooLarge     the change, or the name with the key, is over its limit
 //	grains.ErrNoSuchKind   the node was started without the variable
 //
-// A write sends one copy to each other replica, and one small message that says that all have it. Up to three replicas
-// also pass it on to each other. With more replicas, one that misses a write gets it from another after about 0.4
-// seconds. While a replica is down, the others also announce each write to each other.
+// A write sends one copy to each other replica, and one small message that says that all have it. With up to three
+// replicas, they also forward it to each other. With more replicas, one that misses a write gets it from another after
+// about 0.4 seconds. While a replica is down, the others also announce each write to each other.
 //
-// After a crash, a replica may lack the last second of atomic blocks, until a majority of the silos is up and it has
+// After a crash, a replica may lack the last second of transactions, until a majority of the silos is up and it has
 // caught up.
 //
 // A family makes the codec of its keys once, when it is declared, so no call has to examine the type. Keys of type
@@ -80,25 +81,25 @@
 //
 // # Memory
 //
-// A state is as large as its contents, and some bytes for each replica that has changed it. Each variable takes about
-// 100 bytes of memory, even while it is only on disk. An unused one leaves memory after one to two Config.IdleAfter of
-// the silo, or sooner near Config.MemoryLimit. A graph keeps its own copy of its sources in memory. A dataflow.ForEach
-// or an invariant keeps one to two kilobytes for each key.
+// A state takes the size of its contents, plus a few bytes per replica that has changed it. Each variable takes about
+// 100 bytes of memory, even while it is only on disk. An unused variable is evicted from memory after one to two times
+// the silo's Config.IdleAfter, or sooner near Config.MemoryLimit. A graph keeps its own copy of its sources in memory.
+// A dataflow.ForEach or an invariant keeps one to two kilobytes per key.
 //
-// An emptied variable keeps its 100 bytes, and a note on disk of what was removed, until [Family.Delete]. So a silo
-// that missed the removal cannot bring an element back.
+// An emptied variable keeps its 100 bytes, and a tombstone on disk for what was removed, until [Family.Delete]. So a
+// silo that missed the removal cannot bring an element back.
 //
 // # How a change travels
 //
 // A change has to be made at a replica, but your code runs where the caller is. So [Handle.Mutate] runs it on a copy of
 // the state, under an identity that belongs to nobody. The resulting delta is a draft. The replica adds its clock with
-// Observe, and puts in its own identity with Effect. Sets, counters, registers and maps need no copy: they have
-// operations that travel by themselves.
+// Observe, and puts in its own identity with Effect. Sets, counters, registers and maps need no copy: their operations
+// are sent to the replica directly.
 //
 // # Elements in two builds
 //
 // A build may add a field to the struct of an element, key or value, remove one, or widen an integer. Replicas and
-// devices keep the writer's bytes. So every build passes on what it cannot read, and shows it after its upgrade. A
+// devices keep the writer's bytes. So every build forwards data that it cannot read, and shows it after its upgrade. A
 // build that lacks a field behaves as follows:
 //
 //   - It reads the element without the field. Elements or keys that differ only there show once, in All, Len, Contains,
@@ -110,20 +111,20 @@
 //   - It sets a value as a whole, so the field becomes zero.
 //
 // A build does not show an element, key or value with an integer that is too wide for it. A Register then looks unset.
-// Nothing is lost, and other writes go on.
+// Nothing is lost, and other writes continue.
 //
 // A struct that embeds grains.Unknown keeps the fields of other builds, if you change a value that you have read. A new
 // value has no unknown fields. Elements and keys that differ in an unknown field are different in every build. A nested
 // struct needs its own grains.Unknown.
 //
-// While a caller and its replica have other fields in an element or key, Remove, Contains and Get cost the replica a
-// walk over the variable, and Len transfers the variable.
+// While a caller and its replica disagree on the fields of an element or key, Remove, Contains and Get make the replica
+// scan the whole variable, and Len transfers the variable.
 //
 // A struct of CRDTs may gain a field too. A build that lacks the field stores and passes on its changes, but cannot
 // make them. So during the upgrade:
 //
 //   - A change of the field goes to a replica that has it. If none is up, the error is grains.ErrNotExecuted.
-//   - An atomic block that changes it fails with a [*NotEverywhere], and a device's change waits, until all silos have
+//   - A transaction that changes it fails with a [*NotEverywhere], and a device's change waits, until all silos have
 //     it.
 //   - Replicas that lack the field are repaired only while it has at most 1 MiB. Beyond that, they get what they have
 //     missed after their upgrade.
@@ -133,25 +134,25 @@
 // A replica compares each write of a device or session with its state, so that one writer cannot make the writes of
 // others fail or vanish. A device finds its refused changes in Node.Refused.
 //
-//   - An amount up to 2²⁴, about 16 million, counts if the counter has room and its value stays within the type. It
-//     takes 200 billion other writes to use up that room.
-//   - A larger amount must leave 2⁵⁷ of room for each of its bits. A counter takes only a few amounts near 2⁵⁶ in two
-//     minutes. So it takes 100 million writes to keep an amount of a billion out. No amount may be above 2⁵⁶.
-//   - A time that is more than a second ahead is moved back to that bound.
-//   - A device's change that replaces a value which a silo has dated ahead waits for that time, for up to an hour.
-//     Beyond that it is refused: write with a [Level].
+//   - An amount of up to 2²⁴, about 16 million, is accepted if the counter has room and its value stays within the
+//     type. It takes 200 billion other writes to use up that room.
+//   - A larger amount must leave 2⁵⁷ of room for each of its bits. A counter accepts only a few amounts near 2⁵⁶ in two
+//     minutes. So it takes 100 million writes before an amount of a billion is rejected. No amount may be above 2⁵⁶.
+//   - A timestamp that is more than a second ahead is clamped to that bound.
+//   - A device's change that replaces a value to which a silo has given a future timestamp waits until that time, for
+//     up to an hour. Beyond that it is refused: write with a [Level].
 //   - A write is refused if it removes additions, or resets amounts, that no replica knows. A device's change waits
 //     while a silo may know them, even one that is down. It may name additions that were lost with all replicas. Of the
 //     additions of removed silos, 16 ranges of dots count. A device that shows further ones must remove them again.
 //   - A write is refused if it removes an element of a Set or an RWSet that it does not name.
-//   - A write is refused if it gives the rights of a bounded counter to anything but a silo or atomic blocks.
+//   - A write is refused if it gives the rights of a bounded counter to anything other than a silo or transactions.
 //
-// Amounts in an ORMap have no bound: they need no room, and removing the key takes them back. A type of your own is
-// checked only as far as it consists of types of package crdt.
+// Amounts in an ORMap have no bound: they need no room, and removing the key undoes them. A type of your own is checked
+// only as far as it consists of types of package crdt.
 //
 // # The room of a counter
 //
-// A Counter has a row for each replica, which holds 2⁶⁴ of additions and as much of subtractions. Atomic blocks and
+// A Counter has a row for each replica, which holds 2⁶⁴ of additions and as much of subtractions. Transactions and
 // devices share one row. A replica whose row is full leaves the write to the next one, and concurrent writes cannot
 // overfill a row. An amount for which there is no room fails with grains.ErrTooLarge, even from a trusted writer. So
 // does a Mutate whose amounts exceed a row.
@@ -162,9 +163,9 @@
 //
 // # When a silo leaves
 //
-// A silo that stops in order, or learns that the others have removed it, first hands over the writes that only it has.
-// That can fail if it is cut off, or if a replica does not answer. Its log then warns: keep the directory. A variable
-// with one replica is handed over too. It is served again when its silo returns or is removed.
+// A silo that shuts down gracefully, or learns that the others have removed it, first hands over the writes that only
+// it has. That can fail if it is cut off, or if a replica does not answer. Its log then warns you to keep the data
+// directory. A variable with one replica is handed over too. It is served again when its silo returns or is removed.
 package variable
 
 // # For maintainers

@@ -70,34 +70,53 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
+//
 //   - A dot names one addition, by an actor (a replica, the ledger or a device) and that actor's count. A global
 //     variable is shared by regions, which are linked clusters.
+//
 //   - Invariants and triggers are processes that run an action. A move is a process that carries the changes of an old
 //     variable over to a new one.
 //
 //   - grainc is the code generator. A stub is the type that it writes to call a grain.
+//
 //   - A node is a silo, a client or a device. In [NodeKind] it is a variable or an operator of a dataflow graph.
+//
 //   - An engine ([Engine]) is what a node does for the code that runs on it. A host is the part of a silo that runs
 //     grains, variables or views.
+//
 //   - A kind ([Kind]) is one declaration that can be hosted, such as a grain interface or a variable.
+//
 //   - A locked number is that of a method, a field or an error in grainc's lock file. It survives a rename.
+//
 //   - A lattice ([Lattice]) is the type of a variable. An operation is an encoded change. Preparing it adds what its writer
 //     has observed, and its effect is a delta. Novelty is the part of a delta that was new to a replica.
+//
 //   - A stream is a method that returns an iterator, except in events.go and subscription.go, which are about published events.
+//
 //   - A post ([Post]) is a durable call. It is stored among the reminders of a grain. A tick is one firing of a reminder or a timer.
+//
 //   - The fate of a call is whether it ran: it did, it did not (ErrNotExecuted), or nobody knows (ErrUnknown). The type
 //     fate tells the encoder of an error what is known of that, so that it drops inner errors which would say otherwise.
+//
 //   - A request's [Values] are named texts and its [Origin], which says who has begun it. They go on with the calls that
 //     it causes.
+//
 //   - To weigh untrusted bytes is to decode them on trial, while package meter counts the memory. Outside of a trial,
 //     meter counts nothing.
+//
 //   - A [Slot] or [Cell] is a field of transactional state, and not a slot of the key space. A draft is the value that an open
 //     atomic block has given it.
+//
 //   - A hook is Config.Authorize or Config.AuthorizeRead of a silo.
+//
 //   - A session is the connection of a client or a device through Silo.Edges or Silo.API. The type [Session] is a session token.
+//
 //   - The way back of a migration converts a value to its earlier version, so that earlier builds can read it.
+//
 //   - An opening ([Writer]) is the name under which a device makes changes. It is new each time the device opens its database.
+//
 //   - An ingress is the instance of a source of a dataflow graph. It numbers the updates that enter the graph.
+//
 //   - A page is a program for the browser, except in [Query]. Code is kept out of reach of pages so that they stay small.
 //
 // [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md

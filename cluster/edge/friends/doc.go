@@ -4,69 +4,76 @@
 //	...
 //	err = n.Share(ctx, Lists.At(n, "picnic"))
 //
-// The silos need silo.Config.Friends. It is a package of its own so that other pages link no signatures. See docs/friends.md.
+// The silos need silo.Config.Friends. This is a separate package so that pages which do not use it do not link the code
+// for signatures. See docs/friends.md.
 //
 // # Grants
 //
-// A device passes on what it has from others, also to the other devices of its own principal. Views and processes on the device
-// follow the changes of friends. When a friend hands a change in, rules and hooks see the author as the principal, and the
-// author's quotas count.
+// A device forwards what it has received from others, including to the other devices of its own principal. Views and
+// processes on the device follow the changes of friends. When a friend pushes a change, rules and hooks see the author
+// as the principal, and the author's quotas count.
 //
-// A revoked principal loses its grants by the silos' signed list of revocations. A login that is refused during its session
-// counts as a revocation. Without Revoke or Recheck no device hears that a right is gone, and the grant lasts until it expires.
-// A device whose clock is set back accepts a grant for longer. The list has the last 2,048 revocations. One that drops out ends
-// all older grants, of everybody. Between two fetches of the list, a device waits a quarter of a second for each entry.
+// A revoked principal loses its grants through a revocation list that the silos sign. A login that is refused during
+// its session counts as a revocation. Without Revoke or Recheck, no device learns that a permission has been removed,
+// and the grant lasts until it expires. A device whose clock is set back accepts a grant for longer. The list holds the
+// last 2,048 revocations. When one drops out of the list, all older grants of all principals become invalid. Between
+// two fetches of the list, a device waits a quarter of a second per entry.
 //
-// A restored cluster signs with another key, so its devices and those of the old one are no friends. After a start from old
-// copies of the directories, devices and silos ignore what rests on the lost time. Each device hands back its own changes, also
-// those that a friend had handed in. It keeps what it shares, and gets new grants.
+// A restored cluster signs with a different key, so its devices cannot be friends with those of the old cluster. After
+// silos start from old copies of their directories, devices and silos ignore anything that depends on the lost period.
+// Each device resubmits its own changes, including those that a friend had pushed. It keeps what it shares, and gets
+// new grants.
 //
 // # What a dishonest friend can do
 //
 // Besides what docs/friends.md lists, these attempts fail:
 //
 //   - To learn the names of what you share. It can read a name only if its own grants overlap with it.
-//   - To remove in advance what anybody adds later. A change says what its author had, and your device checks that. If the
-//     change would remove more, devices give it up, and silos take it from no friend.
-//   - To make a counter overflow. Your device checks each amount as a replica does. Amounts above 2²⁴ of one principal wait
-//     when they add up to 2⁵⁹. A counter inside an ORMap wraps around beyond 64 bits, as it does on silos.
-//   - To flood a device. After a burst, the device reads up to 10,000 messages or 10 MB a second of one principal, and fewer if
-//     they are costly.
-//   - To date a write in the future. A device takes it only when that time has come, so that a write which replaces it wins. So
-//     if a friend's clock is more than a second ahead, its writes of registers and maps show late, by up to twice that lead.
-//     Its later changes of the same variable wait behind them.
-//   - To get another's change refused. Silos record a denial only when the author's own device hands the change in.
-//   - To send a change that never takes effect. The device gives it up after a minute online.
+//   - To remove in advance what anybody adds later. A change states what its author had seen, and your device checks
+//     that. If the change would remove more, devices discard it, and silos do not accept it from any friend.
+//   - To make a counter overflow. Your device checks each amount as a replica does. One principal's amounts above 2²⁴
+//     are delayed once they add up to 2⁵⁹. A counter inside an ORMap wraps around beyond 64 bits, as it does on silos.
+//   - To flood a device. After a burst, the device reads up to 10,000 messages or 10 MB per second from one principal,
+//     and fewer if they are expensive to process.
+//   - To give a write a future timestamp. A device accepts it only when that time has been reached, so that a write
+//     which replaces it wins. So if a friend's clock is more than a second ahead, its writes of registers and maps show
+//     late, by up to twice that lead. Its later changes of the same variable wait behind them.
+//   - To get another's change refused. Silos record a denial only when the author's own device pushes the change.
+//   - To send a change that never takes effect. The device discards it after a minute online.
 //
-// If a friend signs two versions of a change, your removal of the one can hit the other, but nothing of anybody else. A friend
-// who has the other version may get your removal, and your later changes of that variable, only through the silos.
+// If a friend signs two versions of a change, your removal of one version can remove the other, but never anybody
+// else's data. A friend who has the other version may get your removal, and your later changes of that variable, only
+// through the silos.
 //
-// A friend can tell others what it may read. Any user of the cluster who connects to a device learns its principal, how many
-// things it shares, and whether two devices share the same. A group carries hashes of the names of its author's other variables
-// with pending changes, and the lengths of those that are shared. A signed state has hashes of the names and families of the
-// variables that groups have changed with it. The list of revocations has hashes too. These confirm a name that somebody
-// guesses. The device's key is in its database, which is not encrypted.
+// A friend can disclose to others whatever it is allowed to read. Any user of the cluster who connects to a device
+// learns its principal, how many things it shares, and whether two devices share the same. A group carries hashes of
+// the names of its author's other variables with pending changes, and the lengths of those that are shared. A signed
+// state has hashes of the names and families of the variables that groups have changed with it. The list of revocations
+// has hashes too. Somebody who guesses a name can confirm it with these hashes. The device's key is in its database,
+// which is not encrypted.
 //
 // # Order
 //
-// A change shows only after the changes that it needs.
+// A change becomes visible only after the changes that it depends on.
 //
-//   - A single change does not wait for its author's earlier changes of other variables. If a rule requires those, only the
-//     author can hand it in.
-//   - A pending group has one signature, and counts only whole. It goes only to a friend who shares all its variables, and
-//     later changes of these variables wait behind it. The silos apply it after all that its author had shown, also after
-//     changes that are not shared. Until the author has handed those in, friends show the group, but cannot hand it in.
+//   - A single change does not wait for its author's earlier changes of other variables. If a rule requires those, only
+//     the author can push it.
+//   - A pending group has one signature, and is valid only as a whole. It goes only to a friend who shares all its
+//     variables, and later changes of these variables wait behind it. The silos apply it after all that its author had
+//     shown, also after changes that are not shared. Until the author has pushed those, friends show the group, but
+//     cannot push it.
 //   - A device shows a group only after the changes that waited before it, of all variables that it and the author share. That
 //     includes new keys of a range. If the author shares a wider range, a change anywhere in that range keeps the group from
 //     showing.
-//   - Other devices of your own principal get a change that rests on a friend's only if they share its variable, or through the
-//     silos. If it is a group, that holds for all your changes until the friend's is applied.
+//   - Other devices of your own principal get a change that depends on a friend's only if they share its variable, or
+//     through the silos. If it is a group, that holds for all your changes until the friend's is applied.
 //
 // # Applied groups
 //
-// Once the silos have applied a group, it travels in the signed states of its variables. Each state says which other variables
-// its groups have changed, and a device takes it only together with those that it holds. So neither a dishonest friend nor one
-// who shares less can make the device show a part. A friend's state waits if it contains a group that the device lacks, and:
+// Once the silos have applied a group, it travels in the signed states of its variables. Each state says which other
+// variables its groups have changed, and a device takes it only together with those that it holds. So neither a
+// dishonest friend nor one who shares less can make the device show only part of a group. A friend's state waits if it
+// contains a group that the device lacks, and:
 //
 //   - the group has changed a variable that the device holds, and that this friend does not send; or
 //   - the group has changed a variable that the device neither holds nor gets, in a family of which it holds a range. That may
@@ -83,23 +90,24 @@
 //
 // # When a friend's change is taken back
 //
-// A device gives a friend's change up if the silos deny it, if its certificate has ended, or if they have put it off for a
-// minute. It does the same with the changes of friends that need that one, and after Release, StartOver or HandBack. Nothing is
-// lost: the author still has the change.
+// A device discards a friend's change if the silos deny it, if its certificate has expired, or if the silos have
+// deferred it for a minute. It also discards friends' changes that depend on that one, and discards friends' changes
+// after Release, StartOver or HandBack. Nothing is lost, because the author still has the change.
 //
-// Your own changes always stay. One that removes or replaces what a friend has added waits until that addition is applied or
-// given up. It cannot wait longer, or a friend could hold it back. And the silos remove nothing that they have not seen, or a
-// friend could remove additions in advance.
+// Your own changes always stay. One that removes or replaces what a friend has added waits until that addition is
+// applied or discarded. It cannot wait longer, or a friend could hold it back. And the silos remove nothing that they
+// have not seen, or a friend could remove additions in advance.
 //
-// So if the author hands the addition in later, your device hands in the rest of your change when it hears of that. The rest
-// removes exactly what your change has missed, and counts or sets nothing again. That also holds for a change that writes, such
-// as Set of an MVRegister. Until the rest arrives, others see the addition, as they do before any removal that was made
-// offline. Afterwards the variable is as if both had arrived in order.
+// So if the author pushes the addition later, your device pushes the remainder of your change when it learns of that.
+// The remainder removes exactly what your change missed, and does not repeat any increment or assignment. This also
+// applies to a change that writes, such as Set of an MVRegister. Until the remainder arrives, others see the addition,
+// as they do before any removal that was made offline. Afterwards the variable is the same as if both changes had
+// arrived in order.
 //
 //   - The device keeps such a change on its disk for about 400 days. Pending and Flush do not count it. The device keeps and
 //     follows the variable for that, also after Unshare and Release.
-//   - Rules judge the rest as a change of yours. In a Set it is a removal of the element, and in an RWSet an addition. If they
-//     deny it, Refused has it.
+//   - Rules check the remainder as your own change. In a Set it is a removal of the element, and in an RWSet an
+//     addition. If they deny it, Refused lists it.
 //   - The late addition stays if your device gets no signed state in the 30 days after it, loses its database or its right to
 //     read, or calls StartOver or HandBack before.
 //
@@ -108,12 +116,12 @@
 // Only a signed state says which changes of friends it contains. So a device shows those changes only over such a state, and
 // each shows once.
 //
-// When its silo sends an unsigned copy, the device waits five seconds for the signature, or a minute if it shows changes of
-// friends. It does not wait for a silo that serves no friends. Then it takes the copy, gives those changes up, and exchanges
-// that variable with no friend until a signed state arrives.
+// When its silo sends an unsigned copy, the device waits five seconds for the signature, or a minute if it shows
+// changes of friends. It does not wait for a silo that serves no friends. Then it accepts the copy, discards those
+// changes, and stops exchanging that variable with friends until a signed state arrives.
 //
-// When another device of its principal sends one, the device waits five seconds. Then it ignores that variable and all groups
-// from that peer, until a signed state has caught up. Status.Waits says so.
+// When another device of its principal sends one, the device waits five seconds. Then it ignores that variable and all
+// groups from that peer, until a signed state has caught up. Status.Waits reports this.
 //
 // # Costs and rare limits
 //

@@ -1,5 +1,5 @@
-// Package qr draws the text of an edge.Meeting as a QR code, and reads it from a camera's picture. It builds for the browser.
-// It is large, so give it a program of its own, which the page loads when somebody invites.
+// Package qr renders the text of an edge.Meeting as a QR code, and decodes it from a camera image. It builds for the
+// browser. The package is large, so put it in a separate program that the page loads only for invitations.
 package qr
 
 import (

@@ -1,10 +1,11 @@
-// Package worker is the edge node of the TypeScript client. It runs in a worker of a browser: see docs/typescript.md.
+// Package worker is the edge node of the TypeScript client. It runs in a web worker: see docs/typescript.md.
 //
-// "wasmc -worker" generates a main that calls Run. Write that main yourself only to run processes in the browser.
-// Build it by "wasmc -tags martinelli_worker", and give the directory to the Vite plugin as "prebuilt". For friends, set
+// "wasmc -worker" generates a main that calls Run. Write that main yourself only to run processes in the browser. Build
+// it with "wasmc -tags martinelli_worker", and give the directory to the Vite plugin as "prebuilt". For friends, set
 // Config.Friends and leave out the tag.
 //
-// The package answers requests in JSON, each on its own. What concerns several tabs is in cluster/web/src/offline.
+// The package answers JSON requests, each independently of the others. The code that coordinates several tabs is in
+// cluster/web/src/offline.
 package worker
 
 // For maintainers.

@@ -1,5 +1,5 @@
-// Package logintest is an OpenID Connect provider for tests and development. Its form takes any name and any roles, and asks for no
-// password, so never serve it to others. It sends browsers back only to pages on this machine.
+// Package logintest is an OpenID Connect provider for tests and development. Its form takes any name and any roles, and
+// asks for no password, so never expose it to others. It redirects browsers only to pages on this machine.
 //
 // By default it follows the standard. [Config.Imitate] makes it behave as the documentation of a [Vendor] describes.
 //

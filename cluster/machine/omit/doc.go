@@ -1,9 +1,9 @@
 // Package omit searches for the smallest set of lost messages that breaks a protocol in the simulator.
 //
 // It follows lineage-driven fault injection (Alvaro, Rosen and Hellerstein, SIGMOD 2015). A scenario runs once and
-// passes. The search asks which messages the good outcome depended on, and runs the scenario again without one of
-// them. If that run passes too, the protocol has found another way, and the search takes a message from that way in
-// addition. It tries all sets of one message, then those of two, and so on.
+// passes. The search asks which messages the good outcome depended on, and runs the scenario again without one of them.
+// If that run passes too, the protocol has found another way, and the search also drops a message from that other path.
+// It tries all sets of one message, then those of two, and so on.
 //
 // The search runs each hypothesis, and uses no solver, because an omission changes which messages follow. It learns
 // lineage from the simulator's history, so protocols need no change.
@@ -24,8 +24,9 @@
 //
 // # Replay
 //
-// A message is named by its link, its type and its number among those: n1>n2/batch/3. A seed and a set of names
-// determine a run. [Check] prints the command that repeats a failing run, with SIM_SEED and OMIT.
+// A message is identified by its link, its type, and its sequence number among the messages with that link and type:
+// n1>n2/batch/3. A seed and a set of names determine a run. [Check] prints the command that repeats a failing run, with
+// SIM_SEED and OMIT.
 package omit
 
 // For maintainers: Scenario.play makes one Run, which loses the messages of Run.set (run.go). Run.history is the simulator's

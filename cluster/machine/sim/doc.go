@@ -1,7 +1,7 @@
 // Package sim runs many nodes of a protocol in one process, in virtual time and from a seed.
 //
-// A test describes a node by a Boot function, which makes the node's handler at its first start and again
-// at each restart, and drives the whole by running virtual time:
+// A test defines each node by a Boot function, which creates the node's handler at its first start and at each restart.
+// The test then drives the simulation by advancing virtual time:
 //
 //	sim.Run(t, 200, sim.Config[msg]{Loss: 0.1}, func(t *testing.T, s *sim.Sim[msg]) {
 //		for id := machine.NodeID(1); id <= 3; id++ {
@@ -17,12 +17,12 @@
 // run, event for event, as long as the nodes draw randomness from Env.Rand only, read time from Env.Now
 // only and let no iteration over a Go map decide the order of what they do.
 //
-// Links lose, double, delay (and so reorder) messages, and are cut in one or both directions. Nodes crash
-// with their disk or without, restart as a new incarnation, and pause, which delays all that concerns
-// them without their noticing. What a node appended to its Disk survives a crash once it was told so;
-// what was under way survives in part, as it does on a real one.
+// Links lose, duplicate and delay (and so reorder) messages, and can be cut in one or both directions. Nodes can crash,
+// with or without losing their disk, and restart as a new incarnation. They can also pause, which delays all their
+// events without their noticing. Data that a node has appended to its Disk survives a crash once the write has been
+// acknowledged. Writes in progress survive partially, as they do on a real disk.
 //
-// Record keeps the history of a run and loses chosen messages; package omit searches with it.
+// Record keeps the history of a run and drops chosen messages; package omit searches with it.
 //
 // A run that fails prints its seed and its last events. SIM_SEED=n runs that seed alone; SIM_SEEDS=n sets
 // how many seeds each Run tries.

@@ -7,9 +7,9 @@
 //	shop.Visits.On(m.Node(7)).Add(ctx, 1)
 //	s.RunFor(10 * time.Second)
 //
-// These are the nodes of package mesh. Only the network, the clock and the disk are simulated. Write on the goroutine that runs
-// the simulator. Processes run there too, so a seed always gives the same result. Watch and Await block, and need goroutines of their
-// own. So does dataflow.Bind: use testing/synctest to wait for them.
+// These are real nodes of package mesh. Only the network, the clock and the disk are simulated. Write on the goroutine
+// that runs the simulator. Processes run there too, so a seed always gives the same result. Watch and Await block, and
+// need goroutines of their own. So does dataflow.Bind: use testing/synctest to wait for them.
 //
 // Sync needs a goroutine too, and Close does not wait for deliveries here.
 package meshtest

@@ -1,18 +1,18 @@
-// Package deltasync keeps one CRDT equal on many nodes that all write to it.
+// Package deltasync synchronises one CRDT among many nodes that all write to it.
 //
-// A broadcast costs a message for each change and node. That is too much when a thousand nodes write all the time.
-// Here each node gathers what was new to it, and sends it on once a period, as one batch for each link of a
+// A broadcast costs one message per change and node. That is too much when a thousand nodes write all the time. Here
+// each node collects the changes that were new to it, and forwards them once per period, as one batch per link of a
 // spanning tree. So each change crosses n − 1 links, and the number of messages does not depend on the number of
-// changes. The price is time: a change waits up to one period at each hop.
+// changes. The cost is latency: a change waits up to one period at each hop.
 //
 // A [Machine] does no I/O (see package machine). Its host tells it the neighbours that the overlay has, carries its
-// frames, and calls [Tick] once a period. Frames may be lost, doubled and reordered.
+// frames, and calls [Tick] once per period. Frames may be lost, duplicated and reordered.
 //
 // # The tree
 //
-// The node with the least id is the root. Each other node takes a neighbour that is nearest to the root as its
-// parent. A link carries batches if one end is the parent of the other, or while its ends name different roots.
-// So changes keep flowing while a tree is repaired.
+// The node with the lowest id is the root. Each other node takes a neighbour that is nearest to the root as its parent.
+// A link carries batches if one end is the parent of the other, or while its ends name different roots. So changes keep
+// flowing while a tree is repaired.
 //
 // # Batches
 //
@@ -26,9 +26,10 @@
 //
 // # Limits
 //
-// Nothing is stored: a node that restarts gets the state from its neighbours, and must write under a new replica id.
-// A batch or a digest has at most [MaxRecord] bytes. A link that acknowledges nothing for 16 periods drops what waits
-// and begins again with digests. Neighbours are believed: one that lies about the tree can keep changes from nodes.
+// Nothing is stored: a node that restarts gets the state from its neighbours, and must write under a new replica id. A
+// batch or a digest has at most [MaxRecord] bytes. A link that acknowledges nothing for 16 periods drops its queued
+// data and starts over with digests. Neighbours are trusted: one that lies about the tree can prevent changes from
+// reaching nodes.
 package deltasync
 
 // For maintainers: package cluster/internal/spanning has the tree and the ordered channels, and machine.go the batches.

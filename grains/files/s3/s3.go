@@ -1,14 +1,14 @@
-// Package s3 keeps the bytes of package grains/files in a bucket of S3, or of a server with the same API. It is a module of its
-// own, so other programs do not get its client.
+// Package s3 stores the contents of the files of package grains/files in an S3 bucket, or on an S3-compatible server.
+// It is a separate module, so other programs do not depend on its client library.
 //
-// The bucket must exist, and should be private and without versions. The keys must allow these actions:
+// The bucket must exist, and should be private and have versioning off. The access keys must allow these actions:
 //
 //	s3:GetObject, s3:PutObject, s3:DeleteObject, s3:AbortMultipartUpload   on its objects
 //	s3:ListBucket, s3:ListBucketMultipartUploads, s3:GetBucketVersioning   on the bucket
 //
-// Without s3:ListBucket, S3 answers a request for an absent object as if it were denied. An upload holds up to 8 MiB of memory.
-// An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables that by default, for seven days.
-// Several clusters can share a bucket: the names of a cluster's objects begin with its id.
+// Without s3:ListBucket, S3 answers a request for a missing object as if access were denied. An upload holds up to 8
+// MiB of memory. An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables that by
+// default, for seven days. Several clusters can share a bucket: the names of a cluster's objects begin with its id.
 package s3
 
 import (

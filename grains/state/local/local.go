@@ -1,14 +1,14 @@
-// Package local keeps the states of grains on the disk of their silo, for a cluster of one.
+// Package local stores the states of grains on the silo's own disk, for a cluster with a single silo.
 //
 //	store, err := local.Open("data/grains")
 //	defer store.Close() // after the silo has stopped
 //	s, err := silo.Start(ctx, silo.Config{States: store, …})
 //
-// A save is on the disk when it returns. Memory holds a cache, not the states, so they may be larger than it. In a cluster
-// with more silos loading fails with [ErrNotAlone]: a grain that moves would not find its state.
+// A save is on disk when it returns. Memory holds only a cache, so the states may be larger than memory. In a cluster
+// with several silos, loading fails with [ErrNotAlone], because a grain that moved would not find its state.
 //
-// If the disk fails or stalls, the silo stops: what was saved is there when it starts again. A directory with a damaged or
-// missing file is refused.
+// If the disk fails or stalls, the silo stops. Everything that was saved is still there after a restart. A directory
+// with a damaged or missing file is refused.
 package local
 
 import (

@@ -1,4 +1,4 @@
-// Package natskv keeps the states of grains in a key-value bucket of NATS JetStream.
+// Package natskv stores the states of grains in a NATS JetStream key-value bucket.
 //
 //	states := natskv.Open(natskv.Config{Bucket: func(ctx context.Context) (jetstream.KeyValue, error) {
 //		conn, err := nats.Connect("nats://10.0.0.5:4222")
@@ -9,19 +9,19 @@
 //	}})
 //	s, err := silo.Start(ctx, silo.Config{States: states, …})
 //
-// With LimitMarkerTTL, which requires NATS 2.11, the key of a field without a value leaves the bucket after that time. A load of
-// such a field then costs three writes. Without it the key stays. Restart the silos after you have set it. In any bucket a first save
-// also reads and writes a record of its slot.
+// With LimitMarkerTTL, which requires NATS 2.11, the key of a field without a value is removed from the bucket after
+// that time. A load of such a field then costs three writes. Without it the key stays. Restart the silos after you have
+// set it. In any bucket a first save also reads and writes a record of its slot.
 //
 // The kind and the key of a grain may have about 2,800 bytes together; see [Config.MaxControlLine]. A grain with a longer name
 // fails with grains.ErrTooLarge, unless the bucket has it already.
 //
-// Loads and saves wait while the bucket has no leader, and send again what gets no answer: until their context ends, or for 30
-// seconds if it has no deadline.
+// Loads and saves wait while the bucket has no leader, and retry unanswered requests, until their context ends, or for
+// 30 seconds if it has no deadline.
 //
-// A save is as durable as the server makes it. By default NATS acknowledges before its disk has the message: set
+// A save is as durable as the server makes it. By default NATS acknowledges a message before it is on disk: set
 // sync_interval to always in the jetstream section of its configuration. Its max_payload must be larger than
-// silo.Config.MaxMessage; its default is a mebibyte, as that of MaxMessage is.
+// silo.Config.MaxMessage; both default to 1 MiB.
 package natskv
 
 // For maintainers

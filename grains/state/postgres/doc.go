@@ -1,20 +1,20 @@
-// Package postgres keeps the states of grains in a table of PostgreSQL. It is a module of its own: a program that does not
-// use it compiles no client of PostgreSQL.
+// Package postgres stores the states of grains in a PostgreSQL table. It is a separate module, so a program that does
+// not use it does not compile a PostgreSQL client.
 //
 //	pool, err := pgxpool.New(ctx, "postgres://shop@db/shop")
 //	states, err := postgres.New(ctx, pool)
 //	s, err := silo.Start(ctx, silo.Config{States: states, …})
 //
-// A save is as durable as the server makes a commit: leave synchronous_commit on. The pool bounds how many saves are under
-// way at a time. The database may have any default isolation.
+// A save is as durable as a commit on the server, so leave synchronous_commit on. The connection pool limits the number
+// of concurrent saves. The database may have any default isolation level.
 //
-// PgBouncer may pool the transactions. If that loses prepared statements, the provider goes on without them. PgBouncer
-// refuses a search_path in the URL, so set that with ALTER ROLE.
+// PgBouncer's transaction pooling is supported. If prepared statements are lost, the provider continues without them.
+// PgBouncer refuses a search_path in the URL, so set that with ALTER ROLE.
 //
-// If a stricter isolation fails a transaction, the provider repeats it at READ COMMITTED, and keeps that level. The pool
-// replaces its connections by itself.
+// If a transaction fails because of a stricter isolation level, the provider retries it at READ COMMITTED, and keeps
+// that level. The pool replaces its connections by itself.
 //
-// Keys may have any length that the silos take. Above 2,000 bytes, each load and save of a field takes one more round
+// Keys may have any length that the silos accept. Above 2,000 bytes, each load and save of a field takes one more round
 // trip. A key that does not fit PostgreSQL's index, about 2,700 bytes after compression, is stored under its hash.
 package postgres
 

@@ -1,51 +1,53 @@
-// Package natsserver keeps the events of streams in the silos themselves, by a server of NATS JetStream that runs in each.
+// Package natsserver stores the events of streams in the silos themselves, by embedding a NATS JetStream server in each
+// silo.
 //
 //	silo.Run(ctx, silo.Config{Streams: natsserver.New(natsserver.Config{}), Grains: …, Listen: …, DataDir: …, Join: …})
 //
-// Give it to all silos of a cluster. An event is on disk when Publish returns: with one silo there, with two on both, and
-// from three on, on two of three at least. The servers can keep the durable state of grains too: see [Server.States].
+// Configure it on all silos of a cluster. An event is on disk when Publish returns: on the only silo, on both of two
+// silos, or on at least two of its three replicas if there are three silos or more. The servers can also store the
+// durable state of grains: see [Server.States].
 //
 // A program that does not import this package does not compile the server.
 //
-// A connection to the server that has closed for good is opened again.
+// If a connection to the server closes permanently, the package reconnects.
 //
 // # Backups
 //
-// A backup of the cluster has the events and the states. The silo that copies the states needs free disk space of their
-// size, and has 50 minutes for that. Streams and consumers that other programs have made are left out.
+// A backup of the cluster includes the events and the states. The silo that copies the states needs free disk space of
+// their size, and has 50 minutes for that. Streams and consumers that other programs have made are left out.
 //
 // # Ports
 //
-// The server of a silo that is alone uses no port. Those of several silos reach each other at the port that is two after the
-// silo's; the port between them is that of the cluster's logs. They use the silos' TLS and Secret, and refuse the
-// servers of other clusters. Without TLS the servers send a password made from the Secret, which anybody can use who
-// intercepts the network's traffic.
+// The server of a single silo uses no port. With several silos, the servers connect to each other on the silo's port
+// plus two; the port in between is used by the cluster's logs. They use the silos' TLS and Secret, and refuse the
+// servers of other clusters. Without TLS the servers send a password derived from the Secret, which anyone who
+// intercepts the network traffic can use.
 //
-// So leave three ports free for each silo of a machine. The servers name their cluster in the TLS handshake, also
+// So leave three ports free for each silo of a machine. The servers name their cluster in the TLS handshake, even
 // without certificates. If another cluster gets a silo's address, the servers refuse each other and log a failed
 // handshake.
 //
 // The servers of several silos also open a loopback port each, and the last one that remains opens two more while it
-// elects itself. Only the silo is let in there. Other programs of the machine use [Config.Listen]. For programs on
+// elects itself. Only the silo may connect to these. Other programs of the machine use [Config.Listen]. For programs on
 // other machines, run servers of your own and use package natsstream.
 //
 // # When silos come and go
 //
 // When a second silo joins the first, the events move to the servers of both, and keep their positions. Publishing
-// waits meanwhile, and the move needs free disk space of the events' size. siloctl drain and remove refuse the first
-// silo until the move has ended.
+// waits meanwhile, and the move needs as much free disk space as the events take. siloctl drain and remove refuse the
+// first silo until the move has ended.
 //
 // The servers of further silos join by themselves. Only the first election needs every silo that is a member by then.
-// From three silos on, each event is on three.
+// With three silos or more, each event has three replicas.
 //
-// A silo that stops or dies keeps its events, and gets what it lacks when it is back. If it led, publishing waits for
-// an election, up to ten seconds after a crash or after a restart of all silos. Loads and saves of states wait too,
+// A silo that stops or dies keeps its events, and catches up when it returns. If it was the leader, publishing waits
+// for an election, up to ten seconds after a crash or after a restart of all silos. Loads and saves of states wait too,
 // until their context ends.
 //
 // After siloctl remove, the silo's server leaves the Raft group, and another silo gets copies of what it had. If half
-// of the servers or more are removed, the rest go on when all of them run. Other silos join after that. siloctl drain
-// waits until the servers have adapted to the last change, and until each stream of that silo has a complete copy
-// elsewhere. If it gives up, give the order again.
+// of the servers or more are removed, the remaining servers resume once all of them are running. Other silos join after
+// that. siloctl drain waits until the servers have adapted to the last change, and until each stream of that silo has a
+// complete copy elsewhere. If it gives up, run the command again.
 //
 // # Zones
 //
@@ -53,17 +55,17 @@
 // siloctl status names each zone whose loss would stop streams. It does not count a copy that has been away or behind
 // for ten seconds.
 //
-// Copies move one at a time, while publishing goes on: when silos get zones, when a zone is added or comes back, and
+// Copies move one at a time, while publishing continues: when silos get zones, when a zone is added or comes back, and
 // right after a stream is made. NATS drops the old copy when the new one is complete. It also drops it if the new one
 // stalls for some seconds, or its silo dies. The stream then has two complete copies until that silo catches up or is
 // removed. A copy on a silo without a zone does not move.
 //
 // The leader of a stream moves to silo.Config.LeaderZone, if the stream has a copy there.
 //
-// To begin a read, the servers need a majority of all of them. So if all silos have zones, and there are three zones or
-// more, each zone has fewer voting servers than the others together. Its other silos are spares: they store no events,
-// and publish and read through the rest. A server becomes a spare when its zone has had too many for a minute. A spare
-// joins again when there is room for it, and NATS lets it in no sooner than five minutes after it has left.
+// Beginning a read requires a quorum of all the servers. So if all silos have zones, and there are three zones or more,
+// each zone has fewer voting servers than the others together. Its other silos are spares: they store no events, and
+// publish and read through the rest. A server becomes a spare when its zone has had too many for a minute. A spare
+// joins again when there is room for it, and NATS readmits it no sooner than five minutes after it has left.
 //
 // # Damaged and missing files
 //
@@ -71,8 +73,8 @@
 // is missing, the silo serves no streams, and names the file. On a full disk it may not notice a missing file.
 //
 // While a silo runs, it keeps a hard link to each file of events and states. After a crash it restores a missing file
-// from there if it can. A file that may not fit the others goes to a directory N.aside-…, which a warning names. The
-// silo then fetches those events from the other servers.
+// from there if it can. A file that may be inconsistent with the others is moved to a directory N.aside-…, which a
+// warning names. The silo then fetches those events from the other servers.
 //
 // Copy the directory of a running or crashed silo with its hard links, or the copy is twice as large.
 package natsserver

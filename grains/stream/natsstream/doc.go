@@ -1,57 +1,58 @@
-// Package natsstream keeps the events of streams in NATS JetStream.
+// Package natsstream stores the events of streams in NATS JetStream.
 //
 //	s, err := silo.Start(ctx, silo.Config{Streams: natsstream.New(natsstream.Config{URL: "nats://10.0.0.5:4222"}), …})
 //
-// Publish returns when the server has acknowledged the event. By default NATS does that before its disk has the message:
+// Publish returns when the server has acknowledged the event. By default NATS does that before the message is on disk:
 // set sync_interval to always in the jetstream section of its configuration.
 //
 // # Subjects and format
 //
-// Other programs can publish and read with any client of NATS. The events of the declared stream "sales" are in a
-// JetStream stream of the name streams_sales, which a silo makes when it first needs it. Publish on
+// Other programs can publish and read with any NATS client. The events of the declared stream "sales" are in a
+// JetStream stream named streams_sales, which a silo creates when it first needs it. Publish on
 //
 //	streams.sales.KEY
 //
-// Every byte of the key but letters, digits, hyphens and underscores is written as % and two digits of upper-case hex, and
-// an empty key as a single %. The data of a text or of bytes is the event itself. Other events are messages of protobuf,
-// which grainc -proto describes. A header Nats-Msg-Id names the event: of two with one name within two minutes the first
-// is stored, whatever their keys. PublishOnce writes its name, a space and the key there, both encoded as keys are. The
-// server's acknowledgement of JetStream contains the position.
+// The key is percent-encoded: every byte except letters, digits, hyphens and underscores is written as % and two
+// upper-case hex digits, and an empty key as a single %. If the event is a string or bytes, it is the message's data as
+// it is. Other events are protobuf messages, which grainc -proto describes. The header Nats-Msg-Id names the event for
+// deduplication: if two events with the same name arrive within two minutes, only the first is stored, regardless of
+// their keys. PublishOnce writes its name, a space and the key into that header, both encoded like keys. JetStream's
+// acknowledgement contains the position.
 //
 // The server stores the event under streams.sales.PART.KEY, where PART is a number from 0 to 15 that it computes from
-// the key. Read with a consumer, of streams.sales.*.KEY for example. The sequence of a message is its position,
+// the key. Read with a consumer, of streams.sales.*.KEY for example. The sequence number of a message is its position,
 // until the cluster or the stream is restored. Positions then skip far ahead, so that none is used twice.
 //
 // For a session, PublishOnce writes a hash of the principal and the name. Silos also write the header
-// Martinelli-Origin, which says who has begun the request if a client or a device has.
+// Martinelli-Origin, which identifies the client or device that began the request, if any.
 //
 // # Several clusters
 //
-// Clusters with one [Config.Prefix] share their events. siloctl status of the later cluster says so for an hour. Silos
-// refuse a stream of another cluster that replaces their own, as when other servers get the address.
+// Clusters with the same [Config.Prefix] share their events. siloctl status of the later cluster reports that for an
+// hour. Silos refuse a stream of another cluster that replaces their own, as when other servers get the address.
 //
 // # Restores and lost events
 //
-// Positions never go back. In a restored cluster, new events get positions far beyond any that the original can have
+// Positions never decrease. In a restored cluster, new events get positions far beyond any that the original can have
 // given out. The same happens when NATS has an older copy of a stream than the cluster has seen: after a restore of
 // NATS, or a crash that lost events. siloctl status names such a stream for an hour, with the positions that it lacks.
-// Stop the silos while you restore NATS, or they make the streams anew.
+// Stop the silos while you restore NATS, or they will recreate the streams.
 //
-// Silos note the end of each stream every five seconds. If all of them are down while NATS loses less than that, they
-// notice it only for methods with //grain:subscribe, which note their newest event. The events of those seconds that
-// NATS still has may then come again, with new positions.
+// Silos record the end of each stream every five seconds. If all of them are down while NATS loses less than that, they
+// notice it only for methods with //grain:subscribe, which record their newest event. The events of those seconds that
+// NATS still has may then be redelivered, with new positions.
 //
 // # Connections and repetitions
 //
-// A connection to NATS that has closed for good is opened again.
+// If a connection to NATS closes permanently, the package reconnects.
 //
-// A silo that repeats an event looks for it in the stream once NATS may have forgotten its name. If NATS remembered
-// names for as long as any outage, it would keep every name in memory.
+// A silo that retries publishing an event looks for it in the stream once NATS may have forgotten its name. If NATS
+// remembered names for as long as any outage, it would keep every name in memory.
 //
 // # Size
 //
-// Streams have no bound in bytes by default. NATS reserves the bound on the disk for each stream, and an upgrade must
-// not expire events.
+// Streams have no size limit by default. NATS reserves disk space for the full limit of each stream, and an upgrade
+// must not expire events.
 package natsstream
 
 // For maintainers
