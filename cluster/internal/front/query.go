@@ -48,6 +48,9 @@ func (d *Data) query(k *transcode.Kind, r *Request) (source, error) {
 		}
 		hosted, _ := v.Engine.Hosted(k.Name)
 		compiled, err := eval.CompileHosted(k, hosted, r.Group != nil, r.Body)
+		if err == nil && compiled.InDeclaredOrder() && viewKeepsUnknown(hosted.Node()) {
+			return nil, Wrong("declaredOrder", `a cursor would show the fields that the rows of %s keep in a grains.Unknown. Name fields in "order" instead`, k.Name)
+		}
 		return &viewQuery{query{data: d, compiled: compiled}, v}, err
 	}
 	if r.Group != nil {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/query/eval"
 	variables "github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -101,4 +103,43 @@ func TestCompilingCountsAsWork(t *testing.T) {
 	require.Equal(t, eval.MaxConditions*len(long), work)
 	require.ErrorContains(t, r.Watch(t.Context(), &Request{Name: "titles", Method: QueryMethod, Body: []byte(long)}, nil), "one operator")
 	require.Equal(t, 2*eval.MaxConditions*len(long), work)
+}
+
+// hosting is a node that hosts one kind.
+type hosting struct {
+	wire.Engine
+	kind wire.Kind
+}
+
+func (h hosting) Hosted(string) (wire.Kind, bool) { return h.kind, true }
+
+// orderedView returns a reader of an empty view "rows" that has a declared order.
+func orderedView[Row any]() *reader {
+	codec := crdt.Codec[Row]{Append: func(b []byte, _ Row) []byte { return b }, Decode: func([]byte) (row Row, _ error) { return row, nil }}
+	view := flow.OrderBy("rows", flow.Input[Row]("in"), func(Row) string { return "" }, func(Row, Row) int { return 0 })
+	r := newReader(1<<20, nil)
+	r.Engine = hosting{kind: wire.NewNode(view, flow.EntryCodec(crdt.StringCodec[string](), codec), 0)}
+	r.Table = transcode.New(&wire.Schema{
+		Package: "test",
+		Kinds:   []wire.KindSchema{{Name: "rows", Is: wire.IsView, Paged: true, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{"Entry"}}}}},
+		Types: map[string]wire.TypeSchema{
+			"Entry": {Class: "entry", Of: []string{"string", "Row"}},
+			"Row":   {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Title", Type: "string"}}},
+		},
+	})
+	return r
+}
+
+// A later build may add a field that JSON leaves out. This build would keep it in the row, and so in a cursor.
+func TestADeclaredOrderIsRefusedForRowsThatKeepUnknownFields(t *testing.T) {
+	t.Parallel()
+	type plain struct{ Title string }
+	type keeping struct {
+		wire.Unknown
+		Title string
+	}
+	const declared = `{"declaredOrder":true}`
+	require.NoError(t, orderedView[plain]().ask(t, "rows", declared))
+	require.ErrorContains(t, orderedView[keeping]().ask(t, "rows", declared), "keep in a grains.Unknown")
+	require.NoError(t, orderedView[keeping]().ask(t, "rows", `{}`))
 }

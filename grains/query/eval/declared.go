@@ -41,6 +41,9 @@ func (q *Query) setDeclared(hosted wire.Kind, grouped bool, json []byte) error {
 	return nil
 }
 
+// InDeclaredOrder says whether the query keeps a view's declared order. Its cursor then contains a whole row.
+func (q *Query) InDeclaredOrder() bool { return q.declared != nil }
+
 const lengthBytes = 4
 
 // appendRow completes a key that has the query's fields.

@@ -88,11 +88,12 @@ func TestACursorKnowsItsOptions(t *testing.T) {
 	}
 }
 
-// longestFirst returns the two descriptions of an OrderBy whose rows have these fields. Its function panics at the title "boom".
+// longestFirst returns the two descriptions of an OrderBy whose rows have these fields. Its function panics at the title "boom",
+// and when it compares "fire" with "fuel".
 func longestFirst(fields ...wire.FieldSchema) (*transcode.Kind, wire.Kind) {
 	verbatim := crdt.StringCodec[string]()
 	view := flow.OrderBy("rows", flow.Input[string]("in"), func(string) string { return "" }, func(a, b string) int {
-		if strings.Contains(a+b, "boom") {
+		if strings.Contains(a+b, "boom") || strings.Contains(a+b, "fire") && strings.Contains(a+b, "fuel") {
 			panic("boom")
 		}
 		return cmp.Compare(len(b), len(a))
@@ -129,6 +130,11 @@ func TestDeclaredOrder(t *testing.T) {
 	require.Equal(t, []string{long.Elem, a.Elem, short.Elem}, r.Page().Rows)
 	_, err = r.Apply([]Row{row("boom", "")}, nil)
 	require.ErrorAs(t, err, new(*flow.Panicked))
+
+	later, err := group(fmt.Appendf(nil, `{%s,"after":%q}`, declared, q.next(cursor{string(q.declared.appendRow(nil, []byte(row("fire", "").Elem))), 1})))
+	require.NoError(t, err)
+	_, err = later.NewResult().Apply([]Row{row("fuel", "")}, nil)
+	require.ErrorAs(t, err, new(*flow.Panicked), "the order fails only between the cursor and a row")
 
 	for _, key := range []string{"", "\xff\xff\xff\xff", string(q.declared.appendRow(nil, []byte(row("boom", "").Elem)))} {
 		_, err = group(fmt.Appendf(nil, `{%s,"after":%q}`, declared, q.next(cursor{key, 1})))

@@ -89,6 +89,9 @@ func (r *Result) match(change []Row, reserve func(grown int) error) (concerns bo
 			reserved = grown
 		}
 	}
+	if concerns && r.query.declared != nil {
+		r.matches.search(&match{key: r.query.after.key}) // Page repeats this search, and could not report a panic of the order.
+	}
 	return concerns, r.matches.failure
 }
 
