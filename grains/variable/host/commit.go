@@ -197,6 +197,8 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 
 // publish joins what is durable now, and tells the machine and watchers, in the order of the batch.
 func (c *committer) publish(batch []*entry) {
+	c.trails.publishing.Lock()
+	defer c.trails.publishing.Unlock()
 	for _, e := range batch {
 		// Markers have no delta. The machine's novelties and deltas that were unlogged are joined already.
 		if e.variable == nil || e.ticket != 0 || e.wasUnlogged {
@@ -215,8 +217,6 @@ func (c *committer) publish(batch []*entry) {
 			e.variable.joined = e.own
 		}
 	}
-	c.trails.publishing.Lock()
-	defer c.trails.publishing.Unlock()
 	for _, e := range batch {
 		if e.pos != 0 {
 			c.position.noteJoined(e.pos)

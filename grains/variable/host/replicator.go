@@ -46,7 +46,8 @@ type replicator struct {
 	mu       sync.Mutex // the placer and the committer take it too
 	machine  *replica.Machine
 	effects  []replica.Effect
-	changed  []change // announced by the machine since the last batch
+	changed  []change      // announced by the machine since the last batch
+	logging  []replica.Log // the novelties that the machine has joined, and that are not durable yet; in the order of their tickets
 	peers    map[machine.NodeID]*peer
 	reported map[report]bool
 }
@@ -100,6 +101,7 @@ func (rep *replicator) step(in replica.Input) {
 			}
 		case replica.Log:
 			rep.progress.noteReceived()
+			rep.logging = append(rep.logging, e)
 			// When nothing is taken any more it is never acknowledged, and comes again after a restart.
 			_ = rep.queue.put(&entry{variable: rep.table.get(e.Key), delta: e.Novelty, ticket: e.Ticket, bulk: true}, false)
 		case replica.Changed:
@@ -253,6 +255,9 @@ func (rep *replicator) share(batch []*entry) []change {
 		switch {
 		case e.ticket != 0: // the machine has received it; one Logged answers all tickets up to its own
 			if i+1 == len(batch) || batch[i+1].ticket == 0 {
+				for len(rep.logging) > 0 && rep.logging[0].Ticket <= e.ticket {
+					rep.logging[0], rep.logging = replica.Log{}, rep.logging[1:]
+				}
 				rep.step(replica.Logged{Ticket: e.ticket})
 			}
 		case e.variable == nil: // a marker, or a deleted variable
@@ -277,6 +282,19 @@ func (rep *replicator) share(batch []*entry) []change {
 	rep.changed = nil
 	rep.mu.Unlock()
 	return changed
+}
+
+// notDurable returns the novelties of a variable that other replicas have sent, and of which watchers have not been told yet.
+// Reads show them already.
+func (rep *replicator) notDurable(id wire.ID) (novelties [][]byte) {
+	rep.mu.Lock()
+	defer rep.mu.Unlock()
+	for _, e := range rep.logging {
+		if e.Key == id {
+			novelties = append(novelties, e.Novelty)
+		}
+	}
+	return novelties
 }
 
 // tick tells the machine what the ledger has applied since the last tick, and then that time has passed.

@@ -40,7 +40,7 @@ type trails struct {
 	lifetime *lifetime
 	table    *table
 
-	// publishing is held from before the committer reports a batch as joined until the trails have it. It is taken before mu.
+	// publishing is held from before the committer joins a batch until the trails have it. It is taken before mu.
 	publishing sync.Mutex
 
 	mu    sync.Mutex
@@ -205,14 +205,25 @@ func (ts *trails) tail(ctx context.Context, id wire.ID, r request, wait time.Dur
 	return answer, nil
 }
 
-// tailAt answers opTail by serve. For a request with resumed, it first waits for all that a read would wait for.
+// tailAt answers opTail by serve. For a request with resumed, it first waits for all that a read would wait for. It then adds the
+// novelties that a read shows and the trail still lacks. The position does not count those, so they come again later.
 func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (reply, error)) (reply, error) {
-	if r.resumed {
-		if _, _, err := h.readAs(ctx, t, demands{}, r.applied, h.table.err); err != nil {
-			return reply{}, err
+	if !r.resumed {
+		return serve()
+	}
+	if _, _, err := h.readAs(ctx, t, demands{}, r.applied, h.table.err); err != nil {
+		return reply{}, err
+	}
+	early := h.replicator.notDurable(t.id) // before serve, because they move from there to the trail
+	answer, err := serve()
+	for _, novelty := range early {
+		if i := (item{delta: novelty}); len(answer.body) > 0 && len(answer.items)+i.size() <= h.cfg.Limit-overhead {
+			answer.items = answer.items.with(i)
+		} else {
+			answer.body = nil // The reader reads the state.
 		}
 	}
-	return serve()
+	return answer, err
 }
 
 // advance moves a tail on by asking one replica. read reads the state at the same replica.

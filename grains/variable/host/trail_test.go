@@ -197,6 +197,43 @@ func TestAReaderCatchesUpWithoutWaiting(t *testing.T) {
 	}
 }
 
+func TestAReaderThatCatchesUpGetsWhatIsNotDurableYet(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		w.synced()
+		h, tail := w.host(1), new(wire.Tail)
+		catchUp := func() (gotState bool) {
+			tail.Now = true
+			ctx := wire.WithConsistency(t.Context(), func(c *wire.Consistency) { c.Tail = tail })
+			require.NoError(t, h.Read(ctx, theBag, func(wire.Object) { gotState = true }))
+			return gotState
+		}
+		require.True(t, catchUp())
+
+		stalled, resume := context.WithCancel(t.Context())
+		defer resume()
+		go func() {
+			assert.NoError(t, h.queue.betweenBatches(func() error {
+				<-stalled.Done()
+				return nil
+			}))
+		}()
+		synctest.Wait()
+		require.NoError(t, bag.On(w.on(0)).Add(t.Context(), "a"))
+		w.eventually("a read shows the write", func() bool {
+			has, err := bag.On(w.on(1)).Contains(t.Context(), "a")
+			return has && err == nil
+		})
+		require.False(t, catchUp())
+		require.Len(t, tail.Novelties, 1)
+
+		resume()
+		w.synced()
+		synctest.Wait()
+		require.Empty(t, h.replicator.notDurable(theBag))
+	})
+}
+
 func TestALargeStateIsWithheld(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(t *testing.T, w *world) {
