@@ -318,6 +318,16 @@ func TestAPanicOrCloseEndsTheReaders(t *testing.T) {
 	})
 }
 
+func TestNoReaderSeesAPartOfAnAnswer(t *testing.T) {
+	run(t, 0, func(f fixture) {
+		r := f.open("a", "ada")
+		synctest.Wait()
+		// The reader comes before the copy's goroutine has acted on the error.
+		require.ErrorIs(f, r.of.take(Answer{At: wire.Tail{Novelties: [][]byte{[]byte("milk panic")}}}), wire.ErrPanic)
+		require.Contains(f, next(r), "in a codec")
+	})
+}
+
 func TestEntriesAreCountedWithoutDecoding(t *testing.T) {
 	t.Parallel()
 	text := crdt.StringCodec[string]()

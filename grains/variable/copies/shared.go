@@ -28,7 +28,7 @@ type shared struct {
 	ctx    context.Context
 	stop   context.CancelFunc
 	wanted chan struct{} // one: there is a round
-	over   chan struct{} // closed when ended is set
+	over   chan struct{} // closed when the goroutine has ended, after ended is set
 
 	at wire.Tail // of the goroutine: how far the form has come
 
@@ -182,12 +182,14 @@ func (c *shared) admit(size int, state []byte) error {
 }
 
 // take joins an answer into the form, and wakes the readers if that has changed.
-func (c *shared) take(a Answer) error {
+func (c *shared) take(a Answer) (err error) {
 	if err := cmp.Or(context.Cause(c.ctx), a.Err); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer func() { c.ended = err }() // at once, because the form may have a part of the answer
+	defer recoverPanic(c.key.Variable, &err)
 	if a.State != nil {
 		// A device's state replaces the copy. That of another replica is joined, and may lack a write that the last one had.
 		if c.loaded && !a.At.Reset && a.At.Trail != c.at.Trail {
