@@ -164,10 +164,31 @@ func (gSet) operation(w *write) []byte {
 type registerMap struct{}
 
 func (registerMap) open(v *variable, c *contents) joiner {
+	// A migration that ranges over a Go map has another result at each call. An entry must leave with the JSON that it came with.
+	type converted struct {
+		json  string
+		count int // 2 while an entry is overwritten with the same value
+	}
+	migrated := map[[2]string]converted{}
+	add := func(key, value string, n int) {
+		if !v.types[1].IsEarlier([]byte(value)) {
+			c.add(v.entry(key, value), n)
+			return
+		}
+		stored := [2]string{key, value}
+		e, known := migrated[stored]
+		if !known {
+			e.json = v.entry(key, value)
+		}
+		c.add(e.json, n)
+		if e.count += n; e.count > 0 {
+			migrated[stored] = e
+		} else {
+			delete(migrated, stored)
+		}
+	}
 	return joining(crdt.RegisterMapCodec(v.keyCodec(), verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
-		state.JoinTrace(delta,
-			func(key, value string) { c.add(v.entry(key, value), +1) },
-			func(key, value string) { c.add(v.entry(key, value), -1) })
+		state.JoinTrace(delta, func(key, value string) { add(key, value, +1) }, func(key, value string) { add(key, value, -1) })
 	})
 }
 

@@ -43,6 +43,11 @@ func (t *Type) Present(stored []byte) (plain []byte, err error) {
 	return plain, nil
 }
 
+// IsEarlier says whether a stored value has only earlier versions than the type, so that reading it runs a migration.
+func (t *Type) IsEarlier(stored []byte) bool {
+	return t.version > 1 && wire.VersionOf(wire.UpTo(stored, t.version)) < t.version
+}
+
 // Stored reverses Present.
 func (t *Type) Stored(plain []byte) ([]byte, error) {
 	switch {
