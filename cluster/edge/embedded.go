@@ -80,7 +80,7 @@ func (e *engine) Overtake(ctx context.Context, id wire.ID) error {
 	}
 	var at wire.Tail
 	for len(lacking) > 0 {
-		if err := (*Node)(e).tail(ctx, id, &at, func(wire.Object) {}); err != nil {
+		if err := (*Node)(e).tail(ctx, id, &at, (*Node)(e).whenHeld, func(wire.Object) {}); err != nil {
 			return named(id, err)
 		}
 		if lacking, err = e.lacks(ctx, id, lacking); err != nil {

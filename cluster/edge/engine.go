@@ -60,7 +60,7 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 			return err
 		}))
 	case how.Tail != nil: // the read is one step of a watch
-		return named(id, n.tail(ctx, id, how.Tail, use))
+		return named(id, n.tail(ctx, id, how.Tail, n.whenHeld, use))
 	case n.groupOf(ctx) != nil:
 		return named(id, n.groupOf(ctx).read(ctx, id, use))
 	case needsReplicas(how) || wire.BlockOf(ctx) != nil:
@@ -77,6 +77,15 @@ func (e *engine) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 		}
 		return err
 	}))
+}
+
+// readForCopy is Read for the shared copies. Those also wait for changes while they have no reader, and must not fetch a variable
+// that the application has just released.
+func (n *Node) readForCopy(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	if at := wire.ConsistencyOf(ctx).Tail; at != nil && !at.Now {
+		return named(id, n.tail(ctx, id, at, n.ifHeld, use))
+	}
+	return (*engine)(n).Read(ctx, id, use)
 }
 
 // Copies is for copies.Of. A read in a group must show the changes of that group, which no copy has.
@@ -100,12 +109,12 @@ func (e *engine) siloAfterFlush(ctx context.Context, id wire.ID) (wire.Engine, e
 }
 
 // tail is one step of a watch. It waits until the variable has changed since the position at, and moves at. It either calls
-// use with the whole state, or leaves the deltas in at.Novelties.
-func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, use func(wire.Object)) error {
+// use with the whole state, or leaves the deltas in at.Novelties. Held is whenHeld or ifHeld.
+func (n *Node) tail(ctx context.Context, id wire.ID, at *wire.Tail, held func(context.Context, wire.ID, func() error) error, use func(wire.Object)) error {
 	defer n.keepWhileAwaited(id)()
 	for {
 		var changed chan struct{}
-		err := n.whenHeld(ctx, id, func() error {
+		err := held(ctx, id, func() error {
 			state, err := n.machine.Pull(id, at)
 			if state != nil {
 				use(state)

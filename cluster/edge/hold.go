@@ -213,23 +213,25 @@ const (
 	postponedTime = 5 * time.Second
 )
 
+// ifHeld is whenHeld without fetching.
+func (n *Node) ifHeld(_ context.Context, id wire.ID, use func() error) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.closed {
+		return ErrClosed
+	}
+	// Use marks the variable as recently used, and says whether that must be stored. Unlisted says that the key is in a
+	// held range, and that no silo can be asked about it now. If the node knows all keys of that range, and this is none
+	// of them, Presume gives the variable an empty copy. So a new key of a range works offline.
+	if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
+		n.applyEffects()
+	}
+	return use()
+}
+
 // whenHeld calls use under mu. If that fails because a variable is not held, it fetches the variable and calls use again.
 func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error {
-	try := func() error {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if n.closed {
-			return ErrClosed
-		}
-		// Use marks the variable as recently used, and says whether that must be stored. Unlisted says that the key is in a
-		// held range, and that no silo can be asked about it now. If the node knows all keys of that range, and this is none
-		// of them, Presume gives the variable an empty copy. So a new key of a range works offline.
-		if n.machine.Use(id) || n.machine.Unlisted(id) && n.machine.Presume(id) {
-			n.applyEffects()
-		}
-		return use()
-	}
-	err := try()
+	err := n.ifHeld(ctx, id, use)
 	if !missing(err) {
 		return err
 	}
@@ -244,7 +246,7 @@ func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error
 		}
 		return err
 	}
-	return try()
+	return n.ifHeld(ctx, id, use)
 }
 
 // keepWhileAwaited keeps a variable from being released to make room, until done is called.

@@ -91,7 +91,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.place = wire.NewPlace((*engine)(n))
 	n.life, n.end = context.WithCancel(context.Background())
-	n.shared = copies.New((*engine)(n).Read, 0)
+	n.shared = copies.New(n.readForCopy, 0)
 	n.writer = newWriter(n, s)
 	opened := time.Now()
 	n.machine = device.New(device.Config{
