@@ -63,14 +63,16 @@ func (o origin) variablePage(ctx context.Context, q *eval.Query) (eval.Page, err
 	live := q.NewLive(false)
 	if shared := copies.Of(ctx, o.engine); shared != nil {
 		r, _, err := shared.Open(ctx, o.copyFor(q))
-		if err != nil {
+		if err == nil {
+			_, err = live.Update(ctx, r)
+			r.Close()
+		}
+		if err == nil {
+			return live.Page(), nil
+		}
+		if !errors.Is(err, wire.ErrDeleted) { // A deleted variable has no copy, but a read shows it as empty.
 			return eval.Page{}, err
 		}
-		defer r.Close()
-		if _, err := live.Update(ctx, r); err != nil {
-			return eval.Page{}, err
-		}
-		return live.Page(), nil
 	}
 	var state []byte
 	if err := o.engine.Read(ctx, o.id, func(object wire.Object) { state = object.State() }); err != nil {

@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -59,7 +60,7 @@ func (v *variable) confirmRead(ctx context.Context) error {
 }
 
 // readOnce calls one of two functions: viaCopy with a reader of the shared copy, or alone with a form of its own. It uses the
-// latter if the node shares no copies, and for a state of at most small bytes that has no copy yet.
+// latter if the node shares no copies, for a deleted variable, and for a state of at most small bytes that has no copy yet.
 func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, viaCopy func(*copies.Reader) error, alone func(copies.Form) error) error {
 	var r *copies.Reader
 	var state []byte
@@ -77,7 +78,10 @@ func (v *variable) readOnce(ctx context.Context, req copies.Request, small int, 
 			}
 		}
 		var more int
-		r, more, err = set.Open(ctx, req)
+		if r, more, err = set.Open(ctx, req); errors.Is(err, wire.ErrDeleted) { // Only watches fail for that.
+			a := set.Ask(ctx, v.id, 0)
+			state, err = a.State, a.Err
+		}
 		return fetched + more, err
 	})
 	if err != nil {

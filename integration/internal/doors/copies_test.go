@@ -93,6 +93,35 @@ func TestAReadThroughACopyIsFresh(t *testing.T) {
 	})
 }
 
+func TestAQueryOfADeletedVariableIsEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		require.NoError(t, Items.At(c, "k").Add(ctx, "milk"))
+		require.Equal(t, 1, must(query.At(c, Items, "k").Page(ctx, "")).Total)
+		require.NoError(t, Items.Delete(ctx, c.Silo(0), "k"))
+		time.Sleep(time.Second)
+		for _, p := range []variable.Place{c, c.Silo(0)} {
+			page, err := query.At(p, Items, "k").Page(ctx, "")
+			require.NoError(t, err)
+			require.Zero(t, page.Total)
+		}
+		require.JSONEq(t, `{"items":[],"total":0,"next":""}`, askQuery(ctx, c.Silo(0), "bob", "/queries/items/k", "").Body.String())
+	})
+}
+
+func TestAnIdleCopyDoesNotFetchAReleasedVariable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := graintest.Start(t, 1, Grains()), t.Context()
+		device := c.Device("alice")
+		for _, key := range numbered(0, 50) { // The copy's first poll races with Release.
+			must(query.At(device, Items, key).Page(ctx, ""))
+			device.Release(Items.At(device, key))
+		}
+		time.Sleep(time.Second)
+		require.Empty(t, device.Held())
+	})
+}
+
 func TestAPrincipalPaysOnceForACopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := graintest.StartWith(t, graintest.Config{Silos: 1, Grains: Grains(), Quota: silo.Quota{Memory: 2 << 20}})
