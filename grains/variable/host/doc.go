@@ -151,6 +151,7 @@
 //
 //	sessions.mu or replicator.receiving, replicator.mu, variable.mu, table.mu
 //	family.sorting, table.mu
+//	trails.publishing, replicator.mu, variable.mu
 //	trails.publishing, watchers.mu, trails.mu, unlogged.mu
 //
 // The ledger's goroutine holds the last three together, and then only tries a variable's lock. unlogged.mu may also be taken
