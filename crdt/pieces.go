@@ -13,12 +13,14 @@ import (
 // logs that limit the size of a message. Each piece is the encoding of a delta, and has at most limit bytes, unless
 // it is a single dot, row or entry that is larger. An empty digest is that of the least state.
 //
+// If the pieces together have at most limit bytes, there is only one, so that no reader sees a part of a change.
+//
 // Any number of the pieces can be joined, in any order. A replica that has joined some of them, and asks again with a
 // new digest, gets the rest. Additions come before removals. So if the pieces are joined in order, a reader of the
 // replica never misses an element of a set, or a key of an [ORMap], that is there both before and after.
 //
-// Pieces reads l, but the sequence does not. It can be used once, also after l has changed. It encodes everything
-// once. A lattice of another package is divided by its Parts, which are all made at the first piece.
+// Pieces reads l, but the sequence does not. It can be used once, also after l has changed. It encodes an answer
+// that exceeds the limit once. A lattice of another package is divided by its Parts, which are all made at the first piece.
 func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.Seq[[]byte], error) {
 	if len(digest) == 0 {
 		digest = EmptyState(codec).Digest()
@@ -34,8 +36,44 @@ func Pieces[L Lattice[L]](l L, digest []byte, codec Codec[L], limit int) (iter.S
 		return nil, err
 	}
 	return func(yield func([]byte) bool) {
-		_ = encodePieces(added, codec, limit, firstPiece, yield) && encodePieces(removed, codec, limit, firstPiece, yield)
+		first := &heldPieces{room: limit, yield: yield}
+		if !encodePieces(added, codec, limit, firstPiece, first.add) || !encodePieces(removed, codec, limit, firstPiece, first.add) {
+			return
+		}
+		if len(first.held) > 1 {
+			if added.IsEmpty() {
+				added = removed
+			} else if !removed.IsEmpty() {
+				added.Join(removed)
+			}
+			if whole := codec.Append(nil, added); len(whole) <= limit {
+				first.held = [][]byte{whole}
+			}
+		}
+		first.flush()
 	}, nil
+}
+
+// heldPieces holds the first pieces back until they exceed the room. If they never do, the answer need not be divided.
+type heldPieces struct {
+	held  [][]byte
+	room  int
+	yield func([]byte) bool
+}
+
+func (h *heldPieces) add(piece []byte) bool {
+	h.held, h.room = append(h.held, piece), max(h.room-len(piece), -1)
+	return h.room >= 0 || h.flush()
+}
+
+func (h *heldPieces) flush() bool {
+	for _, piece := range h.held {
+		if !h.yield(piece) {
+			return false
+		}
+	}
+	h.held = nil
+	return true
 }
 
 // firstPiece is how many dots, rows or entries the first piece has: too few to take much memory whatever they are.

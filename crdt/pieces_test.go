@@ -3,6 +3,7 @@ package crdt
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -171,4 +172,34 @@ func TestPiecesOfTypesWithBucketsResume(t *testing.T) {
 	resumed(t, set, least(), GSetCodec(ints))
 	resumed(t, lww, NewRegisterMap(ints, ints), RegisterMapCodec(ints, ints))
 	resumed(t, gmap, NewGMap(ints, least), GMapCodec(ints, GSetCodec(ints)))
+}
+
+// A piece may end in the middle of a change. So an answer that fits into one piece must not be divided.
+func TestASmallAnswerIsOnePiece(t *testing.T) {
+	t.Parallel()
+	text, m := new(Text), &Minter{Actor: 1}
+	for range 20 {
+		_, err := text.Splice(m, 0, 0, " a word ")
+		require.NoError(t, err)
+	}
+	pieces, err := Pieces(text, nil, Codec[*Text]{Append: func(b []byte, v *Text) []byte { return v.Append(b) }, Decode: DecodeText}, 1000)
+	require.NoError(t, err)
+	require.Equal(t, [][]byte{text.Append(nil)}, slices.Collect(pieces))
+
+	codec := SetCodec(StringCodec[string]())
+	set := NewSet[string]()
+	set.Add(m, "removed")
+	replica := set.Clone()
+	set.Remove("removed")
+	for i := range 50 {
+		set.Add(m, fmt.Sprint(i))
+	}
+	pieces, err = Pieces(set, replica.Digest(), codec, 1000)
+	require.NoError(t, err)
+	all := slices.Collect(pieces)
+	require.Len(t, all, 1, "additions and removals arrive together")
+	whole, err := codec.Decode(all[0])
+	require.NoError(t, err)
+	replica.Join(whole)
+	require.True(t, replica.Equal(set))
 }
