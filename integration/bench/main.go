@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/flowcluster"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/grains"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/growth"
-	"github.com/martinelli-go/martinelli/integration/bench/internal/lists"
+	sharedlists "github.com/martinelli-go/martinelli/integration/bench/internal/lists"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/regions"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/scale"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/text"
@@ -53,7 +53,7 @@ var program = report.Program{
 	grains.Benchmark,
 	grains.Work,
 	growth.Benchmark,
-	lists.Benchmark,
+	sharedlists.Benchmark,
 	regions.Benchmark,
 	scale.Benchmark,
 	text.Benchmark,
