@@ -21,6 +21,8 @@ type Roster struct {
 	CaughtUp func(SiloID) bool
 	// Gone says that a store has been removed from the cluster.
 	Gone func(SiloID) bool
+	// Crashed says that a dead silo has not shut down gracefully. Nil: all have.
+	Crashed func(SiloID) bool
 }
 
 // Next returns the next change of the configuration, or false if there is none to make now.
@@ -65,6 +67,11 @@ func (r Roster) server(id SiloID) (Server, bool) {
 func (r Roster) lives(id SiloID) bool {
 	m, ok := r.Table.Member(id)
 	return ok && m.Alive()
+}
+
+// livesOrRestarts includes a silo that has crashed and answers again. The view admits it only a little later.
+func (r Roster) livesOrRestarts(id SiloID) bool {
+	return r.lives(id) || r.Crashed != nil && r.Crashed(id) && r.answers(id) && !r.Gone(id)
 }
 
 func (r Roster) answers(id SiloID) bool { return id == r.Leader || r.CaughtUp(id) }
@@ -112,7 +119,7 @@ func (r Roster) at(id SiloID) (VoterChange, bool) {
 
 // demote takes the vote from one that is not wanted, from those that do not answer first.
 func (r Roster) demote() (VoterChange, bool) {
-	all, living := r.voters(anybody), r.voters(r.lives)
+	all, living := r.voters(anybody), r.voters(r.livesOrRestarts)
 	// helps: a majority would be smaller without the dead voters. That counts only once all wanted silos vote,
 	// because until then a replacement is coming, which is the better cure.
 	helps := len(r.Wanted) > 0 && r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
@@ -123,7 +130,7 @@ func (r Roster) demote() (VoterChange, bool) {
 			}
 			// A vote is needless if there are too many, or if its silo is dead and is gone for good or only enlarges the
 			// majority. dispensable checks that a majority of the remaining voters answers.
-			needless := all > r.Replicas || !r.lives(s.ID) && (helps || r.Gone(s.ID))
+			needless := all > r.Replicas || !r.livesOrRestarts(s.ID) && (helps || r.Gone(s.ID))
 			if needless && dispensable(s.ID, r.Servers, r.answers) {
 				return VoterChange{Op: DemoteVoter, ID: s.ID}, true
 			}

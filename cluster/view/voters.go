@@ -59,6 +59,8 @@ type Electorate struct {
 	Gone func(SiloID) bool
 	// Awaited says that a silo has died a short while ago, and may be back soon. Nil: none is.
 	Awaited func(SiloID) bool
+	// Crashed says that a dead silo has not shut down gracefully. Nil: all have.
+	Crashed func(SiloID) bool
 	// Wanted is the silo that should lead, see [Table.WantedLeader]. "": any of the leaders' zone.
 	Wanted SiloID
 	// Max is the most voters that there are to be. Default 5.
@@ -221,12 +223,14 @@ func (e Electorate) demoteDead(s survey) (VoterChange, bool) {
 	return VoterChange{}, false
 }
 
-// isRestarting says that a voter that is dead in the view is coming back: it answers, and the leader has not been active since
-// before its death. A silo that has just left an active leader answers too, but only until it has passed its vote on.
+// isRestarting says that a voter that is dead in the view is coming back: it answers, and it has crashed or the leader has not
+// been active since before its death. A silo that has just left an active leader answers too, but only until it has passed
+// its vote on.
 func (e Electorate) isRestarting(v Server) bool {
 	m, _ := e.Table.Member(v.ID)
 	leader, _ := e.Table.Member(e.Leader)
-	return e.answers(v.ID) && !e.gone(v.ID) && (leader.State != Active || m.Since < leader.Since)
+	crashed := e.Crashed != nil && e.Crashed(v.ID)
+	return e.answers(v.ID) && !e.gone(v.ID) && (crashed || leader.State != Active || m.Since < leader.Since)
 }
 
 // demote takes the vote from those that leave, once there are others, and from those that are too many.

@@ -308,3 +308,30 @@ func TestVotersKeepTheirVotesWhileAllSilosRestart(t *testing.T) {
 		require.False(t, changes, "%s: %v", name, change)
 	}
 }
+
+// Silos 1 and 2 have crashed and restart. The disk of silo 2 is lost, but its last answer is still recent.
+func TestVotersThatRestartAfterACrashKeepTheirVotes(t *testing.T) {
+	t.Parallel()
+	c := newMembershipLog(t, 3)
+	for n := range 3 {
+		c.join(n, 1)
+	}
+	c.put(Remove{Run: member(1, 1).Run})
+	c.put(Remove{Run: member(2, 1).Run})
+	for _, silent := range []bool{false, true} {
+		c.lagging[member(2, 1).ID] = silent
+		for _, crashed := range []bool{true, false} {
+			e := c.electorate()
+			e.Crashed = func(SiloID) bool { return crashed }
+			change, changes := e.Next()
+			require.Equal(t, !crashed, changes, "silo 2 is silent: %v; %v", silent, change)
+
+			ledger := Roster{
+				Table: e.Table, Servers: e.Servers, Leader: e.Leader, Wanted: []SiloID{e.Leader}, Replicas: 3,
+				Addr: e.Addr, CaughtUp: e.CaughtUp, Gone: e.Gone, Crashed: e.Crashed,
+			}
+			change, changes = ledger.Next()
+			require.Equal(t, !crashed, changes, "in another ledger; silo 2 is silent: %v; %v", silent, change)
+		}
+	}
+}

@@ -109,6 +109,7 @@ func (s *Keeper) roster(members consensus.Members, wanted []view.SiloID) view.Ro
 	stores, _ := s.Ledgers.MembershipLog.Members()
 	r := view.Roster{
 		Table: s.Self.Views.Current(), Leader: s.Self.ID, Wanted: wanted, Replicas: s.Ledgers.Layout.Replicas,
+		Crashed: s.Membership.Crashed,
 		Addr: func(member view.Member) string {
 			at, _ := address.OfLog(member.Addr) // checked when it joined
 			return at

@@ -68,3 +68,21 @@ func TestHostileEntriesOfViews(t *testing.T) {
 	require.Zero(t, v.membership.views.Current().Number)
 	require.Empty(t, v.membership.views.Current().Members)
 }
+
+func TestACrashDiffersFromAGracefulShutdown(t *testing.T) {
+	t.Parallel()
+	v, run := newViews(t), view.Run{ID: "b", Incarnation: 1}
+	v.Apply(1, up("b", 1))
+	require.False(t, v.membership.Crashed("b"))
+	v.Apply(2, view.EncodeCommands(view.Leave{Run: run}))
+	v.Apply(3, view.EncodeCommands(view.Remove{Run: run, Mark: 1}))
+	v.Apply(4, up("c", 1))
+	left, _ := v.membership.views.Current().Member("b")
+	require.Equal(t, view.Dead, left.State)
+	require.False(t, v.membership.Crashed("b"))
+
+	v.Apply(5, up("b", 2))
+	v.Apply(6, view.EncodeCommands(view.Remove{Run: view.Run{ID: "b", Incarnation: 2}, Mark: 1}))
+	require.True(t, v.membership.Crashed("b"))
+	require.False(t, v.membership.Crashed("unknown"))
+}

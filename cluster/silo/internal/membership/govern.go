@@ -45,6 +45,29 @@ func (m *Membership) gone(members consensus.Members) map[view.SiloID]bool {
 	return gone
 }
 
+// noteLeaving remembers which incarnations shut down gracefully, because the view does not say how a dead one has ended.
+// It must see every view; mu is held.
+func (m *Membership) noteLeaving(t *view.Table) {
+	if t == m.views.Current() {
+		return
+	}
+	leaving := map[view.Run]bool{}
+	for _, member := range t.Members {
+		if member.State == view.Leaving || m.leaving[member.Run] {
+			leaving[member.Run] = true
+		}
+	}
+	m.leaving = leaving
+}
+
+// Crashed says that a store is dead in the view, and that this silo has seen no graceful shutdown of it.
+func (m *Membership) Crashed(id view.SiloID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	member, known := m.views.Current().Member(id)
+	return known && !member.Alive() && !m.leaving[member.Run]
+}
+
 // govern lets the leader decide who votes in the log.
 func (d *Driver) govern(ctx context.Context) {
 	m := d.Membership
@@ -156,7 +179,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 	}
 	caughtUp := map[view.SiloID]bool{}
 	e := view.Electorate{
-		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.awaited,
+		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.awaited, Crashed: m.Crashed,
 		Gone:     func(id view.SiloID) bool { return gone[id] },
 		CaughtUp: func(id view.SiloID) bool { return caughtUp[id] },
 		Addr: func(member view.Member) string {

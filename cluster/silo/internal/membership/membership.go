@@ -56,6 +56,7 @@ type Membership struct {
 	leads    time.Time            // since when
 	added    map[string]time.Time // when this leader saw each store in the log first
 	expelled map[view.SiloID]bool // by an administrator, as far as this leader was told
+	leaving  map[view.Run]bool    // the incarnations in the view that have begun a graceful shutdown
 	effects  []view.Effect        // memory for the next step
 	pending  []view.Effect        // for the Driver to carry out
 	wake     chan struct{}        // one: there is something pending
@@ -123,6 +124,7 @@ func (m *Membership) apply(entry []byte) ([]byte, error) {
 	m.mu.Lock()
 	a, err := m.registry.Apply(entry)
 	if err == nil {
+		m.noteLeaving(a.Table)
 		m.stepAll(a)
 		if own, ok := a.Table.Has(m.self); ok && own.State == view.Joining {
 			m.stepAll(view.Tick{}) // it asks for its lease, and then for slots, without waiting for a tick
@@ -148,6 +150,7 @@ func (m *Membership) restore(r io.Reader) error {
 	err := m.registry.Restore(r)
 	a := m.registry.Current()
 	if err == nil {
+		m.noteLeaving(a.Table)
 		m.stepAll(a)
 	}
 	m.mu.Unlock()
