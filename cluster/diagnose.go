@@ -93,6 +93,8 @@ func (r *Report) wrongWith(s *SiloReport) string {
 		return fmt.Sprintf("silo %s does not answer: %s. See whether its process runs, and whether this machine reaches its port", s.Addr, s.Silent)
 	case unreached:
 		return fmt.Sprintf("silo %s answers, but no other silo reaches it. Open both of its ports, %s and the next, between the silos", s.Addr, s.Addr)
+	case s.restarting:
+		return fmt.Sprintf("silo %s has restarted, and does not serve yet. That takes a few seconds after a crash. If it lasts, see its log", s.Addr)
 	case s.View < r.View:
 		return fmt.Sprintf("silo %s is behind: it has version %d of the membership, the newest is %d. If this lasts, see whether the other silos reach both of its ports", s.Addr, s.View, r.View)
 	}

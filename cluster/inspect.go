@@ -105,6 +105,7 @@ type SiloReport struct {
 	CallRate uint64 `json:"calls_per_second,omitempty"`
 
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
+	restarting        bool // the process that answers is newer than the one in the membership
 	handedOver        bool // it is dead, and has given its variables to other silos
 	handoverUnknown   bool // handedOver means nothing, because earlier releases do not report it
 	ledgersToHandOver int  // ledgers in which it votes, and an active silo could take its place
@@ -410,6 +411,7 @@ func (in *inspection) report() *Report {
 		if r := in.reports[m.Addr]; r != nil && r.Silo == m.ID {
 			s.Version, s.View, s.Leads, s.Term, s.Applied = r.Version, r.View, r.Leads, r.Term, r.Applied
 			s.LeadsLedger, s.LedgerTerm = r.LeadsLedger, r.LedgerTerm
+			s.restarting = r.Incarnation > m.Incarnation
 			clock, compared := off[m.Addr]
 			s.setFigures(r, clock, compared, in.heard[m.Addr])
 			s.Grains = countsByKind(r.Kinds)

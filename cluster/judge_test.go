@@ -186,6 +186,17 @@ func TestASiloThatAnEarlierReleaseHasDrainedIsNoProblem(t *testing.T) {
 	}
 }
 
+func TestASiloThatIsNotAdmittedAfterARestartIsAProblem(t *testing.T) {
+	t.Parallel()
+	for answers, problems := range map[uint64]string{0: `^\[\]$`, 7: `^\[\]$`, 8: "silo a has restarted, and does not serve yet"} {
+		in := newInspection(nil, Inspection{})
+		in.reports["a"] = &link.Report{Silo: "a", Incarnation: answers, Leads: true, LeadsLedger: true, Members: []link.ReportMember{
+			{ID: "a", Addr: "a", Incarnation: 7, State: stateUp, Log: link.Voter},
+		}}
+		require.Regexp(t, problems, in.report().Problems, "incarnation %d", answers)
+	}
+}
+
 func TestALogThatLacksVotersIsAProblem(t *testing.T) {
 	t.Parallel()
 	// Each letter is a silo. In replicas, a capital letter has no vote.

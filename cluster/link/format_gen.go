@@ -2123,6 +2123,7 @@ func putReport(b []byte, v *Report) []byte {
 	for i := range v.LedgerVoters {
 		b = protowire.AppendString(append(b, 0x9a, 0x02), string(v.LedgerVoters[i]))
 	}
+	b = wire.AppendUint(b, 36, uint64(v.Incarnation))
 	return b
 }
 
@@ -2315,6 +2316,12 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			v.LedgerVoters = append(v.LedgerVoters, string(raw))
+		case 36:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Incarnation = uint64(raw)
 		}
 	}
 	return err

@@ -53,6 +53,8 @@ type Report struct {
 	LogVoters    []string `pb:"34"`
 	LedgerVoters []string `pb:"35"`
 
+	Incarnation uint64 `pb:"36"` // of the process that answers; older builds send none
+
 	Kinds []KindCount `pb:"11"` // where they were asked for
 
 	// Suspects are the members from which the leader of the log hears too little. Only that leader reports any.

@@ -91,7 +91,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		Leader: view.SiloID(stats.Leadership.Leader.ID), Leads: stats.Leadership.Self, Term: stats.Leadership.Term, Applied: stats.Applied,
 		Ledger: view.SiloID(decides.Leader.ID), LeadsLedger: decides.Self, LedgerTerm: decides.Term,
 	}
-	r.CallRate = s.CallRate()
+	r.Incarnation, r.CallRate = s.Self.Run().Incarnation, s.CallRate()
 	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Ledgers.Layout, Replicas: s.Ledgers.Report()}
 	// A store that has left the membership log is a member of the cluster until ledger 0 has removed it too.
 	stores, ledger := s.Ledgers.Members()
