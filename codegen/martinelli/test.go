@@ -74,7 +74,7 @@ func (c *testCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	temp, err := os.MkdirTemp("", "martinelli-test-")
+	temp, err := replay.MakeTempDir()
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	if err != nil {
 		return f, err
 	}
-	dir, err := os.MkdirTemp("", "simulate-")
+	dir, err := replay.MakeTempDir()
 	if err != nil {
 		return f, err
 	}

@@ -2,8 +2,10 @@ package replay
 
 import (
 	"context"
+	"crypto/rand"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
@@ -21,6 +23,13 @@ const OutOfMemory = "the seed has exceeded its memory limit"
 // MemoryLimit returns an entry for the Env of a [Command] that sets its memory limit. With exact replay no garbage is
 // collected, so the limit applies to the sum of all allocations.
 func MemoryLimit(mib int) string { return memoryVariable + "=" + strconv.Itoa(mib) }
+
+// MakeTempDir creates a directory for the TMPDIR of a [Command]. Unlike that of os.MkdirTemp, its name has a fixed length.
+// Code that resolves symbolic links allocates a string for each parent directory, whose size shifts later addresses.
+func MakeTempDir() (string, error) {
+	dir := filepath.Join(os.TempDir(), "martinelli-"+rand.Text()[:12])
+	return dir, os.Mkdir(dir, 0o700)
+}
 
 // Command returns the command that runs one seed in a binary from [Build]. Callers may append to its Env.
 // When ctx ends, the process prints the stacks of its goroutines and exits. On Windows it is killed.

@@ -173,6 +173,18 @@ func TestPatchedRuntime(t *testing.T) {
 	})
 }
 
+func TestTemporaryDirectoriesHaveNamesOfOneLength(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	lengths := map[int]bool{}
+	for range 100 {
+		dir, err := replay.MakeTempDir()
+		require.NoError(t, err)
+		require.NoError(t, os.Remove(dir))
+		lengths[len(dir)] = true
+	}
+	require.Len(t, lengths, 1)
+}
+
 func TestAnUnknownVersionOfGoBuildsWithoutThePatch(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the fake go command is a shell script")
