@@ -83,7 +83,7 @@ func (r *Register[V]) ObserveLate(op RegisterOp[V]) RegisterOp[V] {
 }
 
 // ObserveLate returns op, which was prepared at another state, with timestamps above those of the writes that m holds
-// for its keys.
+// for its keys. An update then applies to m's record, if that is later than the one which it names.
 func (m *RegisterMap[K, V]) ObserveLate(op RegisterMapOp[K, V]) RegisterMapOp[K, V] {
 	last := map[K]int64{}
 	next := func(k K, at int64) int64 {
@@ -104,7 +104,11 @@ func (m *RegisterMap[K, V]) ObserveLate(op RegisterMapOp[K, V]) RegisterMapOp[K,
 	for i, e := range op.Set {
 		sets[i] = RegisterMapSet[K, V]{e.Key, e.Value, next(e.Key, e.Timestamp)}
 	}
+	if op.prepared == nil {
+		op.prepared = op.Set
+	}
 	op.Set, op.Remove = sets, removes
+	op.Update = stampUpdates(m, op.Update, func(given int64) int64 { return given })
 	return op
 }
 

@@ -167,17 +167,26 @@ func (op RegisterOp[V]) EffectAs(actor Actor, n *Naming) *Register[V] {
 
 // EffectAs is Effect of writes that a device has made; see [Naming]. n may be nil.
 func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V] {
-	if len(op.Set)+len(op.Remove) == 0 {
+	if len(op.Set)+len(op.Remove)+len(op.Update) == 0 {
 		return nil
 	}
-	delta := NewRegisterMap(op.keys, op.values)
+	delta := &RegisterMap[K, V]{keys: op.keys, values: op.values, merging: op.merging}
 	for _, e := range op.Remove {
 		delta.putLater(e.Key, mapEntry[V]{stamp: n.sign(e.Timestamp, actor)})
 	}
-	for _, e := range op.Set {
-		delta.putLater(e.Key, mapEntry[V]{n.sign(e.Timestamp, actor), true, plain(e.Value)})
+	for i, e := range op.Set {
+		prepared := e.Timestamp
+		if i < len(op.prepared) {
+			prepared = op.prepared[i].Timestamp
+		}
+		delta.putLater(e.Key, delta.newEntry(n.sign(e.Timestamp, actor), prepared, e.Value))
 	}
-	return delta
+	for _, u := range op.Update {
+		if r, ok := updateRecord(u.Record, u.Fields, n.sign(u.Timestamp, actor)); ok {
+			delta.write(nil, plain(u.Key), entryOf(r, op.values))
+		}
+	}
+	return orNil(delta)
 }
 
 // Renaming calls each with the names that observed dots are to have. Edge nodes use it for a change that they make again.

@@ -106,7 +106,13 @@ func encodePieces[L Lattice[L]](l L, codec Codec[L], limit, n int, yield func([]
 			}
 			continue
 		}
-		if !yield(b) {
+		if large, ok := any(piece).(oversized[L]); ok && len(b) > limit {
+			for part := range large.split() {
+				if !yield(codec.Append(nil, part)) {
+					return false
+				}
+			}
+		} else if !yield(b) {
 			return false
 		}
 		// Half the limit leaves room for those that are larger than the ones before them.

@@ -11,6 +11,8 @@ type mapEntry[V any] struct {
 	stamp stamp
 	live  bool // false: a tombstone
 	value kept[V]
+	// history is nil in a plain map; see mergingmap.go.
+	history *recordHistory
 }
 
 // shows says whether a reader gets the entry's value.
@@ -21,6 +23,8 @@ func (e *mapEntry[V]) shows() bool { return e.live && !e.value.as.hides() }
 // Removing a key writes a tombstone, which stays and takes memory for its key. A later Set wins over the tombstone.
 // An earlier Set that arrives late does not bring the key back. If the stamps are equal, a value wins over a
 // tombstone.
+//
+// The values of a map from [NewMergingMap] also merge by field.
 //
 // A map that compares or hashes needs the codecs that NewRegisterMap was given. A zero RegisterMap takes the codecs
 // of what is joined into it, and nil can be read as empty. Keys and values are not copied and must not be changed.
@@ -33,7 +37,8 @@ type RegisterMap[K comparable, V any] struct {
 	keys    Codec[K]
 	values  Codec[V]
 	entries keyMap[K, mapEntry[V]]
-	live    int // entries of plain keys that show
+	live    int  // entries of plain keys that show
+	merging bool // see NewMergingMap
 }
 
 // NewRegisterMap returns an empty map.
@@ -43,6 +48,12 @@ func NewRegisterMap[K comparable, V any](keys Codec[K], values Codec[V]) *Regist
 
 // Get returns the value of k and whether there is one.
 func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
+	e := m.winner(k)
+	return e.value.v, e.shows()
+}
+
+// winner returns the entry that decides what k shows.
+func (m *RegisterMap[K, V]) winner(k K) mapEntry[V] {
 	all := m.list()
 	e := all.plain[k]
 	if all.foreign != nil { // k may have variants: the latest write among those that are not removed wins
@@ -52,14 +63,14 @@ func (m *RegisterMap[K, V]) Get(k K) (v V, ok bool) {
 			}
 		}
 	}
-	return e.value.v, e.shows()
+	return e
 }
 
-// Timestamp returns the timestamp of the last write to k, and whether there was one. A remove is a write too.
+// Timestamp returns the timestamp of the last write to k, and whether there was one. Removes and updates are writes too.
 func (m *RegisterMap[K, V]) Timestamp(k K) (ts int64, ok bool) {
 	for _, e := range m.list().variants(k) {
-		if !ok || e.stamp.at > ts {
-			ts, ok = e.stamp.at, true
+		if at := e.history.latest(e.stamp.at); !ok || at > ts {
+			ts, ok = at, true
 		}
 	}
 	return ts, ok
@@ -71,8 +82,8 @@ func (m *RegisterMap[K, V]) MaxTimestamp() int64 {
 	var latest int64
 	first := true
 	for _, e := range m.list().all {
-		if first || e.stamp.at > latest {
-			latest, first = e.stamp.at, false
+		if at := e.history.latest(e.stamp.at); first || at > latest {
+			latest, first = at, false
 		}
 	}
 	return latest
@@ -134,7 +145,23 @@ func (m *RegisterMap[K, V]) like() *RegisterMap[K, V] {
 	if m == nil {
 		return &RegisterMap[K, V]{}
 	}
-	return NewRegisterMap(m.keys, m.values)
+	return &RegisterMap[K, V]{keys: m.keys, values: m.values, merging: m.merging}
+}
+
+// only returns a map with m's codecs and one entry.
+func (m *RegisterMap[K, V]) only(k kept[K], e mapEntry[V]) *RegisterMap[K, V] {
+	one := m.like()
+	one.put(k, e)
+	return one
+}
+
+// newEntry returns the entry of a Set. prepared is its timestamp before the ledger has changed that.
+func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
+	e := mapEntry[V]{stamp: s, live: true, value: plain(v)}
+	if m.merging {
+		e.history = &recordHistory{hash: hashOfSet(prepared, m.values.Append(nil, v))}
+	}
+	return e
 }
 
 func (m *RegisterMap[K, V]) put(k kept[K], e mapEntry[V]) {
@@ -158,7 +185,7 @@ func compareEntries[V any](codec Codec[V], a, b *mapEntry[V]) int {
 
 // Set writes k and returns the delta. If the map holds a later write of k, that write stays, and the delta is nil.
 func (m *RegisterMap[K, V]) Set(ts int64, actor Actor, k K, v V) *RegisterMap[K, V] {
-	return m.write(nil, plain(k), mapEntry[V]{stamp{ts, actor}, true, plain(v)})
+	return m.write(nil, plain(k), m.newEntry(stamp{ts, actor}, ts, v))
 }
 
 // Remove writes a tombstone for k, even if k is not in the map, and returns the delta. If the map holds a later write
@@ -174,13 +201,16 @@ func (m *RegisterMap[K, V]) Remove(ts int64, actor Actor, k K) *RegisterMap[K, V
 	return delta
 }
 
-// write puts an entry unless the key has a later one. Then it adds the entry to a delta, which may be nil.
+// write joins an entry into that of its key, and adds what is new to a delta, which may be nil.
 func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k kept[K], e mapEntry[V]) *RegisterMap[K, V] {
 	mustEqualItself(k.v)
-	if old, ok := m.entries.get(k); ok && compareEntries(m.values, &e, &old) <= 0 {
-		return delta
+	joined := e
+	if old, ok := m.entries.get(k); ok {
+		if joined, e, ok = joinEntries(m.values, &old, &e); !ok {
+			return delta
+		}
 	}
-	m.put(k, e)
+	m.put(k, joined)
 	if delta == nil {
 		delta = m.like()
 	}
@@ -194,6 +224,7 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 		return nil
 	}
 	m.keys, m.values = either(m.keys, delta.keys), either(m.values, delta.values)
+	m.merging = m.merging || delta.merging
 	var novelty *RegisterMap[K, V]
 	if n := len(delta.entries.plain); n >= manyKeys && m.IsEmpty() { // All entries will win.
 		novelty = m.like()
@@ -213,7 +244,10 @@ func (m *RegisterMap[K, V]) LessOrEqual(o *RegisterMap[K, V]) bool {
 	}
 	for k, e := range m.list().all {
 		other, ok := o.entries.get(k)
-		if !ok || compareEntries(either(m.values, o.values), &e, &other) > 0 {
+		if !ok {
+			return false
+		}
+		if _, _, changes := joinEntries(either(m.values, o.values), &other, &e); changes {
 			return false
 		}
 	}
@@ -234,7 +268,7 @@ func (m *RegisterMap[K, V]) Clone() *RegisterMap[K, V] {
 	return c
 }
 
-// Parts implements Lattice: each entry by itself.
+// Parts implements Lattice: each entry by itself. In a merging map, so is each update whose Set the map lacks.
 func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 	var parts []*RegisterMap[K, V]
 	if m == nil {
@@ -242,9 +276,13 @@ func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 	}
 	for _, k := range byBucket(m.entries, m.keys) {
 		e, _ := m.entries.get(k)
-		p := m.like()
-		p.put(k, e)
-		parts = append(parts, p)
+		if !e.history.updated() {
+			parts = append(parts, m.only(k, e))
+			continue
+		}
+		for _, r := range recordOf(&e, m.values).parts() {
+			parts = append(parts, m.only(k, partOf(&e, r)))
+		}
 	}
 	return parts
 }
@@ -253,8 +291,9 @@ func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 // this build cannot tell from the given encodings, or all keys if none is given. It includes their tombstones.
 func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], like ...string) *RegisterMap[string, string] {
 	out := NewRegisterMap(StringCodec[string](), StringCodec[string]())
+	out.merging = m != nil && m.merging
 	for k, e := range m.list().alike(keys, like) {
-		encoded := mapEntry[string]{stamp: e.stamp, live: e.live}
+		encoded := mapEntry[string]{stamp: e.stamp, live: e.live, history: e.history}
 		if e.live {
 			encoded.value.v = string(e.value.append(nil, values))
 		}
@@ -269,6 +308,9 @@ func (m *RegisterMap[K, V]) String() string {
 }
 
 func (e *mapEntry[V]) append(b []byte, values Codec[V]) []byte {
+	if e.history != nil {
+		return recordOf(e, values).append(b)
+	}
 	b = e.stamp.append(b)
 	if e.live {
 		b = e.value.field(b, 4, values)
@@ -276,10 +318,14 @@ func (e *mapEntry[V]) append(b []byte, values Codec[V]) []byte {
 	return b
 }
 
-// Append appends the canonical encoding, message RegisterMap of crdt.proto. It sorts the entries by the bytes of
-// their keys: O(n log n).
+// Append appends the canonical encoding, message RegisterMap or MergingMap of crdt.proto. It sorts the entries by
+// the bytes of their keys: O(n log n).
 func (m *RegisterMap[K, V]) Append(b []byte, keys Codec[K], values Codec[V]) []byte {
-	b = appendVersion(b)
+	if m != nil && m.merging {
+		b = appendUint(b, 1, mergingVersion)
+	} else {
+		b = appendVersion(b)
+	}
 	for _, e := range m.list().sorted(keys) {
 		b = appendNested(b, 2, func(b []byte) []byte {
 			return e.value.append(appendBytes(b, 1, e.bytes), values)

@@ -17,11 +17,13 @@ import (
 type entryID struct {
 	entryHash
 	stamp stamp
+	// updated says that the entry has updates, which may belong to a later Set than its own. Digests leave it out.
+	updated bool
 }
 
 func (m *RegisterMap[K, V]) id(k kept[K], e *mapEntry[V], buf []byte) (entryID, []byte) {
 	buf = k.append(buf[:0], m.keys)
-	id := entryID{entryHash{key: xxh3.Hash(buf)}, e.stamp}
+	id := entryID{entryHash{key: xxh3.Hash(buf)}, e.stamp, e.history.updated()}
 	buf = e.append(buf[:0], m.values)
 	id.value = xxh3.Hash(buf)
 	return id, buf
@@ -76,9 +78,9 @@ func appendFixed64(b []byte, num protowire.Number, v uint64) []byte {
 	return protowire.AppendFixed64(b, v)
 }
 
-// Since implements Lattice. If the digest lists entries, the answer is exact, with one exception: if two different
-// values have the same stamp, the value here is sent, even if the other one is larger. If the digest has buckets, the
-// answer is all entries of the buckets that differ. See also [FineDigest].
+// Since implements Lattice. If the digest lists entries, the answer is exact, with two exceptions. If two different
+// values have the same stamp, the value here is sent, even if the other one is larger. So is an entry with updates, if it differs.
+// If the digest has buckets, the answer is all entries of the buckets that differ. See also [FineDigest].
 func (m *RegisterMap[K, V]) Since(digest []byte) (*RegisterMap[K, V], error) {
 	d, err := decodeMapDigest(digest)
 	if err != nil || m.IsEmpty() {
@@ -116,7 +118,7 @@ func (d *mapDigest) lists(id entryID) bool {
 		return false
 	}
 	c := id.stamp.compare(theirs.stamp)
-	return c < 0 || c == 0 && id.value == theirs.value
+	return c < 0 && !id.updated || c == 0 && id.value == theirs.value
 }
 
 func decodeMapDigest(b []byte) (*mapDigest, error) {

@@ -19,19 +19,25 @@ type RegisterMapRemove[K comparable] struct {
 
 // RegisterMapOp is a group of writes before it has a replica id. An atomic block records it. Removes come first,
 // then Sets in order: of several writes of one key, the last wins.
+//
+// Update is for the maps of [NewMergingMap]. An operation with updates has no other writes, and updates each key once.
 type RegisterMapOp[K comparable, V any] struct {
 	Set    []RegisterMapSet[K, V]
 	Remove []RegisterMapRemove[K]
+	Update []RegisterMapUpdate[K]
 
-	keys   Codec[K]
-	values Codec[V]
+	keys    Codec[K]
+	values  Codec[V]
+	merging bool
+	// prepared is Set as it was before ObserveLate, or nil. The ids of records must not change.
+	prepared []RegisterMapSet[K, V]
 }
 
 // Prepare returns op with a timestamp for every entry. This is now, or just above the write that the entry replaces,
 // in the map or earlier in op, if that is later. A key that does not equal itself, such as NaN, causes a panic.
 func (m *RegisterMap[K, V]) Prepare(op RegisterMapOp[K, V], now int64) RegisterMapOp[K, V] {
 	if m != nil {
-		op.keys, op.values = m.keys, m.values
+		op.keys, op.values, op.merging = m.keys, m.values, m.merging
 	}
 	last := make(map[K]int64, len(op.Set)+len(op.Remove))
 	next := func(k K) int64 {
@@ -53,7 +59,8 @@ func (m *RegisterMap[K, V]) Prepare(op RegisterMapOp[K, V], now int64) RegisterM
 	for i, e := range op.Set {
 		sets[i] = RegisterMapSet[K, V]{e.Key, e.Value, next(e.Key)}
 	}
-	op.Set, op.Remove = sets, removes
+	op.Set, op.Remove, op.prepared = sets, removes, nil
+	op.Update = stampUpdates(m, op.Update, func(int64) int64 { return now })
 	return op
 }
 
@@ -84,27 +91,43 @@ func AppendRegisterMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], 
 			return appendUint(b, 2, zigzag(e.Timestamp))
 		})
 	}
+	for _, u := range op.Update {
+		b = appendNested(b, 4, func(b []byte) []byte { return appendUpdate(b, u, keys) })
+	}
 	return b
 }
 
 // DecodeRegisterMapOp reads an operation that fills b. Other bytes give a *DecodeError.
 func DecodeRegisterMapOp[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (RegisterMapOp[K, V], error) {
-	op := RegisterMapOp[K, V]{keys: keys, values: values}
+	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values})
+}
+
+// decodeMapOp reads the writes of op, which has its codecs.
+func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V]) (RegisterMapOp[K, V], error) {
+	updated := map[K]bool{}
 	r := reader{message: "RegisterMapOp", b: b}
 	r.version()
-	for r.next(2, 3) {
+	for r.next(2, 3, 4) {
+		if r.num == 4 && op.merging {
+			readUpdate(&r, &op, updated)
+			continue
+		}
 		in := reader{message: "RegisterMapOp.Entry", b: r.bytes()}
 		var e RegisterMapSet[K, V]
 		var hasKey, hasValue bool
 		for in.next() {
 			switch in.num {
 			case 1:
-				e.Key, hasKey = decodeValue(&in, keys), true
+				e.Key, hasKey = decodeValue(&in, op.keys), true
 				checkKey(&in, e.Key)
 			case 2:
 				e.Timestamp = unzigzag(in.uint())
 			case 3:
-				e.Value, hasValue = decodeValue(&in, values), true
+				if ahead := in; op.merging {
+					ahead.fields()
+					in.err = ahead.err
+				}
+				e.Value, hasValue = decodeValue(&in, op.values), true
 			}
 		}
 		if in.err == nil && (!hasKey || hasValue != (r.num == 2)) {

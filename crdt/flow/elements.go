@@ -110,9 +110,18 @@ func ValueElements[L crdt.Lattice[L], V comparable](states crdt.Codec[L], value 
 
 // RegisterMapElements describes the entries of a map of registers.
 func RegisterMapElements[K, V comparable](keys crdt.Codec[K], values crdt.Codec[V]) Elements[*crdt.RegisterMap[K, V], Entry[K, V]] {
+	return registerMapElements(crdt.RegisterMapCodec(keys, values), EntryCodec(keys, values))
+}
+
+// MergingMapElements describes the entries of a map of crdt.NewMergingMap. An update replaces the whole entry.
+func MergingMapElements[K, V comparable](keys crdt.Codec[K], values crdt.Codec[V]) Elements[*crdt.RegisterMap[K, V], Entry[K, V]] {
+	return registerMapElements(crdt.MergingMapCodec(keys, values), EntryCodec(keys, values))
+}
+
+func registerMapElements[K, V comparable](states crdt.Codec[*crdt.RegisterMap[K, V]], elem crdt.Codec[Entry[K, V]]) Elements[*crdt.RegisterMap[K, V], Entry[K, V]] {
 	type tell = func(Entry[K, V], int64)
 	return Elements[*crdt.RegisterMap[K, V], Entry[K, V]]{
-		states: crdt.RegisterMapCodec(keys, values), elem: EntryCodec(keys, values),
+		states: states, elem: elem,
 		join: func(m, delta *crdt.RegisterMap[K, V], tell tell) {
 			m.JoinTrace(delta, func(k K, v V) { tell(Entry[K, V]{k, v}, +1) }, func(k K, v V) { tell(Entry[K, V]{k, v}, -1) })
 		},

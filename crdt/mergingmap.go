@@ -1,0 +1,144 @@
+package crdt
+
+import (
+	"iter"
+
+	"github.com/martinelli-go/martinelli/crdt/meter"
+)
+
+// This file connects the entries of a RegisterMap to the records of record.go. An entry holds the whole record as its value,
+// so readers and JoinTrace need no special case. Only joins and encodings take it apart.
+
+// mergingVersion stands first in the state of a merging map, so that a decoder of plain maps refuses it.
+const mergingVersion = 2
+
+// NewMergingMap returns an empty map whose values merge by field. The codec must encode them as protobuf messages.
+//
+// Sets and removals of a key are last-writer-wins, as in any RegisterMap. A [RegisterMapUpdate] changes some fields of the record
+// that one Set has created. The key shows the winning Set, in which each field has the last update that names this Set. So an
+// update has no effect once another Set or a removal has won. An update that arrives before its Set is kept until then.
+//
+// A record keeps one timestamp for each updated field, and drops the values that updates have replaced. Encode the map with
+// [MergingMapCodec], and do not join it with a plain map. It cannot be changed by drafts.
+func NewMergingMap[K comparable, V any](keys Codec[K], values Codec[V]) *RegisterMap[K, V] {
+	return &RegisterMap[K, V]{keys: keys, values: values, merging: true}
+}
+
+// MergingMapCodec is the Codec of the maps of [NewMergingMap].
+func MergingMapCodec[K comparable, V any](keys Codec[K], values Codec[V]) Codec[*RegisterMap[K, V]] {
+	return codecWith(func(b []byte, m *RegisterMap[K, V]) []byte {
+		if m.IsEmpty() {
+			m = NewMergingMap(keys, values)
+		}
+		return m.Append(b, keys, values)
+	}, func(b []byte) (*RegisterMap[K, V], error) { return decodeMergingMap(b, keys, values) })
+}
+
+// Record returns the id of the Set whose record a merging map shows for k, and whether there is one.
+func (m *RegisterMap[K, V]) Record(k K) (id RecordID, ok bool) {
+	e := m.winner(k)
+	if !e.shows() || e.history == nil {
+		return id, false
+	}
+	return RecordID{e.stamp.at, e.history.hash}, true
+}
+
+// recordOf takes an entry apart. It encodes the value.
+func recordOf[V any](e *mapEntry[V], values Codec[V]) record {
+	r := record{stamp: e.stamp, live: e.live}
+	if e.history != nil {
+		r.recordHistory = *e.history
+	}
+	if e.live {
+		r.base = withoutFields(e.value.append(nil, values), r.shown())
+	}
+	return r
+}
+
+// entryOf is the inverse of recordOf. A record that the codec refuses is hidden, like a value of another build.
+func entryOf[V any](r record, values Codec[V]) mapEntry[V] {
+	e := mapEntry[V]{stamp: r.stamp, live: r.live, history: r.history()}
+	if r.live {
+		var err error
+		whole := r.whole()
+		if e.value, err = keep(values, whole); err != nil {
+			e.value = kept[V]{as: &written{string(whole), true}}
+		}
+	}
+	return e
+}
+
+// partOf returns the entry of r, which is a part of e's record: it has the Set and all its updates, or no value.
+func partOf[V any](e *mapEntry[V], r record) mapEntry[V] {
+	part := mapEntry[V]{stamp: r.stamp, live: r.live, history: r.history()}
+	if r.live {
+		part.value = e.value
+	}
+	return part
+}
+
+// joinEntries returns the join of two entries of one key, and the part of e that is new. changed is false if there is none.
+func joinEntries[V any](values Codec[V], held, e *mapEntry[V]) (joined, news mapEntry[V], changed bool) {
+	if held.history == nil && e.history == nil || held.stamp != e.stamp && !held.history.updated() && !e.history.updated() {
+		return *e, *e, compareEntries(values, e, held) > 0
+	}
+	both, novelty, changed := recordOf(held, values).join(recordOf(e, values))
+	if !changed {
+		return joined, news, false
+	}
+	return entryOf(both, values), partOf(e, novelty), true
+}
+
+// oversized is implemented by lattices whose parts can be divided further if they do not fit into a piece.
+type oversized[L any] interface {
+	// split yields states whose join is the receiver, in the order in which they should be joined.
+	split() iter.Seq[L]
+}
+
+// split implements oversized. Each field of a record fits into a message, but the whole record may not. The updates come
+// first, because the Set lacks the fields that they have replaced.
+func (m *RegisterMap[K, V]) split() iter.Seq[*RegisterMap[K, V]] {
+	return func(yield func(*RegisterMap[K, V]) bool) {
+		for k, e := range m.entries.all {
+			if !e.history.updated() {
+				if !yield(m.only(k, e)) {
+					return
+				}
+				continue
+			}
+			for _, r := range recordOf(&e, m.values).split() {
+				if !yield(m.only(k, entryOf(r, m.values))) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func decodeMergingMap[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (*RegisterMap[K, V], error) {
+	m := NewMergingMap(keys, values)
+	m.entries.expect(likelyEntries(b))
+	r := reader{message: "MergingMap", b: b}
+	if r.required(1, "the version") && r.uint() != mergingVersion {
+		r.fail("these are not the bytes of a map that merges by field: declare the map alike in all programs")
+	}
+	// The record is assembled in new memory, where a trial of package meter does not count. So a trial decodes each part.
+	weigh := func(part []byte) {
+		if meter.Counts(part) {
+			_, _ = keep(values, part)
+		}
+	}
+	var last []byte
+	for r.repeated(2) {
+		in := reader{message: "MergingMap.Entry", b: r.bytes()}
+		k, raw := readKey(&in, last, keys)
+		last = raw
+		one := in.record(weigh)
+		if r.inner(&in); r.err != nil {
+			break
+		}
+		m.entries.count(b, k)
+		m.put(k, entryOf(one, values))
+	}
+	return finished(&r, m)
+}
