@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,22 +122,44 @@ func (v *verdict) allowsEach(parts []any, some ...allows) bool {
 // allowsByParts says whether rules allow all that a write adds (gives) and removes (takes). Different rules may allow
 // different parts. The operation is decoded only if the Who of at least one such rule has said yes.
 func (v *verdict) allowsByParts() bool {
-	var admitted [2][]allows
-	var one *Rule
-	for i, a := range [...]action{gives, takes} {
-		for _, r := range v.about[subject{v.id.Kind(), a}] {
-			allows, err := r.admit(v.ctx, v.id.Key())
-			if v.note(err); allows != nil {
-				admitted[i], one = append(admitted[i], allows), r
-			}
-		}
-	}
+	givers, giver := v.admitted(gives)
+	takers, taker := v.admitted(takes)
+	one := cmp.Or(taker, giver)
 	if one == nil || wire.AskedOf(v.ctx).Early {
 		return one != nil
 	}
 	given, taken, err := one.parts(v.ctx)
 	v.note(err)
-	return err == nil && v.allowsEach(given, admitted[0]...) && v.allowsEach(taken, admitted[1]...)
+	return err == nil && v.allowsEach(given, givers...) && v.allowsEach(taken, takers...)
+}
+
+// allowsUpdate says whether a write is an update of records, and rules allow each field that it changes.
+func (v *verdict) allowsUpdate() bool {
+	some, one := v.admitted(updates)
+	if one == nil || wire.AskedOf(v.ctx).Early {
+		return one != nil
+	}
+	fields, _, err := one.parts(v.ctx)
+	v.note(err)
+	for _, f := range fields {
+		if !v.allowsEach([]any{f}, some...) {
+			v.note(fmt.Errorf("no rule allows this update of the field %s", f.(changedField).name))
+			return false
+		}
+	}
+	return err == nil && len(fields) > 0
+}
+
+// admitted asks the Who of each rule about an action on the variable. It returns the functions of those that have said yes,
+// and the last such rule.
+func (v *verdict) admitted(a action) (some []allows, last *Rule) {
+	for _, r := range v.about[subject{v.id.Kind(), a}] {
+		allows, err := r.admit(v.ctx, v.id.Key())
+		if v.note(err); allows != nil {
+			some, last = append(some, allows), r
+		}
+	}
+	return some, last
 }
 
 // end returns the error for a request, or nil if it is allowed. If the rules about its kind have not allowed it, Admin may.
@@ -155,7 +178,7 @@ func (v *verdict) end(allowed bool) error {
 func (b *Book) MayAccess(ctx context.Context, a wire.Access) error {
 	if !a.Variable.IsZero() {
 		v := verdict{Book: b, ctx: ctx, id: a.Variable}
-		return v.end(v.allowsWhole(a.Variable.Kind(), writes) || v.allowsByParts())
+		return v.end(v.allowsWhole(a.Variable.Kind(), writes) || v.allowsUpdate() || v.allowsByParts())
 	}
 	v := verdict{Book: b, ctx: ctx, id: a.Grain}
 	if a.Method == "" {

@@ -90,6 +90,7 @@ const (
 	writes  action = " write"
 	gives   action = " give"
 	takes   action = " take"
+	updates action = " update"
 	commits action = " commit"
 	locks   action = " lock"
 

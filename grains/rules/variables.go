@@ -129,7 +129,7 @@ func Assign[K comparable, V any, H Register[V]](v Declared[K, H], who Who[K], wh
 	})
 }
 
-// Put allows setting entries of a variable.Map, whether or not their keys have a value.
+// Put allows setting entries of a variable.Map, whether or not their keys have a value. It allows no [Update].
 //
 // Which sees each new entry, and not the one that it replaces. So put the owner of an entry into its key.
 func Put[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], which ...Which[K, flow.Entry[M, V]]) Rule {

@@ -216,17 +216,25 @@ func admitSet(op crdt.SetOp[string], s observable, elemType *elementType, mints 
 // admitMap has the admission compare the timestamp of each write in op with the timestamp that the map has for that key. It
 // refuses a write that would lose against a value whose time is ahead of the clock.
 func admitMap(op mapOp, m *encodedMap, key wire.Codec[encoding], a *crdt.Admission) {
-	writes := func(encoded string, at int64) {
-		var held int64
+	writes := func(encoded string, at int64) (held int64) {
 		if k, err := key.Decode([]byte(encoded)); err == nil {
 			held, _ = m.Timestamp(k)
 		}
 		a.Writes(at, held)
+		return held
 	}
 	for _, e := range op.Set {
 		writes(e.Key, e.Timestamp)
 	}
 	for _, e := range op.Remove {
 		writes(e.Key, e.Timestamp)
+	}
+	for _, u := range op.Update {
+		// The replica stamps an update above the record that it names. A stranger must not choose a time that way. The ledger
+		// bounds the timestamps of devices itself.
+		held := writes(u.Key, u.Timestamp)
+		if a.Stranger && !a.Handed && u.Record.Timestamp > max(held, a.Now+int64(crdt.DefaultMaxDrift)) {
+			a.Refuse(crdt.Unseen, "the update names a record that is dated in the future, and is not known here: read it, and make the change again")
+		}
 	}
 }

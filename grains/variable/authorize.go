@@ -195,7 +195,8 @@ func decoded(codec wire.Codec[encoding], written []string) (all []encoding, err 
 	return all, nil
 }
 
-// Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize.
+// Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize. It fails for a
+// write of [MapHandle.Update], so ask [Patches] first if the map has [MergeFields].
 func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
 	a, some := judgedWrite(ctx)
 	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)
@@ -210,6 +211,31 @@ func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], 
 		set = append(set, flow.Entry[K, V]{Key: decode(codec.key, e.Key), Value: decode(codec.value, e.Value)})
 	}
 	return set, decodeAll(codec.key, keys), err
+}
+
+// Patch is what an update writes to one record of a map with [MergeFields].
+type Patch[K comparable, V any] struct {
+	Key K
+	// Fields has the Go names of the fields that are written. A field that this build lacks is named by its number, as in "#7".
+	Fields []string
+	// Value has the new values of those fields. All others are zero.
+	Value V
+}
+
+// Patches returns the updates in the write of a [Map]. Give it the context of Config.Authorize. A write either has updates, or
+// else [Entries] describes it.
+func Patches[K comparable, V any](ctx context.Context) ([]Patch[K, V], error) {
+	a, some := judgedWrite(ctx)
+	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)
+	if !ok {
+		return nil, notAsked("Patches", "such a map", reflect.TypeOf((*K)(nil)).Elem(), reflect.TypeOf((*V)(nil)).Elem())
+	}
+	encoded, err := l.judgedUpdates(a)
+	var patches []Patch[K, V]
+	for _, p := range encoded {
+		patches = append(patches, Patch[K, V]{decode(codec.key, p.key), p.fields, decode(codec.value, p.value)})
+	}
+	return patches, err
 }
 
 // Assigned returns the value that the write of a [Register] or an [MVRegister] sets. Give it the context of Config.Authorize.

@@ -9,7 +9,7 @@ import (
 )
 
 // MapHandle is a handle on a map of last-writer-wins registers. Concurrent writes are resolved for each key
-// separately.
+// separately, and with [MergeFields] for each field.
 type MapHandle[K comparable, V any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	of[flow.Entry[K, V]]
@@ -31,6 +31,18 @@ func MapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec[K], va
 func MapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V]) wire.Kind {
 	value = valueCodec(value)
 	return sourceBy(f, flow.EntryCodec(key, rowCodec(value)), newMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value)))
+}
+
+// MergingMapKind returns the kind of a map with [MergeFields], for generated code. fields has the names of V's fields by their numbers.
+func MergingMapKind[K comparable, V any](v Var[*MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V], fields map[uint32]string) wire.Kind {
+	value = valueCodec(value)
+	return source(v, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
+}
+
+// MergingMapKindBy returns the kind of a family of such maps, for generated code.
+func MergingMapKindBy[F, K comparable, V any](f Family[F, *MapHandle[K, V]], key wire.Codec[K], value wire.Codec[V], fields map[uint32]string) wire.Kind {
+	value = valueCodec(value)
+	return sourceBy(f, flow.EntryCodec(key, value), newMergingMap(entryCodec[K, V]{key, value}, elementTypeOf(key), elementTypeOf(value), fields))
 }
 
 // entryCodec encodes keys and values of a map.
@@ -57,19 +69,45 @@ type mapEngine interface {
 	all(ctx context.Context, h base) ([]encodedEntry, error)
 	// judgedWrite is [Entries].
 	judgedWrite(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error)
+
+	// The remaining methods are for maps with MergeFields: see map_update.go.
+	record(ctx context.Context, h base, key encoding) (readRecord, error)
+	update(ctx context.Context, h base, r readRecord, changed encoding) error
+	// judgedUpdates is [Patches].
+	judgedUpdates(a *wire.Asked) ([]encodedPatch, error)
 }
 
 func (h *MapHandle[K, V]) open() (mapEngine, entryCodec[K, V], error) {
 	return engineOf[mapEngine, entryCodec[K, V]](h.base, "RegisterMap")
 }
 
-// Set writes v under k.
+// Set writes v under k. With [MergeFields] it creates a new record, to which updates of the old one do not apply.
 func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 	l, codec, err := h.open()
 	if err != nil {
 		return err
 	}
 	return l.write(ctx, h.base, mapWrite{key: encode(codec.key, k), value: encode(codec.value, v)})
+}
+
+// Update reads the record of k, calls change once with a copy, and writes the fields that then differ. It requires
+// [MergeFields], and returns [ErrNoRecord] if k has no value. If nothing differs, it writes nothing.
+//
+// Concurrent updates of different fields are all kept, and for one field the later timestamp wins. A slice, a map or a nested
+// struct is one field. The update has no effect if another Set or a Remove wins over the record that it has read, whichever
+// clock is later. Outside a transaction, the read and the write are not atomic: two increments of a field may count as one.
+func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
+	l, codec, err := h.open()
+	if err != nil {
+		return err
+	}
+	r, err := l.record(ctx, h.base, encode(codec.key, k))
+	if err != nil {
+		return err
+	}
+	v := decode(codec.value, r.value)
+	change(&v)
+	return l.update(ctx, h.base, r, encode(codec.value, v))
 }
 
 // Remove removes the keys and their values. If a key is set at the same time, the later timestamp wins.

@@ -22,6 +22,8 @@ type mapLattice struct {
 	typed[*encodedMap, mapOp]
 	elemType *elementType // of the keys
 	value    wire.Codec[encoding]
+	// fieldNames has the fields of the values by their numbers. It is nil unless the map has MergeFields.
+	fieldNames map[uint32]string
 }
 
 type encodedMap = crdt.RegisterMap[encoding, encoding]
@@ -36,28 +38,30 @@ type (
 //
 //go:noinline
 func newMap(codecs any, keys, values *elementType) sourceLattice {
-	l := newMapLattice(codecs, keys, values)
+	l := newMapLattice(codecs, keys, values, crdt.RegisterMapCodec(keys.codec, values.codec), crdt.RegisterMapCodec(verbatim, verbatim), crdt.DecodeRegisterMapOp[string, string])
 	return asSource(l, flow.RegisterMapElements(keys.codec, values.codec)).with(l.values)
 }
 
-func newMapLattice(codecs any, elemType, valueType *elementType) *mapLattice {
+// newMapLattice returns the lattice of a map. states, deltas and decodeOp are those of a plain map, or of a merging one.
+func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Codec[*encodedMap], deltas wire.Codec[*crdt.RegisterMap[string, string]],
+	decodeOp func(b []byte, keys, values wire.Codec[string]) (mapOp, error)) *mapLattice {
 	key, value, keys, values := elemType.codec, valueType.codec, elemType.written, valueType.written
 	printEntry := func(e encodedEntry) string { return elemType.print(e.Key) + ":" + valueType.print(e.Value) }
 	ops := wire.Codec[mapOp]{
 		Append: func(b []byte, op mapOp) []byte { return crdt.AppendRegisterMapOp(b, op, keys, values) },
-		Decode: func(b []byte) (mapOp, error) { return crdt.DecodeRegisterMapOp(b, keys, values) },
+		Decode: func(b []byte) (mapOp, error) { return decodeOp(b, keys, values) },
 	}
 	return &mapLattice{typed[*encodedMap, mapOp]{
 		name: "RegisterMap", codecs: codecs,
 		print: func(m *encodedMap) string {
 			return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), printed(entriesOf(m), printEntry))
 		},
-		states: crdt.RegisterMapCodec(key, value), ops: ops,
-		values:  valueType.values(func(op []byte, values wire.Codec[string]) { _, _ = crdt.DecodeRegisterMapOp(op, verbatim, values) }),
+		states: states, ops: ops,
+		values:  valueType.values(func(op []byte, values wire.Codec[string]) { _, _ = decodeOp(op, verbatim, values) }),
 		answers: mapAnswers(elemType, value), mask: elemType.mask,
 		shows: func(m *encodedMap) bool { return m.Len() > 0 },
 		operations: &typedOperations[*encodedMap, *crdt.RegisterMap[string, string], mapOp]{
-			ops: ops, deltas: crdt.RegisterMapCodec(verbatim, verbatim), effect: effectWithActor(mapOp.EffectAs),
+			ops: ops, deltas: deltas, effect: effectWithActor(mapOp.EffectAs),
 			admit: func(op mapOp, m *encodedMap, a *crdt.Admission) { admitMap(op, m, key, a) },
 			prepare: func(m *encodedMap, op mapOp, now int64) mapOp {
 				// Drop the entry that carries the mask, and add a removal for each other live key that the writer means.
@@ -81,10 +85,14 @@ func newMapLattice(codecs any, elemType, valueType *elementType) *mapLattice {
 				return m.Encoded(key, value, slices.Concat(keysOf(op))...).ObserveLate(op)
 			}, nil),
 		},
-	}, elemType, value}
+	}, elemType, value, nil}
 }
 
+// keysOf returns the keys that op sets or updates, and those that it removes.
 func keysOf(op mapOp) (set, removed []string) {
+	for _, u := range op.Update {
+		set = append(set, u.Key)
+	}
 	for _, e := range op.Set {
 		set = append(set, e.Key)
 	}
@@ -195,6 +203,9 @@ func (l *mapLattice) judgedWrite(ctx context.Context, a *wire.Asked) (set []enco
 	op, err := l.ops.Decode(a.Op)
 	if err != nil {
 		return nil, nil, err
+	}
+	if len(op.Update) > 0 {
+		return nil, nil, errIsUpdate
 	}
 	for _, e := range op.Set {
 		key, errKey := l.elemType.codec.Decode([]byte(e.Key))

@@ -23,6 +23,7 @@ type Place = wire.Place
 type Option struct {
 	replicas, parts int
 	global          bool
+	mergeFields     bool
 }
 
 // Everywhere keeps the variable on all silos: reads are always local, and every write travels to each.
@@ -51,6 +52,10 @@ func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 // //grain:dropped comment in all regions, and run siloctl drop-global. That deletes its data, and its name cannot be used again.
 var Global = Option{global: true}
 
+// MergeFields makes the values of a [Map] merge by field, and enables [MapHandle.Update]. The values must be structs. They can
+// gain, lose and rename fields, but cannot have migrations. Only a new variable can have this option, and it keeps it.
+var MergeFields = Option{mergeFields: true}
+
 // Split divides a family by key into n parts for graphs, at most 64. Each part, and each Map, FlatMap and Filter of it, is an
 // operator of its own, and its silo follows only the keys of that part. Split has no effect on a single variable.
 //
@@ -63,6 +68,8 @@ func chosen(options []Option) (all Option) {
 		switch {
 		case o.global:
 			all.global = true
+		case o.mergeFields:
+			all.mergeFields = true
 		case o.parts > 0:
 			all.parts = o.parts
 		default:
@@ -77,8 +84,13 @@ func (o Option) kind(name string, k wire.VariableKind) wire.Kind {
 	if k.Replicas, k.Global = o.replicas, o.global; k.Global && k.Problem == nil {
 		k.Problem = whyNotGlobal(k.Lattice)
 	}
+	if m, ok := k.Lattice.(*mapLattice); o.mergeFields != (ok && m.merges()) && k.Problem == nil {
+		k.Problem = errMergeFields
+	}
 	return wire.NewVariable(name, k)
 }
+
+var errMergeFields = errors.New("its generated code does not agree with it about variable.MergeFields. Write that option in the declaration of a Map, and run grainc")
 
 func whyNotGlobal(l wire.Lattice) error {
 	if _, lends := l.(wire.LendingLattice); lends {

@@ -48,6 +48,8 @@ type Type struct {
 	Class Class
 	// Lattice is the class that the schema gives a lattice: "Set", "lattice", "own".
 	Lattice string
+	// MergesFields says that a lattice "Map" has variable.MergeFields. The schema gives it the class "MergingMap".
+	MergesFields bool
 	// Len is the length of an array, or the bits of a number.
 	Len int
 	// Of are the types that it is made of: of a map the key, then the value.
@@ -216,6 +218,9 @@ func (r resolver) typ(name string) *Type {
 	case "pair":
 		t.Class, t.Fields = Entry, halves("a", "b", t.Of)
 	default:
+		if t.MergesFields = s.Class == "MergingMap"; t.MergesFields {
+			s.Class = "Map"
+		}
 		t.Class, t.Lattice = Lattice, s.Class
 		// Elements and keys of these lattices come back as JSON to be removed or inserted again. With a hidden field they
 		// would come back as other values. So the lattice gets a copy of their type that FromJSON refuses.

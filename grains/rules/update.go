@@ -1,0 +1,86 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Update allows updating the listed fields of the records in a map with variable.MergeFields. fields has their names in Go, and
+// a silo refuses to start if the struct lacks one. An update is refused unless each field that it changes is allowed, by this
+// rule or another. The method Update of a handle also requires [Read].
+//
+// Which runs only if the update changes a listed field. It sees the key and the changed fields, and not the rest of the record.
+// So put the owner into the key, or into a field that no rule lists. Updates merge after they were allowed, so no rule can
+// enforce a condition that spans two fields.
+func Update[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], fields []string, which ...Which[K, variable.Patch[M, V]]) Rule {
+	kind, _, _ := v.Declaration()
+	fields = slices.Clone(fields)
+	r := keyed("Update", kind, updatesOf(fields), who, which...)
+	r.parts = func(ctx context.Context) (changed, _ []any, err error) {
+		patches, err := variable.Patches[M, V](ctx)
+		for _, p := range patches {
+			changed = appendFields(changed, p.Fields, p)
+		}
+		return changed, nil, err
+	}
+	return r.onlyFields(fields)
+}
+
+// changedField is a part of an update: one field of a variable.Patch.
+type changedField struct {
+	name  string
+	patch any
+}
+
+func appendFields(parts []any, names []string, patch any) []any {
+	for _, name := range names {
+		parts = append(parts, changedField{name, patch})
+	}
+	return parts
+}
+
+func updatesOf(fields []string) func(wire.Kind) ([]action, error) {
+	return func(k wire.Kind) ([]action, error) {
+		var known []string
+		if k.Variable() != nil {
+			if l, ok := k.Variable().Lattice.(interface{ RecordFields() []string }); ok {
+				known = l.RecordFields()
+			}
+		}
+		if len(known) == 0 {
+			return nil, errors.New("that is no map with variable.MergeFields. Use Put")
+		}
+		if len(fields) == 0 {
+			return nil, fmt.Errorf("it lists no field. Choose from %q", known)
+		}
+		for _, name := range fields {
+			if !slices.Contains(known, name) {
+				return nil, fmt.Errorf("the records have no field %q. Choose from %q", name, known)
+			}
+		}
+		return []action{updates}, nil
+	}
+}
+
+// onlyFields returns a rule about each changedField that has one of these names. It shows the whole patch to r.
+func (r Rule) onlyFields(names []string) Rule {
+	admit := r.admit
+	r.admit = func(ctx context.Context, key string) (allows, error) {
+		allowsPatch, err := admit(ctx, key)
+		if allowsPatch == nil {
+			return nil, err
+		}
+		return func(part any) (bool, error) {
+			if f := part.(changedField); slices.Contains(names, f.name) {
+				return allowsPatch(f.patch)
+			}
+			return false, nil
+		}, err
+	}
+	return r
+}
