@@ -390,6 +390,9 @@
 //	an invariant or a trigger of a global variable,  act or write in a grain
 //	  or a process, bind or move that writes one
 //	a variable that becomes global, or ceases to be  keep the declaration, and add a new variable
+//	variable.MergeFields on what is no map of        a struct; fields that are added or renamed;
+//	  structs, or with a migration                     dataflow.Move
+//	a map that gains or loses variable.MergeFields   a new variable, and dataflow.Move
 //	what the compiler refuses, in a package with     what it says
 //	  grains
 //

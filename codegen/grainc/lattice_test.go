@@ -334,6 +334,23 @@ var Copies = dataflow.Bind("copies", flow.From(Tags), Here)`,
 //grain:dropped variable c
 var A, B, D = variable.Counter("a", variable.Global), variable.Counter("b"), variable.Counter("d", variable.Global)`,
 		[]string{"variable a has data of one cluster alone", "variable b is global, and other regions"}},
+	{"mergingtypes", `import ("time"; "github.com/martinelli-go/martinelli/grains/variable")
+type Task struct{ Title string }
+var merging = []variable.Option{variable.Everywhere, variable.MergeFields}
+var A = variable.Register[Task]("a", variable.MergeFields)
+var B = variable.By[string](variable.Map[string, int]("b", merging...))
+var C, D = variable.Map[string, *Task]("c", variable.MergeFields), variable.Map[string, time.Time]("d", variable.MergeFields)
+var Fine = variable.Map[string, Task]("fine", variable.Global, variable.MergeFields)`,
+		[]string{"A is no Map", "the values of B are int", "the values of C are *Task", "the values of D are time.Time"}},
+	{"mergingchanged", `import "github.com/martinelli-go/martinelli/grains/variable"
+type Task struct{ Title string }
+type Job struct{ Name string }
+var A = variable.Map[string, Task]("a", variable.MergeFields)
+var B = variable.Map[string, Task]("b")
+var C = variable.Map[string, Job]("c", variable.MergeFields)
+//grain:migrate
+func toJob(t Task) Job { return Job{t.Title} }`,
+		[]string{"variable a is stored with whole values", "variable b is stored by field", "toJob migrates the values of variable c, which merge by field"}},
 	{"latticecycle", `import "github.com/martinelli-go/martinelli/crdt"
 //crdt:lattice
 type A struct { B *B; N *crdt.Counter }

@@ -75,6 +75,8 @@ var rows = map[string][]string{
 	"variable.Global":              {"globaltypes"},
 	"an invariant or a trigger":    {"globalrules"},
 	"a variable that becomes":      {"globalchanged"},
+	"variable.MergeFields":         {"mergingtypes", "mergingchanged"},
+	"a map that gains":             {"mergingchanged"},
 	"what the compiler refuses":    {"typeerror", "syntax"},
 	"a context from outside":       {"contexts"},
 	"a readonly method":            {"readonlywrites"},

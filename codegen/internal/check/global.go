@@ -17,10 +17,11 @@ import (
 
 // isGlobal says whether an expression of a package is variable.Global, has it among its options, or names a variable that has.
 func isGlobal(program *load.Program, p *load.Package, e ast.Expr) bool {
-	return leadsToGlobal(program, p, e, map[*types.Var]bool{})
+	return leadsToOption(program, p, e, "Global", map[*types.Var]bool{})
 }
 
-func leadsToGlobal(program *load.Program, p *load.Package, e ast.Expr, seen map[*types.Var]bool) (is bool) {
+// leadsToOption is isGlobal for any option that is a variable of package variable.
+func leadsToOption(program *load.Program, p *load.Package, e ast.Expr, option string, seen map[*types.Var]bool) (is bool) {
 	ast.Inspect(e, func(n ast.Node) bool {
 		id, _ := n.(*ast.Ident)
 		v, _ := p.Info.Uses[id].(*types.Var)
@@ -29,9 +30,9 @@ func leadsToGlobal(program *load.Program, p *load.Package, e ast.Expr, seen map[
 		}
 		seen[v] = true
 		if v.Pkg().Path() == variablePath {
-			is = v.Name() == "Global"
+			is = v.Name() == option
 		} else if home, init := initOf(program, p, v); init != nil {
-			is = leadsToGlobal(program, home, init, seen)
+			is = leadsToOption(program, home, init, option, seen)
 		}
 		return !is
 	})

@@ -213,6 +213,9 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 	if m.Global = isGlobal(c.program, c.p, call); m.Global {
 		c.globalType(m)
 	}
+	if m.MergesFields = leadsToOption(c.program, c.p, call, "MergeFields", map[*types.Var]bool{}); m.MergesFields {
+		c.mergingType(m)
+	}
 	c.m.Variables = append(c.m.Variables, m)
 	return m.DeclaredName
 }

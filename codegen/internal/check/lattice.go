@@ -332,6 +332,9 @@ func (l *Lattice) Class() string {
 	if l.isOwn() {
 		return ""
 	}
+	if l.name == mergingMap {
+		return "Map"
+	}
 	return l.name
 }
 

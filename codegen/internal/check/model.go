@@ -159,6 +159,8 @@ type Variable struct {
 	Lattices []*Lattice
 	History  History // of Values
 	Global   bool
+	// MergesFields says that a Map has variable.MergeFields.
+	MergesFields bool
 }
 
 // Values returns the type of the values of a map, a register or a list, which is the last of Codecs. It is nil for other classes.

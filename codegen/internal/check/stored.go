@@ -121,6 +121,9 @@ func (v *Variable) Class() string {
 // Value returns the variable's type as a lattice that has the name of its class.
 func (v *Variable) Value() *Lattice {
 	l := &Lattice{name: v.Class()}
+	if v.MergesFields {
+		l.name = mergingMap
+	}
 	for _, t := range v.Codecs {
 		l.Args = append(l.Args, t)
 	}
@@ -264,11 +267,14 @@ func (n *numberer) shared() {
 }
 
 // variable locks the key and the type of a variable, and whether it is global. The values of a map, a register or a list may
-// be migrated, but only with a way back.
+// be migrated, but only with a way back, and not if they merge by field.
 func (n *numberer) variable(v *Variable) {
 	s, value := n.f.Section("variable "+v.DeclaredName), v.Value()
 	n.global(v, s)
 	n.key(v.Pos, s, v.Key, "declare a variable with another name beside it")
+	if n.switchesMerging(v, s) {
+		return
+	}
 	one := numbered{
 		pos: v.Pos, name: "value", shape: n.m.Types.LatticeShape(value, nil), bits: bitsOf(value.types()...), ordered: value.ordered(),
 		fix: "keep the type", otherFixes: orMove,
@@ -279,13 +285,15 @@ func (n *numberer) variable(v *Variable) {
 		// migration helps, and the advice leaves it out.
 		before := strings.TrimSuffix(one.shape, n.m.Types.Shape(t)+"]")
 		one.versioned = &versioned{t: t, history: &v.History, before: before, after: "]", called: v.DeclaredName, bitsBefore: len(one.bits) - len(bitsOf(t)), neverRewritten: true}
-		if locked := s.Entry(one.name); locked != nil && strings.HasPrefix(locked.Shape, before) {
+		if locked := s.Entry(one.name); locked != nil && strings.HasPrefix(locked.Shape, before) && !v.MergesFields {
 			one.otherFixes = orMigrate + orMove
 		}
 	}
 	n.assignNumbers(s, "variable "+v.DeclaredName+": its ", []numbered{one})
 	for _, step := range v.History.Steps {
-		if step.Back == nil {
+		if v.MergesFields {
+			n.report(step.Func.Pos(), "%s migrates the values of variable %s, which merge by field, so there is no whole value to convert: add, rename or drop fields instead%s", step.Func.Name(), v.DeclaredName, orMove)
+		} else if step.Back == nil {
 			n.report(step.Func.Pos(), "%s migrates the values of variable %s, which old silos and devices must go on reading: write a //grain:migrate back function from %s to %s", step.Func.Name(), v.DeclaredName, n.m.Types.show(step.To.Go), n.m.Types.show(step.From.Go))
 		}
 	}

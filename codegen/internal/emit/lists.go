@@ -64,6 +64,15 @@ func (e *emitter) lists() {
 	e.p("}\n")
 }
 
+// fieldNames returns a map literal with the names of a struct's fields by their numbers.
+func fieldNames(t *check.Type) string {
+	var entries []string
+	for _, f := range t.Fields {
+		entries = append(entries, fmt.Sprintf("%d: %q", f.Number, f.Name))
+	}
+	return "map[uint32]string{" + strings.Join(entries, ", ") + "}"
+}
+
 // shared writes a slice literal with the kinds of variables, streams, rooms and operators, between the texts before and
 // after.
 func (e *emitter) shared(before, after string) {
@@ -79,7 +88,11 @@ func (e *emitter) shared(before, after string) {
 		for _, l := range v.Lattices {
 			args = append(args, e.latticeCodec(l))
 		}
-		e.p("%s.%s(%s).WithCode(%#016x),", e.use(varPath, "variable"), v.Func, strings.Join(args, ", "), e.m.Code(v.Name))
+		kind := v.Func
+		if v.MergesFields {
+			kind, args = "Merging"+kind, append(args, fieldNames(v.Values()))
+		}
+		e.p("%s.%s(%s).WithCode(%#016x),", e.use(varPath, "variable"), kind, strings.Join(args, ", "), e.m.Code(v.Name))
 	}
 	e.streams()
 	for _, r := range e.m.Rooms {
