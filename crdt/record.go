@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+	"unsafe"
 
 	"github.com/martinelli-go/martinelli/crdt/internal/order"
 	"github.com/martinelli-go/martinelli/crdt/meter"
@@ -97,7 +98,8 @@ func (r record) owns(u fieldUpdate) bool { return u.of.Hash == r.hash }
 
 // shown returns the last update of each field of r's Set, by field number. A field may have several, if their writers saw the
 // Set with different timestamps.
-func (r record) shown() (last []fieldUpdate) {
+func (r record) shown() []fieldUpdate {
+	last := make([]fieldUpdate, 0, len(r.updates))
 	for _, u := range r.updates {
 		switch n := len(last) - 1; {
 		case !r.owns(u):
@@ -116,12 +118,11 @@ func (r record) whole() []byte {
 	if len(shown) == 0 {
 		return r.base
 	}
-	fields := splitFields(r.base)
+	whole := slices.Clip(r.base)
 	for _, u := range shown {
-		fields = append(fields, u.FieldValue)
+		whole = append(whole, u.Bytes...)
 	}
-	order.By(fields, compareNumbers)
-	return JoinFields(fields)
+	return sortFields(whole)
 }
 
 // join returns the join of r and delta, and the join of those parts of delta that r lacks. changed is false if there are none.
@@ -208,12 +209,12 @@ func (id RecordID) append(b []byte) []byte {
 	return appendFixed64(b, 5, id.Hash)
 }
 
-// updateBytes is what package meter counts for an update or a record, besides the bytes of its fields.
+// updateBytes is what package meter counts for an updated field, besides its bytes.
 const updateBytes = 256
 
 // record reads what record.append has written. It calls weigh with each part of a record that has updates.
 func (r *reader) record(weigh func([]byte)) (one record) {
-	meter.Take(r.b, 1, updateBytes)
+	meter.Take(r.b, 1, unsafe.Sizeof(one.recordHistory))
 	for r.next(6) {
 		switch r.num {
 		case 2:
@@ -232,10 +233,11 @@ func (r *reader) record(weigh func([]byte)) (one record) {
 			if n := len(one.updates); one.voids(u) || n > 0 && compareTargets(one.updates[n-1], u) >= 0 {
 				r.fail("an update is void, or not in order")
 			}
-			one.updates = append(one.updates, u)
+			one.updates = push(r, one.updates, u, 16)
 		}
 	}
 	if shown := one.shown(); r.err == nil && len(shown) > 0 {
+		meter.Take(r.b, len(r.b), 4) // the copies that checking and assembling the record make
 		if weigh(one.base); string(withoutFields(one.base, shown)) != string(one.base) {
 			r.fail("the value has a field that an update has replaced, or its fields are not in order")
 		}

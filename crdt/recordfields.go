@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/martinelli-go/martinelli/crdt/internal/order"
 	"github.com/martinelli-go/martinelli/crdt/meter"
 )
 
@@ -19,21 +18,21 @@ type FieldValue struct {
 	Bytes string
 }
 
-func compareNumbers(a, b FieldValue) int { return cmp.Compare(a.Number, b.Number) }
-
 // PickFields returns the fields of a message that have the given numbers, sorted by number. A field that the message lacks
-// has no bytes. That is so for all of them if the bytes are no message.
+// has no bytes.
 func PickFields(message []byte, numbers []uint32) []FieldValue {
-	all := splitFields(message)
-	picked := make([]FieldValue, len(numbers))
-	for i, n := range numbers {
-		picked[i].Number = n
-		if at, found := slices.BinarySearchFunc(all, picked[i], compareNumbers); found {
-			picked[i] = all[at]
+	numbers = slices.Compact(slices.Sorted(slices.Values(numbers)))
+	found := make([][]byte, len(numbers))
+	eachField(message, func(number uint32, field []byte) {
+		if at, wanted := slices.BinarySearch(numbers, number); wanted {
+			found[at] = append(found[at], field...)
 		}
+	})
+	picked := make([]FieldValue, len(numbers))
+	for i, number := range numbers {
+		picked[i] = FieldValue{number, string(found[i])}
 	}
-	order.By(picked, compareNumbers)
-	return slices.Compact(picked)
+	return picked
 }
 
 // JoinFields returns the message that has these fields.
@@ -57,17 +56,25 @@ func eachField(message []byte, visit func(number uint32, field []byte)) bool {
 	return true
 }
 
-// splitFields returns the fields of a message, sorted by number. It returns nil if the bytes are no message.
-func splitFields(message []byte) (fields []FieldValue) {
-	byNumber := map[uint32][]byte{}
-	if !eachField(message, func(n uint32, field []byte) { byNumber[n] = append(byNumber[n], field...) }) {
-		return nil
+// sortFields returns a message with its fields in the order of their numbers. The elements of a repeated field keep their order.
+func sortFields(message []byte) []byte {
+	count := 0
+	eachField(message, func(uint32, []byte) { count++ })
+	places, offset := make([]uint64, 0, count), 0 // the number of each field, and its offset
+	eachField(message, func(number uint32, field []byte) {
+		places, offset = append(places, uint64(number)<<32|uint64(offset)), offset+len(field)
+	})
+	if slices.IsSorted(places) {
+		return message
 	}
-	for n, b := range byNumber {
-		fields = append(fields, FieldValue{n, string(b)})
+	slices.Sort(places)
+	sorted := make([]byte, 0, len(message))
+	for _, place := range places {
+		rest := message[uint32(place):]
+		_, _, size := protowire.ConsumeField(rest)
+		sorted = append(sorted, rest[:size]...)
 	}
-	order.By(fields, compareNumbers)
-	return fields
+	return sorted
 }
 
 // withoutFields returns a message without the fields that some updates replace, which are sorted by number. If there are
@@ -76,10 +83,13 @@ func withoutFields(message []byte, updates []fieldUpdate) []byte {
 	if len(updates) == 0 {
 		return message
 	}
-	return JoinFields(slices.DeleteFunc(splitFields(message), func(f FieldValue) bool {
-		_, replaced := slices.BinarySearchFunc(updates, f, func(u fieldUpdate, f FieldValue) int { return compareNumbers(u.FieldValue, f) })
-		return replaced
-	}))
+	rest := make([]byte, 0, len(message))
+	eachField(message, func(number uint32, field []byte) {
+		if _, replaced := slices.BinarySearchFunc(updates, number, func(u fieldUpdate, n uint32) int { return cmp.Compare(u.Number, n) }); !replaced {
+			rest = append(rest, field...)
+		}
+	})
+	return sortFields(rest)
 }
 
 // append appends f as field 6, a message MergingMap.Field.
@@ -90,7 +100,6 @@ func (f FieldValue) append(b []byte) []byte {
 // fields reads a length-delimited field that must be a message.
 func (r *reader) fields() []byte {
 	message := r.bytes()
-	meter.Take(message, len(message), 4) // the copies that assembling a record makes
 	if !eachField(message, func(uint32, []byte) {}) {
 		r.fail("field %d is no message", r.num)
 	}
