@@ -20,7 +20,7 @@ import (
 
 // weighed are the types that have an entry in a hash table, or a store of its own, for what may take a few bytes on the wire.
 // They keep to the bound because a stranger's bytes are weighed first, so that is how they are fuzzed.
-var weighed = regexp.MustCompile(`^(GSet|TwoPhase.*|[ED]WFlag|RegisterMap|GMap|Graph|PartialOrder|ORMap.*|Text|.*List|Pair|struct)$`)
+var weighed = regexp.MustCompile(`^(GSet|TwoPhase.*|[ED]WFlag|RegisterMap|MergingMap.*|GMap|Graph|PartialOrder|ORMap.*|Text|.*List|Pair|struct)$`)
 
 // narrow leaves the fuzzer so little to spare that it finds what is allocated and not counted.
 var narrow = meter.Scale{Spare: 16 << 10}

@@ -63,6 +63,8 @@ func decoders(t require.TestingT) map[string]func([]byte) (any, error) {
 		"RegisterMap":       func(b []byte) (any, error) { return DecodeRegisterMap(b, num, str) },
 		"RegisterMapOp":     func(b []byte) (any, error) { return DecodeRegisterMapOp(b, num, str) },
 		"RegisterMapDigest": func(b []byte) (any, error) { return regs.Since(b) },
+		"MergingMap":        func(b []byte) (any, error) { return MergingMapCodec(num, str).Decode(b) },
+		"MergingMapOp":      func(b []byte) (any, error) { return DecodeMergingMapOp(b, num, str) },
 		"MVRegister":        func(b []byte) (any, error) { return DecodeMVRegister(b, str) },
 		"MVRegisterOp":      func(b []byte) (any, error) { return DecodeMVRegisterOp(b, str) },
 		"IVar":              func(b []byte) (any, error) { return DecodeIVar(b, str) },
@@ -203,6 +205,7 @@ func dense(t require.TestingT, n int) map[string][]byte {
 	}
 	out["SetHashes"], out["RegisterMapDigest"], out["KeyDigest"] = appendWords(list, 2, words), mapList, keyList
 	denseSequences(out, n)
+	denseRecords(out, n)
 	return out
 }
 

@@ -7,7 +7,7 @@
 //	             [MaxRegister], [MinRegister]; [HLC] stamps what the first needs
 //	flags        [EWFlag] (enable wins), [DWFlag] (disable wins), [GFlag]
 //	sets         [Set] (add wins), [RWSet] (remove wins), [GSet] (grows), [TwoPhaseSet]
-//	maps         [ORMap] (add wins, nested to any depth), [GMap] (of lattices), [RegisterMap]
+//	maps         [ORMap] (add wins, nested to any depth), [GMap] (of lattices), [RegisterMap], [NewMergingMap]
 //	graphs       [Graph] (add wins), [TwoPhaseGraph], [PartialOrder]
 //	sequences    [Text], [List], [MovableList]; with a [Cursor], and a [History] for undo
 //	composition  [Pair], [LexPair], structs by a [Layout]
