@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -233,7 +234,7 @@ func admitMap(op mapOp, m *encodedMap, key wire.Codec[encoding], a *crdt.Admissi
 		// The replica stamps an update above the record that it names. A stranger must not choose a time that way. The ledger
 		// bounds the timestamps of devices itself.
 		held := writes(u.Key, u.Timestamp)
-		if a.Stranger && !a.Handed && u.Record.Timestamp > max(held, a.Now+int64(crdt.DefaultMaxDrift)) {
+		if a.Stranger && !a.Handed && u.Record.Timestamp > max(held, a.Now+int64(crdt.DefaultMaxDrift+time.Millisecond)) {
 			a.Refuse(crdt.Unseen, "the update names a record that is dated in the future, and is not known here: read it, and make the change again")
 		}
 	}
