@@ -37,7 +37,8 @@ import (
 //   - A set gains and loses elements when the old variable does. What the application removes there stays removed.
 //   - A counter changes by as much as the sum of the converted elements does.
 //   - In a map or a register the later write wins, in whichever variable it was made. If the old variable is of a type without
-//     times, the application's write wins.
+//     times, the application's write wins. In a map with variable.MergeFields, only Set and Remove count as such writes: a
+//     record that is carried over again replaces the earlier one with all its updates.
 //
 // A move needs a majority of the silos. It may wait until all of them declare the new variable. It keeps a copy of the old one
 // and of its converted elements, and costs O(change). Its progress belongs to the pair of variables, so declare one move for

@@ -95,7 +95,10 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 //
 // Concurrent updates of different fields are all kept, and for one field the later timestamp wins. A slice, a map or a nested
 // struct is one field. The update has no effect if another Set or a Remove wins over the record that it has read, whichever
-// clock is later. Outside a transaction, the read and the write are not atomic: two increments of a field may count as one.
+// clock is later. In a transaction it applies to the record that earlier commits have left.
+//
+// The read and the write are atomic only under txn.Validate. Otherwise two increments of a field may count as one. On a device,
+// Redo repeats a refused update on the record that is shown then; the refusal itself does not show the changed fields.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
 	l, codec, err := h.open()
 	if err != nil {
