@@ -236,7 +236,7 @@ func (d *drafter[L]) send(ctx context.Context, h base, delta L) error {
 	if err := d.check(ctx, h, delta); err != nil {
 		return err
 	}
-	return h.mutate(ctx, d.of.values, d.of.ops.Append(nil, delta))
+	return sendOperation(ctx, h, d.of.values, d.of.ops.Append(nil, delta))
 }
 
 // check refuses a draft that no replica could apply. It runs at the caller, so that the error keeps its type.

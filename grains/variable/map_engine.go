@@ -167,7 +167,7 @@ func (l *mapLattice) write(ctx context.Context, h base, all ...mapWrite) error {
 			op.Remove = append(op.Remove, mapRemove{Key: mark, Timestamp: op.Remove[0].Timestamp})
 		}
 	}
-	return h.mutate(ctx, l.values, l.ops.Append(nil, op))
+	return sendOperation(ctx, h, l.values, l.ops.Append(nil, op))
 }
 
 func (l *mapLattice) get(ctx context.Context, h base, key encoding) (optional, error) {

@@ -96,7 +96,7 @@ func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed e
 	if len(fields) == 0 {
 		return nil
 	}
-	return h.mutate(ctx, l.values, l.updateOp(r, fields))
+	return sendOperation(ctx, h, l.values, l.updateOp(r, fields))
 }
 
 func (l *mapLattice) updateOp(r readRecord, fields []crdt.FieldValue) []byte {

@@ -87,7 +87,7 @@ func prepareRegister(r *crdt.Register[string], op crdt.RegisterOp[string], now i
 }
 
 func (l *registerLattice) set(ctx context.Context, h base, v encoding, at int64) error {
-	return h.mutate(ctx, l.values, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
+	return sendOperation(ctx, h, l.values, l.ops.Append(nil, crdt.RegisterOp[encoding]{Value: v, Timestamp: at}))
 }
 
 func valueOf(r *encodedRegister) (o optional) {

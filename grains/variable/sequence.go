@@ -75,7 +75,7 @@ func send[L crdt.Lattice[L]](ctx context.Context, h base, delta L) error {
 		return err
 	}
 	op := l.ops.Append(nil, delta)
-	err = h.mutate(ctx, l.values, op)
+	err = sendOperation(ctx, h, l.values, op)
 	if errors.Is(err, wire.ErrUnknown) && wire.BlockOf(ctx) == nil && h.engine.Mutate(ctx, h.id, op) == nil {
 		return nil
 	}

@@ -135,8 +135,8 @@ func refuseNaN(values *wire.VariableValues, op []byte) error {
 	return nil
 }
 
-// mutate sends an operation, unless it writes a NaN.
-func (h base) mutate(ctx context.Context, values *wire.VariableValues, op []byte) error {
+// sendOperation sends an operation, unless it writes a NaN. As a method of base, it would be compiled again for each type of handle.
+func sendOperation(ctx context.Context, h base, values *wire.VariableValues, op []byte) error {
 	if err := refuseNaN(values, op); err != nil {
 		return fmt.Errorf("variable %s: %w", h.id, err)
 	}
