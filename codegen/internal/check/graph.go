@@ -214,7 +214,7 @@ func (c *checker) variable(v *types.Var, call *ast.CallExpr) string {
 		c.globalType(m)
 	}
 	if m.MergesFields = leadsToOption(c.program, c.p, call, "MergeFields", map[*types.Var]bool{}); m.MergesFields {
-		c.mergingType(m)
+		checkMergingType(c, m)
 	}
 	c.m.Variables = append(c.m.Variables, m)
 	return m.DeclaredName

@@ -11,8 +11,8 @@ import (
 
 const mergingMap = "MergingMap"
 
-// mergingType refuses the option for anything but a map of structs.
-func (c *checker) mergingType(v *Variable) {
+// checkMergingType refuses the option for anything but a map of structs.
+func checkMergingType(c *checker, v *Variable) {
 	if v.Class() != "Map" {
 		c.report(v.Pos, "%s is no Map, so it cannot merge by field: remove variable.MergeFields", v.Name)
 	} else if t := v.Values(); t != nil && (t.Class != Struct || len(t.Fields) == 0) {
