@@ -108,7 +108,7 @@ func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consist
 			},
 		})
 	}
-	err := c.engine.Read(reading, r.To, func(o wire.Object) { reply.Status, reply.Body = protocol.State, o.State() })
+	err := c.engine.Read(reading, r.To, func(o wire.Object) { reply.Status, reply.Body = c.answerOrState(r, o) })
 	if err == nil && c.guest.wasRechecked(r.To) { // perhaps while the read waited
 		err = c.guest.MayRead(ctx, wire.Reading{Variable: r.To})
 	}
@@ -119,6 +119,17 @@ func (c *client) read(ctx context.Context, r *protocol.Request, how wire.Consist
 		reply.Trail, reply.Number, reply.Novelties = how.Tail.Trail, how.Tail.Number, how.Tail.Novelties
 	}
 	return reply
+}
+
+// answerOrState answers the question of a read from a state on this silo, as a remote replica would. Failing that, it encodes the
+// whole state.
+func (c *client) answerOrState(r *protocol.Request, state wire.Object) (protocol.Status, []byte) {
+	if l, ok := c.silo.Kinds[r.To.Kind()].Variable().Lattice.(wire.AnsweringLattice); ok && len(r.Body) > 0 {
+		if answer, ok := l.Answer(state, r.Body); ok {
+			return protocol.Answer, answer
+		}
+	}
+	return protocol.State, state.State()
 }
 
 // replicaChoice limits the first try of a write with an id to the replica that the guest has named; see protocol.Request.Only.

@@ -295,7 +295,7 @@ func (v *Visitor) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	return err
 }
 
-// Read implements wire.Engine. Of the object that use gets, only State may be called.
+// Read implements wire.Engine. Of the object that use gets, only State may be called, unless ctx has a wire.Question.
 func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
@@ -304,11 +304,23 @@ func (v *Visitor) Read(ctx context.Context, id wire.ID, use func(wire.Object)) e
 		r.Tail, r.Trail, r.Number = true, tail.Trail, tail.Number
 		ctx = requiring(ctx, wire.Consistency{}) // Rules read under it.
 	}
-	reply := v.ask(ctx, session.ServiceVariables, r, v.variable)
-	if reply.Error != nil {
-		return reply.Error
+	question := wire.QuestionOf(ctx)
+	if question != nil {
+		r.Body, ctx = question.Encode(), wire.WithQuestion(ctx, nil) // The rules must not ask it of the variables that they read.
 	}
-	if reply.Status == protocol.State {
+	reply := v.ask(ctx, session.ServiceVariables, r, v.variable)
+	switch {
+	case reply.Error != nil:
+		return reply.Error
+	case reply.Status == protocol.Answer:
+		return question.Answered(reply.Body)
+	case reply.Status == protocol.State && question != nil: // The replica could not answer, so the reader searches the state.
+		state := v.silo.Kinds[id.Kind()].Variable().Lattice.New()
+		if _, err := state.Join(reply.Body); err != nil {
+			return err
+		}
+		use(state)
+	case reply.Status == protocol.State:
 		use(encodedState{state: reply.Body})
 	}
 	if tail != nil {
