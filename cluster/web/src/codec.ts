@@ -196,6 +196,18 @@ export function someOf<T>(fields: { [N in keyof T]: Codec<T[N]> }): Codec<Partia
   };
 }
 
+/** Some fields of a struct. A field that is `undefined` counts as absent. */
+export type Fields<T> = { [N in keyof T]?: T[N] | undefined };
+
+/** Encodes only the given fields of a struct. It leaves out those of newer builds, which a decoded value may carry. */
+export function encodeFields<T>(codec: Codec<T>, some: Fields<T>): Json {
+  const known = Object.keys(codec.encode({} as T) as JsonObject);
+  const given = Object.entries(some).filter(([, value]) => value !== undefined);
+  for (const [name] of given) if (!known.includes(name)) throw new TypeError(`The field ${name} is unknown. Use ${known.join(" or ")}`);
+  const encoded = codec.encode(Object.fromEntries(given) as T) as JsonObject;
+  return Object.fromEntries(given.map(([name]) => [name, encoded[name] as Json]));
+}
+
 /** Makes the codec at its first use. */
 export function lazy<T>(make: () => Codec<T>): Codec<T> {
   let codec: Codec<T> | undefined;

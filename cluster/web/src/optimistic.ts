@@ -8,13 +8,13 @@
 // when the write has ended, and then `show`.
 
 import type { Json } from "./codec.js";
-import type { Change, Update } from "./protocol.js";
+import type { Change, Entry, Update } from "./protocol.js";
 import { counts, type Source } from "./store.js";
 
 /** A value, or the elements of a collection by their identities. */
 type State = Json | Map<string, Json>;
 
-/** The elements that a write adds, by their identities. Those that it removes are undefined. */
+/** The elements that a write adds, by their identities. Those that it removes are undefined. Those of an `update` lack fields. */
 export type Patch = ReadonlyMap<string, Json | undefined>;
 
 /** A write that is shown before the silo confirms it. */
@@ -30,7 +30,7 @@ export function patchOf({ identify }: Source, change: Change): Patch {
   const patch = new Map<string, Json | undefined>();
   if (!identify) return patch;
   for (const element of change.remove ?? change.delete?.map((key) => ({ key })) ?? []) patch.set(identify(element), undefined);
-  for (const element of change.add ?? change.put ?? []) patch.set(identify(element), element);
+  for (const element of change.add ?? change.put ?? change.update ?? []) patch.set(identify(element), element);
   return patch;
 }
 
@@ -38,6 +38,21 @@ function apply(elements: Map<string, Json>, patch: Patch): void {
   for (const [identity, element] of patch) {
     if (element === undefined) elements.delete(identity);
     else elements.set(identity, element);
+  }
+}
+
+/** The last result of each update, with the entry that it was made from. React can then skip the row while the update waits. */
+const merged = /* @__PURE__ */ new WeakMap<Entry, { before: Entry; after: Entry }>();
+
+/** Writes the fields of an update into the records that exist. */
+function applyFields(entries: Map<string, Json>, patch: Patch): void {
+  for (const [identity, update] of patch as ReadonlyMap<string, Entry>) {
+    const before = entries.get(identity) as Entry | undefined;
+    if (!before) continue;
+    const last = merged.get(update);
+    const after = last?.before === before ? last.after : { ...before, value: { ...(before.value as object), ...(update.value as object) } };
+    merged.set(update, { before, after });
+    entries.set(identity, after);
   }
 }
 
@@ -125,7 +140,7 @@ export class OptimisticValue {
     const assigned = layers.at(-1)?.change.set;
     if (assigned !== undefined) return [assigned];
     const elements = layers.length > 0 ? new Map(this.#base) : this.#base;
-    for (const { patch } of layers) apply(elements, patch);
+    for (const { change, patch } of layers) (change.update ? applyFields : apply)(elements, patch);
     return [...elements.values()];
   }
 }

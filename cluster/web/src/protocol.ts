@@ -52,6 +52,8 @@ export type Change = {
   add?: Json[];
   remove?: Json[];
   put?: Entry[];
+  /** Entries of a map that merges by field. Each value has only the fields to write. */
+  update?: Entry[];
   delete?: Json[];
   increment?: Json;
   take?: Json;

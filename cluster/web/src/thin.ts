@@ -75,11 +75,17 @@ function occupy({ busy }: Activity, part: string, done: Promise<void>): void {
   busy.set(part, free);
 }
 
+/** Names what a write of a single key assigns: the whole value, or certain fields. It is undefined for any other write. */
+function assignedBy({ put, update }: Change): string | undefined {
+  if (update?.length === 1) return JSON.stringify(Object.keys(update[0]?.value as object));
+  return put?.length === 1 ? "whole" : undefined;
+}
+
 /** Says whether the later write assigns all that the earlier one does, and no more. */
 function overwrites(later: Layer, earlier: Layer): boolean {
   if (later.change.set !== undefined) return true;
-  const putsOneKey = ({ change }: Layer) => change.put?.length === 1;
-  return putsOneKey(later) && putsOneKey(earlier) && partsOf(later).every((key) => earlier.patch.has(key));
+  const assigned = assignedBy(later.change);
+  return assigned !== undefined && assigned === assignedBy(earlier.change) && partsOf(later).every((key) => earlier.patch.has(key));
 }
 
 /** Compares by identity, and two arrays by the identities of their elements. */

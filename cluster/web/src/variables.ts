@@ -2,7 +2,7 @@
 // target that names it, how to decode its whole value, and a "writer": typed methods that encode a Change (protocol.ts). Nothing here
 // does I/O: `client.variable` gives the writer its `Write` function, and `client.watch` uses `decode`.
 
-import type { Codec, Json } from "./codec.js";
+import { type Codec, encodeFields, type Fields, type Json } from "./codec.js";
 import type { Change, Entry, Target } from "./protocol.js";
 import type { Source } from "./store.js";
 
@@ -35,6 +35,17 @@ export interface SetWriter<E> extends GrowingSetWriter<E> {
 export interface MapWriter<K, V> {
   set: (key: K, value: V) => Promise<void>;
   remove: (...keys: K[]) => Promise<void>;
+}
+
+/** The methods of a map that merges by field. */
+export interface RecordMapWriter<K, V> extends MapWriter<K, V> {
+  /**
+   * Writes the given fields of an existing record. A field that is absent or `undefined` keeps its value, while `null`, `""`, `0` and
+   * `false` are written. An array or a nested object is replaced as a whole.
+   *
+   * If the record does not exist, it fails with the code "NoRecord", or with "NotHeld" if the offline node reaches no silo.
+   */
+  update: (key: K, fields: Fields<V>) => Promise<void>;
 }
 
 export interface CounterWriter {
@@ -148,6 +159,22 @@ export function mapVariable<K, V>(
     writer: (write) => ({
       set: (key, value) => write(() => ({ put: [{ key: keys.encode(key), value: values.encode(value) }] })),
       remove: (...removed) => write(() => ({ delete: encodeAll(keys, removed) })),
+    }),
+  };
+}
+
+/** Declares a map whose values are structs that merge by field. */
+export function recordMap<K, V>(
+  name: string,
+  keys: Codec<K>,
+  values: Codec<V>,
+): VariableRef<ReadonlyMap<K, V>, RecordMapWriter<K, V>> & Rows<{ key: K; value: V }> {
+  const map = mapVariable(name, keys, values);
+  return {
+    ...map,
+    writer: (write) => ({
+      ...map.writer(write),
+      update: (key, fields) => write(() => ({ update: [{ key: keys.encode(key), value: encodeFields(values, fields) }] })),
     }),
   };
 }

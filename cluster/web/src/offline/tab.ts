@@ -16,7 +16,7 @@
 //  5. After the answer the write leaves the queue. The topics keep its layer until the node's next value.
 //
 // A topic `changesOver` while it shows the thin store's value, and the node has yet to take over. A change `undoes` if
-// it removes elements or sets a flag, which affects only what the copy has. It `counts` if it adds to a counter or takes
+// it removes elements, updates fields or sets a flag, which affects only what the copy has. It `counts` if it adds to a counter or takes
 // from one. Names with `ownPrefix` stand for the node's own state, which no silo has. A `local` target is computed by
 // the node.
 
@@ -44,7 +44,8 @@ function closedError(): MartinelliError {
 }
 
 function staleError(): MartinelliError {
-  const message = "The offline copy lacks what this change removes, or is older than what was shown. Repeat it when the node is online";
+  const message =
+    "The offline copy lacks what this change removes or updates, or is older than what was shown. Repeat it when the node is online";
   return new MartinelliError({ code: "NotHeld", message, fate: "not-run" });
 }
 

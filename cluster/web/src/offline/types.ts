@@ -62,7 +62,7 @@ export interface Refusal extends AboutVariable {
   readonly group?: string;
   /** The change has removed something, which `wrote` does not show. */
   readonly removes: boolean;
-  /** Returns what the change has added or written, if it concerns that variable. */
+  /** Returns what the change has added or written, if it concerns that variable. It does not show the fields of an `update`. */
   wrote<T>(ref: LiveRef<T>): T | undefined;
 }
 

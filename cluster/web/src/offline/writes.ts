@@ -27,19 +27,19 @@ export interface Write {
 }
 
 /**
- * Says whether a change affects only what the copy already has, and so would miss something in an older copy. That is so for removals
- * and flags.
+ * Says whether a change affects only what the copy already has, and so would miss something in an older copy. That is so for removals,
+ * updates of fields, and flags.
  */
 export function undoes(change: Change): boolean {
-  return change.remove !== undefined || change.delete !== undefined || typeof change.set === "boolean";
+  return (change.remove ?? change.delete ?? change.update) !== undefined || typeof change.set === "boolean";
 }
 
-/** Returns the writes that remove an element which is neither known nor added by an earlier edit. It adds to `known`. */
+/** Returns the writes that remove or update an element which is neither known nor added by an earlier edit. It adds to `known`. */
 export function missingTheirElements(edits: ReadonlyMap<Edit, Write>, known: Set<string>): Write[] {
   const missing = new Set<Write>();
-  for (const [{ patch, isAhead }, write] of edits) {
+  for (const [{ change, patch, isAhead }, write] of edits) {
     for (const [identity, element] of patch) {
-      if (element !== undefined) known.add(identity);
+      if (element !== undefined && !change.update) known.add(identity);
       else if (isAhead && !known.has(identity)) missing.add(write);
     }
   }
