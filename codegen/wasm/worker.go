@@ -75,7 +75,7 @@ func main() {
 `))
 
 // workerTypes are the types of variables that package worker has.
-var workerTypes = strings.Fields("Set RWSet GSet Map Counter GCounter BoundedCounter Register MVRegister EWFlag DWFlag Text List MovableList")
+var workerTypes = strings.Fields("Set RWSet GSet Map MergingMap Counter GCounter BoundedCounter Register MVRegister EWFlag DWFlag Text List MovableList")
 
 // application is what a worker hosts.
 type application struct {

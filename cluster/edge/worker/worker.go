@@ -47,6 +47,9 @@ func GSet() Type { return Type{"GSet", front.GSet} }
 // Map is the type of variable.Map.
 func Map() Type { return Type{"Map", front.Map} }
 
+// MergingMap is the type of a variable.Map with the option variable.MergeFields.
+func MergingMap() Type { return Type{"MergingMap", front.MergingMap} }
+
 // Counter is the type of variable.Counter.
 func Counter() Type { return Type{"Counter", front.Counter} }
 

@@ -75,7 +75,7 @@ func typeWithoutJSON(t *transcode.Type) (name string) {
 // within returns a copy of the variable whose types are those of one of its parts.
 func (v *variable) within(part *transcode.Type) *variable {
 	inner := *v
-	inner.types = part.Of
+	inner.types, inner.mergesFields = part.Of, part.MergesFields
 	return &inner
 }
 
@@ -110,7 +110,7 @@ func Show(t *transcode.Type, states ...[]byte) ([]byte, error) {
 	case "Of":
 		t = t.Of[0]
 	case "Map":
-		t = &transcode.Type{Lattice: "RegisterMap", Of: t.Of}
+		t = &transcode.Type{Lattice: "RegisterMap", Of: t.Of, MergesFields: t.MergesFields}
 	}
 	if name := typeWithoutJSON(t); name != "" {
 		return nil, Refuse(Unsupported, "it has a %s, which only the application can show", name)

@@ -6,7 +6,8 @@
 // A read or a watch finds its source: a variable, a view, a page or a query (front.go). The readers of a variable share a copy
 // of it (package copies): as JSON (variable.go), or as rows (query.go). A follower checks each reader's rights (follower.go).
 // A write turns its body into one encoded operation for the
-// engine (write.go). What differs between the types of variables is in their shapes (shapes.go, sequence.go, composed.go).
+// engine (write.go). What differs between the types of variables is in their shapes (shapes.go, sequence.go, composed.go,
+// update.go).
 //
 // # Terms
 //
@@ -148,7 +149,7 @@
 //   - Elements and keys that differ only in such fields show as one, even with grains.Unknown. A removal means them all. With
 //     grains.Unknown, the replica reads the whole variable for that, and each watch of a view keeps its own copy.
 //   - With grains.Unknown, a value that is set keeps such fields of the value that it replaces. Of several in an MVRegister,
-//     that is the one that looks the same, or else any.
+//     that is the one that looks the same, or else any. A nested struct that an update writes keeps them too.
 //   - A removal that leaves out a field may have been read from an older silo. It gets status 400 if an element or key differs
 //     from it only there. Read again, and give all fields.
 //

@@ -36,6 +36,7 @@ var (
 	RWSet          rwSet
 	GSet           gSet
 	Map            registerMap
+	MergingMap     mergingMap
 	Counter        counter
 	GCounter       gCounter
 	BoundedCounter boundedCounter
@@ -52,7 +53,7 @@ var (
 func AllShapes() Shapes {
 	return Shapes{
 		"Set": Set, "RWSet": RWSet, "GSet": GSet, "Map": Map, "Counter": Counter, "GCounter": GCounter, "BoundedCounter": BoundedCounter,
-		"Register": Register, "MVRegister": MVRegister, "EWFlag": EWFlag, "DWFlag": DWFlag,
+		"Register": Register, "MVRegister": MVRegister, "EWFlag": EWFlag, "DWFlag": DWFlag, "MergingMap": MergingMap,
 		"Text": Text, "List": List, "MovableList": MovableList, "ORMap": composed{"ORMap"}, "Of": composed{"Of"},
 	}
 }
@@ -187,12 +188,15 @@ func (registerMap) open(v *variable, c *contents) joiner {
 			delete(migrated, stored)
 		}
 	}
-	return joining(crdt.RegisterMapCodec(v.keyCodec(), verbatim), func(state, delta *crdt.RegisterMap[string, string]) {
+	return joining(MapCodec(v.mergesFields, v.keyCodec()), func(state, delta *crdt.RegisterMap[string, string]) {
 		state.JoinTrace(delta, func(key, value string) { add(key, value, +1) }, func(key, value string) { add(key, value, -1) })
 	})
 }
 
 func (registerMap) operation(w *write) []byte {
+	if w.members["update"] != nil {
+		w.fail(Wrong("update", "%s does not merge by field. Use put with the whole value, or declare a map with variable.MergeFields", w.id.Kind()))
+	}
 	if op := w.mapOp(); len(op.Set)+len(op.Remove) > 0 {
 		return crdt.AppendRegisterMapOp(nil, op, verbatim, verbatim)
 	}
@@ -209,13 +213,13 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
 	})
-	checkPartial(w, crdt.RegisterMapCodec(verbatim, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
+	checkPartial(w, MapCodec(w.mergesFields, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))
 	})
 	if len(op.Set) > 0 {
 		// A new value keeps the fields of other builds that the old one has (unknown.go), unless the same write deletes its
 		// key.
-		before, _ := replaced(w, w.types[1], crdt.RegisterMapCodec(w.keyCodec(), verbatim))
+		before, _ := replaced(w, w.types[1], MapCodec(w.mergesFields, w.keyCodec()))
 		slices.Sort(deleted)
 		for i, set := range op.Set {
 			_, anew := slices.BinarySearch(deleted, set.Key)

@@ -20,6 +20,8 @@ type variable struct {
 	lattice wire.Lattice
 	class   string            // the name of the lattice in the schema
 	types   []*transcode.Type // of its elements, or of its keys and values
+
+	mergesFields bool // it is a map whose records merge by field
 }
 
 func (d *Data) variable(r *Request) (*variable, error) {
@@ -28,12 +30,15 @@ func (d *Data) variable(r *Request) (*variable, error) {
 		return nil, err
 	}
 	shape := d.Shapes[k.Value.Lattice]
+	if k.Value.MergesFields {
+		shape = d.Shapes["MergingMap"]
+	}
 	hosted, _ := d.Engine.Hosted(k.Name)
 	if shape == nil || hosted.Variable() == nil {
 		return nil, Refuse(Unsupported, "this node cannot show variable %s. Ask a silo", k.Name)
 	}
 	types := k.Value.Through(hosted.Variable().Values).Of
-	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, k.Value.Lattice, types}, CheckKey(k, r.Key)
+	return &variable{d, wire.NewID(k.Name, r.Key), shape, hosted.Variable().Lattice, k.Value.Lattice, types, k.Value.MergesFields}, CheckKey(k, r.Key)
 }
 
 func (v *variable) target() wire.ID { return v.id }

@@ -27,7 +27,7 @@ type write struct {
 
 	before  []byte       // the state, once it is read
 	as      *crdt.Minter // of its draft
-	unread  error        // why a state that it requires could not be read, or does not fit a splice
+	unread  error        // why a state that it requires could not be read, or does not fit a splice or an update
 	unclear error        // why a removal is not clear in that state
 
 	content []byte // as in Once

@@ -114,5 +114,6 @@ test("every operation takes and answers what the document says", async () => {
       if (!response.ok && !isLate) problems[operationId] = (answer as { name: string }).name;
     }
   }
-  assert.deepEqual(problems, { roomFail: "Failed", notesKeys: "Denied" });
+  // The example of a write has all its members, and the document says that an update cannot be combined with the others.
+  assert.deepEqual(problems, { roomFail: "Failed", notesKeys: "Denied", tasksWrite: "BadRequest" });
 });

@@ -12,7 +12,7 @@ import type { EdgeNode } from "../src/offline/program.js";
 import { Tab } from "../src/offline/tab.js";
 import { onAbort } from "../src/retry.js";
 import type { Change, Store } from "../src/store.js";
-import { Cards, Items, Likes, Lit, Open } from "./app.js";
+import { Cards, Items, Likes, Lit, Open, Tasks } from "./app.js";
 
 const counter = Likes("a");
 
@@ -232,6 +232,17 @@ test("a removal first fetches its variable, unless the node has shown the elemen
       line.sent.map((message) => message.type === "ask" && message.ask.op),
       [op],
     );
+  }
+});
+
+test("an update first fetches its variable, unless the node has shown the record", () => {
+  for (const [key, op] of Object.entries({ tea: "write", milk: "watch" })) {
+    const line = new Driven();
+    line.connect();
+    line.store.watch(Tasks("a"), () => undefined, assert.ifError);
+    line.listener.message({ type: "values", values: [{ ids: ["tab/1"], json: '[{"key":"tea","value":{}}]' }] });
+    void line.store.write(Tasks("a"), { update: [{ key, value: { done: true } }] });
+    assert.equal(line.sent.findLast((message) => message.type === "ask")?.ask.op, op);
   }
 });
 

@@ -99,10 +99,22 @@ func integer(t *check.Type) object {
 // variableSchemas returns the schema of a variable's value, and the members of a write. change is nil if clients cannot
 // write the variable.
 func (d *document) variableSchemas(v *check.Variable) (value, change object) {
-	if l := writable(v); l != nil {
-		return d.latticeSchemas(l)
+	l := writable(v)
+	if l == nil {
+		return object{}, nil
 	}
-	return object{}, nil
+	if value, change = d.latticeSchemas(l); v.MergesFields {
+		change["update"] = d.updates(l.Args[0].(*check.Type), l.Args[1].(*check.Type))
+	}
+	return value, change
+}
+
+// updates returns the schema of the updates of a map that merges by field.
+func (d *document) updates(key, value *check.Type) object {
+	fields := d.members(value)
+	delete(fields, "required")
+	entry := record(object{"key": d.schema(key), "value": fields}, "key", "value")
+	return described(array(entry), "Writes the given fields of existing records. It cannot be combined with put or delete.")
 }
 
 // latticeSchemas is variableSchemas for a writable lattice, or for a dot store, which is what an ORMap holds. A struct of

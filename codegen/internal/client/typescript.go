@@ -176,6 +176,8 @@ func (s *tsFile) variable(v *check.Variable) string {
 		return call("composed", args[0], value, change)
 	case strings.HasSuffix(v.Class(), "Counter"):
 		return call(maker, args[0], "$.int")
+	case v.MergesFields:
+		maker = "recordMap"
 	}
 	for _, t := range v.Codecs {
 		args = append(args, s.form(t).codec)

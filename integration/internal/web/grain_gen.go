@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -676,6 +677,7 @@ func Shared() []grains.Kind {
 			variable.RegisterKindBy(Title, codecString).WithCode(0xb0930fd8a6e584bc),
 			variable.MVRegisterKindBy(Motto, codecString).WithCode(0xe2fb1fdb16d94336),
 			variable.MapKindBy(Prices, codecString, codecInt64).WithCode(0x739279ee48c37b2d),
+			variable.MergingMapKindBy(Tasks, codecString, codecTask, map[uint32]string{1: "Owner", 2: "Title", 3: "Done", 4: "Points", 5: "Due", 6: "Labels", 7: "Venue"}).WithCode(0x40eac5906853c963),
 			variable.EWFlagKindBy(Lit).WithCode(0x2a2e7b97a0a9f056),
 			variable.DWFlagKindBy(Armed).WithCode(0x9a1e4d2a493abd90),
 			variable.ORMapKind(Baskets, codecString, crdt.CounterStoreCodec()).WithCode(0x7ca1f9227091c65f),
@@ -731,6 +733,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "title", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "motto", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MVRegister[string]"}}}},
 			{Name: "prices", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,int64]"}}}},
+			{Name: "tasks", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[string,Task]"}}}},
 			{Name: "lit", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.EWFlag"}}}},
 			{Name: "armed", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.DWFlag"}}}},
 			{Name: "baskets", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.ORMap[string,crdt.CounterStore]"}}}},
@@ -848,6 +851,7 @@ func GrainSchema() *wire.Schema {
 			}},
 			"*TooPoor": {Class: "pointer", Of: []string{"TooPoor"}},
 			"*string":  {Class: "pointer", Of: []string{"string"}},
+			"*time":    {Class: "pointer", Of: []string{"time"}},
 			"Card": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Owner", Type: "string"},
 				{Number: 2, Name: "Title", Type: "string"},
@@ -879,7 +883,20 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Item", Type: "string"},
 				{Number: 2, Name: "Count", Type: "int64"},
 			}},
+			"Task": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Owner", Type: "string"},
+				{Number: 2, Name: "Title", Type: "string"},
+				{Number: 3, Name: "Done", Type: "bool"},
+				{Number: 4, Name: "Points", Type: "int32"},
+				{Number: 5, Name: "Due", Type: "*time"},
+				{Number: 6, Name: "Labels", Type: "[]string"},
+				{Number: 7, Name: "Venue", Type: "Venue"},
+			}},
 			"TooPoor": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Lacks", Type: "int64"}}},
+			"Venue": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "City", Type: "string"},
+				{Number: 2, Name: "Street", Type: "string"},
+			}},
 			"YState": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Client", Type: "int64"},
 				{Number: 2, Name: "State", Type: "string"},
@@ -901,6 +918,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.MVRegister[string]":              {Class: "MVRegister", Of: []string{"string"}},
 			"crdt.MapStore[string,crdt.FlagStore]": {Class: "MapStore", Of: []string{"string", "crdt.FlagStore"}},
 			"crdt.Map[string,int64]":               {Class: "Map", Of: []string{"string", "int64"}},
+			"crdt.MergingMap[string,Task]":         {Class: "MergingMap", Of: []string{"string", "Task"}},
 			"crdt.MovableList[string]":             {Class: "MovableList", Of: []string{"string"}},
 			"crdt.ORMap[string,crdt.CounterStore]": {Class: "ORMap", Of: []string{"string", "crdt.CounterStore"}},
 			"crdt.ORMap[string,crdt.MapStore[string,crdt.FlagStore]]": {Class: "ORMap", Of: []string{"string", "crdt.MapStore[string,crdt.FlagStore]"}},
@@ -1130,6 +1148,79 @@ func readCard(b []byte, v *Card) error {
 	}
 }
 
+func _(v *Task) {
+	type runGoGenerate Task
+	_ = runGoGenerate{v.Owner, v.Title, v.Done, v.Points, v.Due, v.Labels, v.Venue}
+} // fails if there is a new field
+
+func appendTask(b []byte, v *Task) []byte {
+	if len(v.Owner) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Owner)
+	}
+	if len(v.Title) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.Title)
+	}
+	if v.Done {
+		b = append(b, 0x18, 1)
+	}
+	if v.Points != 0 {
+		b = wire.AppendVarint(append(b, 0x20), wire.ZigZag(v.Points))
+	}
+	if v.Due != nil {
+		b = wire.Sealed(wire.PutTime(append(b, 0x2a, 0), (*v.Due)), len(b)+2)
+	}
+	for _, x := range v.Labels {
+		b = wire.AppendText(append(b, 0x32), x)
+	}
+	b = wire.SealedUnlessEmpty(appendVenue(append(b, 0x3a, 0), &v.Venue), len(b), 2)
+	return b
+}
+
+var fieldsOfTask = wire.Fields{
+	{0x0a, "Task.Owner"},
+	{0x12, "Task.Title"},
+	{0x18, "Task.Done"},
+	{0x20, "Task.Points"},
+	{0x2a, "Task.Due"},
+	{0x32, "Task.Labels"},
+	{0x3a, "Task.Venue"},
+}
+
+func readTask(b []byte, v *Task) error {
+	r := wire.NewReader(b, fieldsOfTask)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Task.Owner
+			v.Owner = r.Text()
+		case 0x12: // Task.Title
+			v.Title = r.Text()
+		case 0x18: // Task.Done
+			v.Done = r.Bool()
+		case 0x20: // Task.Points
+			v.Points = wire.ReadInt[int32](&r)
+		case 0x2a: // Task.Due
+			if v.Due == nil {
+				v.Due = new(time.Time)
+			}
+			*v.Due = wire.ReadTime(&r, *v.Due)
+		case 0x32: // Task.Labels
+			v.Labels = append(wire.Room(&r, v.Labels), r.Text())
+		case 0x3a: // Task.Venue
+			r.Fail(readVenue(r.Message(), &v.Venue))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneTask(v Task) Task {
+	v.Due = wire.ClonePointer(v.Due, nil)
+	v.Labels = wire.CloneSlice(v.Labels, nil)
+	return v
+}
+
 func _(v *Sale) { type runGoGenerate Sale; _ = runGoGenerate{v.Item, v.Count} } // fails if there is a new field
 
 func appendSale(b []byte, v *Sale) []byte {
@@ -1357,6 +1448,39 @@ func readWireObserverRef(b []byte, v *wire.ObserverRef) error {
 	}
 }
 
+func _(v *Venue) { type runGoGenerate Venue; _ = runGoGenerate{v.City, v.Street} } // fails if there is a new field
+
+func appendVenue(b []byte, v *Venue) []byte {
+	if len(v.City) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.City)
+	}
+	if len(v.Street) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.Street)
+	}
+	return b
+}
+
+var fieldsOfVenue = wire.Fields{
+	{0x0a, "Venue.City"},
+	{0x12, "Venue.Street"},
+}
+
+func readVenue(b []byte, v *Venue) error {
+	r := wire.NewReader(b, fieldsOfVenue)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Venue.City
+			v.City = r.Text()
+		case 0x12: // Venue.Street
+			v.Street = r.Text()
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *TooPoor) { type runGoGenerate TooPoor; _ = runGoGenerate{v.Lacks} } // fails if there is a new field
 
 func appendTooPoor(b []byte, v *TooPoor) []byte {
@@ -1512,6 +1636,22 @@ func decodeOrder(b []byte) (v Order, err error) {
 	return v, nil
 }
 
+func encodeTask(b []byte, v Task) []byte {
+	if b != nil {
+		return appendTask(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendTask(s.Bytes(), &v))
+}
+
+func decodeTask(b []byte) (v Task, err error) {
+	if err := readTask(b, &v); err != nil {
+		var none Task // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeSale(b []byte, v Sale) []byte {
 	if b != nil {
 		return appendSale(b, &v)
@@ -1541,5 +1681,6 @@ var (
 	codecSale                            = wire.Codec[Sale]{Append: encodeSale, Decode: decodeSale}
 	codecSliceOfString                   = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}
 	codecString                          = wire.StringCodec[string]()
+	codecTask                            = wire.Codec[Task]{Append: encodeTask, Decode: decodeTask, Clone: cloneTask}
 	codecYState                          = wire.Codec[YState]{Append: encodeYState, Decode: decodeYState}
 )

@@ -37,6 +37,36 @@ const $Parcel: $.Codec<Parcel> = /* @__PURE__ */ $.struct<Parcel>(() => ({
   note: $.nullable($.string),
 }));
 
+/** Venue is a struct inside a record. */
+export interface Venue {
+  city: string;
+  street: string;
+}
+const $Venue: $.Codec<Venue> = /* @__PURE__ */ $.struct<Venue>(() => ({
+  city: $.string,
+  street: $.string,
+}));
+
+/** Task is a record that merges by field. */
+export interface Task {
+  owner: string;
+  title: string;
+  done: boolean;
+  points: number;
+  due: Date | null;
+  labels: string[];
+  venue: Venue;
+}
+const $Task: $.Codec<Task> = /* @__PURE__ */ $.struct<Task>(() => ({
+  owner: $.string,
+  title: $.string,
+  done: $.boolean,
+  points: $.smallInt,
+  due: $.nullable($.time),
+  labels: $.array($.string),
+  venue: $Venue,
+}));
+
 /** Sale is an event. */
 export interface Sale {
   item: string;
@@ -215,6 +245,8 @@ export const Motto = /* @__PURE__ */ (() => $.by($.string, $.multiRegister("mott
 
 export const Prices = /* @__PURE__ */ (() => $.by($.string, $.mapVariable("prices", $.string, $.bigint)))();
 
+export const Tasks = /* @__PURE__ */ (() => $.by($.string, $.recordMap("tasks", $.string, $Task)))();
+
 export const Lit = /* @__PURE__ */ (() => $.by($.string, $.flag("lit")))();
 
 export const Armed = /* @__PURE__ */ (() => $.by($.string, $.flag("armed")))();
@@ -279,9 +311,12 @@ export const TooPoor = /* @__PURE__ */ $.error("web.TooPoor", $TooPoor);
 //   Sheets is integration/internal/web.Sheets
 //   Steps is integration/internal/web.Steps
 //   Tags is integration/internal/web.Tags
+//   Task is integration/internal/web.Task
+//   Tasks is integration/internal/web.Tasks
 //   Teams is integration/internal/web.Teams
 //   Texts is integration/internal/web.Texts
 //   Title is integration/internal/web.Title
 //   TooPoor is integration/internal/web.TooPoor
+//   Venue is integration/internal/web.Venue
 //   Visits is integration/internal/web.Visits
 //   YState is integration/internal/web.YState

@@ -7,7 +7,8 @@ import (
 )
 
 // Rules keep Notes and the groups of ByOwner to their owners, unless these are in Banned. Nobody adds the note "forbidden",
-// and nobody calls the room "vault". The same words are kept out of Carets, and the banned write no Drafts. All else is allowed.
+// and nobody calls the room "vault". The same words are kept out of Carets, and the banned write no Drafts. No update changes
+// the Owner of a task, and nobody reads the Tasks of "vault". All else is allowed.
 func Rules() []rules.Rule {
 	owner := func(ctx context.Context, r rules.Request[string]) (bool, error) {
 		banned, err := Banned.On(r).Contains(ctx, r.Principal)
@@ -24,6 +25,8 @@ func Rules() []rules.Rule {
 		rules.Read(Notes, owner),
 		rules.Add(Notes, owner, decent),
 		rules.Remove(Notes, owner),
+		rules.List(Tasks, rules.Anybody), rules.Read(Tasks, unlocked), rules.Put(Tasks, rules.Anybody), rules.Delete(Tasks, rules.Anybody),
+		rules.Update(Tasks, rules.Anybody, []string{"Title", "Done", "Points", "Due", "Labels", "Venue"}),
 		rules.Group(ByOwner, owner),
 		rules.CallAll(GetRoom, unlocked),
 		rules.Read(Carets, unlocked),

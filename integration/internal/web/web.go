@@ -3,6 +3,7 @@ package web
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -17,6 +18,19 @@ type Card struct {
 	Owner, Title string
 	Open         bool
 }
+
+// Task is a record that merges by field.
+type Task struct {
+	Owner, Title string
+	Done         bool
+	Points       int32
+	Due          *time.Time
+	Labels       []string
+	Venue        Venue
+}
+
+// Venue is a struct inside a record.
+type Venue struct{ City, Street string }
 
 // Sale is an event.
 type Sale struct {
@@ -37,6 +51,7 @@ var (
 	Title   = variable.By[string](variable.Register[string]("title"))
 	Motto   = variable.By[string](variable.MVRegister[string]("motto"))
 	Prices  = variable.By[string](variable.Map[string, int64]("prices"))
+	Tasks   = variable.By[string](variable.Map[string, Task]("tasks", variable.MergeFields))
 	Lit     = variable.By[string](variable.EWFlag("lit"))
 	Armed   = variable.By[string](variable.DWFlag("armed"))
 	Baskets = variable.ORMap[string, *crdt.CounterStore]("baskets")
