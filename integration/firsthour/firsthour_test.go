@@ -199,7 +199,9 @@ func TestFromAGitURL(t *testing.T) {
 		dev := s.start("go", "tool", "martinelli", "dev", "--http", addr)
 		dev.says("/_dev/live/")
 		token := get(t, "http://"+addr+"/_dev/token?name=ada")
-		send(t, http.MethodPost, "http://"+addr+"/api/variables/done", token, `{"add": ["1"]}`)
+		id := "1-" + regexp.MustCompile("user:[[:alnum:]]*").FindString(send(t, http.MethodGet, "http://"+addr+"/login/user", token, ""))
+		send(t, http.MethodPost, "http://"+addr+"/api/variables/items", token, `{"put": [{"key": "`+id+`", "value": {"text": "milk", "author": "ada"}}]}`)
+		send(t, http.MethodPost, "http://"+addr+"/api/variables/items", token, `{"update": [{"key": "`+id+`", "value": {"done": true}}]}`)
 		require.Contains(t, send(t, http.MethodPost, "http://"+addr+"/api/grains/list.Janitor/main/Sweep", token, "{}"), want)
 		require.NoError(t, dev.end(syscall.SIGTERM))
 	}

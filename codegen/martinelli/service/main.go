@@ -13,6 +13,6 @@ import (
 func main() {
 	app.Main(app.Config{
 		Silo:  silo.Config{Grains: list.Grains(), Rules: list.Rules()},
-		Serve: []string{"items", "done", "photos", "list.Janitor"},
+		Serve: []string{"items", "photos", "list.Janitor"},
 	})
 }

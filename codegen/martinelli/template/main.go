@@ -7,7 +7,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/app"
 	"github.com/martinelli-go/martinelli/cluster/silo"
-
 	"github.com/martinelli-go/martinelli/codegen/martinelli/template/list"
 )
 
@@ -20,7 +19,7 @@ func main() {
 	page, _ := fs.Sub(built, "web/dist") // only a malformed path fails
 	app.Main(app.Config{
 		Silo:  silo.Config{Grains: list.Grains(), Rules: list.Rules()},
-		Serve: []string{"items", "done", "photos", "list.Janitor"},
+		Serve: []string{"items", "photos", "list.Janitor"},
 		Page:  page,
 	})
 }

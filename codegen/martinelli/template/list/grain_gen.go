@@ -75,8 +75,7 @@ func Grains() []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
-		variable.MapKind(Items, codecString, codecItem).WithCode(0xd2f5a0891a70643f),
-		variable.SetKind(Done, codecString).WithCode(0xa0ba8c63591dc158),
+		variable.MergingMapKind(Items, codecString, codecItem, map[uint32]string{1: "Text", 2: "Author", 3: "Done", 4: "HasPhoto"}).WithCode(0xad336ec578ee5ded),
 	}
 }
 
@@ -89,8 +88,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "grains.State", Number: 1, Name: "swept", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Sweep"},
 			}},
-			{Name: "items", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Item]"}}}},
-			{Name: "done", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
+			{Name: "items", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[string,Item]"}}}},
 			{Name: "files:photos", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{{Name: "list.Janitor", Is: "grain", Ref: "Janitor", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Sweep", Result: "string"}}}},
@@ -98,10 +96,10 @@ func GrainSchema() *wire.Schema {
 			"Item": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Text", Type: "string"},
 				{Number: 2, Name: "Author", Type: "string"},
-				{Number: 3, Name: "HasPhoto", Type: "bool"},
+				{Number: 3, Name: "Done", Type: "bool"},
+				{Number: 4, Name: "HasPhoto", Type: "bool"},
 			}},
-			"crdt.Map[string,Item]": {Class: "Map", Of: []string{"string", "Item"}},
-			"crdt.Set[string]":      {Class: "Set", Of: []string{"string"}},
+			"crdt.MergingMap[string,Item]": {Class: "MergingMap", Of: []string{"string", "Item"}},
 			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Size", Type: "uint64"},
@@ -115,7 +113,7 @@ func GrainSchema() *wire.Schema {
 	}
 }
 
-func _(v *Item) { type runGoGenerate Item; _ = runGoGenerate{v.Text, v.Author, v.HasPhoto} } // fails if there is a new field
+func _(v *Item) { type runGoGenerate Item; _ = runGoGenerate{v.Text, v.Author, v.Done, v.HasPhoto} } // fails if there is a new field
 
 func appendItem(b []byte, v *Item) []byte {
 	if len(v.Text) > 0 {
@@ -124,8 +122,11 @@ func appendItem(b []byte, v *Item) []byte {
 	if len(v.Author) > 0 {
 		b = wire.AppendText(append(b, 0x12), v.Author)
 	}
-	if v.HasPhoto {
+	if v.Done {
 		b = append(b, 0x18, 1)
+	}
+	if v.HasPhoto {
+		b = append(b, 0x20, 1)
 	}
 	return b
 }
@@ -133,7 +134,8 @@ func appendItem(b []byte, v *Item) []byte {
 var fieldsOfItem = wire.Fields{
 	{0x0a, "Item.Text"},
 	{0x12, "Item.Author"},
-	{0x18, "Item.HasPhoto"},
+	{0x18, "Item.Done"},
+	{0x20, "Item.HasPhoto"},
 }
 
 func readItem(b []byte, v *Item) error {
@@ -146,7 +148,9 @@ func readItem(b []byte, v *Item) error {
 			v.Text = r.Text()
 		case 0x12: // Item.Author
 			v.Author = r.Text()
-		case 0x18: // Item.HasPhoto
+		case 0x18: // Item.Done
+			v.Done = r.Bool()
+		case 0x20: // Item.HasPhoto
 			v.HasPhoto = r.Bool()
 		default:
 			r.Skip()

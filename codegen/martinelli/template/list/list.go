@@ -3,7 +3,6 @@ package list
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -15,15 +14,13 @@ import (
 type Item struct {
 	Text     string
 	Author   string
+	Done     bool
 	HasPhoto bool
 }
 
-// The keys of all three are the ids of items. Users can change variables offline, and the changes merge.
-var (
-	Items  = variable.Map[string, Item]("items")
-	Done   = variable.Set[string]("done")
-	Photos = files.Of("photos", files.Limits{Size: 10 << 20, Quota: 1 << 30})
-)
+// Items has each item by its id. Users can change it offline, and edits of different fields of an item merge.
+var Items = variable.Map[string, Item]("items", variable.MergeFields)
+var Photos = files.Of("photos", files.Limits{Size: 10 << 20, Quota: 1 << 30}) // by the ids of items
 
 // Janitor is a grain: it lives on the server, and runs one call at a time.
 type Janitor interface {
@@ -38,18 +35,20 @@ type janitor struct {
 }
 
 func (j *janitor) Sweep(ctx context.Context) (string, error) {
-	done, err := Done.On(j).All(ctx)
+	items, err := Items.On(j).All(ctx)
 	if err != nil {
 		return "", err
 	}
-	for id := range done {
-		if err := errors.Join(Photos.At(j, id).Delete(ctx), Items.On(j).Remove(ctx, id)); err != nil {
-			return "", err // The item is still done, so the next call goes on with it.
+	for id, item := range items {
+		if item.Done {
+			if err := Photos.At(j, id).Delete(ctx); err != nil {
+				return "", err // The item is still there, so the next call goes on with it.
+			}
+			if err := Items.On(j).Remove(ctx, id); err != nil {
+				return "", err
+			}
+			j.swept.Value++
 		}
-		if err := Done.On(j).Remove(ctx, id); err != nil {
-			return "", err
-		}
-		j.swept.Value++
 	}
 	return fmt.Sprintf("Swept so far: %d", j.swept.Value), j.swept.Save(ctx)
 }

@@ -6,13 +6,14 @@ import (
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/rules"
+	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
 // Rules says what members may do, and everybody who signs in is one. The server denies all else.
 func Rules() []rules.Rule {
 	return []rules.Rule{
 		rules.Read(Items, member), rules.Put(Items, member, ownItem),
-		rules.Read(Done, member), rules.Add(Done, member, validID), rules.Remove(Done, member),
+		rules.Update(Items, member, []string{"Text", "Done", "HasPhoto"}, validEdit), // Nobody can change Author.
 		rules.Read(Photos, member), rules.Write(Photos, ownPhoto),
 		rules.Call(GetJanitor, Janitor.Sweep, member),
 	}
@@ -33,6 +34,6 @@ func ownPhoto(ctx context.Context, r rules.Request[string]) (bool, error) {
 	return isMember && strings.HasSuffix(r.Key, "-"+r.Principal), err
 }
 
-func validID(_ context.Context, _ rules.Request[rules.Single], id string) (bool, error) {
-	return id != "" && len(id) <= 200, nil
+func validEdit(_ context.Context, _ rules.Request[rules.Single], edit variable.Patch[string, Item]) (bool, error) {
+	return len(edit.Value.Text) <= 1000, nil
 }

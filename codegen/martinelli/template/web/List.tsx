@@ -5,7 +5,7 @@ import { Refusals } from "@martinelli/client/offline";
 import { useClient, useGrain, useLive, useOffline, useOfflineStatus, useVariable } from "@martinelli/client/react";
 import { useState } from "react";
 
-import { Done, type Item, Items, Janitor, Photos } from "./grain_gen.js";
+import { type Item, Items, Janitor, Photos } from "./grain_gen.js";
 
 export function List({ user }: { user: User }) {
   const [items, { set }] = useVariable(Items);
@@ -22,7 +22,7 @@ export function List({ user }: { user: User }) {
   ));
 
   async function add(form: FormData) {
-    const item = { text: form.get("text") as string, author: user.name, hasPhoto: false };
+    const item = { text: form.get("text") as string, done: false, author: user.name, hasPhoto: false };
     await set(`${Date.now()}-${crypto.randomUUID()}-${user.principal}`, item).catch(alert);
   }
 
@@ -52,21 +52,22 @@ export function List({ user }: { user: User }) {
 
 function Row({ id, item, isMine }: { id: string; item: Item; isMine: boolean }) {
   const client = useClient();
-  const [done, { add, remove }] = useVariable(Done);
+  const { update } = client.variable(Items); // It leaves absent and undefined fields as they are.
   const { url } = useFileUrl(item.hasPhoto ? Photos(id) : null);
 
   async function attach(file?: File) {
     if (!file) return;
     await upload(client, Photos(id), file); // This requires a connection.
-    await client.variable(Items).set(id, { ...item, hasPhoto: true });
+    await update(id, { hasPhoto: true });
   }
 
   return (
     <li>
       <label>
-        <input type="checkbox" checked={!!done?.includes(id)} onChange={(e) => void (e.target.checked ? add : remove)(id).catch(alert)} />
+        <input type="checkbox" checked={item.done} onChange={(e) => void update(id, { done: e.target.checked }).catch(alert)} />
         {item.text} <small>{item.author}</small>
       </label>
+      <button onClick={() => void update(id, { text: prompt("Text", item.text) ?? undefined }).catch(alert)}>Edit</button>
       {url && <img src={url} alt={item.text} />}
       {isMine && !item.hasPhoto && <input type="file" accept="image/*" onChange={(e) => void attach(e.target.files?.[0]).catch(alert)} />}
     </li>

@@ -7,11 +7,13 @@ import * as $ from "@martinelli/client/schema";
 export interface Item {
   text: string;
   author: string;
+  done: boolean;
   hasPhoto: boolean;
 }
 const $Item: $.Codec<Item> = /* @__PURE__ */ $.struct<Item>(() => ({
   text: $.string,
   author: $.string,
+  done: $.boolean,
   hasPhoto: $.boolean,
 }));
 
@@ -24,14 +26,13 @@ export const Janitor: $.Grain<string, Janitor> = /* @__PURE__ */ $.grain("list.J
   sweep: { name: "Sweep", params: {}, result: $.string },
 }));
 
-export const Items = /* @__PURE__ */ (() => $.mapVariable("items", $.string, $Item))();
+/** Items has each item by its id. Users can change it offline, and edits of different fields of an item merge. */
+export const Items = /* @__PURE__ */ (() => $.recordMap("items", $.string, $Item))();
 
-export const Done = /* @__PURE__ */ (() => $.set("done", $.string))();
-
+/** by the ids of items */
 export const Photos = /* @__PURE__ */ (() => $.by($.string, $.file("photos")))();
 
 // grainc reads this list, so that each name keeps its meaning when Go declarations are added.
-//   Done is codegen/martinelli/template/list.Done
 //   Item is codegen/martinelli/template/list.Item
 //   Items is codegen/martinelli/template/list.Items
 //   Janitor is codegen/martinelli/template/list.Janitor

@@ -4,7 +4,7 @@ import { offline } from "@martinelli/client/offline";
 import { MartinelliProvider } from "@martinelli/client/react";
 import { createRoot } from "react-dom/client";
 
-import { Done, Items } from "./grain_gen.js";
+import { Items } from "./grain_gen.js";
 import { List } from "./List.js";
 
 const main = document.querySelector("main") ?? document.body;
@@ -13,8 +13,8 @@ const fail = (error: unknown) => (main.textContent = `${String(error)}. Reload t
 async function start() {
   const user = await signIn();
   const client = createClient({ url: "/api", token: user.token, offline: offline({ user: user.principal }) });
-  // The browser keeps a copy of these, and gives back what the server has lost by the restore of a backup.
-  client.offline.hold(Items, Done).catch(console.warn);
+  // The browser keeps a copy of this, and gives back what the server has lost by the restore of a backup.
+  client.offline.hold(Items).catch(console.warn);
   client.offline.onStatus(({ error }) => {
     if (error?.code === "WentBack") client.offline.handBack().catch(console.warn);
   });
