@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	shopping "github.com/martinelli-go/martinelli/codegen/martinelli/template/list"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/samples/adcounter"
 )
@@ -148,4 +150,42 @@ func TestEntriesAreEditedBesideTheApplication(t *testing.T) {
 		require.Contains(t, siloctl(exitUnhealthy, "export", "-", "--kind", "Account", "--entries"), "is no map or set")
 		siloctl(exitUsage, "import", fileWith(t, "ads.csv", table), "--entries")
 	})
+}
+
+func TestAnImportWritesOnlyTheFieldsThatDiffer(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string][]string{"entries.csv": {"--entries"}, "whole.csv": nil, "whole.jsonl": nil} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				s, siloctl := siloWith(t, silo.Config{Grains: shopping.Grains(), Network: silo.NewNetwork()})
+				items := shopping.Items.On(s)
+				for id, text := range map[string]string{"a": "milk", "b": "tea", "c": "milk"} {
+					require.NoError(t, items.Set(ctx, id, shopping.Item{Text: text, Author: "ada"}))
+				}
+				require.NoError(t, items.Update(ctx, "c", func(item *shopping.Item) { item.HasPhoto = true }))
+				flags = append(flags, "--kind", "items")
+				edited := strings.ReplaceAll(exportOf(t, siloctl, name, flags...), "milk", "")
+				want := map[string]shopping.Item{"a": {Author: "ada", Done: true}, "b": {Text: "tea", Author: "ada"}, "c": {Author: "ada", HasPhoto: true}}
+				if name == "entries.csv" {
+					edited, want["d"] = edited+"d,salt,bob,false,false\n", shopping.Item{Text: "salt", Author: "bob"}
+				} else {
+					edited = strings.ReplaceAll(edited, `"b"`, `"d"`)
+					want["d"] = want["b"]
+					delete(want, "b")
+				}
+
+				// This update has read its record before the import, as that of an offline device has.
+				require.NoError(t, items.Update(ctx, "a", func(item *shopping.Item) {
+					item.Done = true
+					siloctl(exitHealthy, append([]string{"import", fileWith(t, name, edited), "--variables"}, flags...)...)
+				}))
+				all, err := items.All(ctx)
+				require.NoError(t, err)
+				require.Equal(t, want, maps.Collect(all))
+				require.Contains(t, siloctl(exitHealthy, "get", "items"), `{"key":"a","value":{"text":"","author":"ada","done":true,"hasPhoto":false}}`)
+			})
+		})
+	}
 }

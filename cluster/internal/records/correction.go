@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -28,12 +29,55 @@ type Correction struct {
 // Writes says whether the variable is to be changed.
 func (c Correction) Writes() bool { return len(c.changes) > 0 }
 
-// change sets or removes one key of a map or one element of a set, or sets a register.
+// Entries returns the index of the record of each change, if the correction is from JudgeEntries.
+func (c Correction) Entries() (all []int) {
+	for _, one := range c.changes {
+		all = append(all, one.entry)
+	}
+	return all
+}
+
+// change sets, updates or removes one key of a map or one element of a set, or sets a register.
 type change struct {
 	key     string // the JSON of the key, of the element, or of the register's value
 	value   string // the JSON of a map's value
 	removes bool
-	size    int // of both encodings, in bytes
+	updates bool // value has only the fields that differ, of a record that merges by field
+	size    int  // of both encodings, in bytes
+	entry   int  // the index of its record, in a put of entries
+}
+
+// narrow turns the change of a stored record into an update of the fields that differ. Setting the whole record would discard the
+// edits of other fields that offline devices have yet to push.
+func (c *change) narrow(stored string) {
+	before, differing := map[string]string{}, front.Object{}
+	_ = transcode.Members([]byte(stored), func(name string, field []byte) error { // Both are JSON that this silo has written.
+		before[name] = string(field)
+		return nil
+	})
+	_ = transcode.Members([]byte(c.value), func(name string, field []byte) error {
+		if before[name] != string(field) {
+			differing = differing.Raw(name, field)
+		}
+		return nil
+	})
+	if len(differing) > 0 {
+		c.value, c.updates = string(differing.End()), true
+	}
+}
+
+// gatherUpdates moves the updates behind the other values and before the removals, because they need writes of their own.
+func gatherUpdates(all []change) {
+	rank := func(c change) int {
+		switch {
+		case c.removes:
+			return 2
+		case c.updates:
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(all, func(a, b change) int { return rank(a) - rank(b) })
 }
 
 // writeSlack is how far the encodings in one write may exceed Config.MaxMessage. The host of variables allows half of
@@ -72,8 +116,8 @@ func (h *Hosted) measure(own *transcode.Type, c *change) error {
 func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written, tried int, err error) {
 	most := wire.MaxChangeOf(h.data.Engine) + writeSlack
 	for written < len(c.changes) {
-		size := c.changes[written].size
-		for tried = written + 1; tried < len(c.changes) && size+c.changes[tried].size <= most; tried++ {
+		size, updates := c.changes[written].size, c.changes[written].updates
+		for tried = written + 1; tried < len(c.changes) && c.changes[tried].updates == updates && size+c.changes[tried].size <= most; tried++ {
 			size += c.changes[tried].size
 		}
 		err = h.data.Write(ctx, &front.Request{Name: h.Schema.Name, Key: key, Body: bodyOf(h.typeOf(h.Version()).Lattice, c.changes[written:tried])})
@@ -93,7 +137,7 @@ func (h *Hosted) Correct(ctx context.Context, key string, c Correction) (written
 	return written, tried, nil
 }
 
-// bodyOf returns the body of a write of package front.
+// bodyOf returns the body of a write of package front. Either all changes are updates, or none is.
 func bodyOf(lattice string, changes []change) []byte {
 	var come, gone [][]byte
 	for _, c := range changes {
@@ -108,6 +152,9 @@ func bodyOf(lattice string, changes []change) []byte {
 	}
 	switch lattice {
 	case "Map":
+		if changes[0].updates {
+			return front.Object{}.Raw("update", array(come)).End()
+		}
 		return front.Object{}.Raw("put", array(come)).Raw("delete", array(gone)).End()
 	case "Set", "RWSet":
 		return front.Object{}.Raw("add", array(come)).Raw("remove", array(gone)).End()

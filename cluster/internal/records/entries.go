@@ -132,14 +132,14 @@ func (k *Kind) readEntry(given, own *transcode.Type, r Record) (e entry, err err
 var errElement = errors.New(`an entry of a set is {"value": …}`)
 
 // JudgeEntries is Judge for entries of one variable. It returns the answer for each. The correction has one change for each that
-// is created or replaced, in their order. Only the stored values that the entries name are converted to JSON.
+// is created or replaced. Only the stored values that the entries name are converted to JSON.
 func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []Done, c Correction, err error) {
 	own, err := h.entriesType()
 	if err != nil {
 		return nil, c, err
 	}
 	own = own.Through(h.values)
-	held, err := decodeEntries(own.Lattice, state)
+	held, err := decodeEntries(own, state)
 	if err != nil {
 		return nil, c, err
 	}
@@ -155,9 +155,11 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 		if err != nil {
 			all[i] = Done{Refusal: err.Error()}
 		} else if all[i].Outcome == Created || all[i].Outcome == Replaced {
+			e.change.entry = i
 			c.changes = append(c.changes, e.change)
 		}
 	}
+	gatherUpdates(c.changes)
 	return all, c, nil
 }
 
@@ -180,6 +182,9 @@ func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map
 	default:
 		if shown, err := own.Of[1].ToJSON(nil, []byte(value)); err == nil {
 			done.Tag = entryTag(own, string(shown))
+			if rule.updatesFields(own) {
+				e.narrow(string(shown))
+			}
 		} else { // no export has shown this value, so no record has its tag
 			done.Tag = TagOf([]byte(value))
 		}
@@ -196,11 +201,11 @@ func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map
 }
 
 // decodeEntries returns the encoded keys and values in the state of a map. The elements of a set are keys without values.
-func decodeEntries(lattice string, state []byte) (iter.Seq2[string, string], error) {
+func decodeEntries(t *transcode.Type, state []byte) (iter.Seq2[string, string], error) {
 	verbatim := crdt.StringCodec[string]()
 	var set interface{ All() iter.Seq[string] }
 	var err error
-	switch lattice {
+	switch t.Lattice {
 	case "Set":
 		set, err = crdt.SetCodec(verbatim).Decode(state)
 	case "RWSet":
@@ -208,7 +213,7 @@ func decodeEntries(lattice string, state []byte) (iter.Seq2[string, string], err
 	case "GSet":
 		set, err = crdt.GSetCodec(verbatim).Decode(state)
 	default:
-		m, err := crdt.RegisterMapCodec(verbatim, verbatim).Decode(state)
+		m, err := front.MapCodec(t.MergesFields, verbatim).Decode(state)
 		if err != nil {
 			return nil, err
 		}

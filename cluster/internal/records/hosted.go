@@ -99,8 +99,13 @@ func (h *Hosted) Judge(rule Rule, r Record, state []byte) (c Correction, err err
 		err = errHidden
 	}
 	for i := 0; err == nil && i < len(c.changes); i++ {
-		err = h.measure(own, &c.changes[i])
+		one := &c.changes[i]
+		if stored, found := before.of[one.key]; found && !one.removes && rule.updatesFields(own) {
+			one.narrow(stored)
+		}
+		err = h.measure(own, one)
 	}
+	gatherUpdates(c.changes)
 	return c, err
 }
 

@@ -94,6 +94,10 @@ type Rule struct {
 	Strict bool `json:"strict,omitempty"`
 }
 
+// updatesFields says whether a put into a variable of type t writes only the fields that differ. Only a whole record drops unknown
+// fields.
+func (r Rule) updatesFields(t *transcode.Type) bool { return t.MergesFields && !r.DropUnknown }
+
 // Doubted is the tag of a record that may have been stored already. No rule stores it, because the application may have changed or
 // cleared the state since. So it is Unchanged or Kept.
 const Doubted = "doubted"

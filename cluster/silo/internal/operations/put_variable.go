@@ -104,15 +104,10 @@ func (p putting) correctEntries(ctx context.Context, h *records.Hosted, entries 
 	}
 	p.Self.Log.InfoContext(sparse.Always(ctx), "an administrator puts entries of a variable", "variable", id.String(), "from", p.from.Addr, "principal", p.from.Principal)
 	written, tried, err := h.Correct(atMajority(ctx), id.Key(), c)
-	change := 0 // each entry that is created or replaced has one, in their order
-	for i := 0; err != nil && i < len(done); i++ {
-		if done[i].Outcome != records.Created && done[i].Outcome != records.Replaced {
-			continue
+	for change, entry := range c.Entries() {
+		if err != nil && change >= written {
+			done[entry] = failedPut(refusalIfFinal(err), change < tried)
 		}
-		if change >= written {
-			done[i] = failedPut(refusalIfFinal(err), change < tried)
-		}
-		change++
 	}
 	return done, nil
 }
