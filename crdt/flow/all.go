@@ -20,8 +20,8 @@ import (
 // So has the output of any other operator. All declares no node, and other operators refuse it.
 //
 // The weights of in would not do, because they count the dots of a set. So the operator reads what comes before the first Map,
-// FlatMap or Union, and calls their functions itself. It holds those elements that contribute. A change costs O(its
-// contributions). This is the bag semantics of SQL's SUM(ALL x).
+// FlatMap or Union, and calls their functions itself. It holds those elements that contribute, and their contributions.
+// A change costs O(its contributions). This is the bag semantics of SQL's SUM(ALL x).
 //
 // All changes the code of its operator, so builds with and without it compute the view apart. siloctl flow shows the
 // edge from the node that the operator really reads. One silo holds all elements that contribute, also of a family with
@@ -59,10 +59,13 @@ func allOf(in *Spec) *Spec {
 		s.buildWith = func(codecOf func(*Spec) codec) builder {
 			paths := make([][]path, len(s.ports))
 			in.trace(codecOf, unchanged, func(from *Spec, p path) { paths[port(from)] = append(paths[port(from)], p) })
+			contributions := codecOf(in)
 			return buildPairing(func(inputs []codec) pairing {
 				t := &bagFold{fold: fold(), from: s.ports, paths: paths}
+				t.fold.checks.codec = contributions
 				for _, c := range inputs {
 					t.held = append(t.held, weights{codec: c})
+					t.memos = append(t.memos, memo{digester: digester{codec: c}})
 				}
 				return t
 			})
@@ -79,7 +82,7 @@ func buildTotal(s *Spec, fold func() *groupFold) builder {
 	}
 	return buildCore(func(in, _ codec) core {
 		f := fold()
-		f.seen.codec = in
+		f.seen.codec, f.checks.codec = in, in
 		return f
 	})
 }
@@ -145,12 +148,13 @@ func (s *Spec) merges() bool {
 	return first.yields != nil && first.keep == nil
 }
 
-// bagFold is the pairing of a fold over All. from, paths and held have one element for each port.
+// bagFold is the pairing of a fold over All. from, paths, held and memos have one element for each port.
 type bagFold struct {
 	fold  *groupFold // used without its field seen, so that equal elements all count
 	from  []*Spec
 	paths [][]path  // the ways that begin there
 	held  []weights // the elements that contribute
+	memos []memo    // what each element contributes
 }
 
 func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
@@ -164,15 +168,15 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 		most = maxHeld
 	}
 	var touched touchedGroups
-	var made []any
-	collect := func(e any) { made = append(made, e) }
+	var made []item
+	allPaths := func(e any, each func(any)) {
+		for _, p := range t.paths[port] {
+			p(e, each)
+		}
+	}
 	for _, it := range in {
 		*steps++
-		made = made[:0]
-		for _, p := range t.paths[port] {
-			p(it.Elem, collect)
-		}
-		if len(made) == 0 {
+		if made = t.memos[port].add(made[:0], it, allPaths); len(made) == 0 {
 			continue
 		}
 		was, is := held.add(it.Elem, it.Weight)
@@ -181,7 +185,7 @@ func (t *bagFold) apply(port int, in []item, steps *int64) ([]item, error) {
 		times := min(max(is, 0), most) - min(max(was, 0), most)
 		for range max(times, -times) {
 			for _, e := range made {
-				t.fold.move(e, times > 0, &touched, steps)
+				t.fold.move(e.Elem, times > 0, &touched, steps)
 			}
 		}
 	}

@@ -14,6 +14,11 @@
 // positions of the declarations. Functions given to operators must be pure: they return the same result for the same
 // arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
 //
+// A function that is not deterministic leaves no stale element behind. Map, FlatMap and Filter remember their results, at a
+// cost of about 60 bytes for each element of the input, so an element that leaves takes its own results with it. Operators that
+// group call their functions again, and panic if the key or the amount has changed. Their host then computes them anew. A
+// saved state has no remembered results, so Restore requires deterministic functions.
+//
 // Each function gets its elements as their codec decodes them, so a time is in UTC, regardless of the time zone that an
 // earlier function gave it.
 //
@@ -147,6 +152,8 @@
 //	a malformed batch is applied in part, or  TestMalformedChangeIsRefusedWhole,
 //	a few bytes make a decoder allocate much    TestDecodeBatchRefuses, FuzzDecodeBatch,
 //	                                            TestDecodersAllocateInProportion
+//	a function is called again when an        TestAnElementLeavesWithTheResultsThatItHad,
+//	element leaves, and its result differs      TestAChangedKeyOrAmountIsNoticed
 //	a state that is in doubt is still used    TestOperatorWhoseFunctionPanickedIsNotUsedAgain,
 //	                                            TestImpureFunctionIsNotPassedOverInSilence,
 //	                                            TestNetworkWhoseFunctionPanickedSaysSo
@@ -180,8 +187,10 @@ package flow
 // range, so that an error changes nothing. Then cross adds each weight, and returns +1 if the element has entered, -1 if it has
 // left, and else 0.
 //
-// An operator calls the application's functions again when an element leaves. If it does not find the element where they say, it
-// panics with notPure. mustFind panics at a key that does not equal itself. keyOf (record.go) gives what stands for an element in a
+// An operator that groups calls the application's functions again when an element leaves. If it does not find the element where
+// they say, it panics with notPure (memo.go).
+//
+// mustFind panics at a key that does not equal itself. keyOf (record.go) gives what stands for an element in a
 // Go map, and elementOf reverses that. A twoParts (boxed.go) makes and splits an Entry or a Pair.
 //
 // # Terms

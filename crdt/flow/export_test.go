@@ -9,6 +9,9 @@ func (t *topBy) everySupport()     { t.seen.everySupport = true }
 func (t *together) everySupport()  { t.seen.everySupport = true }
 func (f *groupFold) everySupport() { f.seen.everySupport = true }
 
+// Remembered returns how many elements the memo of a Map, a FlatMap or a Filter has.
+func Remembered(o *Operator) int { return len(o.e.(*coreEngine).core.(*mapping).memo.of) }
+
 // NeedBoth makes a join forget an element that meets nobody.
 func NeedBoth(o *Operator) { o.e.(*pairingEngine).core.(*join).needBoth = true }
 

@@ -139,15 +139,15 @@ func (w int128) big() *big.Int {
 }
 
 func checkNarrow[N Integer](t *rapid.T, least, greatest *big.Int, draw *rapid.Generator[N]) {
-	s := sum{of: widened(func(n N) N { return n }), show: total[N]}
+	s := sum{show: total[N]}
 	want := new(big.Int)
 	for range rapid.IntRange(1, 20).Draw(t, "numbers") {
 		n := draw.Draw(t, "number")
 		if rapid.Bool().Draw(t, "leave") {
-			s.leave(n, nil)
+			s.leave(widen(n), nil)
 			want.Sub(want, widen(n).big())
 		} else {
-			s.enter(n, nil)
+			s.enter(widen(n), nil)
 			want.Add(want, widen(n).big())
 		}
 		require.Zero(t, want.Cmp(s.total.big()), "%v, %v", want, s.total.big())

@@ -20,13 +20,15 @@ type group interface {
 type groupFold struct {
 	op      string // for messages
 	by      func(any) any
+	of      func(any) int128 // the amount of an element in a sum; nil in other folds
 	fresh   func() group
 	entry   twoParts
-	indexed bool // groups hold each of their elements
+	indexed bool // groups hold each of their elements. Otherwise they get only the amounts
 	records bool // the entries are records, so only the encoding of a batch tells whether a value has changed
 
 	seen   weights // the input, so that an element counts once whatever its weight
 	groups map[any]group
+	checks checklist // unless it is indexed
 }
 
 // touchedGroup is a group that a batch changes, with its value before the batch if it had one.
@@ -88,7 +90,17 @@ func (f *groupFold) apply(in []item, steps *int64) ([]item, error) {
 // move has an element enter or leave its group.
 func (f *groupFold) move(e any, enters bool, touched *touchedGroups, steps *int64) {
 	*steps++
-	g := f.touch(f.by(e), touched)
+	key, amount := f.by(e), any(nil)
+	g := f.touch(key, touched)
+	if f.of != nil {
+		amount = f.of(e)
+	}
+	if !f.indexed {
+		if !f.checks.move(e, enters, key, amount) {
+			panic(notPure(f.op))
+		}
+		e = amount
+	}
 	if enters {
 		g.enter(e, steps)
 	} else if g.empty() || !g.leave(e, steps) {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/martinelli-go/martinelli/crdt"
 )
 
 // balancedSize checks the heights and returns how many nodes there are.
@@ -90,7 +92,8 @@ func TestTogetherGivesNumbersAgain(t *testing.T) {
 	type fact = Entry[string, string]
 	type counted = Entry[Pair[string, string], int64]
 	build := CountTogether("together", Input[fact]("facts"), func(f fact) string { return f.Key }, func(f fact) string { return f.Value }, strings.Compare).spec.build
-	op := build([]codec{{}}, codec{}).(*coreEngine).core.(*together)
+	text := crdt.StringCodec[string]()
+	op := build([]codec{boxedCodec(EntryCodec(text, text))}, codec{}).(*coreEngine).core.(*together)
 	var steps int64
 	put := func(weight int64, items ...string) []item {
 		var in []item

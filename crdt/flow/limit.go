@@ -97,10 +97,17 @@ func mustBeReadable(made []item, c codec) {
 	var b []byte
 	for _, it := range made {
 		b = c.Append(b[:0], it.Elem)
-		if _, err := c.Decode(b); err != nil {
-			panic(fmt.Errorf("flow: a function made an element that cannot be read: %w", err))
-		}
+		mustRead(b, c)
 	}
+}
+
+// mustRead decodes an element that a function has made, or panics.
+func mustRead(encoded []byte, c codec) any {
+	e, err := c.Decode(encoded)
+	if err != nil {
+		panic(fmt.Errorf("flow: a function made an element that cannot be read: %w", err))
+	}
+	return e
 }
 
 // notItself is what operators panic with when a function makes what does not equal itself.

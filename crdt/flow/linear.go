@@ -3,8 +3,8 @@ package flow
 import "iter"
 
 // Map returns the collection of f(e) for all elements e of in. f need not be injective: an element of the output has
-// the sum of the weights of all elements that f maps to it, and stays while one of them does. f must be pure. A
-// change costs O(1).
+// the sum of the weights of all elements that f maps to it, and stays while one of them does. f should be pure. The
+// operator remembers its result for as long as e stays. A change costs O(1).
 //
 // Map is projection with the counts of derivations of "Maintaining Views Incrementally" (Gupta, Mumick,
 // Subrahmanian, SIGMOD 1993), and a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
@@ -16,8 +16,8 @@ func Map[A, B any](name string, in Node[A], f func(A) B) Node[B] {
 
 // FlatMap returns the collection of everything that f(e) yields for the elements e of in. An element of the output
 // has the sum of the weights of all elements that yield it, counted each time that they do, and stays while one of
-// them does. f must be pure, and the sequence that it returns must be finite and the same each time. A change costs
-// O(what f yields). FlatMap is a linear operator of "DBSP", as Map is.
+// them does. f should be pure, and its sequence must be finite. The operator remembers the results for as long as e
+// stays. A change costs O(what f yields). FlatMap is a linear operator of "DBSP", as Map is.
 func FlatMap[A, B any](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	s := declare("flat-map", name, in.spec)
 	s.refuse(f == nil, "its function is nil")
@@ -28,8 +28,10 @@ func FlatMap[A, B any](name string, in Node[A], f func(A) iter.Seq[B]) Node[B] {
 	}))
 }
 
-// Filter returns the collection of the elements of in for which keep returns true. keep must be pure. A change costs
-// O(1). Filter is selection, a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
+// Filter returns the collection of the elements of in for which keep returns true. keep should be pure. The
+// operator remembers its answer for as long as the element stays. A change costs O(1).
+//
+// Filter is selection, a linear operator of "DBSP" (Budiu et al., VLDB 2023, section 4).
 func Filter[E any](name string, in Node[E], keep func(E) bool) Node[E] {
 	s := declare("filter", name, in.spec)
 	s.refuse(keep == nil, "its function is nil")
@@ -51,14 +53,9 @@ func Union[E any](name string, ins ...Node[E]) Node[E] {
 	return node[E](s, buildUnion)
 }
 
-func buildLinear(f func(any) (any, bool)) builder {
-	return buildCore(func(_, out codec) core { return &linear{f: f, view: weights{codec: out}} })
-}
-
 //go:noinline
 func buildMap(s *Spec, f func(any) any) builder {
-	s.yields = func(e any, each func(any)) { each(f(e)) }
-	return buildLinear(func(e any) (any, bool) { return f(e), true })
+	return buildFlat(s, func(e any, each func(any)) { each(f(e)) })
 }
 
 //go:noinline
@@ -68,37 +65,36 @@ func buildFilter(s *Spec, keep func(any) bool) builder {
 			each(e)
 		}
 	}
-	return buildLinear(func(e any) (any, bool) { return e, keep(e) })
+	return buildMapping(s.yields, true)
 }
 
 //go:noinline
 func buildFlat(s *Spec, f path) builder {
 	s.yields = f
-	return buildCore(func(_, out codec) core { return &flat{linear{view: weights{codec: out}}, f} })
+	return buildMapping(f, false)
+}
+
+func buildMapping(f path, filters bool) builder {
+	return buildCore(func(in, out codec) core {
+		m := &mapping{linear: linear{weights{codec: out}}, memo: memo{digester: digester{codec: in}, onlyEmpty: filters}}
+		m.f = func(e any, each func(any)) { f(e, func(result any) { each(keyOf(out, result)) }) }
+		return m
+	})
 }
 
 func unchanged(e any, each func(any)) { each(e) }
 
 func buildUnion(inputs []codec, output codec) engine {
-	return buildLinear(func(e any) (any, bool) { return e, true })(inputs, output)
+	return buildCore(func(_, out codec) core { return &linear{weights{codec: out}} })(inputs, output)
 }
 
-// linear is the core of Map, Filter, Union and sources. It passes weights on element by element. It stores only its output,
-// which it needs for snapshots.
-type linear struct {
-	f    func(any) (any, bool)
-	view weights
-}
+// linear is the core of Union and sources. It passes weights on element by element. It stores only its output, which it needs for
+// snapshots.
+type linear struct{ view weights }
 
 func (l *linear) apply(in []item, steps *int64) ([]item, error) {
-	out := in[:0]
-	for _, it := range in {
-		if e, ok := l.f(it.Elem); ok {
-			out = append(out, item{e, it.Weight})
-		}
-	}
-	*steps += int64(len(in) + len(out))
-	return out, l.load(out)
+	*steps += 2 * int64(len(in))
+	return in, l.load(in)
 }
 
 // load adds to the view; after an error, a *WeightError, it has not.
@@ -116,20 +112,49 @@ func (l *linear) all() iter.Seq[item] { return l.view.all() }
 func (l *linear) len() int            { return l.view.positive }
 func (l *linear) entries() int        { return len(l.view.of) }
 
-// flat is the core of FlatMap: a linear whose function yields any number of elements.
-type flat struct {
-	linear // the view; its f is not used
-	f      func(e any, each func(any))
+// mapping is the core of Map, FlatMap and Filter. An element that leaves takes with it the results that it had when it entered.
+type mapping struct {
+	linear
+	f    path // yields the keyOf of each result, whose memory the memo and the view share
+	memo memo
 }
 
-func (l *flat) apply(in []item, steps *int64) ([]item, error) {
-	var out []item
-	var weight int64
-	add := func(e any) { out = append(out, item{e, weight}) }
+func (m *mapping) apply(in []item, steps *int64) ([]item, error) {
+	keys := make([]item, 0, len(in))
 	for _, it := range in {
-		weight = it.Weight
-		l.f(it.Elem, add)
+		keys = m.appendResults(keys, it)
+	}
+	out := keys
+	if holdsRecords(m.view.codec) {
+		out = make([]item, len(keys))
+		for i, key := range keys {
+			out[i] = item{mustRead([]byte(key.Elem.(string)), m.view.codec), key.Weight}
+		}
 	}
 	*steps += int64(len(in) + len(out))
-	return out, l.load(out)
+	if err := m.view.admit(out); err != nil {
+		for _, it := range in { // This takes the change of the memo back.
+			m.appendResults(nil, item{it.Elem, -it.Weight})
+		}
+		return nil, err
+	}
+	for _, key := range keys {
+		m.view.addKey(key.Elem, key.Weight)
+	}
+	return out, nil
+}
+
+func (m *mapping) appendResults(keys []item, it item) []item {
+	if m.memo.onlyEmpty {
+		if key := keyOf(m.view.codec, it.Elem); m.view.of[key] != 0 {
+			return append(keys, item{key, it.Weight})
+		}
+	}
+	return m.memo.add(keys, it, m.f)
+}
+
+// load is called only to restore a state.
+func (m *mapping) load(view []item) error {
+	m.memo.off = true
+	return m.linear.load(view)
 }

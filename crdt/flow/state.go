@@ -56,8 +56,8 @@ func (o *Operator) AppendState(b []byte) ([]byte, error) {
 // Restore replaces what o holds by a state that AppendState made. It also repairs a broken operator. It costs
 // O(state), in the operator's own terms.
 //
-// A state is valid only for the functions that led to it, all the way from the sources. Restore refuses a state that
-// is malformed, or that other code made, with a *StateError; nothing has changed then.
+// A state is valid only for the functions that led to it, all the way from the sources, and only if they are deterministic.
+// Restore refuses a state that is malformed, or that other code made, with a *StateError; nothing has changed then.
 func (o *Operator) Restore(state []byte) error {
 	r := reader{b: state}
 	if v := r.varint(1); v != stateVersion {

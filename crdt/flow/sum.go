@@ -70,27 +70,26 @@ func mean(sum int128, count int64) any { return Average{narrow[int64](sum), coun
 
 //go:noinline
 func buildSum(s *Spec, op string, by func(any) any, of func(any) int128, show func(sum int128, count int64) any, entry twoParts) builder {
-	fresh := func() group { return &sum{of: of, show: show} }
+	fresh := func() group { return &sum{show: show} }
 	return buildTotal(s, func() *groupFold {
-		return &groupFold{op: op, by: by, fresh: fresh, entry: entry, groups: make(map[any]group)}
+		return &groupFold{op: op, by: by, of: of, fresh: fresh, entry: entry, groups: make(map[any]group)}
 	})
 }
 
 // sum is a group that is added up.
 type sum struct {
-	of    func(any) int128
 	show  func(sum int128, count int64) any
 	total int128
 	n     int64
 }
 
-func (s *sum) enter(e any, _ *int64) {
-	s.total = s.total.plus(s.of(e))
+func (s *sum) enter(amount any, _ *int64) {
+	s.total = s.total.plus(amount.(int128))
 	s.n++
 }
 
-func (s *sum) leave(e any, _ *int64) bool {
-	s.total = s.total.minus(s.of(e))
+func (s *sum) leave(amount any, _ *int64) bool {
+	s.total = s.total.minus(amount.(int128))
 	s.n--
 	return s.n >= 0
 }

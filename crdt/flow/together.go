@@ -27,7 +27,7 @@ func CountTogether[G, I comparable, E any](name string, in Node[E], group func(E
 func buildTogether(group, item func(any) any, cmp func(a, b any) int, entry func(a, b any, n int64) any) builder {
 	return buildCore(func(in, out codec) core {
 		return &together{
-			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in},
+			group: group, item: item, cmp: cmp, entry: entry, codec: out, seen: weights{codec: in}, checks: checklist{digester: digester{codec: in}},
 			numbers: make(map[any]uint32), groups: make(map[any][]member), counts: make(map[uint64]int64),
 		}
 	})
@@ -43,6 +43,7 @@ type together struct {
 	codec codec
 
 	seen    weights // distinct
+	checks  checklist
 	numbers map[any]uint32
 	items   []numbered // by number
 	free    []uint32   // numbers that nobody has
@@ -93,6 +94,7 @@ func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
 	g, i := t.group(e), t.item(e)
 	mustFind(g, "CountTogether")
 	mustFind(i, "CountTogether")
+	t.checks.move(e, true, g, i)
 	n := t.number(i)
 	members := t.groups[g]
 	at, found := find(members, n)
@@ -108,11 +110,11 @@ func (t *together) enter(e any, before map[uint64]int64, steps *int64) {
 
 func (t *together) leave(e any, before map[uint64]int64, gone []uint32, steps *int64) []uint32 {
 	*steps += 2
-	g := t.group(e)
-	n, known := t.numbers[t.item(e)]
+	g, i := t.group(e), t.item(e)
+	n, known := t.numbers[i]
 	members := t.groups[g]
 	at, found := find(members, n)
-	if !known || !found {
+	if !known || !found || !t.checks.move(e, false, g, i) {
 		panic(notPure("CountTogether"))
 	}
 	if members[at].supports > 1 {

@@ -26,10 +26,14 @@ func (s *weights) weight(e any) int64 { return s.of[keyOf(s.codec, e)] }
 
 // add changes the weight of e and returns what it was and what it is.
 func (s *weights) add(e any, change int64) (was, is int64) {
+	return s.addKey(keyOf(s.codec, e), change)
+}
+
+// addKey is add for the keyOf of an element.
+func (s *weights) addKey(key any, change int64) (was, is int64) {
 	if s.of == nil {
 		s.of = make(map[any]int64)
 	}
-	key := keyOf(s.codec, e)
 	if held := len(s.of); change > 0 {
 		if s.of[key] += change; len(s.of) > held { // as a rule e is new, and then it is hashed only once
 			s.positive++
