@@ -271,6 +271,34 @@ func TestAllCopiesAreBoundedTogether(t *testing.T) {
 	})
 }
 
+func TestOnePayerGetsHalfOfTheSet(t *testing.T) {
+	run(t, 130, func(f fixture) {
+		a, again := f.open("a", "ada"), f.open("a", "ada")
+		f.open("b", "ada")
+		_, err := f.try("c", "ada")
+		require.ErrorIs(f, err, wire.ErrOverloaded)
+		require.ErrorContains(f, err, "of one principal")
+		require.Equal(f, 2, f.joins)
+		f.open("c", "bob")
+		a.Close()
+		again.Close()
+		f.open("d", "ada")
+		require.Equal(f, map[string]int64{"ada": 60, "bob": 30}, f.set.used)
+	})
+}
+
+func TestAReaderThatStallsPaysForGrowth(t *testing.T) {
+	run(t, 200, func(f fixture) {
+		stalled := f.open("a", "ada")
+		require.Equal(f, "=tea", next(stalled))
+		f.add("lemonade")
+		require.Zero(f, f.set.bytes, "the copy has ended")
+		require.Contains(f, next(stalled), "of one principal")
+		stalled.Close()
+		require.Empty(f, f.set.used)
+	})
+}
+
 func TestAStateThatNobodyPaysForIsNotDecoded(t *testing.T) {
 	run(t, 0, func(f fixture) {
 		_, err := f.try("a", "poor")

@@ -18,7 +18,8 @@
 // # Memory
 //
 // The size of a state is estimated before it is decoded, and charged to the set and to each reader's payer. A payer is charged
-// once per copy. A state that no reader can pay for is not decoded.
+// once per copy. A state that no reader can pay for is not decoded. Payers are charged again as a copy grows, whether they read or
+// not, and a copy ends when none can pay. One payer gets at most half of a set, so that it cannot have the others refused.
 //
 // A copy without readers is idle. It goes on following for a few seconds, so that the next query of a search finds it, and so
 // that it ends when its variable is deleted. Idle copies are dropped first when memory is short.

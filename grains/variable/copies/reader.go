@@ -23,8 +23,10 @@ type Reader struct {
 type payer struct {
 	name    string
 	readers int
-	bytes   int
+	bytes   int // that Request.Hold has granted, until release
 	release func()
+	// allotted is its part of Set.used. It includes the log, which a reader that stalls can fill.
+	allotted int
 }
 
 func (c *shared) add(r *Reader, name string) {
@@ -38,10 +40,22 @@ func (c *shared) add(r *Reader, name string) {
 	c.readers[r] = struct{}{}
 }
 
+func isClose(charged, bytes int) bool { return max(bytes-charged, charged-bytes) <= charged/64 }
+
+// charge counts a form of that size towards the payer's half of the set, and towards its quota. The caller holds the lock of the copy.
+func (r *Reader) charge(bytes int) error {
+	if c := r.of; r.hold != nil {
+		if err := c.set.allot(r.payer, c.key.Variable, bytes+c.chargedLog()); err != nil {
+			return err
+		}
+	}
+	return r.pay(bytes)
+}
+
 // pay adjusts the charge of the reader's payer, unless that is within a 64th of bytes. The caller holds the lock of the copy.
 func (r *Reader) pay(bytes int) error {
 	p := r.payer
-	if r.hold == nil || max(bytes-p.bytes, p.bytes-bytes) <= p.bytes/64 {
+	if r.hold == nil || isClose(p.bytes, bytes) {
 		return nil
 	}
 	p.release()
@@ -100,7 +114,7 @@ func (r *Reader) Next(use func(f Form, changes []any, complete bool)) error {
 	if err := cmp.Or(r.err, c.ended); err != nil || !c.loaded {
 		return err
 	}
-	if r.err = r.pay(c.form.Bytes()); r.err != nil {
+	if r.err = r.charge(c.form.Bytes()); r.err != nil {
 		return r.err
 	}
 	var changes []any
@@ -122,6 +136,7 @@ func (r *Reader) Close() {
 	delete(c.readers, r)
 	if r.payer.readers--; r.payer.readers == 0 {
 		r.payer.release()
+		_ = c.set.allot(r.payer, c.key.Variable, 0) // Only growth is refused.
 		delete(c.payers, r.payer.name)
 	}
 	c.mu.Unlock()

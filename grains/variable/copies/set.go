@@ -87,18 +87,20 @@ type Set struct {
 	all   map[Key]*shared // those that new readers may use
 	idle  []*shared       // the oldest first
 	bytes int64
+	used  map[string]int64 // by payer: the bytes of the copies that it reads
 }
 
-// New returns an empty set, whose copies take at most limit bytes together. Zero means 4 GiB. Close it after use.
+// New returns an empty set, whose copies take at most limit bytes together, and those of one payer half of that. Zero means 4 GiB.
+// Close it after use.
 func New(read ReadFunc, limit int64) *Set {
-	s := &Set{read: read, limit: cmp.Or(limit, defaultLimit), all: map[Key]*shared{}}
+	s := &Set{read: read, limit: cmp.Or(limit, defaultLimit), all: map[Key]*shared{}, used: map[string]int64{}}
 	s.life, s.end = context.WithCancelCause(context.Background())
 	return s
 }
 
 // Private returns a set for one reader, which reads under ctx. It need not be closed.
 func Private(ctx context.Context, read ReadFunc) *Set {
-	return &Set{read: read, limit: defaultLimit, private: true, life: ctx, end: func(error) {}, all: map[Key]*shared{}}
+	return &Set{read: read, limit: defaultLimit, private: true, life: ctx, end: func(error) {}, all: map[Key]*shared{}, used: map[string]int64{}}
 }
 
 // Of returns the set that the readers of an engine share. It returns nil if the engine has none, or if ctx requires more of a
@@ -122,8 +124,8 @@ func (s *Set) Has(key Key) bool {
 }
 
 // Open returns a reader of a copy that is as fresh as a read at the replica. Its errors are those of such a read, of
-// Request.Hold and of the form, and a wire.ErrOverloaded if the set is full. Fetched is the size of the states that it has waited
-// for, also with an error.
+// Request.Hold and of the form, and a wire.ErrOverloaded if the set or the payer's half of it is full. Fetched is the size of the
+// states that it has waited for, also with an error.
 func (s *Set) Open(ctx context.Context, req Request) (_ *Reader, fetched int, _ error) {
 	for mayRetire := true; ; {
 		if err := cmp.Or(ctx.Err(), context.Cause(s.life)); err != nil {
@@ -249,5 +251,24 @@ func (s *Set) count(c *shared, bytes int) error {
 			"Try again later, or at another silo: %w: %w", c.key.Variable, s.limit>>20, wire.ErrOverloaded, wire.ErrNotExecuted)
 	}
 	s.bytes, c.counted = s.bytes+growth, int64(bytes)
+	return nil
+}
+
+// allot sets how much a copy counts towards its payer's half of the set, unless that is within a 64th of bytes. The caller holds the
+// lock of the copy.
+func (s *Set) allot(p *payer, id wire.ID, bytes int) error {
+	if isClose(p.allotted, bytes) {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	used := s.used[p.name] + int64(bytes-p.allotted)
+	if bytes > p.allotted && used > s.limit/2 {
+		return fmt.Errorf("variable %.300v does not fit into the %d MiB that this node has for the watches and queries of one principal. "+
+			"Close some of them, or raise the silo's MemoryLimit: %w: %w", id, s.limit/2>>20, wire.ErrOverloaded, wire.ErrNotExecuted)
+	}
+	if p.allotted, s.used[p.name] = bytes, used; used == 0 {
+		delete(s.used, p.name)
+	}
 	return nil
 }

@@ -48,7 +48,11 @@ type shared struct {
 	log      []entry // the changes that some reader has not taken yet
 	first    uint64  // the number of log[0]
 	logBytes int
+	charged  int // the size of the form and the log when all readers were last charged
 }
+
+// chargedLog is the size of the log in whole KiB, so that a small change alters no charge. The caller holds mu.
+func (c *shared) chargedLog() int { return c.logBytes &^ 1023 }
 
 type entry struct {
 	change any
@@ -163,11 +167,22 @@ func (c *shared) serveRound() (err error) {
 func (c *shared) admit(size int, state []byte) error {
 	bytes, refusal := c.form.Weigh(size, state)
 	bytes = max(bytes, c.form.Bytes())
+	for r := range c.readers {
+		r.fetched, r.err = r.fetched+size, cmp.Or(r.err, refusal)
+	}
+	if err := c.chargeAll(bytes); err != nil {
+		return err
+	}
+	return c.set.count(c, bytes)
+}
+
+// chargeAll charges each reader for a form of that size, and refuses those that cannot pay. It returns an error if none is left. The
+// caller holds mu.
+func (c *shared) chargeAll(bytes int) error {
 	err := errUnwanted
 	for r := range c.readers {
-		r.fetched += size
-		if r.err = cmp.Or(r.err, refusal); r.err == nil {
-			r.err = r.pay(bytes)
+		if r.err == nil {
+			r.err = r.charge(bytes)
 		}
 		if r.err == nil {
 			err = nil
@@ -175,10 +190,7 @@ func (c *shared) admit(size int, state []byte) error {
 			signal(r.woken)
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return c.set.count(c, bytes)
+	return err
 }
 
 // take joins an answer into the form, and wakes the readers if that has changed.
@@ -216,8 +228,14 @@ func (c *shared) take(a Answer) (err error) {
 	if change != nil || !c.loaded {
 		c.announce()
 	}
-	c.loaded = true
-	return c.set.count(c, c.form.Bytes()+c.logBytes)
+	c.loaded, bytes = true, c.form.Bytes()
+	if size := bytes + c.chargedLog(); len(c.readers) > 0 && !isClose(c.charged, size) { // A reader that has stalled pays too.
+		c.charged = size
+		if err := c.chargeAll(bytes); err != nil {
+			return err
+		}
+	}
+	return c.set.count(c, bytes+c.logBytes)
 }
 
 // announce wakes the readers, and drops the changes that none needs or that exceed the bound. The caller holds mu.
