@@ -120,6 +120,7 @@ type importer struct {
 	done         imported
 	progress     *importProgress
 	overtaken    bool // a state has changed since an earlier run has stored its line
+	mayBePartial bool // a whole variable is in doubt
 	inDryRun     bool // the silos only check the lines
 	hasHeader    bool // the file is CSV
 	mayBeEntries bool // the file is CSV for a map or a set, and --entries is not given
@@ -223,6 +224,9 @@ func (in *importer) explain(err error) error {
 	switch d := in.done; {
 	case err != nil:
 		return fmt.Errorf("%s: %w. Run the command again to go on, and keep %s until then", in.words[0], err, in.progress.file.Name())
+	case in.mayBePartial:
+		return fmt.Errorf("the import has left %s in doubt, and all others are done. A variable among them may be imported only in part, and repeating this command "+
+			"does not complete it. Copy the lines that are still needed into a new file, and import that with --overwrite", counted(len(d.InDoubt), "line"))
 	case len(d.InDoubt) == 1:
 		return errors.New("an answer was lost, and 1 line is in doubt. All others are done. Look at that state, and import the line from a new file if it is still needed")
 	case len(d.InDoubt) > 0:
@@ -256,6 +260,7 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 func (in *importer) noteInDoubt(row files.Row) {
 	what := "was not stored, or has changed since"
 	if state, _ := in.to.State(row.Kind, row.State); state.Is == records.IsVariable && !in.entries {
+		in.mayBePartial = true
 		what = "was not stored, was stored only in part, or has changed since. To complete it, import the line from a new file with --overwrite"
 	}
 	in.done.InDoubt = append(in.done.InDoubt, row.Line)

@@ -149,7 +149,7 @@ func TestAnImportOfVariablesSaysHowToCompleteWhatIsInDoubt(t *testing.T) {
 			progress, _ := os.ReadFile(file + ".progress") // it is written just before the first put
 			return from == "operator:1" && service == link.ServiceRecords && len(progress) > 0 && !lost.Swap(true), 0
 		})
-		require.Contains(t, siloctl(exitUnhealthy, "import", file), "stored only in part")
+		require.Regexp(t, `(?s)stored only in part.*has left 1 line in doubt.*import that with --overwrite`, siloctl(exitUnhealthy, "import", file))
 		siloctl(exitHealthy, "put", "bank.journal", "ada", `["a"]`, "--if", "none")
 		require.Contains(t, siloctl(exitUnhealthy, "import", file, "--overwrite"), "from a new file with --overwrite")
 		require.Contains(t, siloctl(exitHealthy, "import", fileWith(t, "new.jsonl", line), "--overwrite"), "1 replaced")
