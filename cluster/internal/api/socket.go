@@ -192,11 +192,12 @@ func (s *socket) read(conn *front.Conn, v *gateway.Visitor) error {
 	return err
 }
 
+// send closes the socket if the client does not take the message in time. It runs for each watcher and change, so it uses a plain
+// timer, which costs less than a context with a deadline.
 func (s *socket) send(message []byte) error {
-	ctx, cancel := context.WithTimeout(context.Background(), sendTime(len(message)))
-	defer cancel()
-	err := s.ws.Write(ctx, websocket.MessageText, message)
-	if err != nil && ctx.Err() != nil {
+	tooSlow := time.AfterFunc(sendTime(len(message)), func() { _ = s.ws.CloseNow() })
+	err := s.ws.Write(context.Background(), websocket.MessageText, message)
+	if inTime := tooSlow.Stop(); err != nil && !inTime {
 		s.Metrics.slow.Add(1)
 	}
 	return err
