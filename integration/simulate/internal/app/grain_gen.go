@@ -909,6 +909,7 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(TagsEverywhere, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(Notes, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.MapKindBy(Rows, codecInt64, codecInt64).WithCode(0xe9e428f7dfbb4030),
+			variable.MergingMapKindBy(Cards, codecInt64, codecCard, map[uint32]string{1: "Made", 2: "Title", 3: "Due", 4: "Owner"}).WithCode(0xb42f66161290a5c8),
 			variable.TextKindBy(Texts).WithCode(0x2ae0d82209fe160b),
 			variable.CounterKindBy(Hits).WithCode(0x83044882ff353315),
 			variable.BoundedCounterKind(Stock).WithCode(0xcb856997df1a5a65),
@@ -917,6 +918,7 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(Comments, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.MapKind(Replies, codecInt64, codecInt64).WithCode(0x3a9e203fd3df1e52),
 			variable.CounterKind(CommentCount).WithCode(0x7c56debcd67ed5b9),
+			variable.MergingMapKindBy(GlobalCards, codecInt64, codecCard, map[uint32]string{1: "Made", 2: "Title", 3: "Due", 4: "Owner"}).WithCode(0xb42f66161290a5c8),
 			variable.SetKind(BoundCounts, codecElementFlowEntryOfStringAndInt64).WithCode(0xfbc7a200d7833139),
 			variable.RegisterKindBy(TagSizes, codecInt64).WithCode(0xd954c58742238b8b),
 			stream.KindBy(News, codecInt64),
@@ -924,6 +926,7 @@ func Shared() []grains.Kind {
 				func(key string, state Book) AccountBookRow { return AccountBookRow{key, state.Size} }).WithCode(0x63eb596cf013f086),
 			wire.NewNode(TagCounts, codecElementFlowEntryOfStringAndInt64, 0x8ee39b0c1a32a9ce).WithCode(0xc9349981d900f25b),
 			wire.NewNode(SaleCounts, codecElementFlowEntryOfStringAndInt64, 0x8ee39b0c1a32a9ce).WithCode(0xc9349981d900f25b),
+			wire.NewNode(CardRows, codecElementFlowEntryOfStringAndFlowEntryOfInt64AndCard, 0x81e10692d5cea5be).WithCode(0x57824b17258ad19f),
 			wire.NewNode(BookSizes, codecElementFlowEntryOfStringAndInt64, 0xf643fbefb3d5069b).WithCode(0x643ed9c4da6c3d1f),
 		},
 		txn.SagaKinds(Buy, codecOrder, errorTable),
@@ -984,6 +987,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "tags-everywhere", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "notes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "rows", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[int64,int64]"}}}},
+			{Name: "cards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[int64,Card]"}}}},
 			{Name: "texts", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
 			{Name: "hits", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "stock", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.BoundedCounter"}}}},
@@ -992,12 +996,14 @@ func GrainSchema() *wire.Schema {
 			{Name: "comments", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "replies", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[int64,int64]"}}}},
 			{Name: "comment-count", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
+			{Name: "global-cards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[int64,Card]"}}}},
 			{Name: "bound-counts", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[entry[string,int64]]"}}}},
 			{Name: "tag-sizes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int64]"}}}},
 			{Name: "news", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
 			{Name: "app.Account.book", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"AccountBookRow"}}}},
 			{Name: "tag-counts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "sale-counts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
+			{Name: "card-rows", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,entry[int64,Card]]"}}}},
 			{Name: "book-sizes", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "bind-counts", Is: "process"},
 			{Name: "measure-tags", Is: "process"},
@@ -1075,6 +1081,12 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "IDs", Type: "[]int64"},
 				{Number: 3, Name: "Padding", Type: "bytes"},
 			}},
+			"Card": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Made", Type: "int64"},
+				{Number: 2, Name: "Title", Type: "int64"},
+				{Number: 3, Name: "Due", Type: "int64"},
+				{Number: 4, Name: "Owner", Type: "int64"},
+			}},
 			"ListenerRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "int64"},
@@ -1103,19 +1115,22 @@ func GrainSchema() *wire.Schema {
 				{Number: 7, Name: "Deferred", Type: "bool"},
 				{Number: 8, Name: "Decline", Type: "bool"},
 			}},
-			"[]Book":                        {Class: "slice", Of: []string{"Book"}},
-			"[]Step":                        {Class: "slice", Of: []string{"Step"}},
-			"[]int64":                       {Class: "slice", Of: []string{"int64"}},
-			"crdt.BoundedCounter":           {Class: "BoundedCounter"},
-			"crdt.Counter":                  {Class: "Counter"},
-			"crdt.GCounter":                 {Class: "GCounter"},
-			"crdt.Map[int64,int64]":         {Class: "Map", Of: []string{"int64", "int64"}},
-			"crdt.Register[int64]":          {Class: "Register", Of: []string{"int64"}},
-			"crdt.Set[entry[string,int64]]": {Class: "Set", Of: []string{"entry[string,int64]"}},
-			"crdt.Set[int64]":               {Class: "Set", Of: []string{"int64"}},
-			"crdt.Set[string]":              {Class: "Set", Of: []string{"string"}},
-			"crdt.Text":                     {Class: "Text"},
-			"entry[string,int64]":           {Class: "entry", Of: []string{"string", "int64"}},
+			"[]Book":                          {Class: "slice", Of: []string{"Book"}},
+			"[]Step":                          {Class: "slice", Of: []string{"Step"}},
+			"[]int64":                         {Class: "slice", Of: []string{"int64"}},
+			"crdt.BoundedCounter":             {Class: "BoundedCounter"},
+			"crdt.Counter":                    {Class: "Counter"},
+			"crdt.GCounter":                   {Class: "GCounter"},
+			"crdt.Map[int64,int64]":           {Class: "Map", Of: []string{"int64", "int64"}},
+			"crdt.MergingMap[int64,Card]":     {Class: "MergingMap", Of: []string{"int64", "Card"}},
+			"crdt.Register[int64]":            {Class: "Register", Of: []string{"int64"}},
+			"crdt.Set[entry[string,int64]]":   {Class: "Set", Of: []string{"entry[string,int64]"}},
+			"crdt.Set[int64]":                 {Class: "Set", Of: []string{"int64"}},
+			"crdt.Set[string]":                {Class: "Set", Of: []string{"string"}},
+			"crdt.Text":                       {Class: "Text"},
+			"entry[int64,Card]":               {Class: "entry", Of: []string{"int64", "Card"}},
+			"entry[string,entry[int64,Card]]": {Class: "entry", Of: []string{"string", "entry[int64,Card]"}},
+			"entry[string,int64]":             {Class: "entry", Of: []string{"string", "int64"}},
 			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Size", Type: "uint64"},
@@ -1442,6 +1457,51 @@ func readTotal(b []byte, v *Total) error {
 	}
 }
 
+func _(v *Card) { type runGoGenerate Card; _ = runGoGenerate{v.Made, v.Title, v.Due, v.Owner} } // fails if there is a new field
+
+func appendCard(b []byte, v *Card) []byte {
+	if v.Made != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Made))
+	}
+	if v.Title != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Title))
+	}
+	if v.Due != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Due))
+	}
+	if v.Owner != 0 {
+		b = wire.AppendVarint(append(b, 0x20), wire.ZigZag(v.Owner))
+	}
+	return b
+}
+
+var fieldsOfCard = wire.Fields{
+	{0x08, "Card.Made"},
+	{0x10, "Card.Title"},
+	{0x18, "Card.Due"},
+	{0x20, "Card.Owner"},
+}
+
+func readCard(b []byte, v *Card) error {
+	r := wire.NewReader(b, fieldsOfCard)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Card.Made
+			v.Made = wire.ReadInt[int64](&r)
+		case 0x10: // Card.Title
+			v.Title = wire.ReadInt[int64](&r)
+		case 0x18: // Card.Due
+			v.Due = wire.ReadInt[int64](&r)
+		case 0x20: // Card.Owner
+			v.Owner = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *AccountBookRow) { type runGoGenerate AccountBookRow; _ = runGoGenerate{v.Key, v.Size} } // fails if there is a new field
 
 func appendAccountBookRow(b []byte, v *AccountBookRow) []byte {
@@ -1711,17 +1771,36 @@ func decodeOrder(b []byte) (v Order, err error) {
 	return v, nil
 }
 
+func encodeCard(b []byte, v Card) []byte {
+	if b != nil {
+		return appendCard(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendCard(s.Bytes(), &v))
+}
+
+func decodeCard(b []byte) (v Card, err error) {
+	if err := readCard(b, &v); err != nil {
+		var none Card // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
-	codecAccountBookRow                   = wire.Codec[AccountBookRow]{Append: encodeAccountBookRow, Decode: decodeAccountBookRow}
-	codecBook                             = wire.Codec[Book]{Append: encodeBook, Decode: decodeBook, Clone: cloneBook}
-	codecBool                             = wire.BoolCodec[bool]()
-	codecElementFlowEntryOfStringAndInt64 = flow.EntryCodec(codecString, codecInt64)
-	codecInt64                            = wire.IntCodec[int64]()
-	codecOrder                            = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
-	codecReceipt                          = wire.Codec[Receipt]{Append: encodeReceipt, Decode: decodeReceipt, Clone: cloneReceipt}
-	codecSliceOfInt64                     = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
-	codecString                           = wire.StringCodec[string]()
-	codecTotal                            = wire.Codec[Total]{Append: encodeTotal, Decode: decodeTotal}
-	codecTransaction                      = wire.Codec[Transaction]{Append: encodeTransaction, Decode: decodeTransaction, Clone: cloneTransaction}
-	codecWireTick                         = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
+	codecAccountBookRow                                     = wire.Codec[AccountBookRow]{Append: encodeAccountBookRow, Decode: decodeAccountBookRow}
+	codecBook                                               = wire.Codec[Book]{Append: encodeBook, Decode: decodeBook, Clone: cloneBook}
+	codecBool                                               = wire.BoolCodec[bool]()
+	codecCard                                               = wire.Codec[Card]{Append: encodeCard, Decode: decodeCard}
+	codecElementFlowEntryOfInt64AndCard                     = flow.EntryCodec(codecInt64, codecCard)
+	codecElementFlowEntryOfStringAndFlowEntryOfInt64AndCard = flow.EntryCodec(codecString, codecElementFlowEntryOfInt64AndCard)
+	codecElementFlowEntryOfStringAndInt64                   = flow.EntryCodec(codecString, codecInt64)
+	codecInt64                                              = wire.IntCodec[int64]()
+	codecOrder                                              = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
+	codecReceipt                                            = wire.Codec[Receipt]{Append: encodeReceipt, Decode: decodeReceipt, Clone: cloneReceipt}
+	codecSliceOfInt64                                       = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
+	codecString                                             = wire.StringCodec[string]()
+	codecTotal                                              = wire.Codec[Total]{Append: encodeTotal, Decode: decodeTotal}
+	codecTransaction                                        = wire.Codec[Transaction]{Append: encodeTransaction, Decode: decodeTransaction, Clone: cloneTransaction}
+	codecWireTick                                           = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
 )

@@ -20,6 +20,7 @@ var (
 	TagsEverywhere = variable.By[string](variable.Set[int64]("tags-everywhere", variable.Everywhere))
 	Notes          = variable.By[string](variable.Set[int64]("notes")) // no view or process follows these
 	Rows           = variable.By[string](variable.Map[int64, int64]("rows"))
+	Cards          = variable.By[string](variable.Map[int64, Card]("cards", variable.MergeFields))
 	Texts          = variable.By[string](variable.Text("texts"))
 	Hits           = variable.By[string](variable.Counter("hits"))
 	Stock          = variable.BoundedCounter("stock")
@@ -32,7 +33,14 @@ var (
 	Comments     = variable.By[string](variable.Set[int64]("comments", variable.Global))
 	Replies      = variable.Map[int64, int64]("replies", variable.Global)
 	CommentCount = variable.Counter("comment-count", variable.Global)
+	GlobalCards  = variable.By[string](variable.Map[int64, Card]("global-cards", variable.Global, variable.MergeFields))
 )
+
+// Card is a record that merges by field. Made is the id of its Set, which no update changes.
+type Card struct{ Made, Title, Due, Owner int64 }
+
+// CardRow is a card with the key of its map, and its own.
+type CardRow = flow.Entry[string, flow.Entry[int64, Card]]
 
 // Size is the number of elements that a key has.
 type Size = flow.Entry[string, int64]
@@ -41,6 +49,7 @@ type Size = flow.Entry[string, int64]
 var (
 	TagCounts  = flow.CountBy("tag-counts", flow.Each(Tags), func(e flow.Entry[string, int64]) string { return e.Key })
 	SaleCounts = flow.CountBy("sale-counts", flow.Each(Sales), func(e flow.Entry[string, int64]) string { return e.Key })
+	CardRows   = flow.Map("card-rows", flow.Each(Cards), func(row CardRow) CardRow { return row })
 	BookSizes  = flow.Map("book-sizes", AccountBookIndex, func(r AccountBookRow) Size { return Size{Key: r.Key, Value: r.Size} })
 
 	BoundCounts = variable.Set[Size]("bound-counts")

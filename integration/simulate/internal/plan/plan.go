@@ -65,8 +65,8 @@ var Settings = map[string][]int{
 
 // Workloads are the names of all workloads. One that is listed twice is drawn twice as often.
 var Workloads = []string{
-	"transactions", "transactions", "transactions", "sets", "sets", "maps", "texts", "counters", "stock", "deletions", "activations",
-	"states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
+	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "texts", "counters", "stock", "deletions",
+	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
 }
 
 // Faults are the names of all kinds of fault.

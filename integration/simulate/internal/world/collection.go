@@ -12,6 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/query"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 )
@@ -53,6 +54,10 @@ func elementsOf(ctx context.Context, set *variable.SetHandle[int64]) ([]int64, e
 	return slices.Sorted(all), nil
 }
 
+// largestPage is the limit of query.Query.Size.
+const largestPage = 10_000
+
+// newMap makes half of its reads by a query. Without a level or a session token, that is served by the node's shared copy.
 func (w *world) newMap(key string) *collection {
 	return &collection{
 		w: w, name: "rows/" + key,
@@ -63,6 +68,9 @@ func (w *world) newMap(key string) *collection {
 			return app.Rows.At(p, key).Remove(ctx, id)
 		},
 		read: func(ctx context.Context, p variable.Place) ([]int64, error) {
+			if oneIn(2) {
+				return queryRows(ctx, p, key)
+			}
 			all, err := app.Rows.At(p, key).All(ctx)
 			if err != nil {
 				return nil, err
@@ -70,6 +78,14 @@ func (w *world) newMap(key string) *collection {
 			return slices.Sorted(maps.Values(maps.Collect(all))), nil
 		},
 	}
+}
+
+func queryRows(ctx context.Context, p variable.Place, key string) (ids []int64, _ error) {
+	page, err := query.At(p, app.Rows, key).Page(ctx, query.Where(app.RowValue.Gt(0)).OrderBy(app.RowValue.Asc()).Size(largestPage))
+	for _, row := range page.Items {
+		ids = append(ids, row.Value)
+	}
+	return ids, err
 }
 
 // newText keeps each id as a word. Words are inserted at both ends, where concurrent writers meet.

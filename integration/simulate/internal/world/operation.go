@@ -12,6 +12,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 	"github.com/martinelli-go/martinelli/txn"
@@ -101,7 +102,8 @@ func outcomeOf(err error) outcome {
 		return succeeded
 	case inDoubt, errors.Is(err, grains.ErrUnknown):
 		return unknown
-	case errors.Is(err, grains.ErrNotExecuted), errors.Is(err, txn.ErrAborted), errors.Is(err, app.ErrDeclined), errors.As(err, new(*crdt.NoRights)):
+	case errors.Is(err, grains.ErrNotExecuted), errors.Is(err, txn.ErrAborted), errors.Is(err, app.ErrDeclined), errors.As(err, new(*crdt.NoRights)),
+		errors.Is(err, variable.ErrNoRecord):
 		return failed
 	}
 	return unknown

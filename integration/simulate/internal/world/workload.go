@@ -25,6 +25,7 @@ var workloads = map[string]func(*world) workload{
 	"transactions": startTransactions,
 	"sets":         startSets,
 	"maps":         startMaps,
+	"records":      startRecords,
 	"texts":        startTexts,
 	"counters":     startCounters,
 	"stock":        startStock,

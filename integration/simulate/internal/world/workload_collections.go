@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -45,7 +46,19 @@ func startMaps(w *world) workload {
 	all := []*collection{w.newMap("k0"), w.newMap("k1")}
 	w.useCollections(all)
 	checkQuery := w.watchQuery("k0")
-	return workload{checkRestored: checkCollections(all...), check: func() { checkQuery(w.checkConvergence(all)[all[0]]) }}
+	checkWatchers := watchByHTTP(w, all[0].name, func(shown map[int64]int64) error {
+		return all[0].compare(slices.Collect(maps.Values(shown)), func(*element, *operation) bool { return false })
+	})
+	return workload{checkRestored: checkCollections(all...), check: func() {
+		final := w.checkConvergence(all)[all[0]]
+		checkQuery(final)
+		checkWatchers(func(shown map[int64]int64) error {
+			if got := slices.Sorted(maps.Values(shown)); !slices.Equal(w.withoutLost(got), w.withoutLost(final)) {
+				return fmt.Errorf("a watcher of %s shows %v, and a read %v", all[0].name, got, final)
+			}
+			return nil
+		})
+	}}
 }
 
 func startTexts(w *world) workload {

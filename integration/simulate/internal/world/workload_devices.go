@@ -25,6 +25,7 @@ type devices struct {
 	*world
 	shared      []*collection
 	left, right *collection // Groups add each id to both.
+	board       *board      // Silos edit it too.
 	counts      list[*operation]
 }
 
@@ -44,6 +45,8 @@ type device struct {
 func startDevices(w *world) workload {
 	l := &devices{world: w, left: w.newSet(app.Notes, "left"), right: w.newSet(app.Notes, "right")}
 	l.shared = []*collection{w.newSet(app.Notes, deviceKey), w.newMap(deviceKey), w.newText(deviceKey)}
+	l.board = &board{w: w, family: app.Cards, key: deviceKey}
+	w.repeat(1, time.Second, func() { l.board.editAt(w.main) })
 	var all []*device
 	for i := range pick(2, 3) {
 		d := &device{devices: l, name: fmt.Sprint("device-", i), store: store.NewMemory()}
@@ -104,7 +107,7 @@ func (d *device) setOffline(offline bool) {
 func (d *device) holdAll(ctx context.Context) error {
 	n := d.node
 	return n.Hold(ctx, app.Notes.At(n, deviceKey), app.Notes.At(n, "left"), app.Notes.At(n, "right"),
-		app.Rows.At(n, deviceKey), app.Texts.At(n, deviceKey), app.Hits.At(n, deviceKey))
+		app.Rows.At(n, deviceKey), app.Texts.At(n, deviceKey), app.Hits.At(n, deviceKey), d.board.at(n))
 }
 
 func (d *device) step() {
@@ -120,7 +123,7 @@ func (d *device) step() {
 	case oneIn(25):
 		d.crash()
 	default:
-		pick(d.edit, d.edit, d.increment, d.group)()
+		pick(d.edit, d.edit, d.increment, d.group, d.editCards, d.editCards)()
 	}
 }
 
@@ -169,6 +172,27 @@ func (d *device) shows(c *collection) (ids []int64) {
 		return err
 	}))
 	return ids
+}
+
+// editCards makes an edit, or a group of two. What the device shows afterwards must reflect all its own edits.
+func (d *device) editCards() {
+	b, edits := d.board, d.board.beginBatch(onDevice)
+	b.finish(d.name, d.within(edits[0].what, 3*time.Second, func(ctx context.Context) error {
+		if len(edits) == 1 {
+			return b.apply(ctx, d.node, edits...)
+		}
+		return d.node.Group(ctx, func(ctx context.Context) error { return b.apply(ctx, d.node, edits...) })
+	}), edits...)
+	d.verify("records", d.within("a read on "+d.name, 3*time.Second, func(ctx context.Context) error {
+		got, err := pick(b.read, b.query)(ctx, d.node)
+		if err == nil {
+			err = b.compare(got, madeAt(d.name, d.durableBefore(never)))
+		}
+		if err != nil {
+			return fmt.Errorf("on %s: %w", d.name, err)
+		}
+		return nil
+	}))
 }
 
 func (d *device) increment() {
@@ -220,6 +244,13 @@ func (l *devices) check(all []*device) {
 		for _, d := range all {
 			l.eventually("devices", func(ctx context.Context) error { return c.expect(ctx, d.node, final) })
 		}
+	}
+	finalCards := l.board.awaitConvergence(l.main)
+	for _, d := range all {
+		l.eventually("records", func(ctx context.Context) error {
+			got, err := l.board.query(ctx, d.node)
+			return l.board.expect(finalCards, got, err)
+		})
 	}
 	if left, right := all[0].shows(l.left), all[0].shows(l.right); !slices.Equal(left, right) {
 		l.fail("groups", "the groups have added %v to one set, and %v to the other", left, right)

@@ -37,6 +37,8 @@ func startRegions(w *world) workload {
 			})
 		})
 	})
+	b := &board{w: w, family: app.GlobalCards, key: key}
+	w.repeat(2, 500*time.Millisecond, func() { b.editAt(pick(w.sites...)) })
 	w.repeat(1, 6*time.Second, func() {
 		s := pick(w.sites...)
 		w.note("* the region %s is cut off", s.name)
@@ -55,10 +57,11 @@ func startRegions(w *world) workload {
 		})
 	}
 	restored := func(ctx context.Context, c grains.Caller, readAt int64) error {
-		return hasOwnWrites(ctx, c, w.main, readAt)
+		return cmp.Or(hasOwnWrites(ctx, c, w.main, readAt), b.check(ctx, c, madeAt(w.main.name, w.durableBefore(readAt))))
 	}
 	return workload{checkRestored: restored, check: func() {
 		comments.awaitConvergence("regions", w.sites...)
+		b.awaitConvergence(w.sites...)
 		for _, s := range w.sites {
 			w.eventually("regions", func(ctx context.Context) error { return hasOwnWrites(ctx, s.client, s, never) })
 		}
