@@ -16,7 +16,7 @@ const partner = "partner"
 // api returns a silo's handler. Its keys outlast all days that a test lets pass.
 func api(s *silo.Silo) http.Handler {
 	who := func(*http.Request) (string, error) { return partner, nil }
-	return s.API(who, silo.APIConfig{Serve: []string{"shop.Account", "steps", "secrets"}, KeepKeys: 10 * 365 * 24 * time.Hour})
+	return s.API(who, silo.APIConfig{Serve: []string{"shop.Account", "steps", "secrets", "tickets"}, KeepKeys: 10 * 365 * 24 * time.Hour})
 }
 
 func (p *processes) Post(ctx context.Context, path, key, body string) (int, string, error) {
@@ -25,7 +25,9 @@ func (p *processes) Post(ctx context.Context, path, key, body string) (int, stri
 	if err != nil {
 		return 0, "", err
 	}
-	request.Header.Set("Idempotency-Key", key)
+	if key != "" {
+		request.Header.Set("Idempotency-Key", key)
+	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return 0, "", err

@@ -111,7 +111,9 @@ func (s *simulation) Revoke(ctx context.Context, principal string) error {
 
 func (s *simulation) Post(ctx context.Context, path, key, body string) (int, string, error) {
 	request, response := httptest.NewRequestWithContext(ctx, "POST", path, strings.NewReader(body)), httptest.NewRecorder()
-	request.Header.Set("Idempotency-Key", key)
+	if key != "" {
+		request.Header.Set("Idempotency-Key", key)
+	}
 	api(s.Silo(0)).ServeHTTP(response, request)
 	return response.Code, response.Body.String(), nil
 }

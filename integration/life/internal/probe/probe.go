@@ -65,7 +65,7 @@ type Site interface {
 	SignIn(ctx context.Context, person string) (principal string, err error)
 	// Revoke calls that method of a silo.
 	Revoke(ctx context.Context, principal string) error
-	// Post sends JSON to Silo.API, with an idempotency key.
+	// Post sends JSON to Silo.API, with an idempotency key unless that is empty.
 	Post(ctx context.Context, path, key, body string) (status int, answer string, err error)
 	// Claim notes that an idempotency key was given to some work. No other work may ever get it.
 	Claim(key, work string)

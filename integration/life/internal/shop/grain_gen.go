@@ -2209,6 +2209,7 @@ func Shared() []grains.Kind {
 			variable.OfKindBy(Roads, crdt.GraphCodec(codecInt64)).WithCode(0x91aa1a35a3a28d5d),
 			variable.OfKindBy(Rails, crdt.TwoPhaseGraphCodec(codecInt64)).WithCode(0xff3cd774c0e23c2b),
 			variable.OfKindBy(Agenda, crdt.PartialOrderCodec(codecInt64)).WithCode(0x0d3f22b0a69b896c),
+			variable.MergingMapKindBy(Tickets, codecInt64, codecTicket, map[uint32]string{1: "Opened", 2: "Rounds", 3: "Last"}).WithCode(0x227db650e149a1bf),
 			variable.SetKindBy(Worldwide, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.GCounterKindBy(Exported).WithCode(0xe0ca4d542c0a36a2),
 			variable.TextKindBy(Minutes).WithCode(0x2ae0d82209fe160b),
@@ -2406,6 +2407,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "roads", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.Graph[int64]]"}}}},
 			{Name: "rails", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.TwoPhaseGraph[int64]]"}}}},
 			{Name: "agenda", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Of[crdt.PartialOrder[int64]]"}}}},
+			{Name: "tickets", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[int64,Ticket]"}}}},
 			{Name: "worldwide", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "exported", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.GCounter"}}}},
 			{Name: "minutes", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
@@ -2643,7 +2645,12 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Padding", Type: "bytes"},
 			}},
 			"Shopper": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Round", Type: "int64"}}},
-			"[]Line":  {Class: "slice", Of: []string{"Line"}},
+			"Ticket": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Opened", Type: "int64"},
+				{Number: 2, Name: "Rounds", Type: "[]int64"},
+				{Number: 3, Name: "Last", Type: "int64"},
+			}},
+			"[]Line": {Class: "slice", Of: []string{"Line"}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]"}},
 			"[]int64":                            {Class: "slice", Of: []string{"int64"}},
 			"[]presence.Peer[Shopper]":           {Class: "slice", Of: []string{"presence.Peer[Shopper]"}},
@@ -2666,6 +2673,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.Map[int64,int64]":                       {Class: "Map", Of: []string{"int64", "int64"}},
 			"crdt.Map[string,[]time]":                     {Class: "Map", Of: []string{"string", "[]time"}},
 			"crdt.MaxRegister[int64]":                     {Class: "MaxRegister", Of: []string{"int64"}},
+			"crdt.MergingMap[int64,Ticket]":               {Class: "MergingMap", Of: []string{"int64", "Ticket"}},
 			"crdt.MinRegister[int64]":                     {Class: "MinRegister", Of: []string{"int64"}},
 			"crdt.MovableList[int64]":                     {Class: "MovableList", Of: []string{"int64"}},
 			"crdt.ORMap[int64,crdt.SetStore[int64]]":      {Class: "ORMap", Of: []string{"int64", "crdt.SetStore[int64]"}},
@@ -3131,6 +3139,52 @@ func readGrainsObserversOfListenerRef(b []byte, v *grains.Observers[ListenerRef]
 
 func cloneGrainsObserversOfListenerRef(v grains.Observers[ListenerRef]) grains.Observers[ListenerRef] {
 	v.All = wire.CloneSlice(v.All, nil)
+	return v
+}
+
+func _(v *Ticket) { type runGoGenerate Ticket; _ = runGoGenerate{v.Opened, v.Rounds, v.Last} } // fails if there is a new field
+
+func appendTicket(b []byte, v *Ticket) []byte {
+	if v.Opened != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Opened))
+	}
+	if len(v.Rounds) > 0 {
+		b = wire.Sealed(wire.PackInts(append(b, 0x12, 0), v.Rounds), len(b)+2)
+	}
+	if v.Last != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Last))
+	}
+	return b
+}
+
+var fieldsOfTicket = wire.Fields{
+	{0x08, "Ticket.Opened"},
+	{0x12, "Ticket.Rounds"},
+	{0x18, "Ticket.Last"},
+}
+
+func readTicket(b []byte, v *Ticket) error {
+	r := wire.NewReader(b, fieldsOfTicket)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Ticket.Opened
+			v.Opened = wire.ReadInt[int64](&r)
+		case 0x12: // Ticket.Rounds
+			v.Rounds = wire.ReadInts(&r, v.Rounds)
+		case 0x10: // Ticket.Rounds, not packed
+			v.Rounds = append(v.Rounds, wire.ReadInt[int64](&r))
+		case 0x18: // Ticket.Last
+			v.Last = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneTicket(v Ticket) Ticket {
+	v.Rounds = wire.CloneSlice(v.Rounds, nil)
 	return v
 }
 
@@ -3811,6 +3865,22 @@ func decodeShopper(b []byte) (v Shopper, err error) {
 	return v, nil
 }
 
+func encodeTicket(b []byte, v Ticket) []byte {
+	if b != nil {
+		return appendTicket(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendTicket(s.Bytes(), &v))
+}
+
+func decodeTicket(b []byte) (v Ticket, err error) {
+	if err := readTicket(b, &v); err != nil {
+		var none Ticket // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodePurchase(b []byte, v Purchase) []byte {
 	if b != nil {
 		return appendPurchase(b, &v)
@@ -3871,6 +3941,7 @@ var (
 	codecSliceOfTimeTime                           = wire.Codec[[]time.Time]{Append: encodeSliceOfTimeTime, Decode: decodeSliceOfTimeTime, Clone: cloneSliceOfTimeTime}
 	codecString                                    = wire.StringCodec[string]()
 	codecTally                                     = wire.Codec[Tally]{Append: encodeTally, Decode: decodeTally}
+	codecTicket                                    = wire.Codec[Ticket]{Append: encodeTicket, Decode: decodeTicket, Clone: cloneTicket}
 	codecTimeTime                                  = wire.TimeCodec()
 	codecUint64                                    = wire.UintCodec[uint64]()
 	codecWireTick                                  = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
