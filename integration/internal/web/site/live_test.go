@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coder/websocket"
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -93,6 +94,25 @@ func TestASlowWatcherHoldsNobodyUp(t *testing.T) {
 		deaf.gets(`{"value":0}`, "closed")
 		require.Contains(t, w.metrics(0), "martinelli_api_slow_readers_total 1")
 		require.Contains(t, w.metrics(0), "martinelli_api_event_streams 0")
+	})
+}
+
+func TestASocketThatDoesNotReadIsClosed(t *testing.T) {
+	simulate(t, one, func(t *testing.T, w *world) {
+		u := w.at(0)
+		conn, _, err := websocket.Dial(u.ctx, "ws://silo.test/api/socket", &websocket.DialOptions{HTTPClient: u.client})
+		require.NoError(t, err)
+		defer conn.CloseNow()
+		deaf := &socket{t: t, conn: conn}
+		deaf.send(`{"op":"hello","version":1,"token":"ada"}`)
+		_, _, err = conn.Read(u.ctx)
+		require.NoError(t, err)
+		deaf.send(`{"id":1,"op":"watch","name":"likes","key":"k"}`)
+		time.Sleep(29 * time.Second)
+		require.Contains(t, w.metrics(0), "martinelli_api_sockets 1")
+		time.Sleep(2 * time.Second)
+		require.Contains(t, w.metrics(0), "martinelli_api_slow_readers_total 1")
+		require.Contains(t, w.metrics(0), "martinelli_api_sockets 0")
 	})
 }
 
