@@ -25,8 +25,8 @@ const removedSuffix = ".removed-"
 func (s *server) beginOrRejoin(ctx context.Context) (*run, error) {
 	r, err := s.beginMakingDir(ctx)
 	// If the store is removed while the silo joins, the silo may hear only that its incarnation was removed. The next
-	// incarnation learns of the store's removal, or serves.
-	if errors.Is(err, errRemoved) && backoff.Sleep(ctx, againPause) {
+	// incarnation learns of the store's removal, or serves. Over a slow network, several in a row may be removed.
+	for errors.Is(err, errRemoved) && backoff.Sleep(ctx, againPause) {
 		r, err = s.beginMakingDir(ctx)
 	}
 	removed, is := errors.AsType[*consensus.StoreRemoved](err)

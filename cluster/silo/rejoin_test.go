@@ -77,6 +77,36 @@ func TestAStoreThatIsForgottenAsItStartsIsToldSo(t *testing.T) {
 	}
 }
 
+// Each answer takes so long that the silo's first lease expires before it arrives.
+func TestAStartOutlastsANetworkThatIsTooSlowForALease(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, removals := newFleet(t, 3, silo.Config{Lease: 1500 * time.Millisecond}), &removalCount{}
+		f.kill(2)
+		time.Sleep(5 * time.Second)
+		f.config.Logger = slog.New(slog.NewTextHandler(removals, nil))
+		f.config.Network.Delay(func(_, to string) time.Duration {
+			if to == fleetAddr(2) && removals.Load() < 3 {
+				return 730 * time.Millisecond // a little more, and it could not replay its logs
+			}
+			return 0
+		})
+		s, err := silo.Start(within(t, 2*time.Minute), f.configOf(2))
+		require.NoError(t, err)
+		f.up[2] = s
+		require.EqualValues(t, 3, removals.Load())
+		time.Sleep(time.Second) // until the last slow message has arrived
+	})
+}
+
+// removalCount counts how often a silo logs that it was removed.
+type removalCount struct{ atomic.Int64 }
+
+func (n *removalCount) Write(line []byte) (int, error) {
+	n.Add(int64(strings.Count(string(line), "this silo was not heard")))
+	return len(line), nil
+}
+
 // lineCount counts the lines of a log.
 type lineCount struct{ atomic.Int64 }
 
