@@ -33,7 +33,7 @@ const (
 	askTextEnd question = 10 // of a text: the probe at its end
 	askListEnd question = 11 // of a list: likewise
 
-	askRecord question = 12 // of a merging map: the entries of a key, as a state
+	askRecord question = 12 // of a merging map: the entries of some keys, as a state
 )
 
 // inquiry is a question with its arguments, as it is sent to a replica.

@@ -32,10 +32,10 @@ func newMergingMap(codecs any, keys, values *elementType, fieldNames map[uint32]
 	l.fieldNames = fieldNames
 	others := l.answers
 	l.answers = func(m *encodedMap, q question, arguments [][]byte, mask string) ([]byte, error) {
-		if q != askRecord || len(arguments) != 1 || keys.differs(mask) {
+		if q != askRecord || len(arguments) == 0 || keys.differs(mask) {
 			return others(m, q, arguments, mask)
 		}
-		return m.Encoded(keys.codec, values.codec, string(arguments[0])).Append(nil, verbatim, verbatim), nil
+		return l.answerRecords(m, arguments)
 	}
 	return asSource(l, flow.MergingMapElements(keys.codec, values.codec)).with(l.values)
 }
@@ -54,18 +54,60 @@ type readRecord struct {
 }
 
 func (l *mapLattice) record(ctx context.Context, h base, key encoding) (readRecord, error) {
-	if !l.merges() {
-		return readRecord{}, fmt.Errorf("variable %s: %w", h.id, errNoUpdates)
+	all, err := l.records(ctx, h, []encoding{key})
+	if err != nil {
+		return readRecord{}, err
 	}
-	find := func(m *encodedMap) readRecord { return l.findRecord(m, key) }
-	r, err := ask(ctx, h, askRecord, func(any) [][]byte { return [][]byte{key.bytes()} }, find, func(answer []byte) (readRecord, error) {
+	if all[0].id.Hash == 0 {
+		return readRecord{}, fmt.Errorf("variable %s: %w", h.id, ErrNoRecord)
+	}
+	return all[0], nil
+}
+
+// records returns the result of findRecord for each key. It takes one read, unless the records do not fit into one message.
+func (l *mapLattice) records(ctx context.Context, h base, keys []encoding) ([]readRecord, error) {
+	if !l.merges() {
+		return nil, fmt.Errorf("variable %s: %w", h.id, errNoUpdates)
+	}
+	arguments := func(any) (all [][]byte) {
+		for _, key := range keys {
+			all = append(all, key.bytes())
+		}
+		return all
+	}
+	find := func(m *encodedMap) (all []readRecord) {
+		for _, key := range keys {
+			all = append(all, l.findRecord(m, key))
+		}
+		return all
+	}
+	all, err := ask(ctx, h, askRecord, arguments, find, func(answer []byte) ([]readRecord, error) {
 		m, err := l.states.Decode(answer)
 		return find(m), err
 	})
-	if err == nil && r.id.Hash == 0 {
-		err = fmt.Errorf("variable %s: %w", h.id, ErrNoRecord)
+	if len(keys) < 2 || !errors.Is(err, wire.ErrTooLarge) {
+		return all, err
 	}
-	return r, err
+	first, err := l.records(ctx, h, keys[:len(keys)/2])
+	if err != nil {
+		return nil, err
+	}
+	second, err := l.records(ctx, h, keys[len(keys)/2:])
+	return append(first, second...), err
+}
+
+// answerRecords answers askRecord. It encodes each record once, however often the question names it.
+func (l *mapLattice) answerRecords(m *encodedMap, keys [][]byte) ([]byte, error) {
+	wanted := make([]string, len(keys))
+	for i, b := range keys {
+		key, err := l.elemType.codec.Decode(b)
+		if err != nil {
+			return nil, err
+		}
+		wanted[i] = string(key)
+	}
+	slices.Sort(wanted)
+	return m.Encoded(l.elemType.codec, l.value, slices.Compact(wanted)...).Append(nil, verbatim, verbatim), nil
 }
 
 // findRecord returns the record that m shows for a key. It is zero if there is none.
@@ -96,25 +138,27 @@ func (l *mapLattice) update(ctx context.Context, h base, r readRecord, changed e
 	if len(fields) == 0 {
 		return nil
 	}
-	return sendOperation(ctx, h, l.values, l.updateOp(r, fields))
+	op := mapOp{Update: []crdt.RegisterMapUpdate[string]{{Key: r.key, Record: r.id, Fields: fields}}}
+	return sendOperation(ctx, h, l.values, l.ops.Append(nil, op))
 }
 
-func (l *mapLattice) updateOp(r readRecord, fields []crdt.FieldValue) []byte {
-	return l.ops.Append(nil, mapOp{Update: []crdt.RegisterMapUpdate[string]{{Key: r.key, Record: r.id, Fields: fields}}})
-}
-
-// UpdateOp is [MapHandle.Update] for package cluster/internal/front, which has no Go types. It reads the record of an encoded
-// key, and returns the operation that copies the fields with these numbers from an encoded value. That is nil if there are none.
-func (l *mapLattice) UpdateOp(ctx context.Context, e wire.Engine, id wire.ID, key []byte, fields []uint32, value []byte) ([]byte, error) {
-	k, err := l.elemType.codec.Decode(key)
+// BeginUpdates is the read of [MapHandle.Update] for package cluster/internal/front, which has no Go types. For each encoded key
+// it returns an update without fields, and the encoded value. Both are zero if the key has no record.
+func (l *mapLattice) BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string) (updates []crdt.RegisterMapUpdate[string], values []string, err error) {
+	decoded := make([]encoding, len(keys))
+	for i, key := range keys {
+		if decoded[i], err = l.elemType.codec.Decode([]byte(key)); err != nil {
+			return nil, nil, err
+		}
+	}
+	all, err := l.records(ctx, base{e, id}, decoded)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	r, err := l.record(ctx, base{e, id}, k)
-	if err != nil || len(fields) == 0 {
-		return nil, err
+	for _, r := range all {
+		updates, values = append(updates, crdt.RegisterMapUpdate[string]{Key: r.key, Record: r.id}), append(values, string(r.value))
 	}
-	return l.updateOp(r, crdt.PickFields(value, fields)), nil
+	return updates, values, nil
 }
 
 // encodedPatch is a [Patch] of encodings.

@@ -3,6 +3,7 @@ package site
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -115,12 +116,17 @@ func TestWatchersGetTheWholeRecordOfAnUpdate(t *testing.T) {
 	})
 }
 
-func TestAnUpdateKeepsWhatALaterBuildHasWritten(t *testing.T) {
-	type parcel struct{ inner label }
+type parcel struct{ inner label }
+
+var parcels = variable.Map[label, parcel]("parcels", variable.MergeFields)
+
+// parcelKinds declares parcels, and counts how often one is decoded.
+func parcelKinds(decoded *atomic.Int64) []wire.Kind {
 	inner := labelCodec(true)
 	parcelCodec := wire.Codec[parcel]{
 		Append: func(b []byte, p parcel) []byte { return wire.AppendBytes(b, 1, inner.Append(nil, p.inner)) },
 		Decode: func(b []byte) (p parcel, err error) {
+			decoded.Add(1)
 			err = wire.EachField(b, func(f wire.Field) error {
 				encoded, err := f.Bytes()
 				if err == nil {
@@ -131,7 +137,6 @@ func TestAnUpdateKeepsWhatALaterBuildHasWritten(t *testing.T) {
 			return p, err
 		},
 	}
-	parcels := variable.Map[label, parcel]("parcels", variable.MergeFields)
 	schema := &wire.Schema{
 		Package: "parcels",
 		Kinds:   []wire.KindSchema{{Name: "parcels", Is: wire.IsVariable, Parts: []wire.PartSchema{{Is: wire.IsValue, Types: []string{"map"}}}}},
@@ -141,8 +146,45 @@ func TestAnUpdateKeepsWhatALaterBuildHasWritten(t *testing.T) {
 			"parcel": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Inner", Type: "label"}}},
 		},
 	}
-	kinds := wire.WithSchema(schema, []wire.Kind{variable.MergingMapKind(parcels, labelCodec(false), parcelCodec, map[uint32]string{1: "Inner"})})
-	simulate(t, graintest.Config{Silos: 1, Grains: kinds}, func(t *testing.T, w *world) {
+	return wire.WithSchema(schema, []wire.Kind{variable.MergingMapKind(parcels, labelCodec(false), parcelCodec, map[uint32]string{1: "Inner"})})
+}
+
+func TestSeveralUpdatesReadOnlyTheirRecords(t *testing.T) {
+	const rows = 1000
+	var decoded atomic.Int64
+	simulate(t, graintest.Config{Silos: 1, Grains: parcelKinds(&decoded)}, func(t *testing.T, w *world) {
+		for i := range rows {
+			require.NoError(t, parcels.On(w).Set(t.Context(), label{text: fmt.Sprint(i)}, parcel{label{text: "old"}}))
+		}
+		u, before := w.at(0), decoded.Load()
+		u.does(`POST /variables/parcels {"update": [{"key": {"text": "1"}, "value": {"inner": {"text": "new"}}}, {"key": {"text": "2"}, "value": {"inner": {}}}]} => 204`)
+		require.Less(t, decoded.Load()-before, int64(rows/10))
+	})
+}
+
+func TestAWriteUpdatesMoreRecordsThanFitIntoAMessage(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 4, MaxMessage: 64 << 10}, func(t *testing.T, w *world) {
+		const rows = 25
+		title := strings.Repeat("x", 20<<10)
+		for i := range rows {
+			w.at(0).does(fmt.Sprintf(`POST /variables/tasks/home {"put": [{"key": "%d", "value": {"title": %q}}]} => 204`, i, title))
+		}
+		for silo := range 4 { // Some of them must ask another silo.
+			var updates []string
+			for i := range rows {
+				updates = append(updates, fmt.Sprintf(`{"key": "%d", "value": {"points": %d}}`, i, 100*silo+i))
+			}
+			w.at(silo).does(`POST /variables/tasks/home {"update": [` + strings.Join(updates, ",") + `]} => 204`)
+		}
+		w.Settle()
+		for i := range rows {
+			require.Equal(t, web.Task{Title: title, Points: int32(300 + i)}, w.task(fmt.Sprint(i)))
+		}
+	})
+}
+
+func TestAnUpdateKeepsWhatALaterBuildHasWritten(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 1, Grains: parcelKinds(new(atomic.Int64))}, func(t *testing.T, w *world) {
 		red, blue := string(wire.AppendString(nil, 2, "red")), string(wire.AppendString(nil, 2, "blue"))
 		for _, later := range []string{red, blue} { // This build cannot tell the two keys apart, and shows the last.
 			require.NoError(t, parcels.On(w).Set(t.Context(), label{text: "a", later: later}, parcel{label{text: "old", later: later}}))
