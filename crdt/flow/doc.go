@@ -14,10 +14,10 @@
 // positions of the declarations. Functions given to operators must be pure: they return the same result for the same
 // arguments on every machine, have no effect, and do not change the slices and maps of their arguments.
 //
-// A function that is not deterministic leaves no stale element behind. Map, FlatMap and Filter remember their results, at a
-// cost of about 60 bytes for each element of the input, so an element that leaves takes its own results with it. Operators that
-// group call their functions again, and panic if the key or the amount has changed. Their host then computes them anew. A
-// saved state has no remembered results, so Restore requires deterministic functions.
+// A function that is not deterministic leaves no stale element behind. Map, FlatMap and Filter remember their results, so an
+// element that leaves takes its own results with it. That costs about 60 bytes for each element of the input, and a copy of
+// each result that equals another. Operators that group call their functions again, and panic if the key or the amount has
+// changed. Their host then computes them anew. A saved state has no remembered results, so Restore requires deterministic functions.
 //
 // Each function gets its elements as their codec decodes them, so a time is in UTC, regardless of the time zone that an
 // earlier function gave it.
@@ -36,9 +36,9 @@
 //
 //	operator                 its collection                            cost            held
 //	From, Each, Input        a variable, a family, a test's feed       1               the elements
-//	Map                      f(e)                                      1               the output
-//	FlatMap                  all that f(e) yields                      what f yields   the output
-//	Filter                   e where keep(e)                           1               the output
+//	Map                      f(e)                                      1               the output, each f(e)
+//	FlatMap                  all that f(e) yields                      what f yields   the output, all that f yields
+//	Filter                   e where keep(e)                           1               the output, hashes of the rest
 //	Union                    e in any input                            1               the output
 //	Distinct                 e, with weight 1                          1               the elements
 //	Intersection             e in both inputs                          1               both inputs
