@@ -361,6 +361,20 @@ func TestLockRefusesChangesThatBreakTheWire(t *testing.T) {
 	}
 }
 
+func TestLockAdvisesNoMigrationForAMergingMap(t *testing.T) {
+	t.Parallel()
+	e := evolve(t)
+	e.change("\t\"errors\"\n", "\t\"errors\"\n\t\"github.com/martinelli-go/martinelli/grains/variable\"\n",
+		"var ErrClosed", `type Task struct{ Price float64 }
+var Tasks = variable.Map[string, Task]("tasks", variable.MergeFields)
+var ErrClosed`)
+	e.ok()
+	e.change("Price float64", "Price string")
+	said := e.refused()
+	require.Contains(t, said, "dataflow.Move")
+	require.NotContains(t, said, "grain:migrate")
+}
+
 // Go types of the same encoding may take each other's place.
 func TestLockAllowsWhatTheWireAllows(t *testing.T) {
 	t.Parallel()

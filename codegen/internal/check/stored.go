@@ -39,7 +39,9 @@ func (m *Model) migratedTypes() (all []*Type) {
 		all = append(all, s.Value)
 	}
 	for _, v := range m.Variables {
-		all = append(all, v.Values())
+		if !v.MergesFields {
+			all = append(all, v.Values())
+		}
 	}
 	for _, one := range m.Migrations {
 		all = append(all, one.From)
