@@ -251,6 +251,8 @@ func (in *importer) noteKept(row files.Row, result cluster.PutResult, earlier li
 		why = "cannot get the line's value: no write empties a register or shrinks a GSet. Remove the line"
 	} else if result.Tag == cluster.Absent {
 		why = "is not stored, although the line has a tag; --create makes it"
+	} else if row.Tag == "" {
+		why = "already has another value, and the line has no tag; --overwrite replaces it"
 	}
 	in.done.KeptLines = append(in.done.KeptLines, row.Line)
 	fmt.Fprintf(in.stderr, "siloctl: line %d is kept: %s %s\n", row.Line, in.subject(row), why)

@@ -134,7 +134,7 @@ func (r Rule) judge(e Encoded, read, now string, same bool) (Outcome, error) {
 	case !named && !r.Overwrite:
 		return Kept, nil
 	case e.Lacks != "":
-		return "", fmt.Errorf("the JSON lacks %s, which would become zero: give all of it to replace a value", e.Lacks)
+		return "", fmt.Errorf("the JSON lacks %s, which would become zero: give all fields to replace a value, or all columns in a table", e.Lacks)
 	}
 	return Replaced, nil
 }
