@@ -1,6 +1,7 @@
 package device
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -173,11 +174,25 @@ func (rs *refusals) dismiss(position uint64) {
 	clear(rs.remade)
 }
 
-// Undelivered returns the state that a refused change makes of an empty one; nil if this build cannot tell.
+// recordLattice is the lattice of a map whose records merge by field. Its updates mean nothing without their records.
+type recordLattice interface {
+	AsSets(state wire.Object, refused []byte) []byte
+	Redone(state wire.Object, refused []byte) []byte
+}
+
+// Undelivered returns the state that a refused change makes of an empty one; nil if this build cannot tell. For an update of
+// fields, it has the records that the device shows, with those fields.
 func (m *Machine) Undelivered(r Refused) wire.Object {
 	v := &variable{id: r.Variable, lattice: m.vars.lattice(r.Variable)}
 	if v.lattice == nil {
 		return nil
+	}
+	if l, ok := v.lattice.(recordLattice); ok {
+		state, err := m.Read(v.id)
+		if err != nil {
+			state = v.empty()
+		}
+		r.Op = l.AsSets(state, r.Op)
 	}
 	v.log = []*entry{{Change: r.Change}}
 	return m.display.cached(v)
@@ -244,6 +259,9 @@ func (e *entry) replace(r *refusal) []Record {
 // If the store has started over since r, those dots may mean other elements now. An operation that names its elements gets
 // its dots anew when it is prepared. Any other fails with ErrOtherCluster.
 func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, error) {
+	if l, ok := v.lattice.(recordLattice); ok {
+		return m.redone(l, v, r.Op)
+	}
 	var applied names
 	strange := false // the ledger of a restored cluster gives the same dots to other elements
 	op, err := v.renamed(r.Op, func(observed crdt.Run, each func(crdt.Run)) {
@@ -263,6 +281,20 @@ func (m *Machine) operationOf(v *variable, r *refusal, ofGroup names) ([]byte, e
 		return nil, ErrNotHeld // no silo has been met since StartOver, so the cluster may be the same
 	}
 	return nil, ErrOtherCluster
+}
+
+// redone is operationOf for a map whose records merge by field. It requires a copy, unless the silos refuse to send one.
+func (m *Machine) redone(l recordLattice, v *variable, op []byte) ([]byte, error) {
+	state, err := m.Read(v.id)
+	switch {
+	case errors.Is(err, ErrNotHeld):
+		return nil, err
+	case err != nil:
+		state = v.empty()
+	case v.ofFriends > 0: // No rule has allowed their updates yet, so they must not become a part of this user's Set.
+		state = m.display.view(&variable{id: v.id, lattice: v.lattice, base: v.base, log: v.log})
+	}
+	return l.Redone(state, op), nil
 }
 
 // replaced is called when e, which replaces a refused change, has been stored. It dismisses that refusal.

@@ -96,6 +96,8 @@ func (n *Node) Refused() (all []*Refusal) {
 //
 // A removal from a Set, an RWSet or a Map removes the elements as the node shows them now. In other types, a change removes or
 // replaces only what it had seen. After a StartOver for another cluster, such a change may fail with ErrOtherCluster.
+//
+// A map with variable.MergeFields must be held, or the node online. A Set keeps the updates that were made to its record meanwhile.
 func (n *Node) Redo(ctx context.Context, all ...*Refusal) error {
 	all = slices.Clone(all)
 	sort.Slice(all, func(i, j int) bool { return all[i].change.Place < all[j].change.Place })
@@ -133,6 +135,9 @@ func (n *Node) redo(ctx context.Context, r *Refusal) error {
 				err = n.whenHeld(ctx, other.Variable, remake)
 			}
 		}
+	}
+	if errors.Is(err, wire.ErrDenied) { // A user who may not read a map can still set its records.
+		err = n.ifHeld(ctx, r.Variable, remake)
 	}
 	if stored != nil {
 		return <-stored

@@ -98,7 +98,7 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // clock is later. In a transaction it applies to the record that earlier commits have left.
 //
 // The read and the write are atomic only under txn.Validate. Otherwise two increments of a field may count as one. On a device,
-// Redo repeats a refused update on the record that is shown then; the refusal itself does not show the changed fields.
+// a refusal shows the record as the device has it, with the refused fields, and Redo writes those fields to that record.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
 	l, codec, err := h.open()
 	if err != nil {

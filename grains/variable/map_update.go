@@ -37,7 +37,7 @@ func newMergingMap(codecs any, keys, values *elementType, fieldNames map[uint32]
 		}
 		return l.answerRecords(m, arguments)
 	}
-	return asSource(l, flow.MergingMapElements(keys.codec, values.codec)).with(l.values)
+	return asSource(mergingLattice{l}, flow.MergingMapElements(keys.codec, values.codec)).with(l.values)
 }
 
 func (l *mapLattice) merges() bool { return l.fieldNames != nil }

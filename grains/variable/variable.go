@@ -84,7 +84,7 @@ func (o Option) kind(name string, k wire.VariableKind) wire.Kind {
 	if k.Replicas, k.Global = o.replicas, o.global; k.Global && k.Problem == nil {
 		k.Problem = whyNotGlobal(k.Lattice)
 	}
-	if m, ok := k.Lattice.(*mapLattice); o.mergeFields != (ok && m.merges()) && k.Problem == nil {
+	if m, ok := k.Lattice.(interface{ merges() bool }); o.mergeFields != (ok && m.merges()) && k.Problem == nil {
 		k.Problem = errMergeFields
 	}
 	return wire.NewVariable(name, k)

@@ -62,7 +62,10 @@ export interface Refusal extends AboutVariable {
   readonly group?: string;
   /** The change has removed something, which `wrote` does not show. */
   readonly removes: boolean;
-  /** Returns what the change has added or written, if it concerns that variable. It does not show the fields of an `update`. */
+  /**
+   * Returns what the change has added or written, if it concerns that variable. For an `update`, that is the record of the offline
+   * copy with the refused fields. If the copy has no such record, the other fields are zero.
+   */
   wrote<T>(ref: LiveRef<T>): T | undefined;
 }
 
