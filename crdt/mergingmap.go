@@ -21,7 +21,7 @@ const mergingVersion = 2
 // A record keeps one timestamp for each updated field, and drops the values that updates have replaced. Encode the map with
 // [MergingMapCodec], and do not join it with a plain map. It cannot be changed by drafts.
 func NewMergingMap[K comparable, V any](keys Codec[K], values Codec[V]) *RegisterMap[K, V] {
-	return &RegisterMap[K, V]{keys: keys, values: values, merging: true}
+	return &RegisterMap[K, V]{keys: keys, values: values, merging: byField[V]{}}
 }
 
 // MergingMapCodec is the Codec of the maps of [NewMergingMap].
@@ -42,6 +42,51 @@ func (m *RegisterMap[K, V]) Record(k K) (id RecordID, ok bool) {
 	}
 	return RecordID{e.stamp.at, e.history.hash}, true
 }
+
+// merger is what a merging map does with entries that have a history. Only NewMergingMap and DecodeMergingMapOp name its
+// implementation, so a program with plain maps links none of that code.
+type merger[V any] interface {
+	// join is joinEntries.
+	join(values Codec[V], held, e mapEntry[V]) (joined, news mapEntry[V], changed bool)
+	// parts returns the entries of record.parts, and split those of record.split.
+	parts(values Codec[V], e mapEntry[V]) []mapEntry[V]
+	split(values Codec[V], e mapEntry[V]) []mapEntry[V]
+	// append is record.append.
+	append(b []byte, values Codec[V], e mapEntry[V]) []byte
+	// encoded returns the merger for the result of RegisterMap.Encoded.
+	encoded() merger[string]
+}
+
+// byField implements merger.
+type byField[V any] struct{}
+
+func (byField[V]) join(values Codec[V], held, e mapEntry[V]) (joined, news mapEntry[V], changed bool) {
+	both, novelty, changed := recordOf(&held, values).join(recordOf(&e, values))
+	if !changed {
+		return joined, news, false
+	}
+	return entryOf(both, values), partOf(&e, novelty), true
+}
+
+func (byField[V]) parts(values Codec[V], e mapEntry[V]) (all []mapEntry[V]) {
+	for _, r := range recordOf(&e, values).parts() {
+		all = append(all, partOf(&e, r))
+	}
+	return all
+}
+
+func (byField[V]) split(values Codec[V], e mapEntry[V]) (all []mapEntry[V]) {
+	for _, r := range recordOf(&e, values).split() {
+		all = append(all, entryOf(r, values))
+	}
+	return all
+}
+
+func (byField[V]) append(b []byte, values Codec[V], e mapEntry[V]) []byte {
+	return recordOf(&e, values).append(b)
+}
+
+func (byField[V]) encoded() merger[string] { return byField[string]{} }
 
 // recordOf takes an entry apart. It encodes the value.
 func recordOf[V any](e *mapEntry[V], values Codec[V]) record {
@@ -78,15 +123,12 @@ func partOf[V any](e *mapEntry[V], r record) mapEntry[V] {
 }
 
 // joinEntries returns the join of two entries of one key, and the part of e that is new. changed is false if there is none.
-func joinEntries[V any](values Codec[V], held, e *mapEntry[V]) (joined, news mapEntry[V], changed bool) {
-	if held.history == nil && e.history == nil || held.stamp != e.stamp && !held.history.updated() && !e.history.updated() {
+// merging is nil for a plain map.
+func joinEntries[V any](merging merger[V], values Codec[V], held, e *mapEntry[V]) (joined, news mapEntry[V], changed bool) {
+	if merging == nil || held.history == nil && e.history == nil || held.stamp != e.stamp && !held.history.updated() && !e.history.updated() {
 		return *e, *e, compareEntries(values, e, held) > 0
 	}
-	both, novelty, changed := recordOf(held, values).join(recordOf(e, values))
-	if !changed {
-		return joined, news, false
-	}
-	return entryOf(both, values), partOf(e, novelty), true
+	return merging.join(values, *held, *e)
 }
 
 // oversized is implemented by lattices whose parts can be divided further if they do not fit into a piece.
@@ -100,14 +142,14 @@ type oversized[L any] interface {
 func (m *RegisterMap[K, V]) split() iter.Seq[*RegisterMap[K, V]] {
 	return func(yield func(*RegisterMap[K, V]) bool) {
 		for k, e := range m.entries.all {
-			if !e.history.updated() {
+			if m.merging == nil || !e.history.updated() {
 				if !yield(m.only(k, e)) {
 					return
 				}
 				continue
 			}
-			for _, r := range recordOf(&e, m.values).split() {
-				if !yield(m.only(k, entryOf(r, m.values))) {
+			for _, part := range m.merging.split(m.values, e) {
+				if !yield(m.only(k, part)) {
 					return
 				}
 			}

@@ -183,7 +183,7 @@ func (op RegisterMapOp[K, V]) EffectAs(actor Actor, n *Naming) *RegisterMap[K, V
 	}
 	for _, u := range op.Update {
 		if r, ok := updateRecord(u.Record, u.Fields, n.sign(u.Timestamp, actor)); ok {
-			delta.write(nil, plain(u.Key), entryOf(r, op.values))
+			delta.write(nil, plain(u.Key), mapEntry[V]{stamp: r.stamp, history: r.history()})
 		}
 	}
 	return orNil(delta)

@@ -37,8 +37,8 @@ type RegisterMap[K comparable, V any] struct {
 	keys    Codec[K]
 	values  Codec[V]
 	entries keyMap[K, mapEntry[V]]
-	live    int  // entries of plain keys that show
-	merging bool // see NewMergingMap
+	live    int       // entries of plain keys that show
+	merging merger[V] // nil in a plain map; see NewMergingMap
 }
 
 // NewRegisterMap returns an empty map.
@@ -158,7 +158,7 @@ func (m *RegisterMap[K, V]) only(k kept[K], e mapEntry[V]) *RegisterMap[K, V] {
 // newEntry returns the entry of a Set. prepared is its timestamp before the ledger has changed that.
 func (m *RegisterMap[K, V]) newEntry(s stamp, prepared int64, v V) mapEntry[V] {
 	e := mapEntry[V]{stamp: s, live: true, value: plain(v)}
-	if m.merging {
+	if m.merging != nil {
 		e.history = &recordHistory{hash: hashOfSet(prepared, m.values.Append(nil, v))}
 	}
 	return e
@@ -206,7 +206,7 @@ func (m *RegisterMap[K, V]) write(delta *RegisterMap[K, V], k kept[K], e mapEntr
 	mustEqualItself(k.v)
 	joined := e
 	if old, ok := m.entries.get(k); ok {
-		if joined, e, ok = joinEntries(m.values, &old, &e); !ok {
+		if joined, e, ok = joinEntries(m.merging, m.values, &old, &e); !ok {
 			return delta
 		}
 	}
@@ -224,7 +224,9 @@ func (m *RegisterMap[K, V]) Join(delta *RegisterMap[K, V]) *RegisterMap[K, V] {
 		return nil
 	}
 	m.keys, m.values = either(m.keys, delta.keys), either(m.values, delta.values)
-	m.merging = m.merging || delta.merging
+	if m.merging == nil {
+		m.merging = delta.merging
+	}
 	var novelty *RegisterMap[K, V]
 	if n := len(delta.entries.plain); n >= manyKeys && m.IsEmpty() { // All entries will win.
 		novelty = m.like()
@@ -247,7 +249,7 @@ func (m *RegisterMap[K, V]) LessOrEqual(o *RegisterMap[K, V]) bool {
 		if !ok {
 			return false
 		}
-		if _, _, changes := joinEntries(either(m.values, o.values), &other, &e); changes {
+		if _, _, changes := joinEntries(o.merging, either(m.values, o.values), &other, &e); changes {
 			return false
 		}
 	}
@@ -276,12 +278,12 @@ func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 	}
 	for _, k := range byBucket(m.entries, m.keys) {
 		e, _ := m.entries.get(k)
-		if !e.history.updated() {
+		if m.merging == nil || !e.history.updated() {
 			parts = append(parts, m.only(k, e))
 			continue
 		}
-		for _, r := range recordOf(&e, m.values).parts() {
-			parts = append(parts, m.only(k, partOf(&e, r)))
+		for _, part := range m.merging.parts(m.values, e) {
+			parts = append(parts, m.only(k, part))
 		}
 	}
 	return parts
@@ -291,7 +293,9 @@ func (m *RegisterMap[K, V]) Parts() []*RegisterMap[K, V] {
 // this build cannot tell from the given encodings, or all keys if none is given. It includes their tombstones.
 func (m *RegisterMap[K, V]) Encoded(keys Codec[K], values Codec[V], like ...string) *RegisterMap[string, string] {
 	out := NewRegisterMap(StringCodec[string](), StringCodec[string]())
-	out.merging = m != nil && m.merging
+	if m != nil && m.merging != nil {
+		out.merging = m.merging.encoded()
+	}
 	for k, e := range m.list().alike(keys, like) {
 		encoded := mapEntry[string]{stamp: e.stamp, live: e.live, history: e.history}
 		if e.live {
@@ -307,9 +311,9 @@ func (m *RegisterMap[K, V]) String() string {
 	return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), printed(printedPairs(m.All())))
 }
 
-func (e *mapEntry[V]) append(b []byte, values Codec[V]) []byte {
-	if e.history != nil {
-		return recordOf(e, values).append(b)
+func (e *mapEntry[V]) append(b []byte, merging merger[V], values Codec[V]) []byte {
+	if merging != nil && e.history != nil {
+		return merging.append(b, values, *e)
 	}
 	b = e.stamp.append(b)
 	if e.live {
@@ -321,14 +325,14 @@ func (e *mapEntry[V]) append(b []byte, values Codec[V]) []byte {
 // Append appends the canonical encoding, message RegisterMap or MergingMap of crdt.proto. It sorts the entries by
 // the bytes of their keys: O(n log n).
 func (m *RegisterMap[K, V]) Append(b []byte, keys Codec[K], values Codec[V]) []byte {
-	if m != nil && m.merging {
+	if m != nil && m.merging != nil {
 		b = appendUint(b, 1, mergingVersion)
 	} else {
 		b = appendVersion(b)
 	}
 	for _, e := range m.list().sorted(keys) {
 		b = appendNested(b, 2, func(b []byte) []byte {
-			return e.value.append(appendBytes(b, 1, e.bytes), values)
+			return e.value.append(appendBytes(b, 1, e.bytes), m.merging, values)
 		})
 	}
 	return b

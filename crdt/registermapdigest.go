@@ -24,7 +24,7 @@ type entryID struct {
 func (m *RegisterMap[K, V]) id(k kept[K], e *mapEntry[V], buf []byte) (entryID, []byte) {
 	buf = k.append(buf[:0], m.keys)
 	id := entryID{entryHash{key: xxh3.Hash(buf)}, e.stamp, e.history.updated()}
-	buf = e.append(buf[:0], m.values)
+	buf = e.append(buf[:0], m.merging, m.values)
 	id.value = xxh3.Hash(buf)
 	return id, buf
 }

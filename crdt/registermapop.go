@@ -28,7 +28,7 @@ type RegisterMapOp[K comparable, V any] struct {
 
 	keys    Codec[K]
 	values  Codec[V]
-	merging bool
+	merging merger[V]
 	// prepared is Set as it was before ObserveLate, or nil. The ids of records must not change.
 	prepared []RegisterMapSet[K, V]
 }
@@ -99,17 +99,16 @@ func AppendRegisterMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], 
 
 // DecodeRegisterMapOp reads an operation that fills b. Other bytes give a *DecodeError.
 func DecodeRegisterMapOp[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (RegisterMapOp[K, V], error) {
-	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values})
+	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values}, nil)
 }
 
-// decodeMapOp reads the writes of op, which has its codecs.
-func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V]) (RegisterMapOp[K, V], error) {
-	updated := map[K]bool{}
+// decodeMapOp reads the writes of op, which has its codecs. update reads one update, and is nil for a plain map.
+func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V], update updateReader[K, V]) (RegisterMapOp[K, V], error) {
 	r := reader{message: "RegisterMapOp", b: b}
 	r.version()
 	for r.next(2, 3, 4) {
-		if r.num == 4 && op.merging {
-			readUpdate(&r, &op, updated)
+		if r.num == 4 && update != nil {
+			r, op = update(r, op)
 			continue
 		}
 		in := reader{message: "RegisterMapOp.Entry", b: r.bytes()}
@@ -123,7 +122,7 @@ func decodeMapOp[K comparable, V any](b []byte, op RegisterMapOp[K, V]) (Registe
 			case 2:
 				e.Timestamp = unzigzag(in.uint())
 			case 3:
-				if ahead := in; op.merging {
+				if ahead := in; op.merging != nil {
 					ahead.fields()
 					in.err = ahead.err
 				}

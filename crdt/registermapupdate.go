@@ -54,8 +54,16 @@ func appendUpdate[K comparable](b []byte, u RegisterMapUpdate[K], keys Codec[K])
 // DecodeMergingMapOp is [DecodeRegisterMapOp] for a map of [NewMergingMap]. It also reads updates. Each of their fields must
 // decode as a value that has only this field.
 func DecodeMergingMapOp[K comparable, V any](b []byte, keys Codec[K], values Codec[V]) (RegisterMapOp[K, V], error) {
-	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values, merging: true})
+	updated := map[K]bool{}
+	update := func(r reader, op RegisterMapOp[K, V]) (reader, RegisterMapOp[K, V]) {
+		readUpdate(&r, &op, updated)
+		return r, op
+	}
+	return decodeMapOp(b, RegisterMapOp[K, V]{keys: keys, values: values, merging: byField[V]{}}, update)
 }
+
+// updateReader reads one more update of an operation. It takes no pointers, which would move both to the heap for plain maps too.
+type updateReader[K comparable, V any] = func(reader, RegisterMapOp[K, V]) (reader, RegisterMapOp[K, V])
 
 // readUpdate reads one more update of op. updated has the keys of those before it.
 func readUpdate[K comparable, V any](r *reader, op *RegisterMapOp[K, V], updated map[K]bool) {
