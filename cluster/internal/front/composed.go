@@ -76,6 +76,9 @@ func typeWithoutJSON(t *transcode.Type) (name string) {
 func (v *variable) within(part *transcode.Type) *variable {
 	inner := *v
 	inner.types, inner.mergesFields = part.Of, part.MergesFields
+	if part.MergesFields {
+		inner.shape = MergingMap
+	}
 	return &inner
 }
 

@@ -188,7 +188,7 @@ func (registerMap) open(v *variable, c *contents) joiner {
 			delete(migrated, stored)
 		}
 	}
-	return joining(MapCodec(v.mergesFields, v.keyCodec()), func(state, delta *crdt.RegisterMap[string, string]) {
+	return joining(v.mapCodec(v.keyCodec()), func(state, delta *crdt.RegisterMap[string, string]) {
 		state.JoinTrace(delta, func(key, value string) { add(key, value, +1) }, func(key, value string) { add(key, value, -1) })
 	})
 }
@@ -213,13 +213,13 @@ func (w *write) mapOp() (op crdt.RegisterMapOp[string, string]) {
 		value := w.encode(1, path+".value", json)
 		op.Set = append(op.Set, crdt.RegisterMapSet[string, string]{Key: key, Value: value})
 	})
-	checkPartial(w, MapCodec(w.mergesFields, verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
+	checkPartial(w, w.mapCodec(verbatim), func(m *crdt.RegisterMap[string, string]) iter.Seq[string] {
 		return maps.Keys(maps.Collect(m.All()))
 	})
 	if len(op.Set) > 0 {
 		// A new value keeps the fields of other builds that the old one has (unknown.go), unless the same write deletes its
 		// key.
-		before, _ := replaced(w, w.types[1], MapCodec(w.mergesFields, w.keyCodec()))
+		before, _ := replaced(w, w.types[1], w.mapCodec(w.keyCodec()))
 		slices.Sort(deleted)
 		for i, set := range op.Set {
 			_, anew := slices.BinarySearch(deleted, set.Key)

@@ -37,6 +37,23 @@ func MapCodec(mergesFields bool, keys crdt.Codec[string]) crdt.Codec[*crdt.Regis
 // mergingMap is a shape of its own, so that a web page without such a map does not link this file.
 type mergingMap struct{ registerMap }
 
+// mergingShape is the shape of each variable with mergesFields.
+type mergingShape interface {
+	stateCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]]
+}
+
+func (mergingMap) stateCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]] {
+	return crdt.MergingMapCodec(keys, verbatim)
+}
+
+// mapCodec is MapCodec for a variable that is a map. It links the codec of merging maps only if their shape is linked.
+func (v *variable) mapCodec(keys crdt.Codec[string]) crdt.Codec[*crdt.RegisterMap[string, string]] {
+	if v.mergesFields {
+		return v.shape.(mergingShape).stateCodec(keys)
+	}
+	return crdt.RegisterMapCodec(keys, verbatim)
+}
+
 func (m mergingMap) operation(w *write) []byte {
 	updates := w.updates()
 	whole := m.registerMap.operation(w)
