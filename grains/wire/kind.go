@@ -421,7 +421,13 @@ type ProcessKind struct {
 	Watches string
 	// Progress is the name under which a move keeps its records; "" for other processes.
 	Progress string
+	// StartScheduler calls s.RunProcesses. NewProcess sets it. An edge node starts its scheduler only this way, so that a program
+	// without processes does not link that.
+	StartScheduler func(s ProcessScheduler)
 }
+
+// ProcessScheduler runs the processes of an edge node.
+type ProcessScheduler interface{ RunProcesses() }
 
 // NewProcess returns the kind of a process.
 func NewProcess(name string, p ProcessKind) Kind {
@@ -431,6 +437,7 @@ func NewProcess(name string, p ProcessKind) Kind {
 			return run(WithConsistency(ctx, func(c *Consistency) { c.Derived = true }), turn, key)
 		}
 	}
+	p.StartScheduler = ProcessScheduler.RunProcesses
 	return Kind{name: name, process: &p}
 }
 

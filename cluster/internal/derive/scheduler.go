@@ -83,9 +83,13 @@ func newScheduler(h *Host) *scheduler {
 }
 
 func (s *scheduler) start() {
-	if len(s.processes) == 0 {
-		return
+	if len(s.processes) > 0 {
+		s.processes[0].kind.StartScheduler(s)
 	}
+}
+
+// RunProcesses implements wire.ProcessScheduler. A direct call would link the scheduler into programs without processes.
+func (s *scheduler) RunProcesses() {
 	s.since = time.Now()
 	for _, p := range s.processes {
 		if p.kind.Of == "" {
