@@ -3,7 +3,7 @@ package transcode
 import (
 	"bytes"
 	"cmp"
-	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -366,7 +366,8 @@ func (e *encoder) entries(number uint32, t *Type) (err *Error) {
 	}
 	// A span is the field of one entry. Its content is the entry, whose first field has the key.
 	key := func(s span) []byte { return content(content(e.out[s.from:s.to])) }
-	slices.SortFunc(spans, func(a, b span) int { return bytes.Compare(key(a), key(b)) })
+	// slices.SortFunc would add a copy of the sort to each program in WebAssembly.
+	sort.Slice(spans, func(i, j int) bool { return bytes.Compare(key(spans[i]), key(spans[j])) < 0 })
 	for n := 1; n < len(spans); n++ {
 		if bytes.Equal(key(spans[n-1]), key(spans[n])) {
 			return e.fail("a key is there twice")
