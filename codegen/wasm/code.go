@@ -15,6 +15,7 @@ const (
 	br       = 0x0c
 	brIf     = 0x0d
 	brTable  = 0x0e
+	leave    = 0x0f // return
 	localGet = 0x20
 	localSet = 0x21
 	localTee = 0x22
@@ -87,7 +88,7 @@ func decodeCode(code []instruction, b []byte) (_ []instruction, ok bool) {
 		r.skip(1)
 		switch op := i.op; {
 		// unreachable, nop, end, return, drop, select, and the numeric instructions.
-		case op <= 0x01, op == end, op == 0x0f, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4: // no immediates
+		case op <= 0x01, op == end, op == leave, op == 0x1a, op == 0x1b, op >= 0x45 && op <= 0xc4: // no immediates
 		// One immediate. 0x10 is call, 0x23 and 0x24 access globals, and 0x3f and 0x40 are memory.size and memory.grow.
 		case op >= block && op <= ifThen, op == br, op == brIf, op == 0x10, op >= localGet && op <= 0x24, op == 0x3f, op == 0x40:
 			i.arg = r.number()

@@ -2,8 +2,8 @@
 // interface.
 //
 // Each of these steps makes the compressed program smaller: inlining is off outside syscall/js, data segments are joined,
-// forward jumps become direct and return addresses relative, offsets are folded into loads and stores, and the build tag
-// martinelli_page is set.
+// forward jumps become direct and return addresses relative, callers return directly when a goroutine pauses, offsets are
+// folded into loads and stores, and the build tag martinelli_page is set.
 //
 // The tag changes the type of the loggers in grains/wire, and leaves out parts of txn/commit and cluster/device. Only
 // silos use these, but the loggers are part of the released API, so the tag is not the default. It also gives package
@@ -11,8 +11,8 @@
 package wasm
 
 // For maintainers: Build (build.go) takes the code that only silos run out of the sources (strip.go), runs go build, and gives
-// the result to Optimize (module.go). That rewrites the code section in three passes (jumps.go, returns.go, offsets.go, which
-// all use the decoder in code.go), and the data section in one (data.go). BuildWorker (worker.go) generates a main first.
+// the result to Optimize (module.go). That rewrites the code section in four passes (jumps.go, returns.go, pauses.go and
+// offsets.go, which all use the decoder in code.go), and the data section in one (data.go). BuildWorker (worker.go) generates a main first.
 //
 // # Terms
 //

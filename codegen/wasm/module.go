@@ -55,12 +55,15 @@ func Optimize(module []byte) (_ []byte, err error) {
 	return out, nil
 }
 
-// optimizeCode runs the three passes over a code section. isGo is the result of goFunctions.
+// optimizeCode runs the four passes over a code section. isGo is the result of goFunctions.
 func optimizeCode(section []byte, isGo []bool) (_ []byte, err error) {
 	if section, err = shortenJumps(section); err != nil {
 		return nil, err
 	}
 	if section, err = makeReturnsRelative(section, isGo); err != nil {
+		return nil, err
+	}
+	if section, err = returnAtPauses(section); err != nil {
 		return nil, err
 	}
 	return foldOffsets(section)
