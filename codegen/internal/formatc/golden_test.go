@@ -26,7 +26,7 @@ var encodedAs = map[string]string{
 	"ORMapOp": "ORMap", "RWSetOp": "SetOp", "GMapDigest": "KeyDigest", "ORMapDigest": "SetDigest", "RWSetDigest": "SetDigest",
 	"CounterDigest": "Counter", "GFlagDigest": "GFlag", "MaxRegisterDigest": "MaxRegister", "MinRegisterDigest": "MinRegister",
 	"DWFlagDigest": "CausalDigest", "EWFlagDigest": "CausalDigest", "MVRegisterDigest": "CausalDigest",
-	"GSetDigest": "SetHashes", "TwoPhaseSetDigest": "SetHashes",
+	"GSetDigest": "SetHashes", "TwoPhaseSetDigest": "SetHashes", "MergingMapDigest": "RegisterMapDigest", "MergingMapOp": "RegisterMapOp",
 }
 
 // The library of protobuf reads all golden bytes by the descriptions. It must know each field, and meet each one.
