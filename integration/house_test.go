@@ -347,6 +347,9 @@ var house = []struct {
 	{path: "integration/chaos"},
 	{path: "integration/simulate/internal/plan"},
 	{path: "integration/simulate/internal/app"},
+	{path: "integration/simulate/internal/catalog/first"},
+	{path: "integration/simulate/internal/catalog/second"},
+	{path: "integration/simulate/internal/catalog/branch"},
 	{path: "integration/simulate/internal/world"},
 	{path: "integration/simulate"},
 }

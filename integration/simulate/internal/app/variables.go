@@ -36,6 +36,16 @@ var (
 	GlobalCards  = variable.By[string](variable.Map[int64, Card]("global-cards", variable.Global, variable.MergeFields))
 )
 
+// More global variables. A form is spread over FormFields, FormRows and GlobalCards. The key of a diary is a principal.
+var (
+	FormFields = variable.By[string](variable.Register[int64]("form-fields", variable.Global))
+	FormRows   = variable.By[string](variable.Map[int64, int64]("form-rows", variable.Global))
+	Diaries    = variable.By[string](variable.Set[string]("diaries", variable.Global))
+	Pins       = variable.By[string](variable.Set[int64]("pins", variable.Global, variable.Replicas(1)))
+	Members    = variable.Set[string]("members", variable.Global)
+	Minutes    = variable.By[string](variable.Set[int64]("minutes", variable.Global)) // only Members may read them
+)
+
 // Card is a record that merges by field. Made is the id of its Set, which no update changes.
 type Card struct{ Made, Title, Due, Owner int64 }
 

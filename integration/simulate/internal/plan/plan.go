@@ -39,6 +39,7 @@ var Settings = map[string][]int{
 
 	// The machines. Each duration is the upper bound of a random one.
 	"latency-us": {0, 300, 2000, 10_000},
+	"region-ms":  {0, 0, 20, 150}, // for each write to a connection between regions
 	"sync-us":    {0, 500, 5000, 20_000},
 	"preempt":    {0, 20, 200, 2000},    // a goroutine yields at one in this many allocations and channel operations
 	"preempt-ms": {0, 0, 0, 1, 30, 100}, // some of those that yield also sleep
@@ -55,6 +56,14 @@ var Settings = map[string][]int{
 	"deferred":        {0, 1},    // transactions with durable calls and reminders
 	"views":           {0, 1},
 	"processes":       {0, 1}, // Bind, ForEach, a trigger and an invariant
+
+	// What the workload regions does besides writing comments and cards.
+	"forms":           {0, 1},    // concurrent transactions that set the same registers and map keys
+	"logins":          {0, 1},    // logins, and their erasure
+	"revocation":      {0, 1},    // members with open sessions are expelled
+	"region-builds":   {0, 0, 1}, // each region upgrades and rolls back on its own
+	"region-conflict": {0, 0, 1}, // with region-builds: one region deploys a build that conflicts with the upgrade
+	"late-region":     {0, 0, 1}, // one more region starts during the faults
 
 	// The faults.
 	"seconds":   {8, 15},                        // how long workloads and faults run
@@ -131,15 +140,22 @@ func (p Plan) stayWithinGuarantees() {
 	}
 	if p.On("lose-disk") || p.On("damage-disk") {
 		// The lost disk must not have the only replica. Silos that shut down gracefully could also leave it the only vote.
-		p.set(0, "replica-counts", "stop", "drain", "remove", "upgrade")
+		p.set(0, "replica-counts", "stop", "drain", "remove", "upgrade", "region-builds")
 	}
 	if p.On("remove") {
+		p["region-builds"] = 0 // Its deployments stop silos.
 		// A silo that cannot hand its writes over must not be removed. The fault lose-disk covers that case.
 		for _, name := range Faults {
 			if preventsHandover(name) {
 				p[name] = 0
 			}
 		}
+	}
+	switch {
+	case p.On("region-builds") && p.On("region-conflict"): // The links stay paused.
+		p.set(0, "forms", "logins", "revocation", "late-region")
+	case p.On("region-builds") || p.On("revocation"): // Their guarantees begin when all regions have met.
+		p["late-region"] = 0
 	}
 }
 

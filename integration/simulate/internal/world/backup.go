@@ -47,7 +47,7 @@ func (w *world) checkBackup(running []workload) {
 	_, err := cluster.RestoreBackup(b.dir, "restored")
 	w.verify("backups", err)
 	config := silo.Config{
-		Grains: w.kinds(nil, w.plan.On("upgrade")), DataDir: "restored", Network: silo.NewNetwork(), MemoryLimit: -1,
+		Grains: w.kinds(nil, w.plan.On("upgrade"), w.clientBuild()), DataDir: "restored", Network: silo.NewNetwork(), MemoryLimit: -1,
 		Files: bucketClient{w, &place{}}, Streams: w.main.events, Logger: w.logger("restored"),
 	}
 	var restored *silo.Silo

@@ -1,6 +1,7 @@
 package world
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
@@ -48,6 +50,44 @@ func TestAReadMustShowTheLatestWrite(t *testing.T) {
 		require.Equal(t, allowed, isLatest(writes, value, 11) == nil, "the value %d", value)
 	}
 	require.NoError(t, isLatest(writes, 3, 6), "the read began before the later writes had returned")
+}
+
+func TestTwoTransactionsMustNotBeMixed(t *testing.T) {
+	f := &form{}
+	f.saves.add(save{ended(1, 4, succeeded), []int{0, 1, 2}})
+	f.saves.add(save{ended(2, 5, succeeded), []int{3, 2, 1}})
+	for value, allowed := range map[formValue]bool{{}: true, {1, 1, 1}: true, {1, 1, 1, 2}: true, {1, 2, 2, 2}: true, {1, 1, 2, 2}: false, {1, 2, 1, 2}: false} {
+		require.Equal(t, allowed, f.checkUnmixed(value) == nil, "%v", value)
+	}
+}
+
+func TestALoginIsComparedWithTheAccountsOfItsPerson(t *testing.T) {
+	refusal := errors.New("refused")
+	for name, c := range map[string]struct {
+		erasedAt, began int64 // the second account's sign-in is at tick 20
+		second          bool  // the login has that account's token
+		principal       string
+		err             error
+		allowed         bool
+	}{
+		"the principal during its erasure":           {never, 15, false, "old", nil, true},
+		"another principal for the same account":     {never, 15, false, "new", nil, false},
+		"an old token after the erasure":             {10, 15, false, "old", nil, false},
+		"the refusal of that token":                  {10, 15, false, "", refusal, true},
+		"a new principal":                            {10, 25, true, "new", nil, true},
+		"the erased principal":                       {10, 25, true, "old", nil, false},
+		"the old principal before its erasure":       {30, 25, true, "old", nil, true},
+		"the refusal of a sign-in after the erasure": {10, 25, true, "", refusal, false},
+		"the refusal of a sign-in during it":         {30, 25, true, "", refusal, true},
+		"no answer":                                  {10, 25, true, "", grains.ErrNotExecuted, true},
+	} {
+		p, a := &person{}, &account{principal: "old", erasingAt: 5, erasedAt: c.erasedAt}
+		if p.accounts.add(a); c.second {
+			a = &account{signedInAt: 20, erasingAt: never, erasedAt: never}
+			p.accounts.add(a)
+		}
+		require.Equal(t, c.allowed, p.judge(a, c.began, c.principal, c.err) == nil, name)
+	}
 }
 
 func TestACollectionIsComparedWithItsWrites(t *testing.T) {

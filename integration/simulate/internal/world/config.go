@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -26,7 +27,7 @@ func (n *node) config(p *process) silo.Config {
 		}
 	})
 	c := silo.Config{
-		Grains: w.kinds(journal, n.upgraded.Load()), Logger: w.logger(n.addr), MemoryLimit: -1,
+		Grains: w.kinds(journal, n.upgraded.Load(), p.build), Logger: w.logger(n.addr), MemoryLimit: -1,
 		Network: s.network.Network, Advertise: n.addr, Join: s.addrs(s.size), Disk: n.disk.Load(), DataDir: dataDir,
 		Files: bucketClient{w, &p.place}, Streams: s.events,
 
@@ -49,15 +50,18 @@ func (n *node) config(p *process) silo.Config {
 			c.LeaderZone = "zone-1"
 		}
 	}
-	if len(w.sites) > 1 {
+	if w.plan.On("regions") {
 		c.Region = s.region(p)
+	}
+	if w.inRegions("revocation") {
+		c.AuthorizeRead = onlyMembersReadMinutes
 	}
 	return c
 }
 
 // kinds returns one build of the application. It leaves out the views, processes and subscribers that the plan does not use,
-// because they cost CPU time even when idle.
-func (w *world) kinds(journal *register.Journal, upgraded bool) []grains.Kind {
+// because they cost CPU time even when idle. The catalog may be nil.
+func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) []grains.Kind {
 	all := slices.DeleteFunc(app.Grains(), func(k grains.Kind) bool {
 		switch {
 		case k.Process() != nil:
@@ -73,6 +77,12 @@ func (w *world) kinds(journal *register.Journal, upgraded bool) []grains.Kind {
 		}
 	}
 	all = slices.Concat(all, register.Grains(journal), tally.Grains())
+	if w.inRegions("logins") {
+		all = append(all, login.Grains()...)
+	}
+	if catalog != nil {
+		all = append(all, catalog.kinds()...)
+	}
 	switch {
 	case upgraded:
 		return append(all, club2.Grains()...)

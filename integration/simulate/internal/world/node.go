@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/variable/host"
 )
@@ -37,7 +38,9 @@ type node struct {
 // process is one run of a silo.
 type process struct {
 	place
-	silo *silo.Silo
+	silo  *silo.Silo
+	build *build       // nil unless the plan has region-builds
+	login *login.Login // nil unless the plan has logins
 	// connected ends with the process, and with it the connections of devices and regions.
 	connected  context.Context
 	disconnect context.CancelFunc
@@ -98,7 +101,7 @@ func (n *node) supervise() {
 
 // runProcess starts a silo, and ends it when it fails or an order arrives. That may be in the middle of its start.
 func (n *node) runProcess() order {
-	p := &process{place: place{name: n.addr}}
+	p := &process{place: place{name: n.addr}, build: n.site.build.Load()}
 	p.connected, p.disconnect = context.WithCancel(context.Background())
 	defer p.disconnect()
 	starting, cancelStart := context.WithCancel(context.Background())
@@ -144,6 +147,8 @@ func (n *node) awaitEnd(p *process, started <-chan error) order {
 				return n.afterFailure(err)
 			}
 			started, failure, p.Caller = nil, p.silo.Failed(), p.silo
+			p.login = n.w.newLogin(p.silo)
+			n.w.builds.Store(p.Caller, p.build)
 			n.serving.Store(p)
 			n.w.note("* %s serves", n.addr)
 		}

@@ -103,7 +103,7 @@ func outcomeOf(err error) outcome {
 	case inDoubt, errors.Is(err, grains.ErrUnknown):
 		return unknown
 	case errors.Is(err, grains.ErrNotExecuted), errors.Is(err, txn.ErrAborted), errors.Is(err, app.ErrDeclined), errors.As(err, new(*crdt.NoRights)),
-		errors.Is(err, variable.ErrNoRecord):
+		errors.Is(err, variable.ErrNoRecord), errors.As(err, new(*variable.NotEverywhere)):
 		return failed
 	}
 	return unknown

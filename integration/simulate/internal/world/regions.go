@@ -3,11 +3,15 @@ package world
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"syscall"
+	"time"
 
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
@@ -25,10 +29,64 @@ func (r *regionLinks) isolate(s *site) {
 	}
 }
 
+// addRegions adds the sites that are linked with the main one. It does not start them.
+func (w *world) addRegions() {
+	w.sites = append(w.sites, w.newSite("b", pick(1, 1, 3)))
+	if oneIn(2) {
+		w.sites = append(w.sites, w.newSite("c", 1))
+	}
+	w.regions = slices.Clone(w.sites)
+	if w.plan.On("late-region") {
+		w.late = w.newSite("d", pick(1, 1, 3))
+		w.regions = append(w.regions, w.late)
+	}
+	if w.plan.On("logins") {
+		w.provider = w.newProvider()
+	}
+	if w.plan.On("region-builds") {
+		for _, s := range w.sites {
+			if s.setBuild(firstBuild); s.newerBuild() == secondBuild && oneIn(2) { // A conflict begins after the regions have met.
+				s.setBuild(secondBuild)
+			}
+		}
+	}
+}
+
+// inRegions reports whether the plan has regions, and a part of their workload.
+func (w *world) inRegions(part string) bool { return w.plan.On("regions") && w.plan.On(part) }
+
+// links returns what the status of a site says of the other regions.
+func (s *site) links(ctx context.Context) ([]cluster.LinkReport, error) {
+	status, err := s.admin.Inspect(ctx, cluster.Inspection{})
+	if err != nil {
+		return nil, err
+	}
+	if status.Region == nil {
+		return nil, fmt.Errorf("the status of %s shows no links", s.name)
+	}
+	return status.Region.Links, nil
+}
+
+// awaitLinks waits until each region has heard from all others.
+func (w *world) awaitLinks() {
+	for _, s := range w.sites {
+		w.eventually("bootstrap", func(ctx context.Context) error {
+			links, err := s.links(ctx)
+			for _, l := range links {
+				if l.State != "works" {
+					return fmt.Errorf("in %s, the link from %s is %s: %s", s.name, l.Region, l.State, l.Problem)
+				}
+			}
+			return err
+		})
+	}
+	time.Sleep(3 * time.Second) // Revocations travel from about two seconds after the first contact.
+}
+
 // region returns the setting that links a process with the other sites.
 func (s *site) region(p *process) *silo.Region {
 	addresses, byHost := map[string]string{}, map[string]*site{}
-	for _, other := range s.w.sites {
+	for _, other := range s.w.regions {
 		addresses[other.name], byHost[other.name+":443"] = "https://"+other.name, other
 	}
 	dial := func(_ context.Context, _, addr string) (net.Conn, error) { return s.dialRegion(p, byHost[addr]) }
@@ -50,10 +108,21 @@ func (s *site) dialRegion(from *process, to *site) (net.Conn, error) {
 	context.AfterFunc(from.connected, func() { near.Close() })
 	context.AfterFunc(target.connected, func() { far.Close() })
 	// Serve returns when the listener has no second connection, and the first goes on.
-	if err := http.Serve(&oneConnection{conn: far}, target.silo.RegionHandler()); !errors.Is(err, net.ErrClosed) {
+	if err := http.Serve(&oneConnection{conn: slowConn{far, s.w.millis("region-ms")}}, target.silo.RegionHandler()); !errors.Is(err, net.ErrClosed) {
 		return nil, err
 	}
 	return near, nil
+}
+
+// slowConn delays each write by a random time.
+type slowConn struct {
+	net.Conn
+	longest time.Duration
+}
+
+func (c slowConn) Write(b []byte) (int, error) {
+	time.Sleep(upTo(c.longest))
+	return c.Conn.Write(b)
 }
 
 // oneConnection is a net.Listener that accepts one connection.

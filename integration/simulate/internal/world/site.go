@@ -29,6 +29,9 @@ type site struct {
 	maintenance sync.Mutex // The administrator removes or upgrades one silo at a time.
 	started     atomic.Int64
 	machines    list[*node]
+
+	build      atomic.Pointer[build] // that of the next process; nil unless the plan has region-builds
+	everSecond atomic.Bool           // it has been the second build
 }
 
 // spareNodes is how many silos may join after the bootstrap.
@@ -37,9 +40,13 @@ const spareNodes = 2
 const clientAddr, adminAddr = "client:1", "admin:1"
 
 func (w *world) newSite(name string, size int) *site {
-	s := &site{w: w, name: name, size: size, network: newNetwork(w.micros("latency-us")), events: stream.NewMemory()}
-	w.sites = append(w.sites, s)
-	return s
+	return &site{w: w, name: name, size: size, network: newNetwork(w.micros("latency-us")), events: stream.NewMemory()}
+}
+
+func (s *site) start() {
+	for range s.size {
+		s.addNode()
+	}
 }
 
 func (s *site) addr(i int) string { return fmt.Sprintf("%s%d:7000", s.name, i) }
@@ -66,7 +73,11 @@ func (s *site) nodes() []*node {
 	return slices.DeleteFunc(slices.Clone(s.machines.all()), func(n *node) bool { return n.retired.Load() })
 }
 
+// connect opens the administrator and the client, unless they are open.
 func (s *site) connect(ctx context.Context) (err error) {
+	if s.client != nil {
+		return nil
+	}
 	config := cluster.Config{Silos: s.addrs(s.size + spareNodes), MaxMessage: s.w.plan.Value("max-message"), Logger: s.w.logger(s.name + "-client")}
 	if s.admin == nil {
 		config.Listen, config.Network = adminAddr, s.network.Messages
@@ -74,7 +85,7 @@ func (s *site) connect(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	config.Listen, config.Grains = clientAddr, s.w.kinds(nil, false)
+	config.Listen, config.Grains = clientAddr, s.w.kinds(nil, false, s.w.clientBuild())
 	s.client, err = s.network.Connect(ctx, config)
 	return err
 }
@@ -105,6 +116,14 @@ func (s *site) anyPlace() *place {
 		return s.clientPlace()
 	}
 	return pick(s.places()...)
+}
+
+func (s *site) anySilo() (*process, error) {
+	silos := s.serving()
+	if len(silos) == 0 {
+		return nil, fmt.Errorf("no silo of %s serves", s.name)
+	}
+	return pick(silos...), nil
 }
 
 // atEachPlace returns the first error that a request has at any place.

@@ -53,6 +53,25 @@ func (w *world) startWorkloads() (running []workload) {
 	return running
 }
 
+// combined returns a workload with the checks of all parts, in their order.
+func combined(parts ...workload) workload {
+	return workload{
+		check: func() {
+			for _, part := range parts {
+				part.check()
+			}
+		},
+		checkRestored: func(ctx context.Context, c grains.Caller, readAt int64) (err error) {
+			for _, part := range parts {
+				if part.checkRestored != nil && err == nil {
+					err = part.checkRestored(ctx, c, readAt)
+				}
+			}
+			return err
+		},
+	}
+}
+
 // repeat starts some callers, which each call step after random pauses until the faults end.
 func (w *world) repeat(callers int, longestPause time.Duration, step func()) {
 	for range callers {

@@ -63,20 +63,19 @@ func startErasure(w *world) workload {
 		return err
 	}
 	w.repeat(1, 4*time.Second, func() {
-		// Random text stays readable in compressed files.
-		key, secret := fmt.Sprint("person-", w.tick()), strconv.FormatUint(rand.Uint64()|1<<63, 36)
+		key, secret := fmt.Sprint("person-", w.tick()), newSecret()
 		// A call with an unknown outcome could store the secret after the erasure.
 		if !w.do(w.begin("keep %s", key), func(ctx context.Context, c grains.Caller) error { return app.GetPerson(c, key).Keep(ctx, secret) }) {
 			return
 		}
-		if found, _ := w.searchDisks(secret); len(found) > 0 {
+		if found, _ := searchDisks(secret, w.main); len(found) > 0 {
 			w.count("a secret is found before its erasure")
 		}
 		w.hold(upTo(2 * time.Second))
 		o := w.begin("erase %s", key)
 		erasures.add(erasure{o, key, secret})
 		if w.finish(o, "admin", w.within(o.what, 20*time.Second, func(ctx context.Context) error { return erase(ctx, key) })) {
-			w.note("the disks were searched for the secret of %s: %v", key, w.checkErased(key, secret))
+			w.note("the disks were searched for the secret of %s: %v", key, w.checkErased(key, secret, w.main))
 		}
 	})
 	isGone := func(ctx context.Context, c grains.Caller, key string) error {
@@ -94,7 +93,7 @@ func startErasure(w *world) workload {
 					// One silo after another rewrites its files, which takes long on slow disks.
 					w.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return erase(ctx, e.key) })
 				}
-				w.eventually("erasure", func(context.Context) error { return w.checkErased(e.key, e.secret) })
+				w.eventually("erasure", func(context.Context) error { return w.checkErased(e.key, e.secret, w.main) })
 				w.everywhere("erasure", func(ctx context.Context, c grains.Caller) error { return isGone(ctx, c, e.key) })
 			}
 		},
@@ -109,9 +108,16 @@ func startErasure(w *world) workload {
 	}
 }
 
-// searchDisks returns the files of all silos that have a text. It may fail while a silo removes files.
-func (w *world) searchDisks(text string) (found []string, err error) {
-	for _, n := range w.main.nodes() {
+// newSecret returns random text, which stays readable in compressed files.
+func newSecret() string { return strconv.FormatUint(rand.Uint64()|1<<63, 36) }
+
+// searchDisks returns the files of the sites' silos that have a text. It may fail while a silo removes files.
+func searchDisks(text string, sites ...*site) (found []string, err error) {
+	var nodes []*node
+	for _, s := range sites {
+		nodes = append(nodes, s.nodes()...)
+	}
+	for _, n := range nodes {
 		if n.leaving.Load() { // The administrator destroys the directory of a removed silo.
 			continue
 		}
@@ -125,8 +131,8 @@ func (w *world) searchDisks(text string) (found []string, err error) {
 }
 
 // checkErased returns an error if it could not search all disks.
-func (w *world) checkErased(key, secret string) error {
-	found, err := w.searchDisks(secret)
+func (w *world) checkErased(key, secret string, sites ...*site) error {
+	found, err := searchDisks(secret, sites...)
 	if len(found) > 0 {
 		w.fail("erasure", "the secret of %s is still in %v", key, found)
 	}

@@ -68,17 +68,27 @@ func (d *device) open() {
 	d.verify("devices", err)
 }
 
-// dial connects to any silo that serves, as through a load balancer.
 func (d *device) dial(context.Context, string) (session.Conn, error) {
-	silos := d.main.serving()
-	if d.offline.Load() || len(silos) == 0 {
-		return nil, errors.New("the device is offline, or no silo serves")
+	if d.offline.Load() {
+		return nil, errors.New("the device is offline")
 	}
-	p := pick(silos...)
-	conn := &deviceConn{Conn: p.silo.EdgePipe(d.name), to: p}
-	context.AfterFunc(p.connected, func() { conn.Close() })
+	conn, err := d.main.dialSession(d.name)
+	if err != nil {
+		return nil, err
+	}
 	d.conn.Store(conn)
-	d.note("* %s connects to %s", d.name, p.name)
+	return conn, nil
+}
+
+// dialSession connects a principal to any silo that serves, as through a load balancer.
+func (s *site) dialSession(principal string) (*deviceConn, error) {
+	p, err := s.anySilo()
+	if err != nil {
+		return nil, err
+	}
+	conn := &deviceConn{Conn: p.silo.EdgePipe(principal), to: p}
+	context.AfterFunc(p.connected, func() { conn.Close() })
+	s.w.note("* %s connects to %s", principal, p.name)
 	return conn, nil
 }
 

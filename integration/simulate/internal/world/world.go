@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/login/logintest"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -29,6 +30,7 @@ type world struct {
 	plan  plan.Plan
 	sites []*site
 	main  *site // the first site; the others are linked regions, and run only that workload
+	late  *site // a region that starts during the faults, or nil; it joins sites when they end
 
 	faulty context.Context // ends when workloads and faults are to end
 	alive  context.Context // ends before the silos shut down
@@ -41,6 +43,9 @@ type world struct {
 	diskLostAt  atomic.Int64
 	diskAtRisk  atomic.Bool // a fault has chosen that disk
 	regionLinks regionLinks
+	regions     []*site             // all that the settings of a region name, with the late one
+	provider    *logintest.Provider // nil unless the plan has logins
+	builds      sync.Map            // the *build of each silo, by its grains.Caller
 }
 
 // Simulate runs one seed, prints its history and its result, and exits. It leaves backups in the temporary directory.
@@ -91,6 +96,10 @@ func (w *world) run() {
 
 	w.note("=== faults end")
 	w.work.Wait()
+	if w.late != nil {
+		w.eventually("bootstrap", w.late.connect)
+		w.sites = w.regions
+	}
 	time.Sleep(3 * time.Second) // A silo may serve when the last fault ends, and lose its lease a moment later.
 	for _, s := range w.sites {
 		w.eventually("recovery", s.healthy)
@@ -114,20 +123,19 @@ func (w *world) run() {
 
 func (w *world) bootstrap() {
 	w.main = w.newSite("a", w.plan.Value("silos"))
+	w.sites = []*site{w.main}
 	if w.plan.On("regions") {
-		w.newSite("b", pick(1, 1, 3))
-		if oneIn(2) {
-			w.newSite("c", 1)
-		}
+		w.addRegions()
 	}
 	for _, s := range w.sites {
-		for range s.size {
-			s.addNode()
-		}
+		s.start()
 	}
 	for _, s := range w.sites {
 		w.eventually("bootstrap", s.allServe)
 		w.eventually("bootstrap", s.connect)
+	}
+	if w.inRegions("revocation") || w.inRegions("region-builds") {
+		w.awaitLinks()
 	}
 }
 
