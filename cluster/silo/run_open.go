@@ -174,7 +174,7 @@ func (s *run) found(ctx context.Context) error {
 	}
 	ledger := s.stores.Ledger(s.lattices.LedgerConfig(founders))
 	history := eras.New(eras.Config{Self: s.self, Membership: s.membership, Ledger: ledger})
-	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger})
+	s.builds = versions.New(versions.Config{Self: s.self, Kinds: s.silo.kinds, Ledger: ledger, AcceptSchemas: s.config.AcceptSchemas})
 	// Rights need the hosts, which need the variables, so s.rights is still nil here. Only a write asks for a successor, and
 	// none comes before the silo serves.
 	successor := func(ctx context.Context, of crdt.Actor) (crdt.Actor, error) { return s.rights.SuccessorOf(ctx, of) }

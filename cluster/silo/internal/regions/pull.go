@@ -84,12 +84,15 @@ func (p *puller) run() {
 }
 
 // checkDelta is region.Config.Check. It refuses a delta that is malformed, or that the build of some silo cannot apply.
-// Replicas would leave out such a delta silently.
+// Replicas would leave out such a delta silently. It also refuses one that some silo might misread.
 func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
+	if err := s.Builds.Misreads(variable.Kind()); err != nil {
+		return err
+	}
 	if err := s.Variables.CheckDelta(variable, delta); err != nil {
 		return err
 	}
-	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayApply(variable, delta))
+	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayJoin(variable, delta))
 }
 
 func (p *puller) do(e region.Effect) {
@@ -129,7 +132,7 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	if err != nil {
 		return err
 	}
-	g := newGreeting(p.Settings.Name, e.Request)
+	g := newGreeting(p.Settings.Name, e.Request, wantsNotes)
 	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
 	request.Close = true // the next try gets a new connection, and perhaps another silo
 	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
@@ -141,6 +144,7 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return refusalOf(e.Region, response)
 	}
 	frames, err := g.answered(response.Header.Get(header), secrets)
+	notes := &noteReader{puller: p, sender: e.Region}
 	for err == nil {
 		select {
 		case <-reads:
@@ -148,7 +152,7 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 			return ctx.Err()
 		}
 		var frame []byte
-		if frame, err = frames.read(response.Body); err == nil {
+		if frame, err = notes.nextFrame(ctx, frames, response.Body); err == nil {
 			p.tell(region.Received{Stream: e.Stream, Frame: frame})
 		}
 	}

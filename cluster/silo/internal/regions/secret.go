@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/region"
@@ -23,7 +24,8 @@ import (
 //
 // The request's header has the form of a URL's query: from (the caller's region), time (seconds since 1970), nonce, sum (the
 // SHA-256 of the body), and a proof for each secret of the caller. A proof is an HMAC-SHA256 of the other values. So the sender
-// refuses a stranger before it reads the body. Sums and proofs are hexadecimal.
+// refuses a stranger before it reads the body. Sums and proofs are hexadecimal. The nonce is followed by the caller's options, each
+// after a dot. Release 0.4 takes them for a part of the nonce, so the proofs cover them in all releases.
 //
 // The answer's header has secret (which proof has fitted, from 0) and nonce. The body is frames. Each has its length in four bytes,
 // big-endian, and is sealed by AES-256-GCM, with its number as the nonce. The key is an HMAC of both headers' values. So only a
@@ -37,6 +39,8 @@ const (
 	mostHeader = 1 << 10
 	// clockTolerance is by how much the time of a request may be wrong.
 	clockTolerance = 15 * time.Minute
+	// wantsNotes is the option of a caller that reads notes: see notes.go.
+	wantsNotes = "notes"
 )
 
 var (
@@ -48,8 +52,13 @@ var (
 // greeting is what a request says of itself.
 type greeting struct{ from, time, nonce, sum string }
 
-func newGreeting(from string, body []byte) greeting {
-	return greeting{from, strconv.FormatInt(time.Now().Unix(), 10), rand.Text(), sumOf(body)}
+func newGreeting(from string, body []byte, options ...string) greeting {
+	nonce := strings.Join(append([]string{rand.Text()}, options...), ".")
+	return greeting{from, strconv.FormatInt(time.Now().Unix(), 10), nonce, sumOf(body)}
+}
+
+func (g greeting) has(option string) bool {
+	return slices.Contains(strings.Split(g.nonce, ".")[1:], option)
 }
 
 func sumOf(body []byte) string {
@@ -126,9 +135,10 @@ func (f *frames) nextNonce() []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 4, 12), f.count)
 }
 
-func (f *frames) seal(frame []byte) []byte {
+// seal appends a sealed frame to b.
+func (f *frames) seal(b, frame []byte) []byte {
 	size := len(frame) + f.cipher.Overhead()
-	return f.cipher.Seal(binary.BigEndian.AppendUint32(make([]byte, 0, 4+size), uint32(size)), f.nextNonce(), frame, nil)
+	return f.cipher.Seal(binary.BigEndian.AppendUint32(slices.Grow(b, 4+size), uint32(size)), f.nextNonce(), frame, nil)
 }
 
 // read returns io.EOF if the stream ends between two frames.

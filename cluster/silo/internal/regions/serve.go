@@ -76,6 +76,9 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.serving.RUnlock()
 	if s.Life.Err() == nil {
 		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Self.Views.Lull.Now()}
+		if g.has(wantsNotes) {
+			a.notes = &noteWriter{caller: g.from}
+		}
 		err = region.Serve(region.Sender{Ledger: s.Ledgers.Ledger, Host: a, Caller: g.from}, request)
 		s.Self.Log.Debug("a stream to another region has ended", "region", g.from, "error", err)
 	}
@@ -104,7 +107,8 @@ type answer struct {
 	w       io.Writer
 	control *http.ResponseController
 	frames  *frames
-	seen    *state // when Await last returned
+	notes   *noteWriter // nil if the caller reads none
+	seen    *state      // when Await last returned
 	began   time.Time
 }
 
@@ -113,16 +117,26 @@ func (a *answer) Now() time.Duration { return a.Self.Views.Lull.Now().Sub(a.bega
 
 // Send implements region.Host.
 func (a *answer) Send(frame []byte) error {
-	if err := a.write(frame); err != nil {
+	var sealed []byte
+	if a.notes != nil {
+		notes, err := a.notes.due(a.Regions, a.Now(), frame)
+		if err != nil {
+			return err
+		}
+		for _, note := range notes {
+			sealed = a.frames.seal(sealed, note)
+		}
+	}
+	if err := a.write(a.frames.seal(sealed, frame)); err != nil {
 		return err
 	}
 	return a.ctx.Err() // the ledger may have been closed meanwhile
 }
 
-func (a *answer) write(frame []byte) error {
+func (a *answer) write(sealed []byte) error {
 	a.serving.RUnlock() // a receiver that does not read must not keep the silo from stopping
 	defer a.serving.RLock()
-	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime + region.TimeFor(uint64(len(frame)))))
+	_ = a.control.SetWriteDeadline(time.Now().Add(sendTime + region.TimeFor(uint64(len(sealed)))))
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(a.ctx, func() { // Write does not see the context
 		_ = a.control.SetWriteDeadline(time.Now())
@@ -135,7 +149,7 @@ func (a *answer) write(frame []byte) error {
 			<-interrupted // the writer must not be used after the handler has returned
 		}
 	}()
-	_, err := a.w.Write(a.frames.seal(frame))
+	_, err := a.w.Write(sealed)
 	if err == nil {
 		err = a.control.Flush()
 	}

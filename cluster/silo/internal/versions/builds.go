@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
 
@@ -54,20 +55,28 @@ type Config struct {
 	Self   *identity.Self
 	Kinds  map[string]wire.Kind
 	Ledger *commit.Ledger // ledger 0
+
+	// As in silo.Config.
+	AcceptSchemas []string
 }
 
-// Builds says which variables and fields all members have.
+// Builds says which variables and fields all members have, and how the builds of linked regions differ from theirs.
 type Builds struct {
 	Config
 
 	mu      sync.Mutex
 	number  uint64              // of the view that lacking is about
 	lacking map[string][]string // by kind, the addresses of silos; nil for a kind that all have
+
+	schemaWrites atomic.Uint64 // counts the ledger's writes of schemas and profiles
+	linked       atomic.Pointer[linked]
 }
 
 // New returns the Builds of an incarnation. It starts nothing.
 func New(c Config) *Builds {
-	return &Builds{Config: c}
+	s := &Builds{Config: c}
+	c.Ledger.WatchWrites(s.noteWrites) // the ledger ends with the incarnation too
+	return s
 }
 
 // check says who lacks a variable that a block would change. The error is a *wire.NotEverywhere.

@@ -2,7 +2,7 @@
 //
 // Package silo lists this build's variables and fields when it joins ([OfVariables], [OfFields]). Before a change of a
 // variable is proposed, [Builds] checks that all members could apply it. When ledger 0 applies one, [Lattices] computes its
-// effect.
+// effect. Linked regions tell each other about their builds in a [Profile], and Builds compares those too.
 //
 // # Terms
 //

@@ -106,13 +106,45 @@ func withField(t *view.Table, kind, path string) (had bool, lacking []string) {
 	return had, lacking
 }
 
-// MayApply says whether the ledger may take an operation now. The error is a *wire.NotEverywhere.
+// sharedFields returns the fields of a variable that this build has, and that no member is known to lack.
+func sharedFields(t *view.Table, k wire.Kind) []string {
+	l, ok := buildLattice(k)
+	if !ok {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(l.Fields()), func(path string) bool {
+		return slices.ContainsFunc(t.Members, func(m view.Member) bool {
+			listed := fieldsOf(&m)
+			return (m.Alive() || m.Voter) && listed.hashes != "" && !listed.has(fieldHash(k.Name(), path))
+		})
+	})
+}
+
+// MayApply says whether the ledger may take an operation that is made in this cluster. The error is a *wire.NotEverywhere.
 func (s *Builds) MayApply(variable wire.ID, op []byte) error {
-	l, ok := buildLattice(s.Kinds[variable.Kind()])
+	k := s.Kinds[variable.Kind()]
+	l, ok := buildLattice(k)
 	if !ok {
 		return nil
 	}
 	changed := l.Changes(op)
+	if err := s.checkMembers(variable, l, changed); err != nil || !k.Variable().Global {
+		return err
+	}
+	return s.checkRegions(variable, changed)
+}
+
+// MayJoin is [Builds.MayApply] for a delta that another region has made. The builds of further regions do not matter.
+func (s *Builds) MayJoin(variable wire.ID, delta []byte) error {
+	l, ok := buildLattice(s.Kinds[variable.Kind()])
+	if !ok {
+		return nil
+	}
+	return s.checkMembers(variable, l, l.Changes(delta))
+}
+
+// checkMembers refuses a change of a field that the build of a member lacks.
+func (s *Builds) checkMembers(variable wire.ID, l wire.BuildLattice, changed []string) error {
 	for _, path := range changed {
 		// The ledger would refuse it now, and a silo that replays the entry after its upgrade would apply it.
 		if !slices.Contains(l.Fields(), path) {

@@ -1,0 +1,165 @@
+package regions
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// A sender puts notes between the frames of a link. They are sealed as frames are, and region.Links never sees them. A note begins
+// with a zero byte, which no frame does, and then has its type. A receiver skips the types that it does not know. Release 0.4 knows
+// no notes, so a sender writes them only if the request has the option wantsNotes (secret.go).
+//
+// The stream begins with a statusNote. A profileNote has a versions.Profile: first the sender's own, and then those that it has of
+// other regions, because it forwards their writes too. They are sent again when one changes. A build is in the ledger before it
+// writes, and the receiver stores a profile before it reads on. So no write is checked before the schema that it was made with.
+
+const (
+	statusNote, profileNote = 1, 2
+	// statusEvery is how often a sender repeats its status.
+	statusEvery = 10 * time.Second
+)
+
+// senderStatus is the content of a statusNote, in JSON.
+type senderStatus struct{}
+
+// noteWriter is the sender's side of the notes of one stream.
+type noteWriter struct {
+	caller   string
+	statusAt time.Duration // when the next status is due
+	profiles [][]byte      // as last sent
+}
+
+// due returns what must be sent ahead of a frame that has been read from the ledger.
+func (w *noteWriter) due(s *Regions, now time.Duration, frame []byte) (notes [][]byte, _ error) {
+	r := s.Ledgers.Ledger.Region()
+	other := r.Other(w.caller)
+	if now >= w.statusAt {
+		status, err := json.Marshal(senderStatus{})
+		if err != nil {
+			return nil, err
+		}
+		notes, w.statusAt = append(notes, append([]byte{0, statusNote}, status...)), now+statusEvery
+	}
+	if !r.Founded || other == nil || other.Removed { // the frame is a refusal
+		return notes, nil
+	}
+	profiles, err := s.Builds.Profiles(&r)
+	if err != nil {
+		return nil, err
+	}
+	var changed [][]byte
+	size := len(frame)
+	for _, p := range profiles {
+		if !slices.ContainsFunc(w.profiles, func(sent []byte) bool { return bytes.Equal(sent, p) }) {
+			changed, size = append(changed, append([]byte{0, profileNote}, p...)), size+len(p)
+		}
+	}
+	if w.profiles = profiles; len(changed) > 0 {
+		notes = append(notes, region.Announcement(size))
+	}
+	return append(notes, changed...), nil
+}
+
+// noteReader is the receiver's side of the notes of one stream.
+type noteReader struct {
+	*puller
+	sender   string
+	profiles int  // how many have been read
+	admitted bool // the sender's own profile was that of the expected cluster
+}
+
+// nextFrame returns the next frame of the link, after it has handled the notes before that.
+func (n *noteReader) nextFrame(ctx context.Context, frames *frames, body io.Reader) ([]byte, error) {
+	for {
+		b, err := frames.read(body)
+		switch isNote := len(b) >= 2 && b[0] == 0; {
+		case err != nil:
+		case !isNote && frames.count == 1:
+			return b, n.forgetDeclared(ctx)
+		case !isNote:
+			return b, nil
+		case b[1] == profileNote:
+			err = n.takeProfile(ctx, b[2:])
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// takeProfile stores the sender's own profile, or one that it forwards and that is news.
+func (n *noteReader) takeProfile(ctx context.Context, encoded []byte) error {
+	p, err := versions.DecodeProfile(encoded)
+	if err != nil {
+		return commit.LinkInvalid.Errorf("region %q has sent a note that makes no sense: %v. Run the same release in all regions", n.sender, err)
+	}
+	_, refused := n.Ledgers.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
+	if n.profiles++; n.profiles == 1 {
+		n.admitted = refused == nil && p.ID.Name == n.sender
+	}
+	if !n.admitted || refused != nil { // if it is the sender, the link refuses its frames and says why
+		return nil
+	}
+	return n.updateProfile(ctx, p.ID.Name, func(stored []byte) []byte {
+		if old, err := versions.DecodeProfile(stored); err == nil && p.ID.Name != n.sender && !p.IsNewer(old) {
+			return stored
+		}
+		return encoded
+	})
+}
+
+// forgetDeclared is for a sender of release 0.4, whose region may have been rolled back. What that region declares is no longer
+// known. Its earlier schemas stay, because their values do.
+func (n *noteReader) forgetDeclared(ctx context.Context) error {
+	return n.updateProfile(ctx, n.sender, func(stored []byte) []byte {
+		p, err := versions.DecodeProfile(stored)
+		if err != nil || p.Declared == nil {
+			return stored
+		}
+		p.Declared = nil
+		return p.Encode()
+	})
+}
+
+// updateProfile replaces the stored profile of a region. This silo's replica has the result when it returns.
+func (s *Regions) updateProfile(ctx context.Context, name string, update func(stored []byte) []byte) error {
+	key := versions.ProfileKey(name)
+	for {
+		version, stored, _ := s.Ledgers.Ledger.Get(key)
+		next := update(stored)
+		if bytes.Equal(next, stored) {
+			return nil
+		}
+		_, err := s.Blocks.Write(ctx, []commit.Read{{Key: key, Version: version}}, []commit.Write{{Key: key, Value: next}})
+		stale := errors.Is(err, blocks.ErrStale) // another link was first
+		if err == nil || stale {
+			_, err = s.CatchUp(ctx)
+		}
+		if err != nil {
+			return commit.LinkUnreachable.Errorf("the ledger of this region does not store the schemas of region %q: %v", name, err)
+		}
+		if !stale {
+			return nil
+		}
+	}
+}
+
+// Lacking returns the sorted names of the linked regions that are not known to declare a global variable on all their silos. A
+// region of release 0.4 is among them, and so is one that has never answered. A removed one is not. Any silo can tell, also during
+// a cut. It returns nil on a nil Regions.
+func (s *Regions) Lacking(kind string) []string {
+	if s == nil {
+		return nil
+	}
+	return s.Builds.RegionsLacking(kind)
+}

@@ -1,0 +1,31 @@
+// Package stock is another branch from base. It gives the number of Item.Cents to another field.
+package stock
+
+import (
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+//go:generate go tool grainc .
+
+// These are global.
+var (
+	Items   = variable.Map[string, Item]("items", variable.Global)
+	Records = variable.Map[string, Item]("records", variable.Global, variable.MergeFields)
+	Cards   = variable.Of[*Card]("cards", variable.Global)
+	Total   = variable.Counter("total", variable.Global)
+)
+
+// Item is a plain struct.
+type Item struct {
+	Name  string
+	Shelf int32
+	Stock int64
+}
+
+// Card is a struct of lattices.
+//
+//crdt:lattice
+type Card struct {
+	Phones *crdt.Set[string]
+}
