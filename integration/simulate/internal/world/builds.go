@@ -2,15 +2,18 @@ package world
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/catalog/branch"
 	catalog1 "github.com/martinelli-go/martinelli/integration/simulate/internal/catalog/first"
 	catalog2 "github.com/martinelli-go/martinelli/integration/simulate/internal/catalog/second"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // build is one build of the catalog, whose variables are global. A build that adds a field to the items writes the item's id there.
@@ -103,6 +106,20 @@ func (s *site) setBuild(b *build) {
 		s.everSecond.Store(true)
 	}
 	s.build.Store(b)
+}
+
+// refusesDeployment reports whether a silo has ended for one of the documented reasons to refuse a build. The administrator then
+// goes back to the previous build, as the error advises. A silo must be able to restart with the build that it had.
+func (n *node) refusesDeployment(p *process, err error) bool {
+	switch {
+	case p.build == firstBuild && n.site.everSecond.Load() && errors.As(err, new(*commit.Unknown)): // The ledger has a tag.
+		n.site.setBuild(secondBuild)
+	case n.w.hasConflict() && p.build != firstBuild && p.build != n.servedWith && errors.As(err, new(*silo.WrongBuild)):
+		n.site.setBuild(firstBuild)
+	default:
+		return false
+	}
+	return true
 }
 
 // rollOut restarts one silo that has another build than the site's, if all silos serve. It returns nil when none is left.

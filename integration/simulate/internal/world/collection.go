@@ -129,6 +129,22 @@ func (c *collection) beginAdd(how string, level variable.Level) *element {
 	return e
 }
 
+// addInEach adds an element at a silo of each site, after the faults have ended.
+func (c *collection) addInEach(checker string, sites ...*site) {
+	for _, s := range sites {
+		c.w.eventually(checker, func(ctx context.Context) error {
+			at, err := s.anySilo()
+			if err != nil {
+				return err
+			}
+			o := c.beginAdd("after the faults", variable.Majority).added
+			err = c.add(ctx, at.Caller, o.id)
+			c.w.finish(o, at.name, err)
+			return err
+		})
+	}
+}
+
 func (c *collection) beginRemove(e *element) *operation {
 	o := c.w.begin("remove %d from %s", e.added.id, c.name)
 	e.removed.Store(o)

@@ -31,6 +31,7 @@ type node struct {
 	writeFailed atomic.Bool  // one did, in the present process
 	fileCrashes atomic.Int64 // how often crash-at-file has struck
 	damaged     bool         // a bit of the disk was flipped; only the supervisor uses it
+	servedWith  *build       // the build of the last process that has served; only the supervisor uses it
 	store       string       // the id of the silo's store, set before the order to lose or damage its disk
 	joining     bool         // set with store: the silo did not serve, so it may never have become a member
 }
@@ -141,14 +142,15 @@ func (n *node) awaitEnd(p *process, started <-chan error) order {
 			}
 			return o
 		case err := <-failure:
-			return n.afterFailure(err)
+			return n.afterFailure(p, err)
 		case err := <-started:
 			if err != nil {
-				return n.afterFailure(err)
+				return n.afterFailure(p, err)
 			}
 			started, failure, p.Caller = nil, p.silo.Failed(), p.silo
 			p.login = n.w.newLogin(p.silo)
 			n.w.builds.Store(p.Caller, p.build)
+			n.servedWith = p.build
 			n.serving.Store(p)
 			n.w.note("* %s serves", n.addr)
 		}
@@ -156,7 +158,7 @@ func (n *node) awaitEnd(p *process, started <-chan error) order {
 }
 
 // afterFailure does what the manual advises when a silo ends by itself, and fails the simulation if it had no reason to.
-func (n *node) afterFailure(err error) order {
+func (n *node) afterFailure(p *process, err error) order {
 	n.w.note("* %s fails: %v", n.addr, err)
 	o := order{how: gracefully, timeout: shutdownTimeout, downtime: time.Second + upTo(time.Second)}
 	ofVariables := errors.As(err, new(*host.StoreError))
@@ -167,6 +169,8 @@ func (n *node) afterFailure(err error) order {
 		}
 	case n.writeFailed.Load() && (ofVariables || errors.As(err, new(*consensus.DiskFailed))):
 		n.w.count("a silo ends on a full disk")
+	case n.refusesDeployment(p, err):
+		n.w.count("a deployment is refused")
 	// Damage to the last writes before a power cut shows only in comparison with the other silos.
 	case n.damaged && (ofVariables || errors.As(err, new(*consensus.Damaged)) || errors.As(err, new(*consensus.MixedCopies))):
 		n.w.count("a silo finds damage")

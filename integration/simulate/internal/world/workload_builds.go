@@ -136,32 +136,37 @@ func (c *catalog) awaitItemsOrPause(fields ...string) {
 // Then all regions are upgraded, and must converge.
 func (c *catalog) checkUpgrade() {
 	c.finishDeployments()
-	c.awaitItemsOrPause("Tags")
+	c.awaitItemsOrPause("Tags", "catalog-card (field") // A build that lacks a field may know only its number.
 	for _, s := range c.sites {
 		s.setBuild(secondBuild)
 	}
 	c.finishDeployments()
-	c.eventually("schemas", func(ctx context.Context) error {
-		o := c.tags.beginAdd("after the upgrade", variable.Majority).added
-		at := pick(c.sites...).anyPlace()
-		err := c.tags.add(ctx, at.Caller, o.id)
-		c.finish(o, at.name, err)
-		return err
-	})
+	c.tags.addInEach("schemas", c.sites...)
 	c.items.awaitConvergence("schemas", c.sites...)
 	c.tags.awaitConvergence("schemas", c.sites...)
 }
 
-// checkConflict first takes the builds as the faults have left them, and then deploys the conflict in all regions. Each must report it.
+// checkConflict first takes the builds as the faults have left them. Then it deploys the conflict on both sides of a cut. A region
+// that knows the other build already refuses its own. If both sides have theirs, each must report the conflict.
 func (c *catalog) checkConflict() {
 	c.finishDeployments()
 	c.awaitItemsOrPause("Cents", "Stock")
+	c.regionLinks.isolate(c.sites[len(c.sites)-1])
 	for _, s := range c.sites {
 		s.setBuild(s.newerBuild())
 	}
 	c.finishDeployments()
+	c.regionLinks.isolate(nil)
+	c.items.addInEach("schemas", c.sites...)
+	running := map[*build][]*site{}
 	for _, s := range c.sites {
-		c.eventually("schemas", func(ctx context.Context) error { return pausedOver(ctx, s, "Cents", "Stock") })
+		running[s.build.Load()] = append(running[s.build.Load()], s)
+	}
+	if running[secondBuild] != nil && running[branchBuild] != nil {
+		c.count("conflicting builds run")
+		for _, s := range slices.Concat(running[secondBuild], running[branchBuild]) {
+			c.eventually("schemas", func(ctx context.Context) error { return pausedOver(ctx, s, "Cents", "Stock") })
+		}
 	}
 	c.awaitItemsOrPause("Cents", "Stock")
 }

@@ -197,14 +197,7 @@ func (c *club) check(loyal *member, others []*member) {
 			c.eventually("revocation", m.step)
 		}
 	}
-	for _, s := range c.sites {
-		c.eventually("revocation", func(ctx context.Context) error {
-			o := c.minutes.beginAdd("after all expulsions", variable.Majority).added
-			err := c.minutes.add(ctx, s.client, o.id)
-			c.finish(o, s.clientPlace().name, err)
-			return err
-		})
-	}
+	c.minutes.addInEach("revocation", c.sites...)
 	final := c.minutes.awaitConvergence("regions", c.sites...)
 	c.eventually("revocation", func(ctx context.Context) error { return c.minutes.expect(ctx, loyal.node, final) })
 	time.Sleep(time.Second) // The other devices may be slower.
