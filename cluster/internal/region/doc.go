@@ -62,6 +62,11 @@
 // One variable, and the changes that end the transfer, must each pass in one stream: see [Status.Stuck].
 // The sender's log must hold what is written during the transfer, or the transfer begins again.
 //
+// # What a region concludes about its own data
+//
+// The [Record] says whether a new or restored region may serve yet (joining.go), and whether it must fetch data that it has lost
+// (repair.go). [NeverGets] says that an entry is in no region any more (ended.go).
+//
 // # Pauses
 //
 // A link that cannot go on keeps the cause for [Links.Status], and tries again every few seconds. So it goes on by itself when the

@@ -52,9 +52,11 @@ type link struct {
 	pause       *commit.LinkError
 	workedAt    time.Duration // when it last had no pause
 	lag         lag
+	repair      repairing
 
-	heard   bool // a frame of the region has come
-	brought bool // a frame has come in the last stream
+	answered bool // the region has refused this one, or has announced or sent a frame
+	heard    bool // a frame of the region has come
+	brought  bool // a frame has come in the last stream
 	// breaks counts the streams of states that were ended while the transfer stood at brokeAt.
 	breaks  int
 	brokeAt commit.Tag
@@ -87,6 +89,9 @@ func (l *link) advance() {
 	if l.reading && m.now-l.readAt >= patience {
 		l.stop(commit.LinkUnreachable.Errorf("region %q has sent nothing for %v", l.name, patience))
 	}
+	if !l.states && l.wantsRepair() && m.region.Serves() && m.mayGetStates(l) {
+		l.close() // the next stream asks for states
+	}
 	if l.ticket == 0 {
 		l.propose()
 	}
@@ -101,14 +106,19 @@ func (l *link) advance() {
 
 func (l *link) open() {
 	m := l.links
-	l.states = l.needsStates && m.mayGetStates(l)
+	l.states = (l.needsStates || l.wantsRepair()) && m.mayGetStates(l)
+	l.repair.asked = l.states && l.wantsRepair()
 	l.stream, l.brought = m.newID(), false
 	r := request{from: m.region.ID, to: l.name, has: m.region.Has()}
 	if l.states {
 		r.stream = l.stream
 	}
-	if l.states && m.region.Stage.Sender == l.name {
-		r.staged = m.region.Stage.Transfer
+	// A repair cannot continue an ordinary transfer, whose pieces lack its mark.
+	if stage := &m.region.Stage; l.states && stage.Sender == l.name && (!l.repair.asked || isRepair(stage.Transfer.Start)) {
+		r.staged = stage.Transfer
+	}
+	if l.repair.asked {
+		r.has, l.repair.began = commit.Vector{missingEntry}, r.staged.Done
 	}
 	m.out = append(m.out, Open{l.stream, l.name, r.body(nil)})
 }
@@ -130,6 +140,8 @@ func (l *link) stop(why *commit.LinkError) {
 		wait, why = gapTime, l.pause // A gap is no new reason for a pause, and does not end an old one.
 	case commit.LinkUnreachable, commit.LinkTrimmed:
 		wait = retryTime
+	default:
+		l.answered = true
 	}
 	l.pause, l.openAt = why, l.links.now+wait/2+time.Duration(l.links.config.Rand.Int64N(int64(wait)))
 }
@@ -154,13 +166,14 @@ func (l *link) receive(b []byte) {
 	case err != nil:
 		l.stop(commit.LinkInvalid.Errorf("a frame of region %q cannot be read: %v. Run the same release in all regions", l.name, err))
 	case f.announces > 0: // advance allows more time for the next frame
+		l.answered = true
 	// LinkTrimmed goes on to enqueue: it comes with a batch, which has the sender's vector.
 	case f.refusal != nil && f.refusal.Cause != commit.LinkTrimmed:
 		l.stop(f.refusal)
 	case f.batch.From.Name != l.name:
 		l.stop(commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", l.name, f.batch.From.Name))
 	default:
-		l.heard, l.brought = true, true
+		l.answered, l.heard, l.brought = true, true, true
 		l.lag.hear(l.links.now, f.batch.Has)
 		l.enqueue(f, len(b))
 	}
@@ -171,6 +184,9 @@ func (l *link) enqueue(f frame, size int) {
 	lacks, cost := l.truncateAtLack(&f.batch), 0
 	for _, e := range f.batch.Entries {
 		cost += commit.CostOf(e.Changes...)
+	}
+	if l.repair.asked {
+		l.takeRepair(&f.batch)
 	}
 	size = max(size, cost)
 	l.queue, l.queued = append(l.queue, queued{f.batch, size}), l.queued+size
@@ -237,6 +253,7 @@ func (l *link) propose() {
 			// A frame of a closed stream does not show that the link works. Nor does piece 0, which only says where a
 			// transfer begins.
 			l.proves = l.stream != 0 && (batch.Piece == nil || batch.Piece.Number > 0)
+			l.repair.proposed = l.links.repair.repairedBy(batch)
 		}
 	}
 	if l.queue = slices.Delete(l.queue, 0, taken); len(commands) > 0 {
@@ -293,6 +310,11 @@ func (l *link) hasNews(batch commit.Import) bool {
 // applied takes the answer to the link's proposal.
 func (l *link) applied(refusal *commit.LinkError) {
 	l.ticket = 0
+	if refusal == nil {
+		l.repair.done = max(l.repair.done, l.repair.proposed)
+	} else if l.repair.asked && refusal.Cause == commit.LinkTrimmed { // the transfer would begin again
+		l.repair.at = l.links.now + repairPause
+	}
 	switch {
 	case refusal != nil:
 		l.queue, l.queued = nil, 0

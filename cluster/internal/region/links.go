@@ -96,6 +96,8 @@ type Links struct {
 	region commit.Region
 	out    []Effect
 
+	repair Repair // of the Record, as of the last tick
+
 	tidying uint64        // the ticket of a Tidy that is under way
 	tidyAt  time.Duration // none is proposed before
 	// staged is how far the ledger's transfer of states was at stagedAt, when it last moved.
@@ -114,6 +116,9 @@ func (m *Links) Step(now time.Duration, in Input, out []Effect) []Effect {
 	m.now, m.region, m.out = now, m.config.Ledger.Region(), out
 	m.followLedger()
 	switch in := in.(type) {
+	case Tick:
+		rec, _ := ReadRecord(m.config.Ledger)
+		m.repair = rec.Repair
 	case Received:
 		if l := m.find(func(l *link) bool { return l.stream == in.Stream }); l != nil {
 			l.receive(in.Frame)

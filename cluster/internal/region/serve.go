@@ -73,7 +73,8 @@ func Serve(s Sender, requestBytes []byte) error {
 type answer struct {
 	Sender
 	request
-	last frame // what goes with a refusal
+	last   frame  // what goes with a refusal
+	record Record // as of the start of the stream, or of its last frame without entries
 
 	// These are for states.
 	transfer commit.Transfer
@@ -90,11 +91,15 @@ func (a *answer) serve(b []byte) (err error) {
 	if a.from.Name != a.Caller {
 		return commit.LinkStranger.Errorf("region %q has the credentials of region %q. Correct them", a.from.Name, a.Caller)
 	}
-	if here := a.Ledger.Region().ID.Name; here != a.to {
-		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here)
+	switch here := a.Ledger.Region(); {
+	case !here.Founded: // this is no refusal, for which a new region would wait
+		return commit.LinkUnreachable.Errorf("the cluster at the address of region %q is no region yet. It becomes one when all its silos have a global variable", a.to)
+	case here.ID.Name != a.to:
+		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here.ID.Name)
 	}
+	a.record, _ = ReadRecord(a.Ledger)
 	batch, has, err := a.Ledger.Export(a.from, a.has, a.FrameBytes)
-	if isTrimmed(err) && a.stream != 0 {
+	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.has)) {
 		return a.sendStates()
 	}
 	if isTrimmed(err) {
@@ -137,6 +142,11 @@ func (a *answer) sendEntries(batch commit.Import, due time.Duration) (time.Durat
 	if len(batch.Entries) == 0 && now < due {
 		return due, a.Host.Await(due - now)
 	}
+	if len(batch.Entries) == 0 {
+		a.record, _ = ReadRecord(a.Ledger)
+	}
+	region := a.Ledger.Region()
+	a.record.reportEnded(&region, &batch)
 	err := a.send(batch)
 	if err == nil && len(batch.Entries) == 0 {
 		err = a.Host.CatchUp()
@@ -149,10 +159,16 @@ func (a *answer) sendStates() error {
 	if err := a.Host.CatchUp(); err != nil { // another silo may have begun the transfer
 		return err
 	}
-	if a.transfer = a.staged; a.staged.Era != a.Ledger.Era() { // in another era the ledger may lack what was sent
-		a.transfer.Era = a.Ledger.Era()
-		region := a.Ledger.Region()
-		a.transfer.Start, a.transfer.Done = region.Has(), commit.Tag{}
+	a.record, _ = ReadRecord(a.Ledger)
+	region := a.Ledger.Region()
+	// A region that repairs itself fetches from all others, so it can take states that lack something.
+	if err := a.record.Repair.withholds(&region, a.from.Name); err != nil && !isRepair(a.has) {
+		return err
+	}
+	// In another era the ledger may lack what was sent. After a loss, what was sent may lack something.
+	era := a.Ledger.Era() + a.record.Repair.Losses
+	if a.transfer = a.staged; a.staged.Era != era {
+		a.transfer = commit.Transfer{Era: era, Start: region.Has()}
 	}
 	if err := a.flush(); err != nil {
 		return err
@@ -230,6 +246,9 @@ func (a *answer) sendPiece(batch commit.Import) error {
 func (a *answer) sendRest() error {
 	if err := a.Host.CatchUp(); err != nil { // the states may be from replicas that are ahead of this one
 		return err
+	}
+	if now, _ := ReadRecord(a.Ledger); now.Repair.Losses != a.record.Repair.Losses {
+		return commit.LinkGap.Errorf("region %q has lost replicas while it sent its states, so they are sent again", a.to)
 	}
 	for has := a.transfer.Start; ; {
 		batch, next, err := a.Ledger.ExportRest(a.from, has, a.FrameBytes)

@@ -111,6 +111,9 @@ func (w *world) storm() (happened map[string]int, _ error) {
 			happened["removals"] += len(removed)
 		}
 	}
+	if err := w.checkEndedOrigins(); err != nil {
+		return happened, err
+	}
 	happened["reads"] = len(w.history.Reads)
 	return happened, nil
 }
@@ -174,6 +177,13 @@ func TestTheCheckerGoesRed(t *testing.T) {
 				}
 			}
 		}, causal.ErrInvented},
+		"a joining region does not wait for what it is told of": {func(w *world) {
+			w.bendFacts = func(f *Facts) {
+				for i := range f.Links {
+					f.Links[i].Has = nil
+				}
+			}
+		}, errTooEarly},
 		"reads are not validated": {func(w *world) { w.readsBlind = true }, causal.ErrPart},
 	} {
 		t.Run(name, func(t *testing.T) {

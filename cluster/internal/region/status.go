@@ -16,8 +16,13 @@ type Status struct {
 	Pause *commit.LinkError
 	// PausedFor is how long the link has had one pause or another.
 	PausedFor time.Duration
-	// Heard says that a frame of the region has come since the machine began.
+	// Heard says that a frame of the region has come since the machine began, and Has is the vector in the last one.
 	Heard bool
+	Has   commit.Vector
+	// Answered is like Heard, but a refusal or the announcement of a frame counts too.
+	Answered bool
+	// Repaired is the last [Repair.Losses] for which the ledger has taken all states of the region. It may still be joining them.
+	Repaired uint64
 	// Stuck says that several streams in a row have ended at the same point of a transfer of states.
 	Stuck bool
 	// States says that the link brings states, or that the ledger is joining those.
@@ -38,6 +43,7 @@ func (m *Links) Status() []Status {
 	for _, l := range m.all {
 		s := Status{
 			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
+			Has: l.lag.newest.has, Answered: l.answered, Repaired: l.repair.done,
 			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.breaks >= stuckAfter,
 			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
 		}

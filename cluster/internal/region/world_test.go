@@ -90,6 +90,7 @@ type world struct {
 	// These switch checks off.
 	tamper     func(*commit.Import)
 	readsBlind bool
+	bendFacts  func(*Facts)
 	// onImport hears what is proposed, and onApplied of each entry.
 	onImport  func(*cluster, commit.Import)
 	onApplied func(*cluster)
@@ -104,6 +105,7 @@ type cluster struct {
 	families []string
 	lacks    string // a kind or a variable that Check refuses
 	lost     bool
+	stores   int // counts those that it has lost
 	disk
 	*run
 }
@@ -116,6 +118,7 @@ type disk struct {
 	counter  *crdt.Counter
 	latest   *crdt.Register[string]
 	deleted  map[commit.Tag]bool
+	givenUp  commit.Vector // entries for which NeverGets has held
 }
 
 // run is what a region loses in a crash.
@@ -125,6 +128,8 @@ type run struct {
 	links            *Links
 	pulls            map[uint64]*pull
 	answers          map[uint64]*answerer
+	told             map[string]commit.Vector // by each other region: what it has had in all its frames
+	restartedAfter   []Answer                 // those of the record at the start
 }
 
 func newWorld(t *testing.T, s *sim.Sim[packet]) *world {
@@ -166,7 +171,7 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	if c.lost {
 		return sim.HandlerFunc[packet](func(machine.NodeID, packet) {})
 	}
-	c.run = &run{env: env, leader: newLedger(), follower: newLedger(), pulls: map[uint64]*pull{}, answers: map[uint64]*answerer{}}
+	c.run = &run{env: env, leader: newLedger(), follower: newLedger(), pulls: map[uint64]*pull{}, answers: map[uint64]*answerer{}, told: map[string]commit.Vector{}}
 	for _, l := range []*commit.Ledger{c.leader, c.follower} {
 		if c.snapshot != nil {
 			require.NoError(c.t, l.Restore(bytes.NewReader(c.snapshot)))
@@ -182,6 +187,9 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 		Writes: []commit.Write{{Key: commit.HistoryKey, Value: fmt.Append(nil, c.Rand().Uint64())}},
 	})
 	c.configure()
+	if j := c.record().Joining; j != nil {
+		c.restartedAfter = j.Answers
+	}
 	c.links = NewLinks(Config{Ledger: c.leader, Rand: env.Rand(), Check: func(id wire.ID, _ []byte) error {
 		if c.lacks != "" && (id.Kind() == c.lacks || id.String() == c.lacks) {
 			return errors.New("its build is old")
@@ -190,6 +198,7 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 	}}, env.Now())
 	env.Every(TickEvery, func() {
 		c.step(Tick{})
+		c.review()
 		if r := c.leader.Region(); !r.Scrubbing() && !r.Purged.Covers(r.Erasures()) {
 			c.do(commit.Purge{Done: r.Erasures()})
 		}
@@ -198,6 +207,10 @@ func (c *cluster) boot(env *sim.Env[packet]) sim.Handler[packet] {
 }
 
 func (c *cluster) configure() {
+	if r, rec := c.leader.Region(), c.record(); !r.Founded && len(c.others) > 0 {
+		rec.Joining, rec.Repair = &Joining{Cluster: c.id}, rec.Repair.Restored(&r, false)
+		c.writeRecord(rec)
+	}
 	c.do(commit.SetRegion{Name: c.name, Cluster: c.id, Now: int64(c.Now()), LogLimit: c.logLimit, Families: c.families, Others: c.others})
 }
 
@@ -429,8 +442,8 @@ func (w *world) rest() error {
 	atRest := func() bool {
 		first := left[0].leader.Region()
 		return !slices.ContainsFunc(left, func(c *cluster) bool {
-			r := c.leader.Region()
-			return r.Untidy() || r.LogBytes > 0 || r.Stage.Sender != "" || len(r.Unpurged()) > 0 ||
+			r, rec := c.leader.Region(), c.record()
+			return rec.Joining != nil || len(rec.Repair.From) > 0 || r.Untidy() || r.LogBytes > 0 || r.Stage.Sender != "" || len(r.Unpurged()) > 0 ||
 				!slices.Equal(r.Dropped, first.Dropped) || !r.Has().Covers(first.Has()) || !first.Has().Covers(r.Has())
 		})
 	}
@@ -438,7 +451,7 @@ func (w *world) rest() error {
 		if w.Now() > end {
 			var says []string
 			for _, c := range left {
-				says = append(says, fmt.Sprintf("%s: %+v\n%+v", c.name, c.links.Status(), c.leader.Region()))
+				says = append(says, fmt.Sprintf("%s: %+v\n%+v\n%s", c.name, c.links.Status(), c.leader.Region(), c.record().Encode()))
 			}
 			return errors.Join(w.history.Check(), fmt.Errorf("the regions do not come to rest: %v", says))
 		}
@@ -544,6 +557,7 @@ func (c *cluster) deliver(stream uint64) {
 			c.step(Closed{Stream: stream})
 		} else if ok {
 			in.wanted = false
+			c.noteTold(p.frame)
 			c.step(Received{stream, p.frame})
 		}
 	}

@@ -1,0 +1,86 @@
+package region
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file has the Record, in which a region stores what it has concluded about its own data. It is an ordinary record of
+// ledger 0, so it survives restarts and changes of the leader, all silos read the same, and earlier releases keep it without
+// reading it. The leader calls Review periodically, and writes the result if that differs.
+
+// RecordKey is where ledger 0 keeps the [Record]. It has the kind of the ledger's history, because an earlier release refuses
+// to erase anything while the ledger has a kind that it does not know.
+var RecordKey = commit.StateKey{Grain: wire.NewID(commit.HistoryKey.Grain.Kind(), "region"), State: wire.PlaceState}
+
+// Record is what a region stores about its own data. The zero Record is that of a region that serves and lacks nothing. So
+// a region that an earlier release has set up counts as established. Its slices and maps are never changed in place.
+type Record struct {
+	// Joining is nil unless the region is new or restored, and has not caught up yet: see joining.go.
+	Joining *Joining `json:"joining,omitempty"`
+	// Repair tracks the loss of replicas: see repair.go.
+	Repair Repair `json:"repair,omitzero"`
+	// Met has the origins of the clusters that this region has been linked to, oldest first: see ended.go.
+	Met []crdt.Actor `json:"met,omitempty"`
+}
+
+// ReadRecord returns the Record of a replica of ledger 0, and its version.
+func ReadRecord(l *commit.Ledger) (rec Record, version commit.Attempt) {
+	version, value, _ := l.Get(RecordKey)
+	if json.Unmarshal(value, &rec) != nil { // it is absent
+		return Record{}, version
+	}
+	return rec, version
+}
+
+// Encode returns the value for [RecordKey].
+func (rec Record) Encode() []byte {
+	b, _ := json.Marshal(rec) // numbers and texts
+	return b
+}
+
+// Facts are what [Record.Review] goes by. Read Links and Stores before Region.
+type Facts struct {
+	Links []Status
+	// Stores are those that keep variables, sorted. HandedOver says whether one that has left gave its variables to others.
+	Stores     []string
+	HandedOver func(store string) bool
+	// Replicas is the least number of replicas that a global variable is declared with.
+	Replicas int
+	Region   commit.Region
+	Era      uint64 // of the ledger
+}
+
+// Review returns the record that follows from some facts. It is for the silo that runs the links.
+func (rec Record) Review(f Facts) Record {
+	if !f.Region.Serves() || len(f.Region.Others) == 0 {
+		return rec
+	}
+	if rec.Joining = rec.joining(&f.Region); rec.Joining != nil {
+		rec.Joining = rec.Joining.review(&f)
+	}
+	rec.Repair = rec.Repair.review(&f)
+	for _, other := range linked(&f.Region) {
+		if origin := other.ID.Origin(); other.ID.Cluster != "" && !slices.Contains(rec.Met, origin) {
+			rec.Met = slices.Concat(rec.Met[max(0, len(rec.Met)+1-commit.MaxOrigins):], []crdt.Actor{origin})
+		}
+	}
+	return rec
+}
+
+// link returns the status of the link from a region. It is zero if that has not begun.
+func (f *Facts) link(name string) Status {
+	if i := slices.IndexFunc(f.Links, func(s Status) bool { return s.Region == name }); i >= 0 {
+		return f.Links[i]
+	}
+	return Status{}
+}
+
+// linked returns the other regions that are not removed.
+func linked(r *commit.Region) []commit.LinkedRegion {
+	return slices.DeleteFunc(slices.Clone(r.Others), func(other commit.LinkedRegion) bool { return other.Removed })
+}

@@ -1,0 +1,369 @@
+package region
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/sim"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+var (
+	errTooEarly = errors.New("a region serves without writes that it was told of")
+	errGivenUp  = errors.New("an entry that counted as lost has arrived")
+)
+
+func (c *cluster) record() Record {
+	rec, _ := ReadRecord(c.leader)
+	return rec
+}
+
+func (c *cluster) writeRecord(rec Record) {
+	_, version := ReadRecord(c.leader)
+	c.do(commit.Decision{
+		Attempt: c.attempt(), Reads: []commit.Read{{Key: RecordKey, Version: version}}, Writes: []commit.Write{{Key: RecordKey, Value: rec.Encode()}},
+	})
+}
+
+func (c *cluster) waits() bool {
+	r := c.leader.Region()
+	return c.record().Waits(&r)
+}
+
+// review is the host of Record.Review. It also checks when the region begins to serve, and what it gives up.
+func (c *cluster) review() {
+	r, rec := c.leader.Region(), c.record()
+	f := Facts{Links: c.links.Status(), Stores: []string{strconv.Itoa(c.stores)}, HandedOver: func(string) bool { return false }, Replicas: 1, Region: r}
+	if c.bendFacts != nil {
+		c.bendFacts(&f)
+	}
+	next := rec.Review(f)
+	if !bytes.Equal(next.Encode(), rec.Encode()) {
+		c.writeRecord(next)
+	}
+	for _, other := range linked(&r) {
+		// What arrived before a restart is not in told, and may have been less.
+		isFirst := !slices.ContainsFunc(c.restartedAfter, func(a Answer) bool { return a.Region == other.ID.Name && a.Told })
+		if rec.Waits(&r) && !next.Waits(&r) && isFirst && !r.Has().Covers(c.told[other.ID.Name]) {
+			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %s has %v", errTooEarly, c.name, r.Has()))
+		}
+	}
+	for _, s := range c.givenUp {
+		if r.Has().Of(s.Origin) >= s.Number {
+			c.wrong = cmp.Or(c.wrong, fmt.Errorf("%w: %v in %s", errGivenUp, s, c.name))
+		}
+	}
+	for _, s := range c.nextEntries() {
+		if NeverGets(&r, commit.Vector{s}) {
+			c.givenUp = c.givenUp.With(s)
+		}
+	}
+}
+
+func (c *cluster) noteTold(b []byte) {
+	f, err := readFrame(b)
+	if err != nil || f.batch.From.Name == "" {
+		return
+	}
+	told, known := c.told[f.batch.From.Name]
+	if !known {
+		told = slices.Clone(f.batch.Has)
+	}
+	for i, s := range told {
+		told[i].Number = min(s.Number, f.batch.Has.Of(s.Origin))
+	}
+	c.told[f.batch.From.Name] = told
+}
+
+func originOf(cluster string) crdt.Actor { return commit.RegionID{Cluster: cluster}.Origin() }
+
+// nextEntry is the first entry of a cluster that this one lacks.
+func (c *cluster) nextEntry(of string) commit.Serial {
+	r := c.leader.Region()
+	return commit.Serial{Origin: originOf(of), Number: r.Has().Of(originOf(of)) + 1}
+}
+
+// nextEntries has one for each cluster that a storm may start.
+func (c *cluster) nextEntries() (all []commit.Serial) {
+	for _, other := range c.all {
+		all = append(all, c.nextEntry(other.name+"-1"), c.nextEntry(other.name+"-2"))
+	}
+	return all
+}
+
+func (c *cluster) neverGets(s commit.Serial) bool {
+	r := c.leader.Region()
+	return NeverGets(&r, commit.Vector{s})
+}
+
+// checkEndedOrigins is for regions at rest. All must have given up on each cluster that was restored since.
+func (w *world) checkEndedOrigins() error {
+	w.RunFor(2 * silence)
+	for _, c := range w.all {
+		for _, other := range w.all {
+			first := other.name + "-1"
+			if !c.lost && !other.lost && c.neverGets(c.nextEntry(first)) != (other.id != first) {
+				return fmt.Errorf("%s is wrong about whether %s has ended: %+v", c.name, first, c.leader.Region())
+			}
+		}
+	}
+	return w.wrong
+}
+
+// loseStore replaces the only store of a region, and loses some sets with it.
+func (c *cluster) loseStore(sets ...string) {
+	c.stores++
+	for _, name := range sets {
+		delete(c.sets, name)
+	}
+}
+
+func TestTheRecordKeepsItsEncoding(t *testing.T) {
+	t.Parallel()
+	v := commit.Vector{{Origin: 7, Number: 8, Era: 9}}
+	rec := Record{
+		Joining: &Joining{Cluster: "c", WasRunning: true, Serves: true, Answers: []Answer{{Region: "us", Told: true, Has: v, Arrived: true}}, Era: 1},
+		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, From: []string{"us"}},
+		Met:     []crdt.Actor{4},
+	}
+	require.JSONEq(t, `{
+		"joining": {"cluster": "c", "was_running": true, "serves": true, "era": 1,
+			"answers": [{"region": "us", "told": true, "has": [{"Origin": 7, "Number": 8, "Era": 9}], "arrived": true}]},
+		"repair": {"stores": ["s"], "copies": 2, "losses": 3, "lost": [{"Origin": 7, "Number": 8, "Era": 9}], "from": ["us"]},
+		"met": [4]}`, string(rec.Encode()))
+}
+
+func TestARegionWithoutAnAnswerServesForGood(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.add("eu", "us"), w.add("us", "eu")
+	w.Cut(eu.node, us.node)
+	eu.writeSome(3)
+	w.RunFor(AnswerTime - TickEvery)
+	require.True(t, us.waits())
+	w.RunFor(3 * TickEvery)
+	r := us.leader.Region()
+	require.True(t, us.record().Unconfirmed(&r))
+
+	us.lacks = "sets"
+	w.Heal()
+	w.RunFor(20 * time.Second)
+	require.Equal(t, []string{"eu"}, us.record().Awaited(&r))
+	require.False(t, us.waits())
+	us.lacks = ""
+	w.requireRest()
+}
+
+func TestARefusedRegionWaitsThroughSilenceAndRestarts(t *testing.T) {
+	for name, end := range map[string]func(eu, us *cluster){
+		"until it is admitted": func(eu, _ *cluster) {
+			eu.do(commit.SetOther{Name: "us", Removed: true})
+			eu.do(commit.SetOther{Name: "us"})
+		},
+		"until the other is removed": func(_, us *cluster) { us.do(commit.SetOther{Name: "eu", Removed: true}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := calmWorld(t, 0)
+			eu, us := w.two()
+			eu.writeSome(3)
+			us.replace(newDisk(), "us-2")
+			w.RunFor(time.Second)
+			w.Cut(eu.node, us.node)
+			us.replace(us.copyDisk(false), us.id)
+			w.RunFor(time.Minute)
+			require.True(t, us.waits())
+			w.Heal()
+			end(eu, us)
+			require.True(t, w.RunUntil(func() bool { return !us.waits() }, time.Minute))
+			require.NoError(t, w.wrong)
+		})
+	}
+}
+
+func TestWritesThatTheirRegionHasLostAreNotAwaited(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.add("eu", "us"), w.add("us", "eu")
+	us.lacks = "sets"
+	backup := eu.copyDisk(true)
+	eu.writeSome(3)
+	w.RunFor(time.Minute)
+	require.True(t, us.waits())
+	eu.replace(backup, "eu-2")
+	require.True(t, w.RunUntil(func() bool { return !us.waits() && !eu.waits() }, time.Minute))
+}
+
+func TestTwoRestoredRegionsServeEachOther(t *testing.T) {
+	w := calmWorld(t, 1500)
+	eu, us := w.two()
+	w.Cut(eu.node, us.node)
+	eu.writeSome(20)
+	us.writeSome(20)
+	eu.replace(eu.copyDisk(true), "eu-2")
+	us.replace(us.copyDisk(true), "us-2")
+	w.Heal()
+	for _, c := range w.all {
+		require.True(t, w.RunUntil(func() bool { return !c.waits() }, time.Minute))
+		require.Len(t, c.look().Blocks(), 40)
+	}
+	w.requireRest()
+}
+
+func TestAnEntryIsNotLostWhileItsClusterStillServesAnotherRegion(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us, asia := w.three()
+	eu.writeSome(1)
+	w.requireRest()
+	next := us.nextEntry("eu-1")
+	w.Cut(eu.node, asia.node)
+	eu.replace(eu.copyDisk(true), "eu-2")
+	w.RunFor(time.Minute)
+	require.False(t, us.neverGets(next), "asia would still take it from the old cluster")
+	w.Heal()
+	w.RunFor(time.Minute)
+	require.True(t, us.neverGets(next))
+	require.False(t, us.neverGets(us.nextEntry("eu-2")))
+	require.False(t, us.neverGets(us.nextEntry("a restore that nobody has met")))
+
+	w.add("moon")
+	asia.others = append(asia.others, "moon")
+	asia.configure()
+	w.RunFor(time.Minute)
+	require.False(t, us.neverGets(next), "a region that only asia knows may have it")
+}
+
+func TestAnEntryIsNotLostWhileAnotherRegionHasIt(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, _ := w.two()
+	backup := eu.copyDisk(true)
+	eu.writeSome(1)
+	w.requireRest()
+	eu.lacks = "sets"
+	eu.replace(backup, "eu-2")
+	w.RunFor(time.Minute)
+	require.False(t, eu.neverGets(commit.Serial{Origin: originOf("eu-1"), Number: 1}))
+	require.True(t, eu.neverGets(commit.Serial{Origin: originOf("eu-1"), Number: 2}))
+}
+
+func TestAClusterThatHasSentNothingEndsToo(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, us := w.two()
+	us.replace(newDisk(), "us-2")
+	eu.do(commit.SetOther{Name: "us", Removed: true})
+	eu.do(commit.SetOther{Name: "us"})
+	w.RunFor(time.Minute)
+	for _, c := range w.all {
+		require.True(t, c.neverGets(c.nextEntry("us-1")))
+	}
+}
+
+// One region loses sets again and again, also with writes that it has not sent yet.
+func TestLostDataIsFetchedUnderFaults(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, 24, lossy(0.02), func(t *testing.T, s *sim.Sim[packet]) {
+		w := newWorld(t, s)
+		w.doubt = 0.03
+		victim, _, _ := w.three()
+		w.RunFor(time.Second)
+		sometime := func(c *cluster, f func()) {
+			w.After(time.Duration(w.Rand().Int64N(int64(stormTime))), func() {
+				if c.isUp() {
+					f()
+				}
+			})
+		}
+		for _, c := range w.all {
+			for range 25 {
+				sometime(c, func() { c.writeSome(3) })
+			}
+		}
+		for range 3 {
+			sometime(victim, func() { victim.loseStore(setNames[w.Rand().IntN(len(setNames))]) })
+		}
+		w.Disturb(stormTime, sim.Faults{Partition: 3 * time.Second, OneWay: 2 * time.Second, Crash: 4 * time.Second, Lasting: 1500 * ms})
+		w.RunFor(stormTime)
+		w.Calm()
+		w.doubt = 0
+		w.RunFor(5 * time.Minute) // a repair may pause more than once
+		w.requireRest()
+	})
+}
+
+func TestTwoRegionsRepairEachOther(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us := w.two()
+	eu.writeSome(10)
+	w.requireRest()
+	eu.loseStore("a")
+	us.loseStore("b")
+	w.RunFor(time.Second)
+	w.requireRest()
+}
+
+func TestARegionThatLacksDataSendsNoStates(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us := w.two()
+	eu.writeSome(10)
+	w.requireRest()
+	asia := w.add("asia", "eu", "us")
+	for _, c := range []*cluster{eu, us} {
+		c.others = append(c.others, "asia")
+		c.configure()
+	}
+	w.Partition([]machine.NodeID{us.node})
+	eu.loseStore("a")
+	w.RunFor(time.Minute)
+	require.Empty(t, asia.look().Blocks())
+	w.Heal()
+	w.requireRest()
+}
+
+func TestARepairThatFailsDoesNotStopEntries(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us := w.two()
+	eu.writeSome(10)
+	w.requireRest()
+	us.lacks = setID("a").String()
+	us.loseStore("a")
+	w.RunFor(20 * time.Second)
+	eu.write("b")
+	w.RunFor(time.Second)
+	require.Contains(t, us.look().Sets["b"], 10)
+	require.Equal(t, []string{"eu"}, us.record().Repair.From)
+	us.lacks = ""
+	w.requireRest()
+}
+
+func TestARepairBeginsWhenTheLastCopyMayBeGone(t *testing.T) {
+	w := calmWorld(t, 0)
+	eu, _ := w.two()
+	eu.writeSome(1)
+	var p Repair
+	for _, step := range []struct {
+		stores []string
+		losses uint64
+	}{
+		{[]string{"a", "b", "drained"}, 0},
+		{[]string{"a", "b", "c", "drained"}, 0},
+		{[]string{"a", "b", "c"}, 0},
+		{[]string{"b", "c", "d"}, 0},
+		{[]string{"c", "d", "e"}, 1},
+		{[]string{"e"}, 2},
+		{[]string{"e", "f", "g"}, 2},
+		{[]string{"f", "g"}, 3}, // they may not have fetched from e yet
+	} {
+		p = p.review(&Facts{Stores: step.stores, HandedOver: func(store string) bool { return store == "drained" }, Replicas: 2, Region: eu.leader.Region()})
+		require.Equal(t, step.losses, p.Losses, step.stores)
+	}
+}

@@ -1,0 +1,135 @@
+package region
+
+import (
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file fetches global data that a region has lost. The ledger's vector still counts such writes, so no link would send
+// them again. The region therefore asks each other one for a transfer of states, as soon as that one has all writes that this
+// one had at the loss. Joining states twice does no harm. While such a transfer runs, its link brings no entries.
+//
+// Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each, and a repair
+// begins when that reaches zero.
+
+// repairPause is how long a link carries entries again after a repair has made no progress.
+const repairPause = time.Minute
+
+// missingEntry is an entry that no region ever has, because no origin is 0. It makes a transfer a repair without a new field,
+// which earlier releases would refuse:
+//
+//   - As the vector of a request, it asks for states in any case. A sender of an earlier release sees a region without
+//     entries, and sends states unless its log is complete.
+//   - In the vectors of a piece, it keeps the receiver's ledger from discarding the transfer as needless.
+var missingEntry = commit.Serial{Number: 1}
+
+func isRepair(v commit.Vector) bool { return v.Of(missingEntry.Origin) > 0 }
+
+// Repair is what a region knows of lost replicas.
+type Repair struct {
+	// Stores are those that kept variables at the last review. Each global variable is whole on at least Copies of them.
+	Stores []string `json:"stores,omitempty"`
+	Copies int      `json:"copies,omitempty"`
+	// Losses counts the times that the region may have lost data. Lost is its vector at the last of them.
+	Losses uint64        `json:"losses,omitempty"`
+	Lost   commit.Vector `json:"lost,omitempty"`
+	// From names the regions whose states have not been fetched since.
+	From []string `json:"from,omitempty"`
+}
+
+// Restored returns the Repair of a cluster that was restored from a backup with this one. A partial backup is a loss.
+func (p Repair) Restored(r *commit.Region, partial bool) Repair {
+	if p.Stores, p.Copies = nil, 0; partial {
+		return p.lose(r)
+	}
+	return p
+}
+
+// lose notes that the region may lack any of its writes.
+func (p Repair) lose(r *commit.Region) Repair {
+	if len(r.Has()) == 0 {
+		return p
+	}
+	p.Losses, p.Lost, p.From = p.Losses+1, r.Has(), nil
+	for _, other := range linked(r) {
+		p.From = append(p.From, other.ID.Name)
+	}
+	return p
+}
+
+// review is called while the ledger joins no states. So a transfer that a link has completed has taken effect.
+func (p Repair) review(f *Facts) Repair {
+	p.From = slices.DeleteFunc(slices.Clone(p.From), func(name string) bool {
+		return f.Region.Other(name).Removed || f.link(name).Repaired == p.Losses
+	})
+	if len(p.From) == 0 {
+		p.Lost = nil
+	}
+	for _, store := range p.Stores {
+		if !slices.Contains(f.Stores, store) && !f.HandedOver(store) {
+			p.Copies--
+		}
+	}
+	if p.Copies <= 0 && len(p.Stores) > 0 {
+		p = p.lose(&f.Region)
+	}
+	// The bound does not rise when stores are added, because nobody reports when they have all their variables.
+	if most := min(f.Replicas, len(f.Stores)); p.Copies <= 0 || p.Copies > most {
+		p.Copies = most
+	}
+	p.Stores = f.Stores
+	return p
+}
+
+// withholds returns the refusal of a region that must not send its states to another, which would never learn what they lack.
+// That is only so while a third region can repair it without states from it, so no two regions wait for each other.
+func (p Repair) withholds(r *commit.Region, to string) error {
+	for _, other := range linked(r) {
+		if name := other.ID.Name; name != to && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
+			return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched lost data from region %q. See siloctl status there", r.ID.Name, name)
+		}
+	}
+	return nil
+}
+
+// repairing is the part of a link for repairs.
+type repairing struct {
+	asked bool          // the last stream is for a repair
+	began commit.Tag    // where the transfer stood when that stream was opened
+	at    time.Duration // none is asked for before
+	// proposed is the Repair.Losses that the proposal under way makes up for, or 0. done is that of the last such proposal
+	// that the ledger has taken.
+	proposed, done uint64
+}
+
+// wantsRepair says whether the link should ask for the states of its region now.
+func (l *link) wantsRepair() bool {
+	m := l.links
+	return slices.Contains(m.repair.From, l.name) && l.repair.done != m.repair.Losses && m.now >= l.repair.at &&
+		l.heard && l.lag.newest.has.Covers(m.repair.Lost)
+}
+
+// takeRepair takes a batch of a stream that was opened for a repair. A repair that cannot go on must not keep entries from
+// arriving, so the link asks again at once only if this stream has made progress.
+func (l *link) takeRepair(batch *commit.Import) {
+	l.repair.at = l.links.now + repairPause
+	p := batch.Piece
+	if p == nil { // the sender is of an earlier release and would send its whole log, or the piece cannot be kept
+		l.close()
+		return
+	}
+	if p.Transfer.Done != l.repair.began {
+		l.repair.at = 0
+	}
+	batch.Has, p.Transfer.Start = batch.Has.With(missingEntry), p.Transfer.Start.With(missingEntry)
+}
+
+// repairedBy returns the Losses that a batch makes up for, or 0. It must end a transfer that includes all that may be lost.
+func (p Repair) repairedBy(batch commit.Import) uint64 {
+	if batch.Piece == nil || !batch.Piece.Last || !batch.Piece.Transfer.Start.Covers(p.Lost) {
+		return 0
+	}
+	return p.Losses
+}
