@@ -46,6 +46,8 @@ type Restore struct {
 	// Cluster is the new one, and View the version of its membership before the first silo joined.
 	Cluster string `json:"cluster"`
 	View    uint64 `json:"view"`
+	// Partial says that the backup lacks the variables of some silos.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // Mark names a state of a ledger. Its Era is zero before the first.

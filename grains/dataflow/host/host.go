@@ -78,6 +78,8 @@ type Config struct {
 	OnDemand func(node string) bool
 	// Unready says why the pages of a node must wait. It may be nil.
 	Unready func(node string) error
+	// AwaitSources returns when the variables from which a node is computed may be shown. It may be nil.
+	AwaitSources func(ctx context.Context, node string) error
 	// Stored answers the queries of nodes whose pages are stored. It may be nil.
 	Stored StoredPages
 	// Mailbox makes the mailbox of an instance, which lives until ctx ends. Nil: operators work where their changes arrive.
@@ -441,6 +443,11 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 				return h.answerOlder(ctx, from, t, m)
 			}
 			return &message{Type: answerRefused, Lacks: true, Text: "this silo's build does not have the operator"}
+		}
+		if h.config.AwaitSources != nil {
+			if err := h.config.AwaitSources(ctx, siteOf(m.Node).node); err != nil {
+				return refused(err)
+			}
 		}
 		if m.Type == askQuery && h.config.Unready != nil {
 			if err := h.config.Unready(siteOf(m.Node).node); err != nil {

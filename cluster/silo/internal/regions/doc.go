@@ -3,6 +3,7 @@
 //
 //	regions.go   the part; tells the ledger the settings and the global variables, while this silo leads it
 //	state.go     what this silo's ledger says of its region; makes reads, writes and session tokens wait
+//	record.go    keeps the region.Record: whether a new or restored region is ready, and whether it has lost data
 //	write.go     writes outside of blocks, and their ids
 //	pull.go      runs region.Links while this silo leads ledger 0, and opens its streams
 //	report.go    describes the links, and finds their troubles

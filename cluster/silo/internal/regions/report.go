@@ -34,10 +34,11 @@ func (s *Regions) Report() *trouble.Region {
 	if s == nil {
 		return nil
 	}
-	r := &s.state.Load().Region
+	st := s.state.Load()
+	r := &st.Region
 	out := &trouble.Region{Name: cmp.Or(s.Settings.Name, r.ID.Name), LogBytes: r.LogBytes, LogLimit: r.LogLimit}
 	unpurged := r.Unpurged()
-	for _, c := range s.conditions(r) {
+	for _, c := range s.conditions(st) {
 		l := trouble.Link{Region: c.Region, State: c.state, Lag: c.Lag.Seconds(), Behind: c.Behind, Ahead: c.Ahead, ErasureDue: slices.Contains(unpurged, c.Region)}
 		if c.what != "" {
 			l.Problem = fmt.Sprintf("%s %s: %s. %s", trouble.AreaRegion, c.Region, c.what, c.next)
@@ -51,7 +52,8 @@ func (s *Regions) Report() *trouble.Region {
 }
 
 // conditions has one for each other region that the ledger or the settings name, sorted by name.
-func (s *Regions) conditions(r *commit.Region) (all []condition) {
+func (s *Regions) conditions(st *state) (all []condition) {
+	r := &st.Region
 	names := slices.Collect(maps.Keys(s.Settings.Addresses))
 	for _, other := range r.Others {
 		names = append(names, other.ID.Name)
@@ -75,11 +77,25 @@ func (s *Regions) conditions(r *commit.Region) (all []condition) {
 			c.state, c.what, c.next = trouble.LinkUnknown, "no silo runs its link", "The leader of the ledger begins it within a second. If this lasts, see whether there is a leader"
 		default:
 			c.Status = running[at]
-			c.state, c.what, c.next = judge(c.Status)
+			if c.state, c.what, c.next = judge(c.Status); c.state == trouble.LinkWorks || c.state == trouble.LinkCatchingUp {
+				c.noteLack(st)
+			}
 		}
 		all = append(all, c)
 	}
 	return all
+}
+
+// noteLack describes a link that runs, while this region lacks data that the other one has.
+func (c *condition) noteLack(st *state) {
+	switch {
+	case slices.Contains(st.record.Repair.From, c.Region):
+		c.state, c.what = trouble.LinkCatchingUp, "this region may have lost replicas of global variables, and fetches its states to repair them"
+		c.next = "That passes by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
+	case c.state == trouble.LinkCatchingUp:
+	case slices.Contains(st.record.Awaited(&st.Region), c.Region), c.Behind > 0 && (c.Lag >= health.TroubleAfter || st.record.Waits(&st.Region)):
+		c.state, c.what, c.next = trouble.LinkCatchingUp, "this region fetches writes that it lacks", "That passes by itself. If it lasts, check the bandwidth between the regions"
+	}
 }
 
 // judge describes a link that runs. Proxies end streams now and then, so a link that is back within seconds works.
@@ -110,11 +126,19 @@ func (s *Regions) examine(f *wire.Findings) {
 	if !s.Ledgers.LedgerLog.IsLeader() {
 		return
 	}
-	r := &s.state.Load().Region
+	st := s.state.Load()
+	r := &st.Region
 	report := func(name, what, next string, since time.Time) {
 		f.Trouble(wire.Trouble{Area: trouble.AreaRegion, Name: name, What: what, Next: next, Since: since})
 	}
-	for _, c := range s.conditions(r) {
+	switch {
+	case st.record.Waits(r):
+		report(r.ID.Name, "this region is new or restored, and serves no global variable until it has caught up", waitsFor(st), time.Time{})
+	case st.record.Unconfirmed(r):
+		report(r.ID.Name, "this region is new or restored, and serves global variables that may be empty or outdated, because no other region answered in time",
+			"That passes when it has caught up with another region. If there is none, run siloctl remove-region", time.Time{})
+	}
+	for _, c := range s.conditions(st) {
 		// With a zero time, a trouble counts from when it was first found.
 		switch c.state {
 		case trouble.LinkConnecting, trouble.LinkCatchingUp:

@@ -1,7 +1,6 @@
 package regions
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,20 +8,21 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// Each use of a global variable first calls Await, on its own goroutine. Await waits while the region is fetching its
-// variables, or lacks writes that the caller's session token has seen. It reads a state: an immutable copy of what ledger 0
-// says of the region, which followLedger replaces after each change.
+// Each use of a global variable first calls Await, on its own goroutine. Await waits while a new or restored region has
+// not caught up, while the ledger joins the states of a transfer, and while the region lacks writes that the caller's session
+// token has seen. It reads a state: an immutable copy of what ledger 0 says of the region, which followLedger replaces after
+// each change.
 
 const (
-	// patience is for how long global variables wait after the last progress of catching up. Then the sender counts as dead.
-	patience = 5 * time.Second
 	// defaultWait bounds the wait of a caller without a deadline.
 	defaultWait = 10 * time.Second
 	// answerTime is the least that a wait leaves of its caller's time. The caller may ask each replica in turn.
@@ -31,6 +31,7 @@ const (
 
 var (
 	errCatchingUp = fmt.Errorf("the region is fetching its global variables. Try again: %w", wire.ErrNotExecuted)
+	errJoining    = fmt.Errorf("the region is new or restored, and has not caught up with the others. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
 	errNoRegion   = fmt.Errorf("the ledger has yet to take the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
 	errBehind     = fmt.Errorf("writes of another region have not arrived: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
 )
@@ -38,23 +39,36 @@ var (
 // state is what the ledger has said of its region lately. Readers use it without the ledger's lock. It is never changed.
 type state struct {
 	commit.Region
-	pos       uint64        // the ledger said it here, or before
-	opened    uint64        // the position since which the region serves
-	waitUntil time.Time     // because the region catches up
-	replaced  chan struct{} // closed when there is a newer state
+	record   region.Record
+	pos      uint64        // the ledger said it here, or before
+	opened   uint64        // the position since which the region serves
+	replaced chan struct{} // closed when there is a newer state
+}
+
+// isOpen says that global variables may be used.
+func (st *state) isOpen() bool { return st.Serves() && !st.record.Waits(&st.Region) }
+
+// readState reads the ledger. The record is written before a region is set up, so it is read after the region.
+func (s *Regions) readState() *state {
+	st := &state{Region: s.Ledgers.Ledger.Region(), replaced: make(chan struct{})}
+	st.record, _ = region.ReadRecord(s.Ledgers.Ledger)
+	st.pos = s.Ledgers.Ledger.Pos()
+	return st
 }
 
 // followLedger replaces the state after each change, until the incarnation ends.
 func (s *Regions) followLedger() {
 	changed := make(chan struct{}, 1)
 	defer s.Ledgers.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
-	var p progress
+	defer s.Ledgers.Ledger.WatchWrites(func(writes []commit.Write) {
+		if slices.ContainsFunc(writes, func(w commit.Write) bool { return w.Key == region.RecordKey }) {
+			lifetime.Signal(changed)
+		}
+	})()
 	for {
-		old := s.state.Load()
-		next := &state{Region: s.Ledgers.Ledger.Region(), opened: old.opened, replaced: make(chan struct{})}
-		next.pos, next.waitUntil = s.Ledgers.Ledger.Pos(), p.note(&next.Region)
-		// opened follows the position while the region does not serve or catches up, and stands still afterwards.
-		if !old.Serves() || !old.waitUntil.IsZero() {
+		old, next := s.state.Load(), s.readState()
+		// opened follows the position while the region does not serve, and stands still afterwards.
+		if next.opened = old.opened; !old.isOpen() {
 			next.opened = next.pos
 		}
 		s.state.Store(next)
@@ -65,51 +79,6 @@ func (s *Regions) followLedger() {
 			return
 		}
 	}
-}
-
-// progress is the furthest that catching up has come. A transfer that repeats itself makes none, so a link that fails again and
-// again does not keep the variables waiting.
-type progress struct {
-	at time.Time // zero unless the region catches up
-
-	// These are of a transfer of states.
-	sender string
-	done   commit.Tag
-	pieces uint64
-	// met counts the regions that a new one has heard before a transfer.
-	met int
-}
-
-// note returns until when global variables wait, or zero. They wait during a transfer, and in a new region that has yet to
-// get the others' writes. They would otherwise look old or empty. But they wait only for patience after the last progress.
-func (p *progress) note(r *commit.Region) time.Time {
-	now := progress{at: time.Now(), sender: r.Stage.Sender, done: r.Stage.Transfer.Done, pieces: r.Stage.Received()}
-	if now.sender == "" {
-		var isNew bool
-		if now.met, isNew = newcomer(r); !isNew {
-			*p = progress{}
-			return time.Time{}
-		}
-	}
-	// A transfer sends the variables in the order of their tags, which are hashes. done is the last whole one.
-	order := bytes.Compare(now.done[:], p.done[:])
-	if p.at.IsZero() || now.sender != p.sender || now.met > p.met || order > 0 || order == 0 && now.pieces > p.pieces {
-		*p = now
-	}
-	return p.at.Add(patience)
-}
-
-// newcomer says whether a region has no global write, while the others may have some. met counts the regions that it has
-// heard from.
-func newcomer(r *commit.Region) (met int, is bool) {
-	linked, ahead := false, false
-	for _, other := range r.Others {
-		// The cluster of another region is known from the first contact on.
-		if linked = linked || !other.Removed; other.ID.Cluster != "" {
-			met, ahead = met+1, ahead || len(other.Has) > 0
-		}
-	}
-	return met, linked && (met == 0 || ahead) && len(r.Has()) == 0
 }
 
 // Await implements variables.Region. The empty kind stands for no particular variable. The caller's replica must have
@@ -129,16 +98,12 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 		case why == wire.ErrSessionLost || errors.Is(why, wire.ErrDeleted):
 			return 0, why
 		case late == nil:
-			late = time.After(longestWait(ctx))
-		}
-		var impatient <-chan time.Time
-		if left := time.Until(st.waitUntil); left > 0 {
-			impatient = time.After(left)
+			if late = time.After(longestWait(ctx)); s.hasLostOwn(ctx, st, wanted) {
+				return 0, wire.ErrSessionLost
+			}
 		}
 		select {
 		case <-st.replaced:
-			continue
-		case <-impatient:
 			continue
 		case <-late:
 		case <-ctx.Done():
@@ -200,7 +165,7 @@ func longestWait(ctx context.Context) time.Duration {
 func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 	switch {
 	// Contradicts: the ledger has other writes under the same numbers, because a ledger has gone back in time.
-	case len(wanted) > 0 && (st.Contradicts(wanted) != nil || st.neverGets(wanted)):
+	case len(wanted) > 0 && (st.Contradicts(wanted) != nil || region.NeverGets(&st.Region, wanted)):
 		return wire.ErrSessionLost
 	case len(wanted) > 0 && !st.Has().Covers(wanted):
 		return errBehind
@@ -212,19 +177,51 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 		return nil
 	case !st.IsGlobal(kind) || !st.Founded:
 		return errNoRegion
-	case !st.Serves() || time.Now().Before(st.waitUntil):
+	case st.record.Waits(&st.Region):
+		return errJoining
+	case !st.Serves():
 		return errCatchingUp
 	}
 	return nil
 }
 
-// neverGets says that writes of another cluster are missing, and that no region is left to send them.
-func (st *state) neverGets(wanted commit.Vector) bool {
-	if !st.Founded || !st.Serves() || slices.ContainsFunc(st.Others, func(other commit.LinkedRegion) bool { return !other.Removed }) {
+// hasLostOwn says that a token has writes of this very cluster which its ledger lacks, because the silos have started from
+// copies of their directories. It asks the leader, because this silo's replica may only be behind.
+func (s *Regions) hasLostOwn(ctx context.Context, st *state, wanted commit.Vector) bool {
+	own := st.ID.Origin()
+	if !st.Founded || wanted.Of(own) <= st.Has().Of(own) {
 		return false
 	}
-	foreign := slices.DeleteFunc(slices.Clone(wanted), func(one commit.Serial) bool { return one.Origin == st.ID.Origin() })
-	return !st.Has().Covers(foreign)
+	_, err := s.CatchUp(ctx)
+	r := s.Ledgers.Ledger.Region()
+	return err == nil && wanted.Of(own) > r.Has().Of(own)
+}
+
+// AwaitView returns when a view may be read. One that is computed from a global variable waits while the region is new or
+// restored, and has not caught up. s may be nil.
+func (s *Regions) AwaitView(ctx context.Context, name string) error {
+	if s == nil {
+		return nil
+	}
+	node := s.Kinds[name].Node()
+	if st := s.state.Load(); node == nil || st.Founded && !st.record.Waits(&st.Region) {
+		return nil
+	}
+	return s.awaitSources(ctx, node.Bound.Spec())
+}
+
+func (s *Regions) awaitSources(ctx context.Context, spec *flow.Spec) error {
+	if slices.Contains(s.global, spec.Source) {
+		if _, err := s.Await(ctx, spec.Source, nil); errors.Is(err, wire.ErrNotExecuted) {
+			return err
+		}
+	}
+	for _, in := range spec.Inputs {
+		if err := s.awaitSources(ctx, in); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // MayDelete returns nil once the ledger would tell the other regions of the deletion of a global variable.

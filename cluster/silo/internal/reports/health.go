@@ -45,7 +45,7 @@ func (s *Reporter) Unready() error {
 	case !s.Membership.Standing().Leased(s.Membership.Now()):
 		return errors.New("the silo has lost its lease, and serves no grains: it has not heard from a majority of the silos for too long")
 	}
-	return nil
+	return s.Hosts.Regions.Unready()
 }
 
 // troublesToSend are those that fit into a message beside the rest of a report.

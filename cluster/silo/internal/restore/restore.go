@@ -143,7 +143,9 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	pos, now := max(m.Position, ledger.Pos()), time.Now()
 	h = h.Begin(pos, now, rand.Uint64())
 	h.Resumed = true // the ledger may have gone back in time
-	h.Origins = append(h.Origins, history.Restore{From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number})
+	h.Origins = append(h.Origins, history.Restore{
+		From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: len(m.Missing) > 0,
+	})
 	ledger.Apply(pos+1, h.Entry(version, ledger.NextClient()))
 	// The entry writes the history like a block. An unchanged version shows that the ledger has refused it.
 	if written, _, _ := ledger.Get(history.Key); written == version {

@@ -307,11 +307,15 @@ func (s *Rights) NoteHandedOver(ctx context.Context) error {
 }
 
 // HasHandedOver says whether a member is dead, and its last incarnation has handed its writes over.
-func (s *Rights) HasHandedOver(m view.Member) bool {
+func (s *Rights) HasHandedOver(m view.Member) bool { return HasHandedOver(s.Ledger, m) }
+
+// HasHandedOver is [Rights.HasHandedOver] by a replica of ledger 0.
+func HasHandedOver(ledger *commit.Ledger, m view.Member) bool {
 	if m.Alive() {
 		return false
 	}
-	e, err := s.record(ActorOf(m.ID))
+	_, value, _ := ledger.Get(recordKey(ActorOf(m.ID)))
+	e, err := decodeRecord(value)
 	return err == nil && e.Rested == m.Incarnation
 }
 

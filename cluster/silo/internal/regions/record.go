@@ -1,0 +1,168 @@
+package regions
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file writes the region.Record, and answers the readiness probe from it. The decisions are in package region.
+//
+// A load balancer that goes by that probe keeps other regions from a region that is not ready. Two such regions still cannot
+// wait for each other: a region is not ready from its very start, and it only waits for one that has answered, and so is
+// ready for good.
+
+const (
+	// newFor is how long after its bootstrap a cluster counts as new.
+	newFor = time.Minute
+	// unreviewedFor is how long a leader may leave the record of a waiting region alone. After that it counts as one of an
+	// earlier release.
+	unreviewedFor = 15 * time.Second
+)
+
+// beginJoining notes that the region is new or restored, if a command is about to set it up. A cluster without global writes
+// that gets its first links is new too.
+func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
+	begins := !r.Founded || len(r.Others)+len(r.Has()) == 0
+	if !begins || len(r.Others)+len(c.Others) == 0 {
+		return nil
+	}
+	rec, version := region.ReadRecord(s.Ledgers.Ledger)
+	if rec.Joining != nil && rec.Joining.Cluster == c.Cluster {
+		return nil
+	}
+	rec.Joining = &region.Joining{Cluster: c.Cluster, WasRunning: !s.isNew(r)}
+	rec.Repair = rec.Repair.Restored(r, s.Ledgers.Eras.History().Founding().Partial)
+	return s.writeRecord(rec, version)
+}
+
+// isNew says that the cluster has just been bootstrapped, or was restored and is no region yet.
+func (s *Regions) isNew(r *commit.Region) bool {
+	eras := s.Ledgers.Eras.History().Eras // the id of an era is about the time of its start
+	return r.ID.Cluster != "" && !r.Founded || len(eras) == 0 || time.Since(time.Unix(0, int64(eras[0].ID))) < newFor
+}
+
+func (s *Regions) writeRecord(rec region.Record, version commit.Attempt) error {
+	ctx, cancel := context.WithTimeout(s.Life.Context(), proposalTime)
+	defer cancel()
+	_, err := s.Blocks.Write(ctx, []commit.Read{{Key: region.RecordKey, Version: version}}, []commit.Write{{Key: region.RecordKey, Value: rec.Encode()}})
+	return err
+}
+
+// keepRecord reviews the record while this silo runs the links, until the incarnation ends.
+//
+// A leader of an earlier release serves without a review, and would leave the other silos waiting for as long as it leads.
+// They notice that by the era in the record, and then serve too.
+func (s *Regions) keepRecord() {
+	failing := s.Health.Chore("region-record", "the ledger does not take the record of the region, so a new region stays unready and lost data is not fetched",
+		"See the cause, and whether the ledger has a leader")
+	reviewed := time.Now()
+	s.Life.Repeat(region.TickEvery, func() {
+		var err error
+		if links := s.status.Load(); links != nil {
+			reviewed, err = time.Now(), s.review(*links)
+		} else if !s.isUnreviewed() {
+			reviewed = time.Now()
+		} else if time.Since(reviewed) >= unreviewedFor {
+			err = s.stopWaiting()
+		}
+		failing.Note(err)
+	})
+}
+
+// isUnreviewed says that the region waits, and that the present leader of the ledger has not reviewed that.
+func (s *Regions) isUnreviewed() bool {
+	st := s.state.Load()
+	_, led := s.Ledgers.LedgerLog.Leader()
+	return led && st.Serves() && st.record.Waits(&st.Region) && st.record.Joining.Era != s.Ledgers.Ledger.Era()
+}
+
+func (s *Regions) stopWaiting() error {
+	rec, version := region.ReadRecord(s.Ledgers.Ledger)
+	if rec.Joining == nil {
+		return nil
+	}
+	rec.Joining.Serves = true
+	return s.writeRecord(rec, version)
+}
+
+// review writes the record anew if the facts have changed it.
+func (s *Regions) review(links []region.Status) error {
+	ledger, members := s.Ledgers.Ledger, s.Self.Views.Current()
+	f := region.Facts{Links: links, Stores: ledger.Silos(), Replicas: s.leastReplicas(), Era: ledger.Era()}
+	// A store has not left while variables are placed on it. A repair would send their states there.
+	for _, m := range members.Keepers() {
+		f.Stores = append(f.Stores, string(m.ID))
+	}
+	slices.Sort(f.Stores)
+	f.Stores = slices.Compact(f.Stores)
+	f.HandedOver = func(store string) bool {
+		m, known := members.Member(view.SiloID(store))
+		return known && rights.HasHandedOver(ledger, m)
+	}
+	f.Region = ledger.Region()
+	rec, version := region.ReadRecord(ledger)
+	if next := rec.Review(f); !bytes.Equal(next.Encode(), rec.Encode()) {
+		return s.writeRecord(next, version)
+	}
+	return nil
+}
+
+// leastReplicas returns the least number of replicas that this build declares for a global variable.
+func (s *Regions) leastReplicas() int {
+	least := math.MaxInt
+	for _, kind := range s.global {
+		if n := s.Kinds[kind].Variable().Replicas; n != wire.Everywhere {
+			least = min(least, cmp.Or(n, view.DefaultReplicas))
+		}
+	}
+	return least
+}
+
+// Unready says why no users should be sent to this region yet. s may be nil. A cluster that was running before it became a
+// region stays ready, because its application would otherwise be down. Only its global variables wait.
+func (s *Regions) Unready() error {
+	if s == nil {
+		return nil
+	}
+	st := s.readState() // followLedger may not have run yet
+	switch {
+	case !st.Founded && len(s.global) > 0 && s.hasAddresses() && s.isNew(&st.Region):
+		return errors.New("the region is being set up")
+	case st.record.Waits(&st.Region) && !st.record.Joining.WasRunning:
+		return fmt.Errorf("the region is new or restored, and has not caught up with the others. %s", waitsFor(st))
+	}
+	return nil
+}
+
+// hasAddresses says whether the settings name another region.
+func (s *Regions) hasAddresses() bool {
+	for name := range s.Settings.Addresses {
+		if name != s.Settings.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// waitsFor says what a joining region waits for, and what to do about it.
+func waitsFor(st *state) string {
+	awaited := st.record.Awaited(&st.Region)
+	if len(awaited) == 0 {
+		return fmt.Sprintf("It waits up to %v for their answers", region.AnswerTime)
+	}
+	return fmt.Sprintf("It waits for the writes of %s. See the links in siloctl status. To serve without those writes, run siloctl remove-region here",
+		strings.Join(awaited, ", "))
+}
