@@ -61,6 +61,8 @@ type Admission struct {
 	Earlier *Context
 	// InBlock says that the write is of an atomic block, whose earlier writes the state lacks.
 	InBlock bool
+	// Stamps, if not nil, says that the write is admitted already, and is only visited for its timestamps. Handed must be set.
+	Stamps *Stamps
 
 	// The remaining fields are results. Refused is nil if the write is admitted.
 	Refused *Inadmissible
@@ -171,6 +173,10 @@ func (a *Admission) drops(r Run) bool {
 // not be minted yet, because a later add with such a dot would be dead at once. observes refuses the write, or takes those
 // dots out of observed.
 func (a *Admission) observes(observed, held *Context) {
+	if a.Stamps != nil {
+		a.Changed = a.Stamps.rename(observed) || a.Changed
+		return
+	}
 	var dropped Context
 	for r := range observed.Runs() {
 		switch {
@@ -224,6 +230,7 @@ func (a *Admission) latest() int64 { return a.Now + int64(DefaultMaxDrift) }
 
 // Writes checks a last-writer-wins write with the timestamp at, which replaces one with the timestamp held.
 func (a *Admission) Writes(at, held int64) {
+	a.Stamps.note(at, held)
 	// The ledger moves a device's timestamp back to about latest. loses says that the write would win with the device's
 	// timestamp, but not with that one.
 	ahead := a.Handed && at > a.latest()
@@ -248,6 +255,9 @@ func (a *Admission) stamped(s stamp, held int64) stamp {
 		if a.Writes(s.at, held); a.Stranger && !a.Handed && s.at != DraftTime && s.at > a.latest() {
 			s.at, a.Changed = a.latest(), true
 		}
+		if a.Stamps != nil && a.Stamps.At != 0 && held == noStamp {
+			s.at, a.Changed = a.Stamps.At, true
+		}
 	case a.carried && a.Stranger && s.at > max(a.latest(), nextStamp(0, held)): // another actor's write that is too far ahead
 		a.unseen(s.actor)
 	}
@@ -259,7 +269,7 @@ type admitter[L any] interface{ admit(state L, a *Admission) }
 
 // Admit compares a draft with a state, which may be nil and is not changed. It costs a walk over the draft. A type of another
 // package is checked as far as its Effect hands parts on to types of this one. Unless it is a struct with a Layout, that
-// costs a copy of its state, and is done only for strangers.
+// costs a copy of its state, and is done only for strangers and for Admission.Stamps.
 func Admit[L Lattice[L]](draft, state L, a *Admission) {
 	if draft.IsEmpty() {
 		return
@@ -276,7 +286,7 @@ func Admit[L Lattice[L]](draft, state L, a *Admission) {
 	visit := &admissionWalk{Admission: a, whole: state}
 	m := &Minter{Actor: draftActor, draft: true, rules: draftRules{check: true, admit: visit}}
 	_, _ = op.Effect(m, none.Clone()) // its errors come again when the draft takes effect
-	if visit.whole = nil; visit.parts && a.Stranger {
+	if visit.whole = nil; visit.parts && (a.Stranger || a.Stamps != nil) {
 		_, _ = op.Effect(m, state.Clone())
 	}
 }

@@ -272,7 +272,7 @@ package crdt
 //
 //	dots and contexts     dot.go, context.go, causal.go
 //	encoding              wire.go, codec.go, *wire.go; crdt.proto describes the bytes
-//	drafts                draft*.go, admit*.go, gaps.go, overflow.go; late.go for atomic blocks; names.go for devices
+//	drafts                draft*.go, admit*.go, gaps.go, overflow.go; late.go and stamps.go for atomic blocks; names.go for devices
 //	other builds          kept.go, keymap.go, setkept.go for values; opaque.go, fields.go for fields of structs
 //	digests and repair    setdigest.go for types with dots; buckets.go, bloom.go for the others; pieces.go
 //	storage of Set        setstore.go, setindexed.go, setindex.go. RWSet, Graph, EWFlag, DWFlag and MVRegister wrap a Set

@@ -166,6 +166,9 @@ func (s *sequence[E]) effect(m *Minter) (*sequence[E], error) {
 // admit checks the draft s against a state; see Admission. It also refuses a stranger's insertion that would never show: one
 // without a place, in a cycle, or below an id that is not in the state's order.
 func (s *sequence[E]) admit(state *sequence[E], a *Admission) {
+	if a.Stamps != nil { // a sequence has no timestamps, and no provisional dots
+		return
+	}
 	if a.Stranger && s.unanchored(state) {
 		a.Depends = true
 		a.Refuse(Hopeless, "the change inserts something without a position: read the variable, and make the change again")

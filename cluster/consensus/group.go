@@ -77,6 +77,10 @@ type Config struct {
 	CheckTables bool
 	// Form says which form an entry has, from 1: see [Store.Require]. Nil: all entries have the first.
 	Form func(entry []byte) int
+	// Amend, if set, may replace entries just before the leader appends them to the log, and returns whether it has. Those
+	// entries are the ones from index first on. The ones before them are already in flight. The FSM has applied all that
+	// precedes these, and possibly some of them. Amend must neither keep the slice nor change an entry in place.
+	Amend func(entries [][]byte, first int) bool
 	// Seed, if set, is the state that a founder's empty log begins with. Only a store that founds alone may have one.
 	Seed *Seed
 
@@ -363,6 +367,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	g.machine.startFrom(end, restored)
 	g.queue = &queue{
 		apply:   g.apply,
+		amend:   cfg.Amend,
 		ready:   g.proposable,
 		leader:  g.knownLeader,
 		distant: &trans.distant,

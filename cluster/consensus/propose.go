@@ -97,6 +97,9 @@ type queue struct {
 	ready  func() error // nil: submit; errUnconfirmed: wait for a wake; else fail what waits
 	leader func() Server
 
+	amend   func(entries [][]byte, first int) bool // Config.Amend
+	entries [][]byte                               // memory for its argument; only run uses it
+
 	commits *commits     // nil without Config.Prompt
 	distant *atomic.Bool // the transport's; nil: never
 
@@ -191,8 +194,15 @@ func (q *queue) step() bool {
 		q.mu.Unlock()
 		return false
 	}
+	var ahead []*batch
+	if q.amend != nil {
+		ahead = slices.Clone(q.inFlight)
+	}
 	b := q.pack()
 	q.mu.Unlock()
+	if q.amend != nil {
+		q.amendBatch(b, ahead)
+	}
 	future := q.apply(b.data, enqueueTimeout)
 	go q.finish(b, future) // ends with raft at the latest, see endWith
 	return true
@@ -222,6 +232,24 @@ func (q *queue) pack() *batch {
 	q.batches++
 	q.packed += uint64(n)
 	return b
+}
+
+// amendBatch passes the entries of b to Config.Amend, after those of the batches that are in flight ahead of it.
+func (q *queue) amendBatch(b *batch, ahead []*batch) {
+	entries := q.entries[:0]
+	for _, earlier := range ahead {
+		entries, _ = appendSplit(entries, earlier.data) // pack has made the batch, so it is valid
+	}
+	first := len(entries)
+	entries, _ = appendSplit(entries, b.data)
+	if q.amend(entries, first) {
+		b.data = append(make([]byte, 0, len(b.data)), batchVersion)
+		for _, entry := range entries[first:] {
+			b.data = appendEntry(b.data, entry)
+		}
+	}
+	clear(entries)
+	q.entries = entries
 }
 
 // finish settles a batch by raft's answer. That is the outcome which machine.Apply has returned (fsm.go): the results of the

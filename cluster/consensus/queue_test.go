@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -316,4 +317,32 @@ func TestProposalsInOneBatchKeepTheirResults(t *testing.T) {
 			require.Equal(t, fmt.Sprint(k), string(result))
 		}
 	}
+}
+
+func TestAmendSeesTheBatchesInFlight(t *testing.T) {
+	t.Parallel()
+	q := newTestQueue(t)
+	q.distant = new(atomic.Bool)
+	q.distant.Store(true)
+	q.amend = func(entries [][]byte, first int) bool {
+		entries[first] = fmt.Appendf(nil, "%s after %s", entries[first], entries[:first])
+		return true
+	}
+	a := q.put(t, "a")
+	q.waitTaken(t)
+	b := q.put(t, "b")
+	q.waitTaken(t)
+	q.raft.answer(0, nil)
+	q.raft.answer(1, nil)
+	<-a.Done()
+	logged, err := b.Wait(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, "b after [a after []]", string(logged))
+
+	c := q.put(t, "c")
+	q.waitTaken(t)
+	q.raft.answer(2, nil)
+	logged, err = c.Wait(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, "c after []", string(logged))
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/schemas"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/stamps"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/undeclared"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -300,6 +301,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	// A seed is the state with which a ledger begins; there are none without a backup. Prompt has the leader tell followers
 	// of a commit at once.
 	data.Seed, data.Prompt = seeds[0], true
+	data.Amend = stamps.Amend(s.silo.kinds, ledger)
 	group, err := open(ledgers.LedgerGroup, data)
 	if err != nil {
 		return err

@@ -52,7 +52,10 @@ func (r *typedOperations[L, D, O]) admitted(state L, op []byte, a *crdt.Admissio
 	if err != nil {
 		return nil, err
 	}
-	if r.admit(o, state, a); a.Refused != nil || a.Handed && !a.Changed {
+	if r.admit(o, state, a); a.Stamps != nil {
+		a.Refused = nil // the state has only some deltas of the variable, so the verdict means nothing
+	}
+	if a.Refused != nil || a.Handed && !a.Changed {
 		return op, nil
 	}
 	if !a.Handed {

@@ -1,0 +1,186 @@
+package stamps
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Amend returns the consensus.Config.Amend of ledger 0. It is nil for a build without global variables.
+func Amend(kinds map[string]wire.Kind, ledger *commit.Ledger) func(entries [][]byte, first int) bool {
+	global := map[string]wire.Lattice{}
+	for name, k := range kinds {
+		if v := k.Variable(); v != nil && v.Global {
+			global[name] = v.Lattice
+		}
+	}
+	if len(global) == 0 {
+		return nil
+	}
+	isTransaction := func(entry []byte) bool { return commit.PreviewOf(entry, global).Late }
+	return func(entries [][]byte, first int) bool {
+		if !slices.ContainsFunc(entries[first:], isTransaction) {
+			return false
+		}
+		b := batch{global: global, ledger: ledger, unapplied: map[wire.ID]*unapplied{}}
+		return b.amend(entries, first)
+	}
+}
+
+// batch visits entries in the order of the log.
+type batch struct {
+	global    map[string]wire.Lattice // by kind
+	ledger    *commit.Ledger
+	unapplied map[wire.ID]*unapplied
+}
+
+// unapplied is what the entries that were visited so far will do to one variable.
+type unapplied struct {
+	newest   int64       // no write of their decisions gets a greater timestamp
+	imported [][]byte    // deltas of other regions that are not joined into state yet
+	state    wire.Object // nil until a transaction needs it
+}
+
+func (b *batch) of(variable wire.ID) *unapplied {
+	u := b.unapplied[variable]
+	if u == nil {
+		u = &unapplied{}
+		b.unapplied[variable] = u
+	}
+	return u
+}
+
+// amend rewrites the transactions in the entries from first on, and says whether there was one.
+func (b *batch) amend(entries [][]byte, first int) (changed bool) {
+	for i, entry := range entries {
+		if p := commit.PreviewOf(entry, b.global); !p.Imports && !p.Operates {
+			continue
+		}
+		commands, _ := commit.DecodeEntry(entry) // the ledger refuses an entry that cannot be decoded
+		rewritten := false
+		for _, c := range commands {
+			if in, ok := c.(commit.Import); ok {
+				b.noteImport(in)
+				continue
+			}
+			// An operation that cannot be read stays as it is. The ledger refuses it, and tells its sender why.
+			d := commit.ShareOf(c)
+			if done, err := b.stamp(d.Ops, i >= first && d.Late); done && err == nil {
+				rewritten = true
+			}
+		}
+		if rewritten {
+			entries[i], changed = commit.EncodeEntry(commands...), true
+			entries[i][0] = entry[0] // the format, which commit.Exactly may have raised
+		}
+	}
+	return changed
+}
+
+func (b *batch) noteImport(in commit.Import) {
+	for _, e := range in.Entries {
+		for _, c := range e.Changes {
+			if len(c.Delta) > 0 {
+				u := b.of(c.Variable)
+				u.imported = append(u.imported, c.Delta)
+			}
+		}
+	}
+}
+
+var errPanics = errors.New("an operation makes its type panic")
+
+// stamp notes which timestamps the operations of one decision can get. If rewrite is set and they have several last-writer-wins
+// writes, it also gives these one timestamp, and returns true. After an error the operations are as they were.
+func (b *batch) stamp(ops []commit.Operation, rewrite bool) (done bool, err error) {
+	defer func() {
+		if recover() != nil { // a type of the application must not end the leader
+			done, err = false, errPanics
+		}
+	}()
+	var writes, newest int64
+	stamped := map[wire.ID]bool{}
+	for _, o := range ops {
+		found, err := b.visit(o)
+		if err != nil {
+			return false, err
+		}
+		if found.Writes > 0 {
+			writes, newest, stamped[o.Variable] = writes+int64(found.Writes), max(newest, found.Newest), true
+		}
+	}
+	// The ledger raises a write to at most one above the write before it. So at is above all writes that a later one of this
+	// transaction replaces. Only an update of a record that the transaction has created is raised above at.
+	if newest >= math.MaxInt64-writes-2 {
+		return false, nil // no such timestamp is left
+	}
+	at := newest + writes
+	for variable := range stamped {
+		b.of(variable).newest = at + 1
+	}
+	if !rewrite || writes < 2 {
+		return false, nil
+	}
+	return true, b.restamp(ops, stamped, at)
+}
+
+// visit counts the last-writer-wins writes of an operation on a global variable. It also finds a timestamp that is at least as
+// great as theirs, and as those of the writes that the ledger will compare them with.
+func (b *batch) visit(o commit.Operation) (found crdt.Stamps, err error) {
+	lattice := b.global[o.Variable.Kind()]
+	if lattice == nil {
+		return found, nil
+	}
+	if _, err := admit(lattice.New(), o.Op, &found); err != nil || found.Writes == 0 {
+		return found, err
+	}
+	u := b.of(o.Variable)
+	held := crdt.Stamps{Newest: u.newest}
+	compare := func(state wire.Object) error {
+		_, err := admit(state, o.Op, &held)
+		return err
+	}
+	if u.joinImported(lattice) {
+		err = compare(u.state)
+	}
+	err = errors.Join(err, b.ledger.Recent(o.Variable, compare))
+	found.Newest = max(found.Newest, held.Newest)
+	return found, err
+}
+
+// joinImported brings state up to date, and says whether there is one.
+func (u *unapplied) joinImported(lattice wire.Lattice) bool {
+	for _, delta := range u.imported {
+		if u.state == nil {
+			u.state = lattice.New()
+		}
+		_, _ = u.state.Join(delta) // the link has checked the delta
+	}
+	u.imported = nil
+	return u.state != nil
+}
+
+// restamp gives the timestamp at to the writes of some variables.
+func (b *batch) restamp(ops []commit.Operation, variables map[wire.ID]bool, at int64) error {
+	each := make(map[wire.ID][][]byte, len(variables))
+	for _, o := range ops {
+		if variables[o.Variable] {
+			each[o.Variable] = append(each[o.Variable], o.Op)
+		}
+	}
+	for variable, its := range each {
+		if err := restamp(b.global[variable.Kind()], its, at); err != nil {
+			return err
+		}
+	}
+	for i, o := range ops {
+		if rest := each[o.Variable]; len(rest) > 0 {
+			ops[i].Op, each[o.Variable] = rest[0], rest[1:]
+		}
+	}
+	return nil
+}

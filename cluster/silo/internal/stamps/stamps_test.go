@@ -1,0 +1,91 @@
+package stamps
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+var (
+	text  = crdt.StringCodec[string]()
+	kinds = map[string]wire.Kind{
+		"global": variable.RegisterKindBy(variable.By[string](variable.Register[string]("global", variable.Global)), text),
+		"local":  variable.RegisterKindBy(variable.By[string](variable.Register[string]("local")), text),
+	}
+)
+
+func write(kind, key string, at int64) commit.Operation {
+	return commit.Operation{Variable: wire.NewID(kind, key), Op: crdt.AppendRegisterOp(nil, crdt.RegisterOp[string]{Value: "v", Timestamp: at}, text)}
+}
+
+func decision(ops ...commit.Operation) commit.Decision {
+	return commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}, Ops: ops, Late: true}
+}
+
+func transaction(ops ...commit.Operation) []byte { return commit.EncodeEntry(decision(ops...)) }
+
+func timestamps(t *testing.T, entry []byte) (all []int64) {
+	commands, err := commit.DecodeEntry(entry)
+	require.NoError(t, err)
+	for _, o := range commit.ShareOf(commands[0]).Ops {
+		op, err := crdt.DecodeRegisterOp(o.Op, text)
+		require.NoError(t, err)
+		all = append(all, op.Timestamp)
+	}
+	return all
+}
+
+func TestTheTimestampIsAboveEntriesThatAreNotApplied(t *testing.T) {
+	t.Parallel()
+	plain := decision(write("global", "a", 500))
+	plain.Late = false
+	delta := crdt.NewRegister(text).Set(500, 7, "other").Append(nil, text)
+	changes := []commit.GlobalChange{{Variable: wire.NewID("global", "a"), Delta: delta}}
+	for name, ahead := range map[string][]byte{
+		"a transaction":             transaction(write("global", "a", 500)),
+		"one over several ledgers":  commit.EncodeEntry(commit.Conclude{Share: decision(write("global", "a", 500)), Participants: []int{1}}),
+		"a write outside of one":    commit.EncodeEntry(plain),
+		"a write of another region": commit.EncodeEntry(commit.Import{Entries: []commit.GlobalEntry{{Changes: changes}}}),
+	} {
+		for first := range 2 { // the entry is in the same batch, or in flight
+			own := commit.Exactly(transaction(write("global", "a", 100), write("local", "a", 110), write("global", "b", 120)))
+			entries := [][]byte{ahead, own}
+			require.True(t, Amend(kinds, commit.NewLedger(commit.Config{}))(entries, first), name)
+			require.Equal(t, ahead, entries[0], name)
+			require.Equal(t, commit.Form(own), commit.Form(entries[1]), name)
+			at := timestamps(t, entries[1])
+			require.Greater(t, at[0], int64(500), name)
+			require.Equal(t, []int64{at[0], 110, at[0]}, at, name)
+		}
+	}
+}
+
+func TestOtherEntriesStayAsTheyAre(t *testing.T) {
+	t.Parallel()
+	unreadable := write("global", "b", 2)
+	unreadable.Op = []byte{0xff}
+	entries := [][]byte{
+		transaction(write("global", "a", 1), write("global", "b", 2)), // it is in flight
+		transaction(write("global", "a", 1), write("local", "b", 2)),
+		transaction(write("global", "a", 1), unreadable),
+		transaction(write("global", "c", 1), write("global", "d", math.MaxInt64-2)),
+		transaction(write("global", "a", 1), write("global", "b", 2))[:20],
+		nil,
+	}
+	amended := slices.Clone(entries)
+	require.False(t, Amend(kinds, commit.NewLedger(commit.Config{}))(amended, 1))
+	require.Equal(t, entries, amended)
+}
+
+func TestATransactionWithoutGlobalWritesAllocatesNothing(t *testing.T) {
+	require.Nil(t, Amend(map[string]wire.Kind{"local": kinds["local"]}, nil))
+	amend, entries := Amend(kinds, nil), [][]byte{transaction(write("local", "a", 1), write("local", "b", 2))}
+	require.Zero(t, testing.AllocsPerRun(10, func() { amend(entries, 0) }))
+}

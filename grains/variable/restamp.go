@@ -1,0 +1,87 @@
+package variable
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/crdt"
+)
+
+// The leader of the ledger gives all last-writer-wins writes of a transaction one timestamp, if the variables are global: see
+// cluster/silo/internal/stamps. This file does that for the operations of registers and maps. Drafts need no code here, because
+// crdt.Stamps changes them.
+//
+// Restamp takes the prepared operations of one transaction on one variable, in their order, and replaces them in the slice.
+// Only the last write to each register or key gets the timestamp at. The earlier ones keep theirs, which must be lower.
+
+// Restamp gives the last operation the timestamp at.
+func (l *registerLattice) Restamp(ops [][]byte, at int64) error {
+	last := &ops[len(ops)-1]
+	op, err := crdt.DecodeRegisterOp(*last, verbatim)
+	if err != nil {
+		return err
+	}
+	op.Timestamp = at
+	*last = crdt.AppendRegisterOp(nil, op, verbatim)
+	return nil
+}
+
+// Restamp gives the last Set or removal of each key the timestamp at, and likewise the updates that follow it.
+//
+// The id of a record depends on the timestamp of its Set. An update of a record that the transaction has created still finds
+// it, because the ledger applies an update to any Set that is later than the one which it names.
+func (l *mapLattice) Restamp(ops [][]byte, at int64) error {
+	decoded := make([]mapOp, len(ops))
+	for i, op := range ops {
+		var err error
+		if decoded[i], err = l.ops.Decode(op); err != nil {
+			return err
+		}
+	}
+	replaced := map[string]bool{} // the keys that a later write sets or removes
+	restamp := func(key string, timestamp *int64) {
+		if !replaced[key] {
+			*timestamp, replaced[key] = at, true
+		}
+	}
+	updates := map[string]*crdt.RegisterMapUpdate[string]{} // the last of each key
+	for i := len(decoded) - 1; i >= 0; i-- {
+		op := &decoded[i]
+		for j := len(op.Set) - 1; j >= 0; j-- {
+			restamp(op.Set[j].Key, &op.Set[j].Timestamp)
+		}
+		for j := len(op.Remove) - 1; j >= 0; j-- {
+			restamp(op.Remove[j].Key, &op.Remove[j].Timestamp)
+		}
+		// The ledger stamps an update above the earlier ones of its record. So these are merged into the last one.
+		remaining := make([]crdt.RegisterMapUpdate[string], 0, len(op.Update)) // updates points into it, so it must not grow
+		for _, u := range op.Update {
+			switch last := updates[u.Key]; {
+			case replaced[u.Key]:
+				remaining = append(remaining, u)
+			case last != nil:
+				last.Fields = withEarlierFields(last.Fields, u.Fields)
+			default:
+				u.Timestamp = at
+				remaining = append(remaining, u)
+				updates[u.Key] = &remaining[len(remaining)-1]
+			}
+		}
+		op.Update = remaining
+	}
+	for i, op := range decoded {
+		ops[i] = l.ops.Append(nil, op)
+	}
+	return nil
+}
+
+// withEarlierFields adds to fields those of earlier that it lacks. All are sorted by number.
+func withEarlierFields(fields, earlier []crdt.FieldValue) []crdt.FieldValue {
+	byNumber := func(a, b crdt.FieldValue) int { return cmp.Compare(a.Number, b.Number) }
+	for _, f := range earlier {
+		if i, found := slices.BinarySearchFunc(fields, f, byNumber); !found {
+			fields = slices.Insert(fields, i, f)
+		}
+	}
+	return fields
+}
