@@ -121,6 +121,7 @@ func (s *Regions) Start() {
 		"See the cause, and whether the ledger has a leader")
 	s.Health.Watch(s.examine)
 	s.Life.Go(s.followLedger)
+	s.Life.Go(s.keepRecord)
 	s.Life.Go(s.pullWhileLeading)
 	s.Life.Go(func() {
 		s.Life.Repeat(region.TickEvery, func() {
@@ -161,6 +162,9 @@ func (s *Regions) configure() error {
 	}
 	if !differs {
 		return nil
+	}
+	if err := s.beginJoining(&r, c); err != nil {
+		return err
 	}
 	b, err := s.propose(s.Life.Context(), commit.EncodeEntry(c))
 	if err != nil {
