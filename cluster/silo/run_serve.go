@@ -78,6 +78,7 @@ func (s *run) host(context.Context) (err error) {
 	s.record = schemas.NewRecord(schemas.RecordConfig{
 		Self: s.self, Life: s.life, Health: s.health, Judge: s.judge, Ledger: s.ledgers.Ledger, Leaders: leaders,
 		Variables: s.variables, Blocks: s.hosts.Blocks, Warned: &s.silo.warned, Lease: s.config.Lease, Silence: s.config.Silence,
+		Linked: s.builds.NewConflicts,
 	})
 	s.past = eras.NewPast(eras.PastConfig{
 		Self: s.self, Life: s.life, Membership: s.membership, Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Variables: s.variables,

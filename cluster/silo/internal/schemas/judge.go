@@ -51,6 +51,7 @@ const (
 	adviceUnconverted = "Go back to the previous build, or put the migration back. Remove it when siloctl says that the backfill has finished. If it says \"on use\", and no old value is left, name the kind in Config.AcceptSchemas"
 	adviceGoForward   = "Go back to the build that has written that version. If that build never served, name the kind in Config.AcceptSchemas"
 	adviceRegroup     = "Keep //grain:group as it was. To place the grains anew, declare another kind, and move their states with siloctl export and import"
+	adviceLinked      = "Go back to the previous build, and generate the code of all regions from one grain_gen.lock. If this build is to replace that of the other region, name the kind in Config.AcceptSchemas"
 	adviceBeside      = "Stop all silos before you start this build, or give each migration its way back (//grain:migrate back) and keep the numbers of replicas. Until then go back to the previous build"
 )
 

@@ -40,6 +40,8 @@ type RecordConfig struct {
 	Variables *variables.Host
 	Blocks    *blocks.Coordinator
 	Warned    *sync.Once // shared by the incarnations of a silo
+	// Linked returns why a build would misread the global variables of a linked region.
+	Linked func(builds.Known, builds.Build) []schema.Difference
 
 	// As in silo.Config.
 	Lease   time.Duration
@@ -155,6 +157,9 @@ func (s *Record) tryToEnter(ctx context.Context, late bool) error {
 	}
 	if err := cmp.Or(s.Judge.judge(k, true), s.Judge.judgeBeside(s.Self.Store, k, t, running)); err != nil {
 		return err
+	}
+	if all := s.Linked(k, s.Judge.Build); len(all) > 0 {
+		return wrongBuild(all, adviceLinked)
 	}
 	next := k.Enter(view.Run{ID: s.Self.ID, Incarnation: s.Self.Incarnation}, s.Judge.Build, stores)
 	if err := s.writeKnown(ctx, version, next); err != nil {

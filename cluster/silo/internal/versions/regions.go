@@ -149,6 +149,28 @@ func (s *Builds) Misreads(kind string) error {
 	return err
 }
 
+// NewConflicts returns the conflicts that a build would add by its start. It would misread what the links have already brought.
+// A conflict that the last build of some silo has too is left out, so that silos can restart while that one is being resolved.
+func (s *Builds) NewConflicts(known builds.Known, b builds.Build) (added []schema.Difference) {
+	r, profiles := s.Ledger.Region(), s.readProfiles()
+	for _, other := range r.Others {
+		p := profiles[other.ID.Name]
+		for _, kind := range slices.Sorted(maps.Keys(b.Schemas)) {
+			if other.Removed || r.IsDropped(kind) || slices.Contains(s.AcceptSchemas, kind) {
+				continue
+			}
+			found := p.conflicts(b.Schemas[kind])
+			for _, last := range known.Builds {
+				for _, d := range p.conflicts(known.Schemas[last[kind]]) {
+					found = slices.DeleteFunc(found, sameText(d))
+				}
+			}
+			added = append(added, found...)
+		}
+	}
+	return added
+}
+
 // declaredBy returns Profile.Declared of a region, or nil if that is not known. After siloctl relink-region, the stored profile
 // may be that of another cluster.
 func (l *linked) declaredBy(other commit.LinkedRegion) map[string][]string {
