@@ -44,8 +44,10 @@ import (
 //     for the answer.
 //   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
 //     silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.
-//   - region: The link from that region is silent or paused, which is also a problem. Or the log for other regions has reached
-//     80 % of its bound, a global variable is in no build, or an erasure of another region cannot be carried out.
+//   - region: The link from that region does not work. That is a warning and not a problem, because a rolling upgrade waits
+//     for [Report.Healthy], and may be what the link needs. Or one region does not fetch the writes of another, the clocks of
+//     two regions differ by more than two seconds, the log for other regions has reached 80 % of its bound, a global variable
+//     is in no build or has conflicting schemas, or an erasure of another region cannot be carried out.
 type Trouble struct {
 	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo, network,
 	// zone or region.

@@ -120,7 +120,7 @@ func TestAConflictOfSchemasPausesForwardedWrites(t *testing.T) {
 		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 		w.awaitTotal(1, us)
 		w.cut("us", "asia")
-		require.NoError(t, eu.restart(0, withBuild(cents.Grains(), "items", "records")))
+		eu.deploy(cents.Grains(), "items", "records") // asia has told it of the conflict
 		require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
 		require.NoError(t, Total.On(eu.silos[0]).Add(w.ctx, 1))
 		w.awaitTotal(2, asia)
@@ -131,6 +131,69 @@ func TestAConflictOfSchemasPausesForwardedWrites(t *testing.T) {
 
 		require.NoError(t, us.operator.RemoveRegion(w.ctx, "eu"))
 		w.awaitTotal(2, us)
+	})
+}
+
+func TestAConflictOfSchemasIsAWarningBeforeAnyWrite(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(stock.Grains()))
+		us.awaitTrouble(conflict)
+		eu.awaitTrouble("is stored as Stock, and this build takes it for Cents")
+		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+		w.awaitTotal(1, us)
+
+		w.cut("eu", "us")
+		us.deploy(stock.Grains())
+		us.awaitTrouble(conflict)
+	})
+}
+
+// The values have arrived while the build of us had no such field.
+func TestABuildThatWouldMisreadAnotherRegionDoesNotStart(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(base.Grains()))
+		require.NoError(t, cents.Items.On(eu.silos[0]).Set(w.ctx, "tea", tea))
+		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+		w.awaitTotal(1, us)
+		eu.destroy()
+		err := us.restart(0, withBuild(stock.Grains()))
+		require.ErrorAs(t, err, new(*silo.WrongBuild))
+		require.ErrorContains(t, err, conflict)
+		require.NoError(t, us.restart(0, withBuild(cents.Grains())), "the refused build has left no trace")
+		us.awaitTea()
+	})
+}
+
+// The field was written while all regions had it. One of them goes back before the write arrives.
+func TestARollbackAfterAFieldWasWrittenPausesTheLink(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(base.Grains()))
+		us.deploy(cents.Grains())
+		time.Sleep(10 * time.Second)
+		w.cut("eu", "us")
+		require.NoError(t, tag(w.ctx, eu.silos[0]))
+		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+		us.deploy(base.Grains())
+		w.heal()
+		us.awaitPause("eu", "cards (field 3)")
+		require.ErrorAs(t, tag(w.ctx, eu.silos[0]), new(*variable.NotEverywhere))
+		us.deploy(cents.Grains())
+		w.awaitTotal(1, us)
+	})
+}
+
+// When us writes the field, only eu knows that asia lacks it.
+func TestAFieldThatAThirdRegionLacksIsStillJoined(t *testing.T) {
+	simulated(t, "eu us asia", func(t *testing.T, w *world) {
+		w.cut("us", "asia")
+		w.cut("us", "eu")
+		eu, us := w.start("eu", 1, withBuild(cents.Grains())), w.start("us", 1, withBuild(cents.Grains()))
+		w.start("asia", 1, withBuild(base.Grains()))
+		w.eventually("eu knows the build of asia", func() bool { return eu.status().Region.Links[0].State == "works" })
+		us.awaitTagging()
+		require.NoError(t, Total.On(us).Add(w.ctx, 1))
+		w.heal()
+		w.awaitTotal(1, eu)
 	})
 }
 

@@ -19,7 +19,7 @@ import (
 // with a zero byte, which no frame does, and then has its type. A receiver skips the types that it does not know. Release 0.4 knows
 // no notes, so a sender writes them only if the request has the option wantsNotes (secret.go).
 //
-// The stream begins with a statusNote. A profileNote has a versions.Profile: first the sender's own, and then those that it has of
+// The stream begins with a statusNote, which is repeated for watch.go. A profileNote has a versions.Profile: first the sender's own, and then those that it has of
 // other regions, because it forwards their writes too. They are sent again when one changes. A build is in the ledger before it
 // writes, and the receiver stores a profile before it reads on. So no write is checked before the schema that it was made with.
 
@@ -30,11 +30,20 @@ const (
 )
 
 // senderStatus is the content of a statusNote, in JSON.
-type senderStatus struct{}
+type senderStatus struct {
+	Clock time.Time `json:"clock"`
+	// Linked says that the sender's region has the caller's among its others. The rest is empty otherwise.
+	Linked bool `json:"linked,omitempty"`
+	// Fetches is the cluster that it last fetched from under the caller's name.
+	Fetches string        `json:"fetches,omitempty"`
+	Has     commit.Vector `json:"has,omitempty"`
+	// InTransfer says that it catches up by states. Has stands still meanwhile.
+	InTransfer bool `json:"inTransfer,omitempty"`
+}
 
 // noteWriter is the sender's side of the notes of one stream.
 type noteWriter struct {
-	caller   string
+	caller   greeting
 	statusAt time.Duration // when the next status is due
 	profiles [][]byte      // as last sent
 }
@@ -42,15 +51,21 @@ type noteWriter struct {
 // due returns what must be sent ahead of a frame that has been read from the ledger.
 func (w *noteWriter) due(s *Regions, now time.Duration, frame []byte) (notes [][]byte, _ error) {
 	r := s.Ledgers.Ledger.Region()
-	other := r.Other(w.caller)
+	other := r.Other(w.caller.from)
+	linked := r.Founded && other != nil && !other.Removed
 	if now >= w.statusAt {
-		status, err := json.Marshal(senderStatus{})
+		status := senderStatus{Clock: time.Now().UTC(), Linked: linked}
+		if linked {
+			status.Fetches, status.Has, status.InTransfer = other.ID.Cluster, r.Has(), r.Stage.Sender != ""
+			s.hearComplaints(w.caller) // they hold for as long as the stream lasts
+		}
+		encoded, err := json.Marshal(status)
 		if err != nil {
 			return nil, err
 		}
-		notes, w.statusAt = append(notes, append([]byte{0, statusNote}, status...)), now+statusEvery
+		notes, w.statusAt = append(notes, append([]byte{0, statusNote}, encoded...)), now+statusEvery
 	}
-	if !r.Founded || other == nil || other.Removed { // the frame is a refusal
+	if !linked { // the frame is a refusal
 		return notes, nil
 	}
 	profiles, err := s.Builds.Profiles(&r)
@@ -72,7 +87,7 @@ func (w *noteWriter) due(s *Regions, now time.Duration, frame []byte) (notes [][
 
 // noteReader is the receiver's side of the notes of one stream.
 type noteReader struct {
-	*puller
+	*Regions
 	sender   string
 	profiles int  // how many have been read
 	admitted bool // the sender's own profile was that of the expected cluster
@@ -88,6 +103,8 @@ func (n *noteReader) nextFrame(ctx context.Context, frames *frames, body io.Read
 			return b, n.forgetDeclared(ctx)
 		case !isNote:
 			return b, nil
+		case b[1] == statusNote:
+			err = n.takeStatus(b[2:])
 		case b[1] == profileNote:
 			err = n.takeProfile(ctx, b[2:])
 		}
@@ -97,11 +114,24 @@ func (n *noteReader) nextFrame(ctx context.Context, frames *frames, body io.Read
 	}
 }
 
+func (n *noteReader) takeStatus(encoded []byte) error {
+	var status senderStatus
+	if err := json.Unmarshal(encoded, &status); err != nil {
+		return n.invalid(err)
+	}
+	n.hearStatus(n.sender, status)
+	return nil
+}
+
+func (n *noteReader) invalid(err error) error {
+	return commit.LinkInvalid.Errorf("a message of region %q cannot be read: %v. Run the same release in all regions", n.sender, err)
+}
+
 // takeProfile stores the sender's own profile, or one that it forwards and that is news.
 func (n *noteReader) takeProfile(ctx context.Context, encoded []byte) error {
 	p, err := versions.DecodeProfile(encoded)
 	if err != nil {
-		return commit.LinkInvalid.Errorf("region %q has sent a note that makes no sense: %v. Run the same release in all regions", n.sender, err)
+		return n.invalid(err)
 	}
 	_, refused := n.Ledgers.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
 	if n.profiles++; n.profiles == 1 {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -132,7 +133,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	if err != nil {
 		return err
 	}
-	g := newGreeting(p.Settings.Name, e.Request, wantsNotes)
+	complaints := p.complaintsAbout(e.Region)
+	g := newGreeting(p.Settings.Name, e.Request, append([]string{wantsNotes}, complaints...)...)
 	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
 	request.Close = true // the next try gets a new connection, and perhaps another silo
 	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
@@ -144,12 +146,16 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return refusalOf(e.Region, response)
 	}
 	frames, err := g.answered(response.Header.Get(header), secrets)
-	notes := &noteReader{puller: p, sender: e.Region}
+	notes := &noteReader{Regions: p.Regions, sender: e.Region}
 	for err == nil {
 		select {
 		case <-reads:
 		case <-ctx.Done():
 			return ctx.Err()
+		}
+		// Only a request carries complaints. A transfer is not interrupted for them, because it would repeat a variable.
+		if !slices.Equal(complaints, p.complaintsAbout(e.Region)) && p.state.Load().Stage.Sender != e.Region {
+			return commit.LinkGap.Errorf("the stream is opened again with other options")
 		}
 		var frame []byte
 		if frame, err = notes.nextFrame(ctx, frames, response.Body); err == nil {

@@ -74,6 +74,7 @@ type Regions struct {
 	// closed it.
 	serving sync.RWMutex
 	streams sync.Map // the nonces of the requests that are being answered, as keys
+	watches watches
 }
 
 // Open returns nil if there are neither global variables nor settings. It starts nothing.
@@ -88,6 +89,7 @@ func Open(c Config) *Regions {
 		return nil
 	}
 	s.Settings = cmp.Or(c.Settings, &Settings{})
+	s.watches = watches{senders: map[string]senderWatch{}, told: map[complaint]time.Time{}}
 	s.state.Store(&state{replaced: make(chan struct{})})
 	c.Variables.SetRegion(s)
 	// At the close, wait until the answers to other regions have stopped using the ledger.
@@ -120,6 +122,8 @@ func (s *Regions) Start() {
 	failing := s.Health.Chore("region", "the ledger does not take the settings of the region, so global variables may not work",
 		"See the cause, and whether the ledger has a leader")
 	s.Health.Watch(s.examine)
+	s.Health.Watch(s.examineWatches)
+	s.Health.Watch(s.examineSchemas)
 	s.Life.Go(s.followLedger)
 	s.Life.Go(s.pullWhileLeading)
 	s.Life.Go(func() {

@@ -77,7 +77,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.Life.Err() == nil {
 		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Self.Views.Lull.Now()}
 		if g.has(wantsNotes) {
-			a.notes = &noteWriter{caller: g.from}
+			a.notes = &noteWriter{caller: g}
 		}
 		err = region.Serve(region.Sender{Ledger: s.Ledgers.Ledger, Host: a, Caller: g.from}, request)
 		s.Self.Log.Debug("a stream to another region has ended", "region", g.from, "error", err)
