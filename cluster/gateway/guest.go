@@ -1,12 +1,14 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -42,7 +44,7 @@ type Guest struct {
 
 // MayWrite asks whether the guest may change a variable. A refusal is wire.ErrDenied, and wraps the hook's error.
 func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
-	if variable.Kind() == record.Name {
+	if variable.Kind() == record.Name || builtin.Is(variable.Kind()) {
 		return fmt.Errorf("no session writes %v: %w", variable, wire.ErrDenied)
 	}
 	if g.Authorize == nil {
@@ -55,7 +57,7 @@ func (g *Guest) MayWrite(ctx context.Context, variable wire.ID) error {
 // MayRead asks whether the guest may read something; it sets r.Principal. A refusal is wire.ErrDenied, and wraps the
 // hook's error.
 func (g *Guest) MayRead(ctx context.Context, r wire.Reading) error {
-	if err := guard.Closed(r.View); err != nil {
+	if err := cmp.Or(guard.Closed(r.View), guard.ClosedVariable(r.Variable)); err != nil {
 		return err
 	}
 	if g.AuthorizeRead == nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -88,6 +89,9 @@ func (d *holder) mayHold(ctx context.Context, id wire.ID) error {
 	kinds := d.holds.config.Kinds
 	if kinds[id.Kind()].Variable() == nil {
 		return d.holds.unknownKind(id.Kind())
+	}
+	if err := guard.ClosedVariable(id); err != nil {
+		return err
 	}
 	if id.Kind() != record.Name {
 		return d.mayRead(ctx, id)

@@ -141,10 +141,10 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 func (h *Host) add(g *Guest, revocations uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.closed || h.revoked.last[g.Principal] > revocations { // The node tries again.
+	if h.closed || h.revoked.since(g.Principal, revocations) { // The node tries again.
 		return false
 	}
-	if g.rechecked = &h.rechecked; h.revoked.last[g.Principal] != 0 { // Its hooks must see why it was revoked.
+	if g.rechecked = &h.rechecked; h.revoked.since(g.Principal, 0) { // Its hooks must see why it was revoked.
 		g.written.addAll(allVariables)
 	}
 	if h.guests == nil {

@@ -176,12 +176,12 @@ func (d *observerProxies) end(g *proxySet) {
 	}
 }
 
-// revoke ends the proxies of a principal whose sessions have ended.
-func (d *observerProxies) revoke(principal string) {
+// revoke ends the proxies of the principals whose sessions have ended.
+func (d *observerProxies) revoke(is func(principal string) bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for who, g := range d.byKey {
-		if who.principal == principal {
+		if is(who.principal) {
 			delete(d.of, g.guest)
 			d.end(g)
 		}

@@ -93,7 +93,7 @@ func (d *Reception) Visit(r *http.Request) (_ *Visitor, done func(), _ error) {
 func (h *Host) revokedSince(a checkedLogin) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.revoked.last[a.principal] > a.revocations
+	return h.revoked.since(a.principal, a.revocations)
 }
 
 func (d *Reception) join(key visitorKey) (v *sharedVisitor, first bool) {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -21,7 +23,7 @@ var errRevoked = errors.New("the application has revoked the sessions of this pr
 // principal's entry is higher afterwards. Host.mu guards it.
 type revocations struct {
 	count uint64
-	last  map[string]uint64 // by principal, the count at its last revocation; only recent ones
+	last  map[uint64]uint64 // by the hash of a principal, the count at its last revocation; only recent ones
 }
 
 // revocationCount is what a login notes before it is checked. The host may be nil.
@@ -34,35 +36,58 @@ func (h *Host) revocationCount() uint64 {
 	return h.revoked.count
 }
 
+// since says whether a principal was revoked after a count.
+func (r *revocations) since(principal string, count uint64) bool {
+	return max(r.last[HashOf(principal)], r.last[everybody]) > count
+}
+
+// HashOf returns what stands for a name in the revocations that linked regions store. Two names with one hash are revoked
+// together, which only costs one of them a new session.
+func HashOf(name string) uint64 { return max(xxh3.HashString(name), everybody+1) }
+
+// everybody stands for all principals among their hashes.
+const everybody = 0
+
 // EndSessions ends the sessions of a principal, also those that are about to begin, and the observers that it could resume.
-func (h *Host) EndSessions(principal string) {
-	h.endSessions(principal)
+func (h *Host) EndSessions(principal string) { h.EndHashed(map[uint64]bool{HashOf(principal): true}) }
+
+// EndAllSessions is EndSessions for all principals.
+func (h *Host) EndAllSessions() { h.EndHashed(map[uint64]bool{everybody: true}) }
+
+// EndHashed is EndSessions for the principals with some hashes. It keeps the map.
+func (h *Host) EndHashed(hashes map[uint64]bool) {
+	is := func(principal string) bool { return hashes[everybody] || hashes[HashOf(principal)] }
+	h.endSessions(hashes, is)
 	for _, p := range h.Parts {
 		if c, ok := p.(*Clients); ok {
-			c.observerProxies.revoke(principal)
+			c.observerProxies.revoke(is)
 		}
 	}
 }
 
-func (h *Host) endSessions(principal string) {
+func (h *Host) endSessions(hashes map[uint64]bool, is func(principal string) bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := &h.revoked
 	if r.last == nil {
-		r.last = map[string]uint64{}
+		r.last = map[uint64]uint64{}
 	}
 	r.count++
 	count := r.count
-	r.last[principal] = count
+	for hash := range hashes {
+		r.last[hash] = count
+	}
 	time.AfterFunc(2*greetingTime, func() { // A login that takes so long gets no welcome.
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if r.last[principal] == count {
-			delete(r.last, principal)
+		for hash := range hashes {
+			if r.last[hash] == count {
+				delete(r.last, hash)
+			}
 		}
 	})
 	for g := range h.guests {
-		if g.Principal == principal {
+		if is(g.Principal) {
 			g.Session.Close(errRevoked)
 		}
 	}
@@ -100,6 +125,52 @@ func (h *Host) Recheck(id wire.ID) {
 					part.Recheck(wire.NewID(name, ""))
 				}
 			}
+		}
+	}
+}
+
+// HashedID has the HashOf of the kind and of the key of a variable or a view.
+type HashedID struct{ Kind, Key uint64 }
+
+// RecheckHashed is Recheck for some variables and views among kinds. The map has the wire.WrittenOf of each.
+func (h *Host) RecheckHashed(kinds map[string]wire.Kind, ids map[HashedID]wire.Written) {
+	named := map[uint64]string{}
+	for name := range kinds {
+		named[HashOf(name)] = name
+	}
+	found := map[wire.ID]bool{}
+	for id, written := range ids {
+		h.rechecked.addAll(written)
+		if name, ok := named[id.Kind]; ok { // Views need only the kind.
+			found[wire.NewID(name, "")] = true
+		}
+	}
+	for _, p := range h.Parts {
+		if holds, ok := p.(*Holds); ok {
+			holds.eachHeld(func(id wire.ID) {
+				if _, ok := ids[HashedID{HashOf(id.Kind()), HashOf(id.Key())}]; ok {
+					found[id] = true
+				}
+			})
+		}
+	}
+	for id := range found {
+		h.Recheck(id)
+	}
+}
+
+// eachHeld calls each with the variables that devices hold or have asked for. In place of the record of a process, it passes
+// the variable for which that runs.
+func (h *Holds) eachHeld(each func(wire.ID)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for d := range h.holders {
+		for one := range d.held.Values() {
+			id := one.id
+			if name, key, _ := record.Split(id.Key()); id.Kind() == record.Name && h.config.Kinds[name].Process() != nil {
+				id = wire.NewID(h.config.Kinds[name].Process().Of, key)
+			}
+			each(id)
 		}
 	}
 }

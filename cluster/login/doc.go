@@ -16,12 +16,16 @@
 // So a silo without a quorum still admits users who have used it within the last day. The ledger is written at the
 // first login, when a newer token has different claims, and otherwise once per hour.
 //
+// In linked regions the characters are derived from the issuer and subject under a key that the regions share, so a person
+// has one principal in all of them, even while they are cut off from each other. A principal that a region had before is
+// used by the others instead. A first login waits while the region's global variables do.
+//
 // # Erasure
 //
 // The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL"
 // erases them, and the record that leads to the principal, and ends its sessions. For 30 days the ledger keeps the time
 // of the erasure under the hash. Meanwhile only a token whose auth_time is later, by the clocks of provider and silo,
-// creates a new principal.
+// creates a new principal. Linked regions all erase the login, and keep that time permanently.
 //
 // Pages ask the provider for auth_time. If a token lacks that claim, iat is used instead, so a token refresh is
 // mistaken for a new login. With such a provider, first close the account there.

@@ -109,7 +109,7 @@ func Grains() []grains.Kind {
 	kinds := accounts.Grains()
 	for i, k := range kinds {
 		if k.Name() == accounts.UserKind {
-			kinds[i] = k.WithLookup(wire.Lookup{Kind: accounts.SubjectKind, Unlink: accounts.Unlink})
+			kinds[i] = k.WithLookup(wire.Lookup{Kind: accounts.SubjectKind, Unlink: accounts.Unlink, Drop: accounts.Drop})
 		}
 	}
 	return kinds
@@ -139,6 +139,7 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 	}
 	c = c.withDefaults()
 	l := &Login{config: c, provider: newProvider(c), principals: newPrincipals(s)}
+	l.principals.directory = siloEngine.Logins.Directory.Load
 	l.relay = newRelay(l.provider)
 	siloEngine.Logins.Add(source{l})
 	return l, nil
@@ -222,7 +223,7 @@ func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claim
 	return &grains.Claims{Name: r.Last.Name, Email: r.Last.Email, Roles: r.Last.Roles}, nil
 }
 
-func (s source) Forget(principal string) { s.principals.forget(principal) }
+func (s source) Forget(is func(principal string) bool) { s.principals.forget(is) }
 
 // Examine also does the periodic work, so that no goroutine outlives the silo.
 func (s source) Examine(f *wire.Findings) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -38,8 +39,9 @@ func keyOf(issuer, subject string) string {
 
 // principals finds the principals of persons, and remembers them.
 type principals struct {
-	silo    grains.Caller
-	failing wire.Failing
+	silo      grains.Caller
+	directory func() *logins.Directory // returns nil unless the application has global variables
+	failing   wire.Failing
 
 	mu        sync.Mutex
 	known     map[string]remembered // by keyOf
@@ -63,6 +65,11 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 	had, known := p.known[key]
 	forgotten := p.forgotten
 	p.mu.Unlock()
+	directory := p.directory()
+	if known && directory.IsErased(had.principal) { // The erasure has arrived before its revocation.
+		p.forget(func(principal string) bool { return principal == had.principal })
+		return p.of(ctx, key, t)
+	}
 	if known && t.Issued <= had.issued && time.Since(had.asked) < askEvery {
 		return had.principal, nil
 	}
@@ -72,13 +79,13 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 	}
 	asking, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	principal, err := accounts.Principal(asking, p.silo, key, t)
+	principal, err := p.ask(asking, directory, key, t)
 	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
 		return "", errNoPrincipal
 	}
 	if errors.Is(err, accounts.ErrErased) {
 		if known { // This silo has missed the erasure.
-			p.forget(had.principal)
+			p.forget(func(principal string) bool { return principal == had.principal })
 		}
 		return "", accounts.ErrErased
 	}
@@ -98,6 +105,18 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 	return principal, nil
 }
 
+func (p *principals) ask(ctx context.Context, directory *logins.Directory, key string, t accounts.Token) (principal string, err error) {
+	if directory.InUse() {
+		principal, err = accounts.LinkedPrincipal(ctx, p.silo, directory, key, t)
+	} else {
+		principal, err = accounts.Principal(ctx, p.silo, key, t)
+	}
+	if err == nil && directory.IsErased(principal) {
+		return "", accounts.ErrErased
+	}
+	return principal, err
+}
+
 // remember makes room by dropping any other. The caller holds mu.
 func (p *principals) remember(key string, r remembered) {
 	if _, known := p.known[key]; !known && len(p.known) >= maxRemembered {
@@ -109,12 +128,12 @@ func (p *principals) remember(key string, r remembered) {
 	p.known[key] = r
 }
 
-// forget drops a principal, which may have been erased.
-func (p *principals) forget(principal string) {
+// forget drops some principals, which may have been erased.
+func (p *principals) forget(is func(principal string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.forgotten++
-	maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return r.principal == principal })
+	maps.DeleteFunc(p.known, func(_ string, r remembered) bool { return is(r.principal) })
 }
 
 // sweepIfDue drops those that have not been used for long. It looks once an hour.

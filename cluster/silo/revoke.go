@@ -25,6 +25,9 @@ import (
 // It also ends the principal's observers and iterators, and its grants for friends. It takes a few round trips, and rules
 // then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
 //
+// Linked regions do the same when their links deliver the revocation, which follows this region's earlier global writes.
+// Revoke does not wait for them, but requires a majority of this region's silos.
+//
 // Call it for a lost device. To refuse the login is not enough, because at the start of a session the silo does not know
 // whose login it refuses.
 func (s *Silo) Revoke(ctx context.Context, principal string) error {
@@ -36,7 +39,9 @@ func (s *Silo) Revoke(ctx context.Context, principal string) error {
 		end, _ := ctx.Deadline()
 		half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
 		defer cancel()
-		return errors.Join(r.edges.OrderAll(half, edges.OrderEndSessions, wire.NewID("", principal)), r.edges.EndTickets(ctx, principal))
+		id := wire.NewID("", principal)
+		told := tellRegions(ctx, r, edges.OrderEndSessions, id)
+		return errors.Join(r.edges.OrderAll(half, edges.OrderEndSessions, id), r.edges.EndTickets(ctx, principal), <-told)
 	})
 }
 
@@ -57,7 +62,7 @@ func (s *server) warnOfPrefix(principal string) {
 // Recheck has all silos ask rules and hooks again about each session that holds or watches a variable. A session gets no
 // later change until they allow it, and a device deletes its copy if they refuse. Call it when somebody has lost the right to
 // read the variable, with the ID of its handle. The ID may also be that of a view, or of a group.
-// It waits and fails as [Silo.Revoke] does.
+// It waits, fails and reaches linked regions as [Silo.Revoke] does.
 //
 // With Config.Friends it also ends all grants for the variable, which requires a majority. Devices get new ones at their next contact.
 //
@@ -70,9 +75,18 @@ func (s *Silo) Recheck(ctx context.Context, variable grains.ID) error {
 		if k := srv.kinds[name]; k.Variable() == nil && k.Node() == nil {
 			return fmt.Errorf("%w: pass the ID of a variable or a view", wire.ErrNoSuchKind)
 		}
+		told := tellRegions(ctx, r, edges.OrderRecheck, variable)
 		// Grants end last, so that the hooks which are asked for new ones see why.
-		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable))
+		return errors.Join(r.edges.OrderAll(ctx, edges.OrderRecheck, variable), r.edges.EndGrants(ctx, variable), <-told)
 	})
+}
+
+// tellRegions passes an order on to linked regions, and yields the outcome. It runs in parallel with the order in this region: a
+// silo that does not answer must not delay the other regions, and a ledger without a majority must not delay this one.
+func tellRegions(ctx context.Context, r *run, order byte, about wire.ID) <-chan error {
+	told := make(chan error, 1)
+	go func() { told <- r.edges.TellRegions(ctx, order, about) }()
+	return told
 }
 
 // withRun calls do with the present incarnation, and with a context that has a deadline. It puts what before each error.

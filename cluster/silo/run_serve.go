@@ -97,11 +97,13 @@ func (s *run) host(context.Context) (err error) {
 	})
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)
+	directory := s.hosts.Directory()
+	s.silo.door.Logins.Directory.Store(directory)
 	s.admin.Store(operations.New(operations.Config{
 		Feeds: feeds.New(feeds.Config{Self: s.self, Life: s.life, Ledgers: s.ledgers, Blocks: s.hosts.Blocks}),
 		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
-		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease,
+		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease, Directory: directory,
 	}))
 	balancer := balance.Start(balance.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
@@ -233,6 +235,7 @@ func (s *run) serve(ctx context.Context) error {
 	// Older builds refuse the directory from now on. Before the silo served, its view may have been an old one.
 	driver.MarkFormat()
 	s.hosts.Regions.Start()
+	s.edges.FollowRegions()
 	if err := s.hosts.Flows.Start(ctx); err != nil {
 		return err
 	}
@@ -240,6 +243,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.life.Go(s.offers.Spread)
 	s.life.Go(s.hosts.FinishDeletions)
 	s.life.Go(s.admin.Load().FollowErasures)
+	s.life.Go(s.admin.Load().ShareLogins)
 	s.hosts.StartIndexes()
 	s.hosts.StartBackfill()
 	s.hosts.Files.Start()

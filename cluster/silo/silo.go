@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/findings"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -221,10 +223,14 @@ func (s *server) replaceRun() error {
 // againPause is the time between two tries to begin an incarnation.
 const againPause = 100 * time.Millisecond
 
-// kindsOf checks Config.Grains, and returns the kinds by name, with the built-in kind of dataflow outputs.
+// kindsOf checks Config.Grains, and returns the kinds by name, with the built-in kinds of dataflow outputs and of linked regions.
 func kindsOf(list []wire.Kind) (map[string]wire.Kind, error) {
 	kinds := make(map[string]wire.Kind, len(list)+1)
-	for _, k := range append([]wire.Kind{dataflow.OutputsKind()}, list...) {
+	own := []wire.Kind{dataflow.OutputsKind()}
+	if slices.ContainsFunc(list, func(k wire.Kind) bool { return k.Variable() != nil && k.Variable().Global }) {
+		own = append(own, builtin.Kinds()...)
+	}
+	for _, k := range append(own, list...) {
 		if k.Name() == "" {
 			return nil, &ConfigError{"Grains", "a kind without a name: it was not made by generated code"}
 		}

@@ -49,11 +49,16 @@ func (g *gate) endStreams() {
 	}
 }
 
-// EndStreamsOf ends the streams that a principal reads. Its client would go on with them in its next session.
-func (h *Host) EndStreamsOf(principal string) {
-	if !h.streams.IsRead(principal) {
-		return
+// EndStreamsOf ends the streams that some principals read. Their clients would go on with them in their next sessions.
+func (h *Host) EndStreamsOf(is func(principal string) bool) {
+	for _, principal := range h.streams.Readers() {
+		if is(principal) {
+			h.endStreamsOf(principal)
+		}
 	}
+}
+
+func (h *Host) endStreamsOf(principal string) {
 	for _, a := range h.table.all() {
 		a.gate.lock()
 		streams := a.gate.streams

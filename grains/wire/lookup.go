@@ -9,6 +9,16 @@ type Lookup struct {
 	Kind string
 	// Unlink deletes what names a key. The silo calls it before it erases that key, and again if the erasure is repeated.
 	Unlink func(ctx context.Context, c Caller, key string) error
+	// Drop is Unlink in linked regions. It also deletes the states of the key itself, because another region may have erased it.
+	Drop func(ctx context.Context, c Caller, key string, how Dropping) error
+}
+
+// Dropping describes an erasure for [Lookup.Drop].
+type Dropping struct {
+	// At is its time in seconds since 1970, or 0 for now.
+	At int64
+	// Unshared says that the other regions are not told of it.
+	Unshared bool
 }
 
 // WithLookup returns the kind of grains whose keys l names.

@@ -21,6 +21,21 @@ type reader struct {
 	client    bool
 }
 
+// Readers returns the principals that have a stream.
+func (r *StreamRoom) Readers() (principals []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.by == nil {
+		return nil
+	}
+	for one := range *r.by {
+		if one.client {
+			principals = append(principals, one.principal)
+		}
+	}
+	return principals
+}
+
 // IsRead says whether a principal has a stream.
 func (r *StreamRoom) IsRead(principal string) bool {
 	r.mu.Lock()

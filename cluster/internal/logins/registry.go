@@ -13,8 +13,8 @@ type Source interface {
 	// LastClaims returns the claims that were last verified for a principal by any source. They are nil if no source makes
 	// such principals. It is an error if they are erased, or too old to count.
 	LastClaims(ctx context.Context, principal string) (*wire.Claims, error)
-	// Forget drops what the source has in memory about a principal.
-	Forget(principal string)
+	// Forget drops what the source has in memory about some principals.
+	Forget(is func(principal string) bool)
 	// Examine is called every few seconds while the silo serves. It must not wait.
 	Examine(*wire.Findings)
 }
@@ -24,6 +24,9 @@ type Registry struct {
 	mu      sync.Mutex
 	sources []Source
 	given   atomic.Bool
+
+	// Directory is that of the silo's present incarnation. It is nil if the application has no global variable.
+	Directory atomic.Pointer[Directory]
 }
 
 // Add adds a source for good.

@@ -51,6 +51,7 @@ const (
 	StepSweep   EraseStep = "sweep"   // any silo removes the grains from the records of silos
 	StepPurge   EraseStep = "purge"   // each silo replaces its files
 	StepRegions EraseStep = "regions" // any silo says which other regions have confirmed, if the sweep has named some
+	StepLogins  EraseStep = "logins"  // each silo of another region drops the erased logins; release 0.4 makes a survey instead
 )
 
 // Erased answers an Erase.

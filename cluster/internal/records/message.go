@@ -23,7 +23,7 @@ type Request struct {
 	Feed  *FeedRequest `json:"feed,omitempty"`
 
 	Region *RegionOrder `json:"region,omitempty"`
-	// ForRegion is a survey or a purge by which a silo carries out the erasure of another region. It has no keys.
+	// ForRegion is a step by which a silo carries out the erasure of another region. It has no keys.
 	ForRegion EraseStep `json:"forRegion,omitempty"`
 }
 

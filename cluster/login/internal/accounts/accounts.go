@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -19,18 +20,14 @@ import (
 
 // The names of the kinds.
 const (
-	SubjectKind = "login.Subject"
-	UserKind    = "login.User"
+	SubjectKind = logins.SubjectKind
+	UserKind    = logins.UserKind
 )
 
-// A principal is the prefix, and so many random characters of base 32.
-const prefix, randomLength = "user:", 26
-
 // IsPrincipal says whether a name has the form of those that SignIn makes.
-func IsPrincipal(name string) bool {
-	random, ok := strings.CutPrefix(name, prefix)
-	return ok && len(random) == randomLength && strings.Trim(random, "abcdefghijklmnopqrstuvwxyz234567") == ""
-}
+func IsPrincipal(name string) bool { return logins.IsPrincipal(name) }
+
+func randomPrincipal() string { return logins.Prefix + strings.ToLower(rand.Text()[:logins.Length]) }
 
 // renewEvery is how old Record.Verified gets while the user keeps logging in. A newer time costs a write to the ledger.
 const renewEvery = time.Hour
@@ -75,6 +72,14 @@ type Subject interface {
 	//
 	//grain:idempotent
 	Forget(ctx context.Context, principal string) error
+	// Adopt is SignIn with the principal of an offer. If there is no principal and the offer is zero, it returns "".
+	//
+	//grain:idempotent
+	Adopt(ctx context.Context, t Token, o Offer) (string, error)
+	// Drop is Forget with the time of the erasure. It deletes the record of the User too.
+	//
+	//grain:idempotent
+	Drop(ctx context.Context, principal string, at int64, unshared bool) error
 }
 
 type subject struct {
@@ -83,6 +88,9 @@ type subject struct {
 	// erased is when the last principal was deleted, in seconds since 1970. Without it, a client that still has a token would
 	// store the person again at once.
 	erased txn.State[int64] //grain:expire 720h
+	// unshared is the time of the last erasure of which linked regions could not be told. It stays, because the directory would
+	// offer the erased principal again.
+	unshared txn.State[int64]
 }
 
 // principalFor returns "" if there is none, and the token may make one.
@@ -121,7 +129,7 @@ func (s *subject) SignIn(ctx context.Context, t Token) (string, error) {
 	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
 		principal, err := s.principalFor(ctx, t)
 		if err == nil && principal == "" {
-			principal = prefix + strings.ToLower(rand.Text()[:randomLength])
+			principal = randomPrincipal()
 			err = s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
 		}
 		if err != nil {
@@ -157,6 +165,8 @@ type User interface {
 	//
 	//grain:readonly
 	Record(ctx context.Context) (Record, error)
+	// Delete deletes what is stored. Call it in the atomic block of the Subject.
+	Delete(ctx context.Context) error
 }
 
 type user struct {

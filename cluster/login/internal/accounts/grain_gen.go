@@ -25,7 +25,7 @@ func GetSubject(c grains.Caller, key string) Subject {
 
 type subjectRef struct{ wire.Ref }
 
-var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0x72362b309da48524, Lineage: 0xae0f87d71aa5295b}
+var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0x67ace2dd35768375, Lineage: 0xae0f87d71aa5295b}
 
 var refSubject = wire.RefType[Subject]{
 	Kind: "login.Subject",
@@ -49,6 +49,15 @@ func (r subjectRef) SignIn(ctx context.Context, a1 Token) (string, error) {
 
 func (r subjectRef) Forget(ctx context.Context, a1 string) error {
 	_, err := wire.Call(ctx, r.Ref, &methodSubjectForget, a1)
+	return err
+}
+
+func (r subjectRef) Adopt(ctx context.Context, a1 Token, a2 Offer) (string, error) {
+	return wire.Call(ctx, r.Ref, &methodSubjectAdopt, argsSubjectAdopt{a1, a2})
+}
+
+func (r subjectRef) Drop(ctx context.Context, a1 string, a2 int64, a3 bool) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSubjectDrop, argsSubjectDrop{a1, a2, a3})
 	return err
 }
 
@@ -82,9 +91,141 @@ var methodSubjectForget = wire.Method[string, struct{}]{
 	},
 }
 
+type argsSubjectAdopt struct {
+	A1 Token
+	A2 Offer
+}
+
+func appendArgsSubjectAdopt(b []byte, v *argsSubjectAdopt) []byte {
+	b = wire.SealedUnlessEmpty(appendToken(append(b, 0x0a, 0), &v.A1), len(b), 2)
+	b = wire.SealedUnlessEmpty(appendOffer(append(b, 0x12, 0), &v.A2), len(b), 2)
+	return b
+}
+
+var fieldsOfArgsSubjectAdopt = wire.Fields{
+	{0x0a, "t"},
+	{0x12, "o"},
+}
+
+func readArgsSubjectAdopt(b []byte, v *argsSubjectAdopt) error {
+	r := wire.NewReader(b, fieldsOfArgsSubjectAdopt)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // t
+			r.Fail(readToken(r.Message(), &v.A1))
+		case 0x12: // o
+			r.Fail(readOffer(r.Message(), &v.A2))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneArgsSubjectAdopt(v argsSubjectAdopt) argsSubjectAdopt {
+	v.A1 = cloneToken(v.A1)
+	return v
+}
+
+func encodeArgsSubjectAdopt(b []byte, v argsSubjectAdopt) []byte {
+	if b != nil {
+		return appendArgsSubjectAdopt(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsSubjectAdopt(s.Bytes(), &v))
+}
+
+func decodeArgsSubjectAdopt(b []byte) (v argsSubjectAdopt, err error) {
+	if err := readArgsSubjectAdopt(b, &v); err != nil {
+		var none argsSubjectAdopt // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodSubjectAdopt = wire.Method[argsSubjectAdopt, string]{
+	Number: 4, Name: "Adopt", Of: &interfaceSubject,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   wire.Codec[argsSubjectAdopt]{Append: encodeArgsSubjectAdopt, Decode: decodeArgsSubjectAdopt, Clone: cloneArgsSubjectAdopt}, Result: codecString,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsSubjectAdopt) (string, error) {
+		return impl.(Subject).Adopt(ctx, args.A1, args.A2)
+	},
+}
+
+type argsSubjectDrop struct {
+	A1 string
+	A2 int64
+	A3 bool
+}
+
+func appendArgsSubjectDrop(b []byte, v *argsSubjectDrop) []byte {
+	if len(v.A1) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.A1)
+	}
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	if v.A3 {
+		b = append(b, 0x18, 1)
+	}
+	return b
+}
+
+var fieldsOfArgsSubjectDrop = wire.Fields{
+	{0x0a, "principal"},
+	{0x10, "at"},
+	{0x18, "unshared"},
+}
+
+func readArgsSubjectDrop(b []byte, v *argsSubjectDrop) error {
+	r := wire.NewReader(b, fieldsOfArgsSubjectDrop)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // principal
+			v.A1 = r.Text()
+		case 0x10: // at
+			v.A2 = wire.ReadInt[int64](&r)
+		case 0x18: // unshared
+			v.A3 = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsSubjectDrop(b []byte, v argsSubjectDrop) []byte {
+	if b != nil {
+		return appendArgsSubjectDrop(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsSubjectDrop(s.Bytes(), &v))
+}
+
+func decodeArgsSubjectDrop(b []byte) (v argsSubjectDrop, err error) {
+	if err := readArgsSubjectDrop(b, &v); err != nil {
+		var none argsSubjectDrop // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodSubjectDrop = wire.Method[argsSubjectDrop, struct{}]{
+	Number: 5, Name: "Drop", Of: &interfaceSubject,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   wire.Codec[argsSubjectDrop]{Append: encodeArgsSubjectDrop, Decode: decodeArgsSubjectDrop}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsSubjectDrop) (struct{}, error) {
+		return struct{}{}, impl.(Subject).Drop(ctx, args.A1, args.A2, args.A3)
+	},
+}
+
 // SubjectMethods is for the generated code of packages that implement Subject.
 func SubjectMethods() []wire.Handler {
-	return []wire.Handler{&methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget}
+	return []wire.Handler{&methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop}
 }
 
 // GetUser returns the User of that key; it makes no call.
@@ -94,7 +235,7 @@ func GetUser(c grains.Caller, key string) User {
 
 type userRef struct{ wire.Ref }
 
-var interfaceUser = wire.Interface{Kind: "login.User", Name: "accounts.User", Fingerprint: 0xefc09778b42014c9, Lineage: 0xcb15f50c1ba6e92a}
+var interfaceUser = wire.Interface{Kind: "login.User", Name: "accounts.User", Fingerprint: 0xcc99e413872d3086, Lineage: 0xcb15f50c1ba6e92a}
 
 var refUser = wire.RefType[User]{
 	Kind: "login.User",
@@ -115,6 +256,11 @@ func (r userRef) Note(ctx context.Context, a1 string, a2 Token) error {
 
 func (r userRef) Record(ctx context.Context) (Record, error) {
 	return wire.Call(ctx, r.Ref, &methodUserRecord, struct{}{})
+}
+
+func (r userRef) Delete(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodUserDelete, struct{}{})
+	return err
 }
 
 type argsUserNote struct {
@@ -191,9 +337,18 @@ var methodUserRecord = wire.Method[struct{}, Record]{
 	},
 }
 
+var methodUserDelete = wire.Method[struct{}, struct{}]{
+	Number: 3, Name: "Delete", Of: &interfaceUser,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(User).Delete(ctx)
+	},
+}
+
 // UserMethods is for the generated code of packages that implement User.
 func UserMethods() []wire.Handler {
-	return []wire.Handler{&methodUserNote, &methodUserRecord}
+	return []wire.Handler{&methodUserNote, &methodUserRecord, &methodUserDelete}
 }
 
 // Key is the key of the grain.
@@ -214,13 +369,14 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "principal", &impl.principal, codecString)
 			wire.Bind(at, 2, "erased", &impl.erased, codecInt64)
 			wire.ExpireSlot(&impl.erased, 2592000000000000 /* 720h0m0s */)
+			wire.Bind(at, 3, "unshared", &impl.unshared, codecInt64)
 			return impl
-		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget),
+		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop),
 		wire.NewKind("login.User", wire.KindOptions{}, func(at *wire.Grain) *user {
 			impl := new(user)
 			wire.Bind(at, 1, "record", &impl.record, codecRecord)
 			return impl
-		}, &methodUserNote, &methodUserRecord),
+		}, &methodUserNote, &methodUserRecord, &methodUserDelete),
 	))
 }
 
@@ -237,14 +393,18 @@ func GrainSchema() *wire.Schema {
 			{Name: "login.Subject", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "principal", Types: []string{"string"}},
 				{Is: "txn.State", Number: 2, Name: "erased", Types: []string{"int64"}},
+				{Is: "txn.State", Number: 3, Name: "unshared", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Find"},
 				{Is: "method", Number: 2, Name: "SignIn"},
 				{Is: "method", Number: 3, Name: "Forget"},
+				{Is: "method", Number: 4, Name: "Adopt"},
+				{Is: "method", Number: 5, Name: "Drop"},
 			}},
 			{Name: "login.User", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "record", Types: []string{"Record"}},
 				{Is: "method", Number: 1, Name: "Note"},
 				{Is: "method", Number: 2, Name: "Record"},
+				{Is: "method", Number: 3, Name: "Delete"},
 			}},
 		},
 		Interfaces: []wire.InterfaceSchema{
@@ -252,6 +412,15 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Find", Traits: wire.Traits{ReadOnly: true}, Result: "string", Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "Token"}}},
 				{Number: 2, Name: "SignIn", Traits: wire.Traits{Idempotent: true}, Result: "string", Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "Token"}}},
 				{Number: 3, Name: "Forget", Traits: wire.Traits{Idempotent: true}, Args: []wire.FieldSchema{{Number: 1, Name: "principal", Type: "string"}}},
+				{Number: 4, Name: "Adopt", Traits: wire.Traits{Idempotent: true}, Result: "string", Args: []wire.FieldSchema{
+					{Number: 1, Name: "t", Type: "Token"},
+					{Number: 2, Name: "o", Type: "Offer"},
+				}},
+				{Number: 5, Name: "Drop", Traits: wire.Traits{Idempotent: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "principal", Type: "string"},
+					{Number: 2, Name: "at", Type: "int64"},
+					{Number: 3, Name: "unshared", Type: "bool"},
+				}},
 			}},
 			{Name: "login.User", Is: "grain", Ref: "User", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Note", Args: []wire.FieldSchema{
@@ -259,10 +428,15 @@ func GrainSchema() *wire.Schema {
 					{Number: 2, Name: "t", Type: "Token"},
 				}},
 				{Number: 2, Name: "Record", Traits: wire.Traits{ReadOnly: true}, Result: "Record"},
+				{Number: 3, Name: "Delete"},
 			}},
 		},
 		Errors: []wire.FieldSchema{{Number: 1, Name: "accounts.ErrErased"}},
 		Types: map[string]wire.TypeSchema{
+			"Offer": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Principal", Type: "string"},
+				{Number: 2, Name: "Erased", Type: "int64"},
+			}},
 			"Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Subject", Type: "string"},
 				{Number: 2, Name: "Last", Type: "Token"},
@@ -341,6 +515,39 @@ func readToken(b []byte, v *Token) error {
 func cloneToken(v Token) Token {
 	v.Roles = wire.CloneSlice(v.Roles, nil)
 	return v
+}
+
+func _(v *Offer) { type runGoGenerate Offer; _ = runGoGenerate{v.Principal, v.Erased} } // fails if there is a new field
+
+func appendOffer(b []byte, v *Offer) []byte {
+	if len(v.Principal) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Principal)
+	}
+	if v.Erased != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Erased))
+	}
+	return b
+}
+
+var fieldsOfOffer = wire.Fields{
+	{0x0a, "Offer.Principal"},
+	{0x10, "Offer.Erased"},
+}
+
+func readOffer(b []byte, v *Offer) error {
+	r := wire.NewReader(b, fieldsOfOffer)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Offer.Principal
+			v.Principal = r.Text()
+		case 0x10: // Offer.Erased
+			v.Erased = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
 }
 
 func _(v *Record) { type runGoGenerate Record; _ = runGoGenerate{v.Subject, v.Last, v.Verified} } // fails if there is a new field

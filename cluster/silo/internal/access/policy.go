@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/guard"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
@@ -61,7 +62,7 @@ func (s *Policy) mayAccess(ctx context.Context, a wire.Access) error {
 	if err := s.Authorize(ctx, a); err != nil {
 		return wire.Denied(a, err)
 	}
-	return nil
+	return guard.ClosedVariable(a.Variable)
 }
 
 // Asked says whether Config.Authorize must be asked about what from sends.

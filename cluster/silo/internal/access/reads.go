@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -21,7 +22,7 @@ func (s *Policy) GroupUnreadable(ctx context.Context, from actor.Peer, r wire.Re
 	if from.Silo {
 		return nil
 	}
-	if err := guard.Closed(r.View); err != nil || s.AuthorizeRead == nil {
+	if err := cmp.Or(guard.Closed(r.View), guard.ClosedVariable(r.Variable)); err != nil || s.AuthorizeRead == nil {
 		return err
 	}
 	r.Principal = from.Principal

@@ -3,7 +3,7 @@
 //
 // Package gateway has the protocol. This package makes its gateway.Host when the first session comes, and gives it functions
 // that reach the ledger, the variables and the other silos. silo.Silo.Edges and silo.Silo.API ask for that host.
-// silo.Silo.Revoke and silo.Silo.Recheck send orders through [Edges.OrderAll].
+// silo.Silo.Revoke and silo.Silo.Recheck send orders through [Edges.OrderAll], and to linked regions through [Edges.TellRegions].
 //
 // # Terms
 //

@@ -3,6 +3,7 @@ package edges
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
@@ -56,6 +57,9 @@ type Config struct {
 type Edges struct {
 	Config
 	tally friend.Tally
+
+	revoked atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
+	joining bool        // the ledger joins the states of another region; only applying uses it
 
 	mu     sync.Mutex
 	host   *gateway.Host // nil until the first session comes

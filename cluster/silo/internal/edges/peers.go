@@ -71,8 +71,11 @@ func (s *Edges) PeerKey(ctx context.Context) ([]byte, error) {
 // epochRecord is where the ledger keeps what a principal's tickets are derived from besides the key. There is none until
 // they have ended once.
 func epochRecord(principal string) commit.StateKey {
-	name := fmt.Sprintf("%x", sha256.Sum256([]byte(principal)))
-	return commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), name), State: wire.PlaceState}
+	return epochRecordOf(sha256.Sum256([]byte(principal)))
+}
+
+func epochRecordOf(hash [sha256.Size]byte) commit.StateKey {
+	return commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), fmt.Sprintf("%x", hash)), State: wire.PlaceState}
 }
 
 // ticketEpoch returns the epoch of a principal. It asks the leader: a replica that is behind would give out a ticket that
@@ -94,21 +97,18 @@ func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	if err == nil {
 		_, err = s.endGrants(ctx, grant.OfPrincipal(signing.Scheme{}, principal))
 	}
-	// Replace the epoch by a random one. If another silo was first (ErrStale), try again until ctx ends.
-	for record := epochRecord(principal); err == nil; {
-		var version commit.Attempt
-		if version, _, err = s.Hosts.Blocks.Load(ctx, record); err != nil {
-			break
-		}
-		_, err = s.Hosts.Blocks.Write(ctx, []commit.Read{{Key: record, Version: version}}, []commit.Write{{Key: record, Value: []byte(rand.Text())}})
-		if err == nil {
-			return s.OrderAll(ctx, orderRenewTickets, wire.NewID("", principal))
-		}
-		if errors.Is(err, blocks.ErrStale) {
-			err = ctx.Err()
-		}
+	if err == nil {
+		err = s.replaceEpoch(ctx, epochRecord(principal))
 	}
-	return fmt.Errorf("ending the tickets for peers: %w", err)
+	if err != nil {
+		return fmt.Errorf("ending the tickets for peers: %w", err)
+	}
+	return s.OrderAll(ctx, orderRenewTickets, wire.NewID("", principal))
+}
+
+// replaceEpoch writes a random epoch.
+func (s *Edges) replaceEpoch(ctx context.Context, record commit.StateKey) error {
+	return s.changeRecord(ctx, record, func([]byte) ([]byte, error) { return []byte(rand.Text()), ctx.Err() })
 }
 
 // loginRefused ends the tickets of a principal. It tries until ctx ends.

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -23,6 +25,7 @@ const (
 	orderRenewTickets                 // have a principal's devices fetch a new ticket, and all devices with friends the new revocations
 	OrderRecheck                      // ask rules and hooks again about the sessions that read a variable
 	orderCatchUp                      // apply ledger 0 as far as it is committed now
+	orderEndHashed                    // end the sessions of the principal whose gateway.HashOf is the key, in decimal
 )
 
 // orderAgain is the pause before an order is sent again.
@@ -64,19 +67,20 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	if err == nil && r.Order == orderCatchUp {
 		return nil, s.catchUp(ctx)
 	}
-	if err == nil && r.Order == OrderEndSessions { // Also without sessions here: one on another silo may read this silo's iterators.
-		s.Hosts.Grains.EndStreamsOf(r.About.Key())
-		for _, source := range s.Logins.Sources() {
-			source.Forget(r.About.Key())
-		}
+	if err == nil && r.Order == OrderEndSessions {
+		s.endHashed(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
+		return nil, nil
+	}
+	if err == nil && r.Order == orderEndHashed {
+		hash, err := strconv.ParseUint(r.About.Key(), 10, 64)
+		s.endHashed(map[uint64]bool{hash: true})
+		return nil, err
 	}
 	host := s.Present()
 	if err != nil || host == nil {
 		return nil, err
 	}
 	switch r.Order {
-	case OrderEndSessions:
-		host.EndSessions(r.About.Key())
 	case orderRenewTickets:
 		host.RenewTickets(r.About.Key())
 	case OrderRecheck:
@@ -85,4 +89,19 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("order %d about sessions: %w: upgrade this silo", r.Order, wire.ErrUnsupported)
 	}
 	return nil, nil
+}
+
+// endHashed ends all that some principals have open on this silo. They are given by their gateway.HashOf.
+func (s *Edges) endHashed(principals map[uint64]bool) {
+	if len(principals) == 0 {
+		return
+	}
+	is := func(principal string) bool { return principals[gateway.HashOf(principal)] }
+	s.Hosts.Grains.EndStreamsOf(is) // Also without sessions here: one on another silo may read this silo's iterators.
+	for _, source := range s.Logins.Sources() {
+		source.Forget(is)
+	}
+	if host := s.Present(); host != nil {
+		host.EndHashed(principals)
+	}
 }

@@ -41,6 +41,8 @@ type FSM struct {
 	Gate    Gate
 	deltas  []variables.Delta // memory for drain; apply does not keep the list
 
+	watcher atomic.Pointer[func(deltas []variables.Delta, snapshot bool)]
+
 	prepares atomic.Int64  // for reports, which must not wait for a ledger whose disk has stalled
 	drained  atomic.Uint64 // up to here, what blocks did to variables is with the replicas here
 }
@@ -68,6 +70,10 @@ func NewFSM(c FSMConfig) *FSM {
 // Drained is the position up to which the replicas here have what blocks did to variables.
 func (f *FSM) Drained() uint64 { return f.drained.Load() }
 
+// Watch has watcher called with the deltas of each entry, before the replicas here get them. snapshot says that a snapshot has
+// replaced the ledger, so deltas may have been skipped. The watcher may read the ledger, and must not wait for it or keep the deltas.
+func (f *FSM) Watch(watcher func(deltas []variables.Delta, snapshot bool)) { f.watcher.Store(&watcher) }
+
 // Apply implements consensus.FSM.
 func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	f.Gate.pass(pos)
@@ -79,7 +85,7 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	if f.halts() {
 		return nil
 	}
-	f.drain()
+	f.drain(false)
 	return result
 }
 
@@ -106,7 +112,7 @@ func (f *FSM) halts() bool {
 }
 
 // drain hands what blocks did to variables to the replicas here.
-func (f *FSM) drain() {
+func (f *FSM) drain(snapshot bool) {
 	deltas := f.deltas[:0]
 	var unnamed []commit.Tag
 	var err error
@@ -129,6 +135,9 @@ func (f *FSM) drain() {
 	if err != nil {
 		f.failed(fmt.Errorf("deleting a variable: %w", err))
 		return
+	}
+	if watcher := f.watcher.Load(); watcher != nil {
+		(*watcher)(deltas, snapshot)
 	}
 	pos := f.ledger.Pos()
 	if len(deltas) > 0 {
@@ -207,6 +216,6 @@ func (f *FSM) afterRestore(err error) error {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 	}
-	f.drain()
+	f.drain(true)
 	return nil
 }

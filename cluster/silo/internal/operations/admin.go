@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/internal/backfill"
 	"github.com/martinelli-go/martinelli/cluster/internal/deadletter"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
@@ -47,9 +48,10 @@ type Config struct {
 	Events         wire.EventLog // of streams; nil if there are none
 	Rights         *rights.Rights
 	Files          *files.Files
-	HasStreams     bool            // Config.Streams is set
-	Drain          func()          // has the silo leave
-	SetAside       func() []string // lists the directories that Config.Rejoin has left
+	Directory      *logins.Directory // nil without global variables
+	HasStreams     bool              // Config.Streams is set
+	Drain          func()            // has the silo leave
+	SetAside       func() []string   // lists the directories that Config.Rejoin has left
 
 	// As in silo.Config.
 	Lease time.Duration

@@ -76,8 +76,10 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		for i := 0; i < len(e.grains) && err == nil; i++ {
 			err = e.delete(ctx, e.grains[i], order.Step == records.StepCheck)
 		}
-	case records.StepFind:
-		err = e.find(ctx)
+	case records.StepFind: // the first step that has all keys
+		if err = e.checkAliases(ctx); err == nil {
+			err = e.find(ctx)
+		}
 	case records.StepSweep:
 		if err = e.askRegions(ctx); err == nil {
 			err = e.sweep(ctx)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -17,6 +19,11 @@ func (e *erasing) unlink(ctx context.Context, id wire.ID) error {
 	lookup := e.Hosts.Kinds[id.Kind()].Grain().Lookup
 	if lookup == nil {
 		return nil
+	}
+	if e.isLinkedLogin(id) {
+		if err := e.eraseLogin(ctx, id.Key()); err != nil {
+			return fmt.Errorf("ending the login in the linked regions: %w", err)
+		}
 	}
 	if err := lookup.Unlink(ctx, wire.NewCaller(&e.Hosts.Engine), id.Key()); err != nil {
 		return fmt.Errorf("deleting what %s has of it: %w", lookup.Kind, err)
@@ -37,6 +44,9 @@ func (e *erasing) lookups() (kinds []string) {
 		if k := e.Hosts.Kinds[id.Kind()].Grain(); k != nil && k.Lookup != nil && !slices.Contains(kinds, k.Lookup.Kind) {
 			kinds = append(kinds, k.Lookup.Kind)
 		}
+	}
+	if slices.Contains(e.families, builtin.Logins) {
+		kinds = append(kinds, logins.SubjectKind, logins.UserKind)
 	}
 	return kinds
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
@@ -89,6 +90,9 @@ func (e *erasing) purge(ctx context.Context) error {
 	}
 	if err := e.awaitScrubbed(ctx); err != nil {
 		return err
+	}
+	if slices.ContainsFunc(e.grains, e.isLinkedLogin) {
+		e.families = append(e.families, builtin.Logins)
 	}
 	e.checkDeclared(all)
 	// The backfill keeps its failures in memory, with their keys.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -63,7 +64,7 @@ func (e *erasing) describeRegions(ctx context.Context) error {
 	if len(r.Others) == 0 {
 		return nil
 	}
-	e.Regions = &records.OtherRegions{Global: slices.ContainsFunc(e.grains, func(id wire.ID) bool { return r.IsGlobal(id.Kind()) })}
+	e.Regions = &records.OtherRegions{Global: slices.ContainsFunc(e.grains, func(id wire.ID) bool { return r.IsGlobal(id.Kind()) || e.isSharedLogin(id) })}
 	if e.Regions.Global {
 		e.Regions.Unconfirmed = r.Unpurged()
 	}
@@ -97,6 +98,9 @@ func (s *Admin) eraseForRegion(ctx context.Context, step records.EraseStep) (_ r
 	e := &erasing{Admin: s}
 	if err = e.survey(ctx); err != nil { // it brings the ledger up to date
 		return e.Erased, err
+	}
+	if step == records.StepLogins {
+		return e.Erased, s.dropErasedLogins(ctx)
 	}
 	// A record has its key, and so has the entry that deletes it. So all processes must have retired before any file is replaced.
 	var unretired []wire.ID
@@ -167,6 +171,11 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 // if a stamp has changed by the end.
 func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
 	if !s.swept.Covers(erasures) { // callers notice each sweep, so a repetition makes none
+		if s.Ledgers.Ledger.HasDeleted(builtin.Logins) {
+			if _, err := s.stepAtAll(ctx, records.StepLogins); err != nil {
+				return err
+			}
+		}
 		if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
 			return err
 		}
@@ -204,7 +213,7 @@ func (s *Admin) stepAtAll(ctx context.Context, step records.EraseStep) (stamps m
 // stepAt has the silo at an address make one step of another region's erasure.
 func (s *Admin) stepAt(ctx context.Context, addr string, step records.EraseStep) (records.Erased, error) {
 	limit := link.DefaultTimeout
-	if step == records.StepPurge {
+	if step != records.StepSurvey {
 		limit = purgeTime
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)

@@ -141,7 +141,7 @@ func (s *Regions) configure() error {
 	r := s.Ledgers.Ledger.Region()
 	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Self.Store.Cluster(), Now: time.Now().UnixNano()}
 	for _, kind := range s.global {
-		if !r.IsGlobal(kind) && s.mayBecomeGlobal(kind) == nil {
+		if !r.IsGlobal(kind) && s.mayBecomeGlobal(kind) == nil && s.isWanted(&r, kind) {
 			c.Families = append(c.Families, kind)
 		}
 	}

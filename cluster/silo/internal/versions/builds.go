@@ -10,6 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -168,9 +169,13 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 const guessPairs = 100
 
 // KindNames returns the names whose hash a member shows. Each saga once had three views. Silos of 2c29b50 still count their
-// names, and the hashes of one application must be equal in both releases.
+// names, and the hashes of one application must be equal in both releases. For that reason the built-in
+// global variables do not count.
 func KindNames(kinds map[string]wire.Kind) (names []string) {
 	for name, k := range kinds {
+		if builtin.Is(name) {
+			continue
+		}
 		names = append(names, name)
 		if k.Grain() != nil && strings.HasPrefix(name, txn.SagaPrefix) {
 			names = append(names, name+".states", name+".listed", name+".runs")

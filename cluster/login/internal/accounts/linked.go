@@ -1,0 +1,131 @@
+package accounts
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// This file has what the grains do in linked regions, where a logins.Directory chooses the principals. Release 0.4 lacks
+// these methods, so they are called only when all silos of the region have the directory.
+
+// Offer is what the directory has for a person.
+type Offer struct {
+	Principal string
+	// Erased is when any region has last erased the person, in seconds since 1970, or 0.
+	Erased int64
+}
+
+func (s *subject) Adopt(ctx context.Context, t Token, o Offer) (string, error) {
+	if err := onlySilos(ctx); err != nil {
+		return "", err
+	}
+	return txn.AtomicValue(ctx, s, func(ctx context.Context) (string, error) {
+		principal, err := s.principalFor(ctx, t)
+		if err == nil && principal == "" && o.Principal != "" {
+			principal, err = s.take(ctx, t, o)
+		}
+		if err != nil || principal == "" {
+			return "", err
+		}
+		return principal, GetUser(s, principal).Note(ctx, s.Key(), t)
+	})
+}
+
+// take stores the offered principal. If the directory has missed an erasure of this region, the offer may be the erased principal,
+// so take makes a random one instead.
+func (s *subject) take(ctx context.Context, t Token, o Offer) (string, error) {
+	if o.Erased != 0 && t.SignedIn <= o.Erased {
+		return "", ErrErased
+	}
+	erased, err := s.erased.Read(ctx)
+	if err != nil {
+		return "", err
+	}
+	unshared, err := s.unshared.Read(ctx)
+	if err != nil {
+		return "", err
+	}
+	principal := o.Principal
+	if max(erased, unshared) > o.Erased {
+		principal = randomPrincipal()
+	}
+	return principal, s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
+}
+
+func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared bool) error {
+	if err := onlySilos(ctx); err != nil {
+		return err
+	}
+	return txn.Atomic(ctx, s, func(ctx context.Context) error {
+		if present, err := s.principal.Read(ctx); err != nil || present != principal {
+			return err
+		}
+		note := func(erased *int64) error { *erased = at; return nil }
+		err := s.erased.Update(ctx, note)
+		if err == nil && unshared {
+			err = s.unshared.Update(ctx, note)
+		}
+		if err == nil {
+			err = s.principal.Delete(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		return GetUser(s, principal).Delete(ctx)
+	})
+}
+
+func (u *user) Delete(ctx context.Context) error {
+	if err := onlySilos(ctx); err != nil {
+		return err
+	}
+	return u.record.Delete(ctx)
+}
+
+// LinkedPrincipal is Principal for a region whose directory is in use.
+func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, key string, t Token) (string, error) {
+	s := GetSubject(c, key)
+	principal, err := s.Find(ctx, t)
+	if principal == "" && err == nil {
+		principal, err = s.Adopt(ctx, t, Offer{})
+	}
+	if err != nil || principal != "" && !d.IsErased(principal) { // So a known person does not wait for global variables.
+		return principal, err
+	}
+	shared, err := d.Open(ctx)
+	var o Offer
+	if err == nil {
+		o.Principal, o.Erased, err = shared.Offer(ctx, key)
+	}
+	if err == nil && principal != "" {
+		err = s.Drop(ctx, principal, cmp.Or(o.Erased, time.Now().Unix()), false)
+	}
+	if err != nil {
+		return "", err
+	}
+	if o.Principal == "" {
+		return s.SignIn(ctx, t)
+	}
+	if principal, err = s.Adopt(ctx, t, o); err == nil && principal != o.Principal {
+		_, _ = shared.Publish(ctx, key, principal) // If this fails, the ledger's leader does it later.
+	}
+	return principal, err
+}
+
+// Drop implements wire.Lookup.Drop. It also ends the principal's sessions.
+func Drop(ctx context.Context, c grains.Caller, principal string, how wire.Dropping) error {
+	r, err := GetUser(c, principal).Record(ctx)
+	if err == nil && r.Subject != "" {
+		err = GetSubject(c, r.Subject).Drop(ctx, principal, cmp.Or(how.At, time.Now().Unix()), how.Unshared)
+	}
+	if err != nil {
+		return err
+	}
+	return grains.Revoke(ctx, c, principal)
+}

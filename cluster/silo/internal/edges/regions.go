@@ -1,0 +1,262 @@
+package edges
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant"
+	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file carries revocations and rechecks to linked regions. Each is an element of the global variable builtin.Revocations,
+// so it arrives after the writes that came before it.
+//
+//   - While that variable cannot be written, revocations wait in a record of ledger 0. The leader sends them later.
+//   - Each silo ends its own sessions while it applies the delta, before its variables get any later write. It ends all of its
+//     sessions if it gets states in place of the deltas: from another region, or in a snapshot of its own ledger.
+//   - Tickets and grants are stored, so the leader ends them. It reads the variable, and notes in a record what it has done.
+//
+// The variable and both records keep only the latest revocations, and only hashes of the names.
+
+// mostRevocations is how many revocations of one origin are kept.
+const mostRevocations = 1024
+
+var (
+	revocationsID = wire.NewID(builtin.Revocations, "")
+	// Both records are sequences of encoded revocations. They have a kind that release 0.4 knows, or its erasures would fail.
+	unsentRecord = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "unsent revocations"), State: wire.PlaceState}
+	doneRecord   = commit.StateKey{Grain: wire.NewID(ledgers.PeerKeyRecord.Grain.Kind(), "done revocations"), State: wire.PlaceState}
+)
+
+// revocation is an order for other regions. Its fields are stored in this order and big-endian, so the encodings of one origin
+// sort by time.
+type revocation struct {
+	Origin uint64
+	Time   int64 // in nanoseconds since 1970
+	// Order is OrderEndSessions or OrderRecheck. Any other value ends all sessions.
+	Order byte
+	// Kind and Key are the gateway.HashOf of the parts of an ID. A principal is a key.
+	Kind, Key uint64
+	Written   wire.Written      // of a variable or a view
+	Subject   grant.Subject     // of the grants that end
+	Epoch     [sha256.Size]byte // names the epochRecord of a principal
+}
+
+var revocationBytes = binary.Size(revocation{})
+
+func (r revocation) encode() string {
+	b, _ := binary.Append(nil, binary.BigEndian, r) // all fields have a fixed size
+	return string(b)
+}
+
+// decodeRevocation returns the zero value, which ends all sessions, for an element that is too short.
+func decodeRevocation(element string) (r revocation) {
+	_, _ = binary.Decode([]byte(element), binary.BigEndian, &r)
+	return r
+}
+
+func elementsOf(record []byte) (all []string) {
+	for one := range slices.Chunk(record, revocationBytes) {
+		all = append(all, string(one))
+	}
+	return all
+}
+
+func recordOf(elements []string) []byte { return []byte(strings.Join(elements, "")) }
+
+// without returns the elements of all that are not among some.
+func without(all, some []string) []string {
+	some = slices.Sorted(slices.Values(some))
+	return slices.DeleteFunc(slices.Clone(all), func(one string) bool {
+		_, found := slices.BinarySearch(some, one)
+		return found
+	})
+}
+
+// TellRegions has the linked regions carry out an OrderEndSessions or an OrderRecheck. It requires a majority of this region's
+// silos, and waits for no other region.
+func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) error {
+	regions := s.Hosts.Regions
+	if len(regions.Linked()) == 0 {
+		return nil
+	}
+	kind, _ := wire.SplitGroup(about.Kind()) // the whole view is rechecked
+	r := revocation{
+		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(about.Key()),
+		Written: wire.WrittenOf(about), Subject: grant.OfVariable(signing.Scheme{}, about), Epoch: sha256.Sum256([]byte(about.Key())),
+	}
+	if regions.ServesNow(builtin.Revocations) {
+		// The region may begin to wait for another at any moment.
+		soon, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if s.send(soon, []string{r.encode()}) == nil {
+			return nil
+		}
+	}
+	err := s.changeRecord(ctx, unsentRecord, func(record []byte) ([]byte, error) {
+		unsent := append(elementsOf(record), r.encode())
+		if len(unsent) > mostRevocations { // One that ends all sessions replaces the oldest two.
+			unsent = slices.Replace(unsent, 0, 2, revocation{Origin: r.Origin, Time: r.Time}.encode())
+		}
+		return recordOf(unsent), nil
+	})
+	if err != nil {
+		return fmt.Errorf("storing it for the other regions: %w", err)
+	}
+	return nil
+}
+
+// send adds revocations to the variable, and removes the oldest of this origin.
+func (s *Edges) send(ctx context.Context, elements []string) error {
+	here := wire.NewPlace(&s.Hosts.Engine)
+	all, err := builtin.Read(ctx, here, revocationsID)
+	if err != nil {
+		return err
+	}
+	own := slices.DeleteFunc(without(all, elements), func(one string) bool { return !s.isOwn(one) })
+	return builtin.Change(ctx, here, revocationsID, elements, own[:max(0, len(own)+len(elements)-mostRevocations)])
+}
+
+// isOwn says whether this cluster has made a revocation, and therefore has carried it out already.
+func (s *Edges) isOwn(element string) bool {
+	return decodeRevocation(element).Origin == uint64(s.Hosts.Regions.Actor())
+}
+
+// FollowRegions carries out the revocations of linked regions until the incarnation ends. It does not wait.
+func (s *Edges) FollowRegions() {
+	if s.Kinds[builtin.Revocations].Variable() == nil {
+		return
+	}
+	s.revoked.Store(true)
+	s.Hosts.Ledgers.FSM.Watch(s.applying)
+	failing := s.Hosts.Health.Chore("revocations", "revocations are not exchanged with the other regions", "See the cause, and whether the ledger has a leader")
+	s.Hosts.Life.Go(func() {
+		s.Hosts.Life.Repeat(time.Second, func() { failing.Note(s.tendRevocations(s.Hosts.Life.Context())) })
+	})
+}
+
+// applying is called with the deltas of each entry of ledger 0, before the variables get them. The ledger waits meanwhile.
+func (s *Edges) applying(deltas []variables.Delta, snapshot bool) {
+	r := s.Ledger.Region()
+	all := snapshot && r.IsGlobal(builtin.Revocations) || r.Stage.Whole && !s.joining
+	s.joining = r.Stage.Whole
+	principals, rechecks := map[uint64]bool{}, map[gateway.HashedID]wire.Written{}
+	for _, d := range deltas {
+		if d.Variable != revocationsID {
+			continue
+		}
+		added, err := builtin.Added(d.Bytes)
+		all = all || err != nil
+		for _, element := range slices.DeleteFunc(added, s.isOwn) {
+			switch one := decodeRevocation(element); one.Order {
+			case OrderEndSessions:
+				principals[one.Key] = true
+			case OrderRecheck:
+				rechecks[gateway.HashedID{Kind: one.Kind, Key: one.Key}] |= one.Written
+			default:
+				all = true
+			}
+		}
+	}
+	if !all && len(principals)+len(rechecks) == 0 {
+		return
+	}
+	s.revoked.Store(true)
+	s.endHashed(principals)
+	switch host := s.Present(); {
+	case host == nil:
+	case all:
+		host.EndAllSessions()
+	case len(rechecks) > 0:
+		host.RecheckHashed(s.Kinds, rechecks)
+	}
+}
+
+// tendRevocations does the leader's part.
+func (s *Edges) tendRevocations(ctx context.Context) error {
+	if !s.LedgerLog.IsLeader() {
+		return nil
+	}
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	_, record, _ := s.Ledger.Get(unsentRecord)
+	if len(record) > 0 && s.Hosts.Regions.ServesNow(builtin.Revocations) {
+		sent := elementsOf(record)
+		err := s.send(ctx, sent)
+		if err == nil {
+			err = s.changeRecord(ctx, unsentRecord, func(now []byte) ([]byte, error) { return recordOf(without(elementsOf(now), sent)), nil })
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !s.Hosts.Regions.Has(builtin.Revocations) || !s.revoked.Swap(false) {
+		return nil
+	}
+	err := s.endForeignTickets(ctx)
+	if err != nil {
+		s.revoked.Store(true)
+	}
+	return err
+}
+
+// endForeignTickets ends the tickets and grants that other regions have revoked.
+func (s *Edges) endForeignTickets(ctx context.Context) error {
+	if err := s.catchUp(ctx); err != nil {
+		return err
+	}
+	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has { // nobody has ever had a ticket or a grant
+		return nil
+	}
+	all, err := builtin.Read(variable.WithLevel(ctx, variable.Majority), wire.NewPlace(&s.Hosts.Engine), revocationsID)
+	if err != nil {
+		return err
+	}
+	_, record, _ := s.Ledger.Get(doneRecord)
+	done := elementsOf(record)
+	for some := range slices.Chunk(without(slices.DeleteFunc(slices.Clone(all), s.isOwn), done), 32) {
+		for _, element := range some {
+			if err := s.endTicketsOf(ctx, decodeRevocation(element)); err != nil {
+				return err
+			}
+		}
+		done = append(without(done, without(done, all)), some...)
+		if err := s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(done), nil }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endTicketsOf is EndTickets or EndGrants for a revocation of another region.
+func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
+	if r.Order != OrderEndSessions && r.Order != OrderRecheck {
+		return nil
+	}
+	noted, err := s.endGrants(ctx, r.Subject)
+	if err == nil && noted {
+		err = s.OrderAll(ctx, orderRenewTickets, wire.ID{})
+	}
+	if err != nil || r.Order == OrderRecheck {
+		return err
+	}
+	if err := s.replaceEpoch(ctx, epochRecordOf(r.Epoch)); err != nil {
+		return err
+	}
+	// A device that has connected again in the meantime has the old ticket.
+	return s.OrderAll(ctx, orderEndHashed, wire.NewID("", strconv.FormatUint(r.Key, 10)))
+}

@@ -1,0 +1,106 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file erases a login in linked regions. The erasing region deletes the principal's variable in the logins.Directory, and the
+// others confirm that like the erasure of any global variable. Before they replace their files, they drop their own grains of
+// the login.
+
+// isLinkedLogin says whether an id is a principal that other regions may know.
+func (e *erasing) isLinkedLogin(id wire.ID) bool {
+	return e.Directory != nil && id.Kind() == logins.UserKind && logins.IsPrincipal(id.Key()) &&
+		(len(e.Hosts.Regions.Linked()) > 0 || e.Hosts.Regions.Has(builtin.Logins))
+}
+
+// isSharedLogin says whether the erasure of an id reaches the other regions.
+func (e *erasing) isSharedLogin(id wire.ID) bool {
+	return e.isLinkedLogin(id) && e.Hosts.Regions.MayShare(builtin.Logins) == nil
+}
+
+// checkAliases refuses an erasure that names only some of a person's principals. It could not add the others by itself: the
+// erasure deletes the relation, so a repetition, or the same command in another region, would miss their data.
+func (e *erasing) checkAliases(ctx context.Context) error {
+	ctx = variable.WithLevel(ctx, variable.Majority)
+	for _, id := range e.grains {
+		if !e.isLinkedLogin(id) {
+			continue
+		}
+		shared, err := e.openLogins(ctx)
+		if err != nil {
+			return err
+		}
+		aliases, err := shared.Aliases(ctx, id.Key())
+		if err != nil {
+			return err
+		}
+		for _, alias := range aliases {
+			if !slices.Contains(e.grains, wire.NewID(id.Kind(), alias)) {
+				return refusal{fmt.Errorf("the person %s also has the principal %s. Add %s %[2]s and the keys of its data to the command, in each region. Nothing was deleted",
+					id.Key(), alias, id.Kind())}
+			}
+		}
+	}
+	return nil
+}
+
+// eraseLogin ends a login in all regions. If that is not possible now, it ends the login here and reports the rest.
+func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
+	regions, how := e.Hosts.Regions, wire.Dropping{At: time.Now().Unix()}
+	why := regions.MayShare(builtin.Logins)
+	if why == nil {
+		ctx := variable.WithLevel(ctx, variable.Majority)
+		shared, err := e.openLogins(ctx)
+		switch {
+		case err != nil:
+			return err
+		case !shared.HasPublished(e.Ledgers.Ledger.Region().ID.Name):
+			why = errors.New("this region has yet to share its principals")
+		default:
+			if how.At, err = shared.Erase(ctx, principal, how.At); err != nil {
+				return err
+			}
+			for _, name := range slices.DeleteFunc(regions.Linked(), shared.HasPublished) {
+				e.Remains = append(e.Remains, fmt.Sprintf("region %s has yet to share its principals, so the person may have another there: erase that too", name))
+			}
+		}
+	}
+	if how.Unshared = why != nil; how.Unshared {
+		e.Remains = append(e.Remains, fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
+	}
+	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A silo of release 0.4 cannot drop a login. Unlink does the rest.
+		return nil
+	}
+	e.Deleted += len(e.order.Found)
+	return e.dropLogin(ctx, principal, how)
+}
+
+// dropErasedLogins drops the logins in this silo's ledgers that other regions have erased.
+func (s *Admin) dropErasedLogins(ctx context.Context) error {
+	if s.Directory == nil || !s.Ledgers.Ledger.HasDeleted(builtin.Logins) {
+		return nil
+	}
+	shared, err := s.openLogins(variable.WithLevel(ctx, variable.Majority))
+	if err != nil {
+		return err
+	}
+	for _, r := range s.Ledgers.All() {
+		if err := s.eachAccount(ctx, r.Number, func(ctx context.Context, a account) error {
+			_, err := s.dropIfEnded(ctx, shared, a)
+			return err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,214 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file keeps the logins of this region in step with the logins.Directory. The leader of each ledger goes through the
+// subjects in it. It publishes the principals that other regions could not derive, drops those that another region has erased,
+// and reports the people who have several. It does so when it begins to lead, when another region has published or erased
+// something, and once a day.
+
+const (
+	// loginsPage is how many subjects one scan reads, and loginsAtOnce how many are handled in parallel.
+	loginsPage, loginsAtOnce = 4096, 32
+	loginsEvery              = 24 * time.Hour
+)
+
+// account is the key of a subject, and its principal in this region.
+type account struct{ subject, principal string }
+
+// loginsPass is the outcome of going through the subjects of one ledger.
+type loginsPass struct {
+	version string // of what it has compared them with; empty while the first pass runs
+	at      time.Time
+	doubles int    // counts the people with several principals
+	example string // has those of one
+}
+
+// loginSharing is the state of ShareLogins.
+type loginSharing struct {
+	*Admin
+	mu     sync.Mutex
+	passes map[int]loginsPass // by the number of a ledger that this silo leads
+}
+
+// ShareLogins works until the incarnation ends.
+func (s *Admin) ShareLogins() {
+	if s.Directory == nil {
+		return
+	}
+	sharing := &loginSharing{Admin: s, passes: map[int]loginsPass{}}
+	s.Hosts.Health.Watch(sharing.examine)
+	failing := s.Hosts.Health.Chore("logins", "principals are not exchanged with the other regions", "See the cause, and whether the ledgers have leaders")
+	s.Hosts.Life.Repeat(time.Second, func() { failing.Note(sharing.tend(s.Hosts.Life.Context())) })
+}
+
+func (s *loginSharing) tend(ctx context.Context) error {
+	regions := s.Hosts.Regions
+	var led []*ledgers.Replica
+	if regions.Has(builtin.Logins) && regions.MayShare(builtin.Logins) == nil {
+		led = slices.DeleteFunc(s.Ledgers.All(), func(r *ledgers.Replica) bool { return !r.Group.IsLeader() })
+	}
+	s.mu.Lock()
+	for number := range s.passes {
+		if !slices.ContainsFunc(led, func(r *ledgers.Replica) bool { return r.Number == number }) {
+			delete(s.passes, number)
+		}
+	}
+	s.mu.Unlock()
+	// A region that lacked an old erasure would publish aliases of the erased principal, and then lose them.
+	if len(led) == 0 || !regions.ServesNow(builtin.Logins) || !regions.IsCaughtUp() {
+		return nil
+	}
+	shared, err := s.openLogins(ctx)
+	switch {
+	case err != nil:
+		return err
+	case !shared.HasKey() && s.Hosts.Kinds[logins.UserKind].Grain() != nil:
+		return shared.StoreKey(ctx)
+	case !shared.HasKey(): // no region has logins
+		return nil
+	}
+	region := s.Ledgers.Ledger.Region()
+	version := fmt.Sprint(shared.Version(), region.Erasures())
+	for _, r := range led {
+		s.mu.Lock()
+		last := s.passes[r.Number]
+		s.passes[r.Number] = last
+		s.mu.Unlock()
+		if last.version == version && time.Since(last.at) < loginsEvery {
+			continue
+		}
+		pass, err := s.publish(ctx, shared, r.Number)
+		if err == nil {
+			err = shared.NotePublished(ctx, region.ID.Name, r.Number, s.Ledgers.Layout.Count)
+		}
+		if err != nil {
+			return err
+		}
+		pass.version, pass.at = version, time.Now()
+		s.mu.Lock()
+		s.passes[r.Number] = pass
+		s.mu.Unlock()
+	}
+	return nil
+}
+
+// publish makes one pass over a ledger.
+func (s *loginSharing) publish(ctx context.Context, shared logins.Shared, ledger int) (pass loginsPass, _ error) {
+	var mu sync.Mutex
+	err := s.eachAccount(ctx, ledger, func(ctx context.Context, a account) error {
+		if ended, err := s.dropIfEnded(ctx, shared, a); ended || err != nil {
+			return err
+		}
+		others, err := shared.Publish(ctx, a.subject, a.principal)
+		if len(others) > 0 {
+			all := strings.Join(append(others, a.principal), ", ")
+			s.Self.Log.WarnContext(sparse.Always(ctx), "a person has different principals in different regions", "principals", all)
+			mu.Lock()
+			defer mu.Unlock()
+			pass.doubles, pass.example = pass.doubles+1, all
+		}
+		return err
+	})
+	return pass, err
+}
+
+func (s *loginSharing) examine(f *wire.Findings) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var sum loginsPass
+	var publishing bool
+	for _, pass := range s.passes {
+		sum.doubles, sum.example, publishing = sum.doubles+pass.doubles, max(sum.example, pass.example), publishing || pass.version == ""
+	}
+	if publishing {
+		f.Trouble(wire.Trouble{
+			Area: trouble.AreaRegion, Name: "logins", What: "the principals of this region are being shared with the others",
+			Next: "That passes by itself. Until then, do not route this region's users to another",
+		})
+	}
+	if sum.doubles > 0 {
+		f.Trouble(wire.Trouble{
+			Area: trouble.AreaRegion, Name: "principals", What: "people have different principals in different regions", Count: sum.doubles, Cause: sum.example,
+			Next: "Each keeps both, and the silo's log lists them. Route such a person to one region, and name both principals in an erasure",
+		})
+	}
+}
+
+// openLogins bounds the wait for the directory.
+func (s *Admin) openLogins(ctx context.Context) (logins.Shared, error) {
+	ctx, cancel := link.Bounded(ctx)
+	defer cancel()
+	return s.Directory.Open(ctx)
+}
+
+// eachAccount calls each for the subjects in this silo's replica of a ledger, several at a time.
+func (s *Admin) eachAccount(ctx context.Context, number int, each func(context.Context, account) error) error {
+	ledger, err := s.current(ctx, number)
+	if err != nil {
+		return err
+	}
+	r := commit.OfKind(logins.SubjectKind)
+	for r.Sorted = true; ; {
+		var page []account
+		if err := ledger.Scan(r, func(w commit.Write) bool {
+			if principal, _ := wire.StringCodec[string]().Decode(w.Value); w.Key.State == 1 && logins.IsPrincipal(principal) {
+				page = append(page, account{strings.Clone(w.Key.Grain.Key()), strings.Clone(principal)})
+			}
+			return len(page) < loginsPage
+		}); err != nil {
+			return err
+		}
+		for some := range slices.Chunk(page, loginsAtOnce) {
+			soon, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
+			err := cmp.Or(lifetime.AtOnce(some, func(a account) error { return each(soon, a) }), ctx.Err())
+			if cancel(); err != nil {
+				return err
+			}
+		}
+		if len(page) < loginsPage {
+			return nil
+		}
+		r.From = page[len(page)-1].subject + "\x00"
+	}
+}
+
+// dropIfEnded deletes what this region has stored of a login that another region has erased.
+func (s *Admin) dropIfEnded(ctx context.Context, shared logins.Shared, a account) (bool, error) {
+	ended, err := shared.HasEnded(ctx, a.principal)
+	if !ended || err != nil {
+		return false, err
+	}
+	_, at, err := shared.Offer(ctx, a.subject)
+	if err != nil {
+		return false, err
+	}
+	return true, s.dropLogin(ctx, a.principal, wire.Dropping{At: at})
+}
+
+func (s *Admin) dropLogin(ctx context.Context, principal string, how wire.Dropping) error {
+	k := s.Hosts.Kinds[logins.UserKind].Grain()
+	if k == nil || k.Lookup == nil {
+		return errors.New("the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
+	}
+	return k.Lookup.Drop(ctx, wire.NewCaller(&s.Hosts.Engine), principal, how)
+}
