@@ -9,6 +9,8 @@
 //	report.go    describes the links, and finds their troubles
 //	serve.go     answers the streams of other regions, on any silo
 //	secret.go    the headers and frames of a stream, and what proves the secret
+//	notes.go     what a sender adds between the frames: its status, and the schemas of regions
+//	watch.go     finds regions that do not fetch, clock skew, and conflicting schemas
 //
 // Package hosts calls [Open], and package silo calls [Regions.Start] when the silo serves. The host of variables calls
 // Regions, as a variables.Region, for each use of a global variable.
