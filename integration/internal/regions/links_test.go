@@ -58,7 +58,10 @@ func TestAStrangerGetsAndGivesNothing(t *testing.T) {
 					w.eventually("eu knows the first", func() bool { return must(Tags.On(eu).Contains(w.ctx, "first")) })
 					first.destroy()
 				}
+				w.cut("eu", "us") // a new region that is refused would not serve
 				stranger := w.start("us", 1, change)
+				w.awaitTotal(0, eu, stranger)
+				w.heal()
 				eu.comment("eu", 1)
 				stranger.comment("stranger", 2)
 				time.Sleep(20 * time.Second)
@@ -112,6 +115,7 @@ func TestAProxyCanNeitherReadNorWrite(t *testing.T) {
 		require.Greater(t, answer.Body.Len(), 100)
 		require.NotContains(t, answer.Body.String(), "confidential")
 
+		w.awaitTotal(0, us)
 		replay.Store(answer)
 		time.Sleep(10 * time.Second)
 		require.Empty(t, sorted(Tags.On(us).All(w.ctx)), "the answer to one request is none to another")

@@ -96,7 +96,10 @@ func TestAConflictOfSchemasPausesTheLink(t *testing.T) {
 				for i := 0; path == "states" && i < 100; i++ {
 					require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 				}
+				w.cut("eu", "us") // a new region whose link pauses would not serve
 				us := w.start("us", 1, withBuild(stock.Grains()))
+				w.awaitTotal(0, us)
+				w.heal()
 				us.awaitPause("eu", conflict)
 				time.Sleep(10 * time.Second)
 				us.requireNoItems()

@@ -26,7 +26,10 @@ func TestARegionLacksAVariableUntilItsClusterHasDeclaredIt(t *testing.T) {
 
 	us := Profile{ID: commit.RegionID{Name: "us", Founder: "us-1", Cluster: "us-1"}, Declared: map[string][]string{"total": nil}}
 	apply(commit.Import{From: us.ID})
-	apply(commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1}, Writes: []commit.Write{{Key: ProfileKey("us"), Value: us.Encode()}}})
+	apply(commit.Decision{
+		Attempt: commit.Attempt{ID: commit.ID{Client: 1, Seq: 1}, N: 1},
+		Reads:   []commit.Read{{Key: ProfileKey("us")}}, Writes: []commit.Write{{Key: ProfileKey("us"), Value: us.Encode()}},
+	})
 	require.Equal(t, []string{"asia"}, builds.RegionsLacking("total"))
 	require.Equal(t, []string{"asia", "us"}, builds.RegionsLacking("other"))
 
