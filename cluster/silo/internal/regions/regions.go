@@ -125,6 +125,7 @@ func (s *Regions) Start() {
 	s.Health.Watch(s.examineWatches)
 	s.Health.Watch(s.examineSchemas)
 	s.Life.Go(s.followLedger)
+	s.Life.Go(s.keepRecord)
 	s.Life.Go(s.pullWhileLeading)
 	s.Life.Go(func() {
 		s.Life.Repeat(region.TickEvery, func() {
@@ -165,6 +166,9 @@ func (s *Regions) configure() error {
 	}
 	if !differs {
 		return nil
+	}
+	if err := s.beginJoining(&r, c); err != nil {
+		return err
 	}
 	b, err := s.propose(s.Life.Context(), commit.EncodeEntry(c))
 	if err != nil {
