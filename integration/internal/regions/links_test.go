@@ -59,6 +59,7 @@ func TestAStrangerGetsAndGivesNothing(t *testing.T) {
 					first.destroy()
 				}
 				w.cut("eu", "us") // a new region that is refused would not serve
+				w.cut("us", "us") // under another name, it finds itself at this address
 				stranger := w.start("us", 1, change)
 				w.awaitTotal(0, eu, stranger)
 				w.heal()

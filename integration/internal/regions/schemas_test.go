@@ -3,6 +3,7 @@ package regions
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -179,7 +180,7 @@ func TestARollbackAfterAFieldWasWrittenPausesTheLink(t *testing.T) {
 		us.deploy(base.Grains())
 		w.heal()
 		us.awaitPause("eu", "cards (field 3)")
-		require.ErrorAs(t, tag(w.ctx, eu.silos[0]), new(*variable.NotEverywhere))
+		w.eventually("eu refuses the field", func() bool { return errors.As(tag(w.ctx, eu.silos[0]), new(*variable.NotEverywhere)) })
 		us.deploy(cents.Grains())
 		w.awaitTotal(1, us)
 	})
