@@ -98,9 +98,10 @@ func (s *Regions) Await(ctx context.Context, kind string, seen []wire.Stamp) (po
 		case why == wire.ErrSessionLost || errors.Is(why, wire.ErrDeleted):
 			return 0, why
 		case late == nil:
-			if late = time.After(longestWait(ctx)); s.hasLostOwn(ctx, st, wanted) {
-				return 0, wire.ErrSessionLost
-			}
+			late = time.After(longestWait(ctx))
+		}
+		if s.hasLostOwn(ctx, st, wanted) {
+			return 0, wire.ErrSessionLost
 		}
 		select {
 		case <-st.replaced:
