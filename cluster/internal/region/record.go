@@ -46,8 +46,10 @@ func (rec Record) Encode() []byte {
 // Facts are what [Record.Review] goes by. Read Links and Stores before Region.
 type Facts struct {
 	Links []Status
-	// Stores are those that keep variables, sorted. HandedOver says whether one that has left gave its variables to others.
+	// Stores are those of the cluster, sorted. Keepers are those that variables are placed on now. HandedOver says whether
+	// one that is down or has left gave its variables to others.
 	Stores     []string
+	Keepers    []string
 	HandedOver func(store string) bool
 	// Replicas is the least number of replicas that a global variable is declared with.
 	Replicas int

@@ -44,6 +44,7 @@ func (c *cluster) waits() bool {
 func (c *cluster) review() {
 	r, rec := c.leader.Region(), c.record()
 	f := Facts{Links: c.links.Status(), Stores: []string{strconv.Itoa(c.stores)}, HandedOver: func(string) bool { return false }, Replicas: 1, Region: r}
+	f.Keepers = f.Stores
 	if c.bendFacts != nil {
 		c.bendFacts(&f)
 	}
@@ -133,13 +134,13 @@ func TestTheRecordKeepsItsEncoding(t *testing.T) {
 	v := commit.Vector{{Origin: 7, Number: 8, Era: 9}}
 	rec := Record{
 		Joining: &Joining{Cluster: "c", WasRunning: true, Serves: true, Answers: []Answer{{Region: "us", Told: true, Has: v, Arrived: true}}, Era: 1},
-		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, From: []string{"us"}},
+		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, From: []string{"us"}, Outage: true, Outages: 5},
 		Met:     []crdt.Actor{4},
 	}
 	require.JSONEq(t, `{
 		"joining": {"cluster": "c", "was_running": true, "serves": true, "era": 1,
 			"answers": [{"region": "us", "told": true, "has": [{"Origin": 7, "Number": 8, "Era": 9}], "arrived": true}]},
-		"repair": {"stores": ["s"], "copies": 2, "losses": 3, "lost": [{"Origin": 7, "Number": 8, "Era": 9}], "from": ["us"]},
+		"repair": {"stores": ["s"], "copies": 2, "losses": 3, "lost": [{"Origin": 7, "Number": 8, "Era": 9}], "from": ["us"], "outage": true, "outages": 5},
 		"met": [4]}`, string(rec.Encode()))
 }
 
@@ -242,10 +243,12 @@ func TestAnEntryIsNotLostWhileItsClusterStillServesAnotherRegion(t *testing.T) {
 
 func TestAnEntryIsNotLostWhileAnotherRegionHasIt(t *testing.T) {
 	w := calmWorld(t, 0)
-	eu, _ := w.two()
+	eu, _, asia := w.three()
+	w.RunFor(2 * time.Second)
 	backup := eu.copyDisk(true)
+	asia.lacks = "sets"
 	eu.writeSome(1)
-	w.requireRest()
+	w.RunFor(time.Second)
 	eu.lacks = "sets"
 	eu.replace(backup, "eu-2")
 	w.RunFor(time.Minute)
@@ -292,9 +295,28 @@ func TestLostDataIsFetchedUnderFaults(t *testing.T) {
 		w.RunFor(stormTime)
 		w.Calm()
 		w.doubt = 0
-		w.RunFor(5 * time.Minute) // a repair may pause more than once
+		w.RunFor(time.Second)
+		for end := w.Now() + 5*repairPause; w.Now() < end && len(victim.record().Repair.From) > 0; { // it may pause more than once
+			w.RunFor(time.Second)
+		}
 		w.requireRest()
 	})
+}
+
+func TestEntriesOfAThirdRegionDoNotEndARepair(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us, asia := w.three()
+	eu.writeSome(10)
+	w.requireRest()
+	eu.loseStore("a")
+	for range 100 {
+		us.write("b")
+		asia.write("b")
+		w.RunFor(50 * ms)
+	}
+	require.Empty(t, eu.record().Repair.From)
+	w.requireRest()
 }
 
 func TestTwoRegionsRepairEachOther(t *testing.T) {
@@ -342,6 +364,41 @@ func TestARepairThatFailsDoesNotStopEntries(t *testing.T) {
 	require.Contains(t, us.look().Sets["b"], 10)
 	require.Equal(t, []string{"eu"}, us.record().Repair.From)
 	us.lacks = ""
+	w.requireRest()
+}
+
+func TestAnEarlierReleaseRepairsOnceItsLogIsTrimmed(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery, w.ignoresRepairs = 0, true
+	eu, us := w.two()
+	eu.writeSome(10)
+	w.requireRest()
+	eu.loseStore("a")
+	w.RunFor(10 * time.Second)
+	require.Equal(t, []string{"us"}, eu.record().Repair.From)
+	us.write("b")
+	w.RunFor(time.Second)
+	require.Contains(t, eu.look().Sets["b"], 10)
+	w.requireRest()
+}
+
+func TestATransferBeginsAgainIfItsSenderLosesData(t *testing.T) {
+	w := calmWorld(t, 1500)
+	w.readEvery = 0
+	eu, us, asia := w.three()
+	w.RunFor(2 * time.Second)
+	w.Partition([]machine.NodeID{asia.node})
+	for range 20 {
+		eu.writeSome(1)
+		w.RunFor(time.Second)
+	}
+	w.Heal()
+	w.Cut(us.node, asia.node)
+	w.bandwidth = 2000
+	require.True(t, w.RunUntil(func() bool { return asia.leader.Region().Stage.Sender == "eu" }, time.Minute))
+	eu.loseStore(setNames...)
+	w.RunFor(time.Minute)
+	w.Heal()
 	w.requireRest()
 }
 

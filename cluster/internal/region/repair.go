@@ -37,6 +37,10 @@ type Repair struct {
 	Lost   commit.Vector `json:"lost,omitempty"`
 	// From names the regions whose states have not been fetched since.
 	From []string `json:"from,omitempty"`
+	// Outage says that all replicas of a variable may be on silos that are down, while others have taken their place. The
+	// variable then reads as empty. Outages counts the times that this has begun.
+	Outage  bool   `json:"outage,omitempty"`
+	Outages uint64 `json:"outages,omitempty"`
 }
 
 // Restored returns the Repair of a cluster that was restored from a backup with this one. A partial backup is a loss.
@@ -80,14 +84,26 @@ func (p Repair) review(f *Facts) Repair {
 		p.Copies = most
 	}
 	p.Stores = f.Stores
+	away := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
+	if len(away) >= f.Replicas && !p.Outage {
+		p.Outages++
+	}
+	p.Outage = len(away) >= f.Replicas
 	return p
 }
 
+// incidents changes whenever the states that the region has just sent may lack something.
+func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
+
 // withholds returns the refusal of a region that must not send its states to another, which would never learn what they lack.
-// That is only so while a third region can repair it without states from it, so no two regions wait for each other.
-func (p Repair) withholds(r *commit.Region, to string) error {
+// After a loss, that is only so while a third region can repair it without states from it, so no two regions wait for each
+// other. A region that asks for a repair fetches from that third one too.
+func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
+	if p.Outage {
+		return commit.LinkUnreachable.Errorf("region %q sends no states while all replicas of a variable may be down. Start its silos that are down, or remove them", r.ID.Name)
+	}
 	for _, other := range linked(r) {
-		if name := other.ID.Name; name != to && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
+		if name := other.ID.Name; !forRepair && name != to && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
 			return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched lost data from region %q. See siloctl status there", r.ID.Name, name)
 		}
 	}

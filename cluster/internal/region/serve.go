@@ -161,12 +161,11 @@ func (a *answer) sendStates() error {
 	}
 	a.record, _ = ReadRecord(a.Ledger)
 	region := a.Ledger.Region()
-	// A region that repairs itself fetches from all others, so it can take states that lack something.
-	if err := a.record.Repair.withholds(&region, a.from.Name); err != nil && !isRepair(a.has) {
+	if err := a.record.Repair.withholds(&region, a.from.Name, isRepair(a.has)); err != nil {
 		return err
 	}
-	// In another era the ledger may lack what was sent. After a loss, what was sent may lack something.
-	era := a.Ledger.Era() + a.record.Repair.Losses
+	// In another era the ledger may lack what was sent. After an incident, what was sent may lack something.
+	era := a.Ledger.Era() + a.record.Repair.incidents()
 	if a.transfer = a.staged; a.staged.Era != era {
 		a.transfer = commit.Transfer{Era: era, Start: region.Has()}
 	}
@@ -247,7 +246,7 @@ func (a *answer) sendRest() error {
 	if err := a.Host.CatchUp(); err != nil { // the states may be from replicas that are ahead of this one
 		return err
 	}
-	if now, _ := ReadRecord(a.Ledger); now.Repair.Losses != a.record.Repair.Losses {
+	if now, _ := ReadRecord(a.Ledger); now.Repair.incidents() != a.record.Repair.incidents() {
 		return commit.LinkGap.Errorf("region %q has lost replicas while it sent its states, so they are sent again", a.to)
 	}
 	for has := a.transfer.Start; ; {

@@ -87,6 +87,8 @@ type world struct {
 	logLimit  uint64
 	doubt     float64 // how often a proposal fails, before or after it is applied
 	readEvery int     // one in so many entries is followed by a read; 0: none
+	// ignoresRepairs makes senders answer the request for a repair as release 0.4 does.
+	ignoresRepairs bool
 	// These switch checks off.
 	tamper     func(*commit.Import)
 	readsBlind bool
@@ -581,6 +583,10 @@ type answerer struct {
 func (c *cluster) answer(from machine.NodeID, p packet) {
 	a := &answerer{cluster: c, ledger: []*commit.Ledger{c.leader, c.follower}[c.Rand().IntN(2)], to: from, stream: p.stream}
 	c.answers[p.stream] = a
+	if r, _ := readRequest(p.request); c.ignoresRepairs && isRepair(r.has) {
+		r.has = nil
+		p.request = r.body(nil)
+	}
 	a.next, a.stop = iter.Pull(func(yield func(struct{}) bool) {
 		a.yield = yield
 		defer a.ledger.WatchRegion(func() {

@@ -101,13 +101,12 @@ func (s *Regions) stopWaiting() error {
 // review writes the record anew if the facts have changed it.
 func (s *Regions) review(links []region.Status) error {
 	ledger, members := s.Ledgers.Ledger, s.Self.Views.Current()
-	f := region.Facts{Links: links, Stores: ledger.Silos(), Replicas: s.leastReplicas(), Era: ledger.Era()}
-	// A store has not left while variables are placed on it. A repair would send their states there.
+	f := region.Facts{Links: links, Replicas: s.leastReplicas(), Era: ledger.Era()}
 	for _, m := range members.Keepers() {
-		f.Stores = append(f.Stores, string(m.ID))
+		f.Keepers = append(f.Keepers, string(m.ID))
 	}
-	slices.Sort(f.Stores)
-	f.Stores = slices.Compact(f.Stores)
+	// A store has not left while variables are placed on it. A repair would send their states there.
+	f.Stores = slices.Compact(slices.Sorted(slices.Values(slices.Concat(ledger.Silos(), f.Keepers))))
 	f.HandedOver = func(store string) bool {
 		m, known := members.Member(view.SiloID(store))
 		return known && rights.HasHandedOver(ledger, m)
