@@ -56,7 +56,7 @@ func TestANewRegionWaitsForItsStates(t *testing.T) {
 		long, cancel := context.WithTimeout(w.ctx, time.Minute)
 		defer cancel()
 		require.GreaterOrEqual(t, must(Total.On(us.silos[1]).Value(long)), int64(20))
-		require.Greater(t, time.Since(began), 6*time.Second, "the transfer has outlasted the patience with a dead sender")
+		require.Greater(t, time.Since(began), 6*time.Second, "the transfer has outlasted the wait for an answer")
 		require.ErrorIs(t, Comments.At(us, "long0").Add(w.ctx, "again"), variable.ErrDeleted)
 		us.comment("us", 1)
 		w.awaitTotal(22, eu, us)
@@ -64,19 +64,39 @@ func TestANewRegionWaitsForItsStates(t *testing.T) {
 	})
 }
 
-func TestNobodyWaitsForASenderThatHasDied(t *testing.T) {
-	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu := w.start("eu", 1, shortLog)
-		eu.fill()
-		w.locked(func() { w.delay = 400 * time.Millisecond })
-		us := w.start("us", 3)
-		time.AfterFunc(6*time.Second, func() { w.cut("eu", "us") })
+// apart starts two regions, cuts them off from each other, and has eu write more than its log holds.
+func (w *world) apart(changes ...func(*silo.Config)) (eu, us *region) {
+	eu, us = w.start("eu", 1, shortLog), w.start("us", 3, changes...)
+	w.awaitTotal(0, eu, us)
+	w.cut("eu", "us")
+	eu.fill()
+	return eu, us
+}
+
+// requireServing reads Total for some time, and requires a value without a wait.
+func (r *region) requireServing(want int64, lasting time.Duration) {
+	r.w.t.Helper()
+	for end := time.Now().Add(lasting); time.Now().Before(end); time.Sleep(time.Second / 2) {
 		began := time.Now()
-		long, cancel := context.WithTimeout(w.ctx, time.Minute)
-		defer cancel()
-		require.Zero(t, must(Total.On(us).Value(long)), "no part of the transfer shows")
-		require.InDelta(t, 11, time.Since(began).Seconds(), 1)
+		require.Equal(r.w.t, want, must(Total.On(r).Value(r.w.ctx)))
+		require.Zero(r.w.t, time.Since(began))
+	}
+}
+
+func TestARegionThatWasCutOffServesDuringATransfer(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.apart()
+		w.locked(func() { w.delay = time.Second })
+		w.heal()
+		w.eventually("the transfer begins", func() bool { return us.status().Region.Links[0].State == "catching up" })
+		us.requireServing(0, 15*time.Second)
 		us.comment("us", 1)
+		require.Equal(t, "catching up", us.status().Region.Links[0].State)
+		us.requireReady(true)
+
+		w.cut("eu", "us")
+		us.requireServing(1, 10*time.Second) // no part of the transfer shows
+		w.locked(func() { w.delay = 0 })
 		w.heal()
 		w.awaitTotal(21, eu, us)
 	})
@@ -169,18 +189,13 @@ func TestAClusterIsLinkedLater(t *testing.T) {
 // Each try stores some pieces, and then meets the variable that the receiver lacks.
 func TestATransferThatAlwaysFailsHoldsNobodyUp(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
-		eu := w.start("eu", 1, shortLog)
-		eu.fill()
+		eu, us := w.apart(without("motto"))
 		require.NoError(t, Motto.On(eu).Set(w.ctx, "new"))
-		us := w.start("us", 1, without("motto"))
-		time.Sleep(15 * time.Second)
-		for range 60 {
-			began := time.Now()
-			require.Zero(t, must(Total.On(us).Value(w.ctx)))
-			require.Zero(t, time.Since(began))
-			time.Sleep(time.Second / 2)
+		w.heal()
+		us.requireServing(0, 45*time.Second)
+		for i := range us.silos {
+			require.NoError(t, us.restart(i, without("")))
 		}
-		require.NoError(t, us.restart(0, without("")))
 		w.awaitTotal(20, us)
 	})
 }

@@ -2,6 +2,7 @@ package regions
 
 import (
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -9,7 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
@@ -108,5 +111,51 @@ func TestEachRequestThatMayHaveWrittenGetsAToken(t *testing.T) {
 		answer = eu.request(asked, http.MethodPost, "/variables/visits", `{"increment": 1}`, sessionHeader, "new")
 		require.Equal(t, http.StatusNoContent, answer.Code, answer.Body)
 		us.requireRefused(answer.Header().Get(sessionHeader), http.StatusGone, "SessionLost")
+	})
+}
+
+func TestATokenOfWritesThatARestoreHasLost(t *testing.T) {
+	simulated(t, "eu us asia", func(t *testing.T, w *world) {
+		eu, us, asia := w.start("eu", 1), w.start("us", 3), w.start("asia", 1)
+		eu.comment("first", 1)
+		w.awaitTotal(1, us, asia)
+		backup := eu.backedUp(cluster.BackupOptions{})
+		w.cut("eu", "us")
+		w.cut("asia", "us")
+		inAsia := eu.tokenOf(0, `{"add": ["x"]}`, "new")
+		asia.tokenOf(0, `{"add": ["y"]}`, inAsia)
+		w.cut("eu", "asia")
+		lost := eu.tokenOf(0, `{"add": ["z"]}`, inAsia)
+		eu.destroy()
+		w.heal()
+		w.cut("eu", "asia")
+		w.cut("asia", "us")
+		eu = w.start("eu", 1, backup)
+		time.Sleep(30 * time.Second)
+		for _, token := range []string{inAsia, lost} {
+			eu.requireRefused(token, http.StatusServiceUnavailable, "Behind")
+			us.requireRefused(token, http.StatusServiceUnavailable, "Behind")
+		}
+		w.heal()
+		time.Sleep(30 * time.Second)
+		for _, r := range []*region{eu, us, asia} {
+			r.tokenOf(0, `{"add": ["y"]}`, inAsia)
+			r.requireRefused(lost, http.StatusGone, "SessionLost")
+			_, err := Total.On(r).Value(variable.WithSession(w.ctx, must(variable.ResumeSession(lost))))
+			require.ErrorIs(t, err, variable.ErrSessionLost)
+		}
+	})
+}
+
+func TestATokenOfWritesThatACopyOfTheDisksLacks(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, old := w.start("eu", 1, inDirectory(t)), t.TempDir()
+		eu.comment("first", 1)
+		eu.stop(0)
+		require.NoError(t, os.CopyFS(old, os.DirFS(eu.configs[0].DataDir)))
+		require.NoError(t, eu.startSilo(0))
+		lost := eu.tokenOf(0, `{"add": ["x"]}`, "new")
+		require.NoError(t, eu.restart(0, func(c *silo.Config) { c.DataDir = old }))
+		eu.requireRefused(lost, http.StatusGone, "SessionLost")
 	})
 }

@@ -1,0 +1,104 @@
+package regions
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// settleTime is more than the time after a start in which silos still keep the writes of variables that they have kept before.
+const settleTime = 2 * time.Minute
+
+// requireRepair waits until a region says that it repairs itself, and then until it has all comments.
+func (r *region) requireRepair(wines int) {
+	r.w.t.Helper()
+	r.awaitTrouble("may have lost replicas")
+	require.Less(r.w.t, r.wines(), wines)
+	require.Equal(r.w.t, "catching up", r.status().Region.Links[0].State)
+	r.w.locked(func() { r.w.delay = 0 })
+	r.awaitHealth()
+	require.Equal(r.w.t, wines, r.wines())
+}
+
+func TestLostReplicasAreFetchedFromOtherRegions(t *testing.T) {
+	simulated(t, "eu us asia", func(t *testing.T, w *world) {
+		eu, us, asia := w.start("eu", 3), w.start("us", 1), w.start("asia", 1)
+		w.time.Advance(settleTime)
+		eu.fill()
+		w.awaitTotal(20, us, asia)
+		eu.awaitHealth()
+		time.Sleep(5 * time.Second) // until the silos have confirmed the writes to the ledger
+		eu.kill(2)
+		time.Sleep(15 * time.Second)
+		w.locked(func() { w.delay = time.Second })
+		require.NoError(t, eu.operator.Remove(w.ctx, "eu-2:7000", true, nil))
+		for range 5 { // entries of a third region must not end the transfer
+			require.NoError(t, Total.On(asia).Add(w.ctx, 1))
+			require.NoError(t, Total.On(us).Add(w.ctx, 1))
+			time.Sleep(time.Second)
+		}
+		eu.requireRepair(20)
+		w.awaitTotal(30, eu, us, asia)
+	})
+}
+
+func TestADrainedSiloStartsNoRepair(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 3), w.start("us", 1)
+		eu.comment("wine", 20)
+		w.awaitTotal(20, us)
+		w.cut("eu", "us")
+		eu.stop(2)
+		require.NoError(t, eu.operator.Remove(w.ctx, "eu-2:7000", false, nil))
+		w.locked(func() { w.delay = 2 * time.Second })
+		w.heal()
+		for range 60 {
+			require.NotContains(t, strings.Join(eu.status().Warnings, "\n"), "lost replicas")
+			time.Sleep(time.Second / 2)
+		}
+		require.Equal(t, 20, eu.wines())
+	})
+}
+
+func TestWhatAPartialBackupLacksIsFetched(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 3), w.start("us", 1)
+		w.time.Advance(settleTime)
+		eu.fill()
+		w.awaitTotal(20, us)
+		time.Sleep(5 * time.Second)
+		eu.kill(2)
+		time.Sleep(15 * time.Second)
+		backup := eu.backedUp(cluster.BackupOptions{Partial: true})
+		eu.destroy()
+		w.locked(func() { w.delay = time.Second })
+		w.start("eu", 1, backup).requireRepair(20)
+	})
+}
+
+// Other silos take the place of a dead one that has no vote, and read its variables as empty.
+func TestNoStatesAreSentWhileTheirOnlyReplicaIsDown(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 4, shortLog)
+		w.time.Advance(settleTime)
+		eu.comment("wine", 40)
+		time.Sleep(5 * time.Second)
+		members := eu.View().Members
+		addr := members[slices.IndexFunc(members, func(m view.Member) bool { return !m.Voter })].Addr
+		down := slices.IndexFunc(eu.configs, func(c silo.Config) bool { return c.Advertise == addr })
+		eu.kill(down)
+		time.Sleep(15 * time.Second)
+		us := w.start("us", 1)
+		us.awaitTrouble("all replicas of a variable may be down")
+		require.NoError(t, eu.startSilo(down))
+		w.awaitTotal(40, us)
+		require.Equal(t, 40, us.wines())
+	})
+}
