@@ -1,0 +1,50 @@
+package regions
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/edge"
+	"github.com/martinelli-go/martinelli/cluster/edge/store"
+	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// builtIn declares one of the global families of silos.
+func builtIn(name string) variable.Family[string, *variable.SetHandle[string]] {
+	return variable.By[string](variable.Set[string](name, variable.Global, variable.Everywhere))
+}
+
+func TestOnlySilosUseTheBuiltInVariables(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		allowAll := func(c *silo.Config) {
+			c.Authorize = func(context.Context, wire.Access) error { return nil }
+			c.AuthorizeRead = func(context.Context, wire.Reading) error { return nil }
+		}
+		eu, us := w.start("eu", 1, allowAll), w.start("us", 1)
+		eu.comment("wine", 1)
+		w.awaitTotal(1, us)
+		family, quiet := builtIn("martinelli.logins"), slog.New(slog.DiscardHandler)
+		kinds := []grains.Kind{variable.SetKindBy(family, wire.StringCodec[string]())}
+
+		client := must(eu.network.Connect(w.ctx, cluster.Config{Silos: eu.configs[0].Join, Grains: kinds, Logger: quiet}))
+		defer client.Close()
+		require.ErrorIs(t, family.At(client, "").Add(w.ctx, "key 0"), grains.ErrDenied)
+		_, err := family.At(client, "").Len(w.ctx)
+		require.ErrorIs(t, err, grains.ErrDenied)
+
+		device := must(edge.Open(w.ctx, edge.Config{
+			Grains: kinds, Store: store.NewMemory(), Sync: "wss://silo/edge", Logger: quiet,
+			Dial: func(context.Context, string) (session.Conn, error) { return us.silos[0].EdgePipe("bob"), nil },
+		}))
+		defer device.Close()
+		require.ErrorIs(t, device.Hold(w.ctx, family.At(device, "")), grains.ErrDenied)
+	})
+}
