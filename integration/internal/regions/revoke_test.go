@@ -138,8 +138,10 @@ func TestRevocationsBeforeTheFirstContactArriveLater(t *testing.T) {
 				for i := range more {
 					require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
 				}
+				eu.awaitTrouble("revocations are not exchanged")
 				w.heal()
 				w.awaitEnd(bob)
+				eu.awaitHealth()
 				require.Equal(t, more > 0, ada.Context().Err() != nil)
 			})
 		})

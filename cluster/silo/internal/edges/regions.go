@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
+	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/grains/variable"
@@ -143,7 +145,13 @@ func (s *Edges) FollowRegions() {
 	}
 	s.revoked.Store(true)
 	s.Hosts.Ledgers.FSM.Watch(s.applying)
-	failing := s.Hosts.Health.Chore("revocations", "revocations are not exchanged with the other regions", "See the cause, and whether the ledger has a leader")
+	failing := new(wire.Failing)
+	s.Hosts.Health.Watch(func(f *wire.Findings) {
+		failing.Report(f, wire.Trouble{
+			Area: trouble.AreaRegion, Name: "revocations", What: "revocations are not exchanged with the other regions",
+			Next: "Finish the upgrade of all regions, or see the cause. Until then, call Revoke and Recheck in each region",
+		})
+	})
 	s.Hosts.Life.Go(func() {
 		s.Hosts.Life.Repeat(time.Second, func() { failing.Note(s.tendRevocations(s.Hosts.Life.Context())) })
 	})
@@ -193,25 +201,32 @@ func (s *Edges) tendRevocations(ctx context.Context) error {
 	}
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
-	_, record, _ := s.Ledger.Get(unsentRecord)
-	if len(record) > 0 && s.Hosts.Regions.ServesNow(builtin.Revocations) {
-		sent := elementsOf(record)
-		err := s.send(ctx, sent)
-		if err == nil {
-			err = s.changeRecord(ctx, unsentRecord, func(now []byte) ([]byte, error) { return recordOf(without(elementsOf(now), sent)), nil })
-		}
-		if err != nil {
-			return err
-		}
-	}
+	unsent := s.sendUnsent(ctx)
 	if !s.Hosts.Regions.Has(builtin.Revocations) || !s.revoked.Swap(false) {
-		return nil
+		return unsent
 	}
 	err := s.endForeignTickets(ctx)
 	if err != nil {
 		s.revoked.Store(true)
 	}
-	return err
+	return errors.Join(unsent, err)
+}
+
+// sendUnsent sends the revocations that have had to wait, or says why it cannot.
+func (s *Edges) sendUnsent(ctx context.Context) error {
+	regions := s.Hosts.Regions
+	_, record, _ := s.Ledger.Get(unsentRecord)
+	if len(record) == 0 || len(regions.Linked()) == 0 {
+		return nil
+	}
+	if !regions.ServesNow(builtin.Revocations) {
+		return regions.MayShare(builtin.Revocations)
+	}
+	sent := elementsOf(record)
+	if err := s.send(ctx, sent); err != nil {
+		return err
+	}
+	return s.changeRecord(ctx, unsentRecord, func(now []byte) ([]byte, error) { return recordOf(without(elementsOf(now), sent)), nil })
 }
 
 // endForeignTickets ends the tickets and grants that other regions have revoked.
@@ -234,7 +249,8 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 				return err
 			}
 		}
-		done = append(without(done, without(done, all)), some...)
+		trimmed := without(done, all)
+		done = append(without(done, trimmed), some...)
 		if err := s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(done), nil }); err != nil {
 			return err
 		}

@@ -3,7 +3,7 @@
 //
 // [Orders] answers link.ServiceAdmin, also before the silo belongs to a cluster. [Admin] exists once it does, and has the
 // handlers for dead letters (letters.go), migrations (admin.go) and stored values (records.go). Package records has the
-// other side of the last.
+// other side of the last. logins.go shares the principals of logins with linked regions.
 //
 // # Erasure
 //

@@ -133,6 +133,12 @@ func (s *loginSharing) publish(ctx context.Context, shared logins.Shared, ledger
 }
 
 func (s *loginSharing) examine(f *wire.Findings) {
+	if r := s.Ledgers.Ledger.Region(); r.IsDropped(builtin.Logins) && s.Ledgers.LedgerLog.IsLeader() && len(s.Hosts.Regions.Linked()) > 0 {
+		f.Trouble(wire.Trouble{
+			Area: trouble.AreaRegion, Name: "logins", What: "principals are not shared, because " + builtin.Logins + " was dropped",
+			Next: "Route each person to one region, and erase logins in each",
+		})
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var sum loginsPass
