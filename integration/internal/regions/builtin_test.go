@@ -1,8 +1,11 @@
 package regions
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -46,5 +49,47 @@ func TestOnlySilosUseTheBuiltInVariables(t *testing.T) {
 		}))
 		defer device.Close()
 		require.ErrorIs(t, device.Hold(w.ctx, family.At(device, "")), grains.ErrDenied)
+	})
+}
+
+// The link of a region of release 0.4 would pause at a built-in variable.
+func TestNoBuiltInVariableIsWrittenBesideAnEarlierRelease(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		var upgraded atomic.Bool
+		release := relayed(func(nonce string) string {
+			if !upgraded.Load() {
+				nonce, _, _ = strings.Cut(nonce, ".")
+			}
+			return nonce
+		}, bytes.Clone)
+		eu, us := w.start("eu", 1, withLogins, release), w.start("us", 1, withLogins, release)
+		deploy := func(upgrade bool) {
+			upgraded.Store(upgrade)
+			us.stop(0)
+			require.NoError(t, us.startSilo(0))
+		}
+		stored := func(kind string) int { return must(builtIn(kind).At(eu.silos[0], "").Len(w.ctx)) }
+		w.settle()
+		ada := w.principal(w.signIn("Ada"), eu)
+		_, err := eu.eraseLogins(w.principal(w.signIn("Bob"), eu))
+		require.ErrorContains(t, err, "region us has an earlier release")
+		eu.awaitTrouble("revocations are not exchanged")
+		for _, kind := range []string{"martinelli.logins", "martinelli.revocations"} {
+			_, err := builtIn(kind).At(eu.silos[0], "").Len(w.ctx)
+			require.ErrorContains(t, err, "has yet to take the variable as global")
+		}
+
+		deploy(true)
+		w.settle()
+		eu.awaitHealth()
+		require.Equal(t, ada, w.principal(w.signIn("Ada"), us))
+		sent := stored("martinelli.revocations")
+		require.NotZero(t, sent)
+
+		deploy(false)
+		w.settle()
+		require.NoError(t, eu.silos[0].Revoke(w.ctx, ada))
+		w.settle()
+		require.Equal(t, sent, stored("martinelli.revocations"))
 	})
 }
