@@ -206,3 +206,16 @@ func TestTheMemoryForPrincipalsIsBounded(t *testing.T) {
 	}
 	require.Len(t, p.known, maxRemembered)
 }
+
+func TestAPrincipalWhoseErasureWasNotSharedIsNeverAdoptedAgain(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		erased := s.principal(0, s.token(ada))
+		require.NoError(s, accounts.Drop(s.Context(), s.Silo(0), erased, wire.Dropping{Unshared: true}))
+		require.Zero(s, s.record(erased))
+		s.Advance(31 * 24 * time.Hour)
+		subject := accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
+		again := must(subject.Adopt(s.Context(), accounts.Token{SignedIn: time.Now().Unix()}, accounts.Offer{Principal: erased}))
+		require.True(s, accounts.IsPrincipal(again))
+		require.NotEqual(s, erased, again)
+	})
+}
