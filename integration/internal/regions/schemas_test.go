@@ -3,6 +3,7 @@ package regions
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -96,7 +97,10 @@ func TestAConflictOfSchemasPausesTheLink(t *testing.T) {
 				for i := 0; path == "states" && i < 100; i++ {
 					require.NoError(t, Total.On(eu).Add(w.ctx, 1))
 				}
+				w.cut("eu", "us") // a new region whose link pauses would not serve
 				us := w.start("us", 1, withBuild(stock.Grains()))
+				w.awaitTotal(0, us)
+				w.heal()
 				us.awaitPause("eu", conflict)
 				time.Sleep(10 * time.Second)
 				us.requireNoItems()
@@ -176,7 +180,7 @@ func TestARollbackAfterAFieldWasWrittenPausesTheLink(t *testing.T) {
 		us.deploy(base.Grains())
 		w.heal()
 		us.awaitPause("eu", "cards (field 3)")
-		require.ErrorAs(t, tag(w.ctx, eu.silos[0]), new(*variable.NotEverywhere))
+		w.eventually("eu refuses the field", func() bool { return errors.As(tag(w.ctx, eu.silos[0]), new(*variable.NotEverywhere)) })
 		us.deploy(cents.Grains())
 		w.awaitTotal(1, us)
 	})
