@@ -62,7 +62,11 @@ func (h *handler) socket(w http.ResponseWriter, r *http.Request) {
 	h.Metrics.sockets.Add(1)
 	defer h.Metrics.sockets.Add(-1)
 	who := v.Identity()
-	if s.send(front.Object{}.Text("op", "welcome").Text("principal", who.Principal).Text("cluster", who.Cluster).End()) == nil {
+	welcome := front.Object{}.Text("op", "welcome").Text("principal", who.Principal).Text("cluster", who.Cluster)
+	if h.Region != nil {
+		welcome = welcome.Raw("sessions", []byte("true"))
+	}
+	if s.send(welcome.End()) == nil {
 		s.bye(s.run(r, v))
 	}
 }
@@ -98,6 +102,7 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 	keeping := gateway.Keeping{Time: min(s.KeepKeys, socketKeys), Replayed: func() { s.Metrics.replays.Add(1) }}
 	conn := front.NewConn(keeping.In(ctx), front.ConnConfig{
 		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.shown(explain(err)) }, Ended: s.Metrics.count,
+		Sessions: c.sessions(),
 		Send: func(message []byte) error {
 			v.Pace(ctx, len(message))
 			return s.send(message)

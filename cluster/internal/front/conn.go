@@ -32,6 +32,16 @@ type ConnConfig struct {
 	Token func(token string)
 	// Ended is told of each request that has ended, and of its problem if it has one.
 	Ended func(*Request, *Problem)
+	// Sessions serves the requests that have session tokens. If it is nil, their tokens are ignored.
+	Sessions Sessions
+}
+
+// Sessions lets a client read its own writes of global variables after it has moved to another region.
+type Sessions interface {
+	// Await returns when this region has the writes that some tokens stand for.
+	Await(ctx context.Context, tokens string) error
+	// Token returns the token for the answer to a request that has ended with err, or "".
+	Token(ctx context.Context, r *Request, err error) string
 }
 
 // Conn serves the messages of one client, after its hello. Its methods may be called from any goroutine.
@@ -55,6 +65,15 @@ type task struct {
 	release func()
 	credit  int64         // how many updates it may send, if it has a window; Conn.mu guards it
 	granted chan struct{} // one: there is more credit
+	awaited chan error    // one: the result of Sessions.Await; nil without session tokens
+}
+
+// awaitSession waits for the writes of the task's session tokens. Call it once, before the task runs.
+func (t *task) awaitSession() error {
+	if t.awaited == nil {
+		return nil
+	}
+	return <-t.awaited
 }
 
 // NewConn returns a connection that lasts until ctx ends, or until Close.
@@ -102,7 +121,7 @@ func (c *Conn) Refuse(r *Request, err error) {
 		c.end(err)
 		return
 	}
-	c.answer(r, nil, err)
+	c.answer(r, nil, "", err)
 }
 
 // recoverPanic ends the connection after a panic, so that the process goes on. Defer it.
@@ -156,6 +175,15 @@ func (c *Conn) begin(r *Request, size int) (err error) {
 		return err
 	}
 	t.ctx, t.stop = context.WithCancel(c.life)
+	// The wait begins now. Otherwise each write of a queue would wait for the same missing writes in turn.
+	if r.Session != "" && c.config.Sessions != nil {
+		t.awaited = make(chan error, 1)
+		go func() {
+			defer close(t.awaited)
+			defer c.recoverPanic()
+			t.awaited <- c.config.Sessions.Await(t.ctx, r.Session)
+		}()
+	}
 	switch c.open[r.ID] = t; {
 	case v == nil:
 		go c.serve(t)
@@ -179,6 +207,9 @@ func (c *Conn) serve(t *task) {
 	var result []byte
 	var err error
 	defer func() { c.finish(t, result, err) }()
+	if err = t.awaitSession(); err != nil {
+		return
+	}
 	err = wire.ErrPanic // unless the operation returns
 	emit := func(u Update) error {
 		if err := c.awaitCredit(t); err != nil {
@@ -224,18 +255,23 @@ func (c *Conn) awaitCredit(t *task) error {
 }
 
 func (c *Conn) finish(t *task, result []byte, err error) {
-	if subscribes := t.Op == "watch" || t.Op == "events" || t.Op == "observe"; subscribes && t.ctx.Err() != nil {
+	subscribes := t.Op == "watch" || t.Op == "events" || t.Op == "observe"
+	if subscribes && t.ctx.Err() != nil {
 		err = nil // The client has stopped it.
+	}
+	var token string
+	if t.awaited != nil && !subscribes {
+		token = c.config.Sessions.Token(c.life, t.Request, err)
 	}
 	t.stop()
 	c.mu.Lock()
 	delete(c.open, t.ID)
 	c.mu.Unlock()
 	defer t.release() // It bounds the answers that wait to leave.
-	c.answer(t.Request, result, err)
+	c.answer(t.Request, result, token, err)
 }
 
-func (c *Conn) answer(r *Request, result []byte, err error) {
+func (c *Conn) answer(r *Request, result []byte, token string, err error) {
 	var p *Problem
 	if err != nil && c.config.Explain != nil {
 		p = c.config.Explain(err)
@@ -247,6 +283,9 @@ func (c *Conn) answer(r *Request, result []byte, err error) {
 		c.config.Ended(r, p)
 	}
 	o := Object{}.Int("id", r.ID)
+	if token != "" {
+		o = o.Text("session", token)
+	}
 	switch {
 	case p != nil:
 		o = o.Raw("error", p.Append(nil))

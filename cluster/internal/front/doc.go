@@ -78,6 +78,10 @@
 // as ack. So a client can show its writes at once, and drop each in that step. A watch begins with the writes that were sent
 // before it. Nothing survives a socket: send open writes again, then watches and observers.
 //
+// If the welcome has "sessions":true, the silo has global variables, and any request may have session. That field takes the
+// values of the HTTP header Martinelli-Session. The request waits for the writes of its tokens, for five seconds at most. Its
+// result or error has the next token as session, unless it is a subscription.
+//
 // # Editors
 //
 // An editor orders characters by the same rules as package crdt, and names what it inserts. Silos and the worker only translate

@@ -109,6 +109,10 @@ func (q *variableQueue) dismiss(err error) {
 }
 
 func (q *variableQueue) watch(t *task) {
+	if err := t.awaitSession(); err != nil {
+		q.conn.finish(t, nil, err)
+		return
+	}
 	context.AfterFunc(t.ctx, func() { signal(q.woken) })
 	err := wire.ErrPanic // unless the watch begins or fails
 	defer func() {
@@ -131,6 +135,10 @@ func (q *variableQueue) watch(t *task) {
 var errStopped = fmt.Errorf("the write was stopped before its turn: %w", wire.ErrNotExecuted)
 
 func (q *variableQueue) write(t *task) {
+	if err := t.awaitSession(); err != nil {
+		q.conn.finish(t, nil, err)
+		return
+	}
 	if t.ctx.Err() != nil { // With an idempotency key the write would run anyway, and hold up those that are still wanted.
 		q.conn.finish(t, nil, errStopped)
 		return

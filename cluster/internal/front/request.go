@@ -13,6 +13,8 @@ type Request struct {
 	Op, Name, Key, Method, Signal, After, Token string
 	// Once is the idempotency key.
 	Once string
+	// Session has the session tokens of a socket's request. Over HTTP they are in a header.
+	Session string
 	// Body and Group are JSON, or nil.
 	Body, Group           []byte
 	Size, Window, Version int64
@@ -62,6 +64,8 @@ func (r *Request) set(name string, value []byte) (err error) {
 		r.Token, err = transcode.Text(value)
 	case "once":
 		r.Once, err = transcode.Text(value)
+	case "session":
+		r.Session, err = transcode.Text(value)
 	case "body":
 		r.Body = value
 	case "group":
