@@ -113,7 +113,7 @@ function inSessionOf(socket: Link, http: Link): Link {
 
 /** Builds the methods that both clients have. Without `socket` and `store`, all requests go over HTTP. */
 export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): HttpClient {
-  const http = socket ? inSessionOf(socket, httpLink(settings)) : httpLink(settings);
+  const http = socket ? inSessionOf(socket, httpLink(settings, socket)) : httpLink(settings);
   // Silos keep idempotency keys for a day if they came by HTTP, and for minutes if by a socket. A key that the caller has chosen
   // may come again much later, so its request goes by HTTP.
   const hasOwnKey = (options?: CallOptions) => typeof options?.idempotencyKey === "string";

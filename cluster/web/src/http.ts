@@ -5,6 +5,7 @@
 import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, MartinelliError, type Problem } from "./errors.js";
 import { type Link, queryMethod, type Request, type Update } from "./protocol.js";
+import type { Carried, SessionTokens } from "./read-your-writes.js";
 import { either } from "./retry.js";
 
 /** Settings that both clients have. */
@@ -17,6 +18,8 @@ export interface HttpOptions {
   timeout?: number | undefined;
   /** Replaces the global `fetch`, for example to add headers or `credentials`. */
   fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
+  /** With `readYourWrites()`, the client reads its own writes of global variables after it has moved to another linked region. */
+  session?: SessionTokens | undefined;
 }
 
 /**
@@ -110,8 +113,8 @@ export async function errorOf(response: Response): Promise<MartinelliError> {
   });
 }
 
-/** Carries each request by `fetch`. */
-export function httpLink(options: HttpOptions): Link {
+/** Carries each request by `fetch`. `socket` is that of the same client, which knows the principal. */
+export function httpLink(options: HttpOptions, socket?: Link): Link {
   const addresses = addressesOf(options);
   let current = 0;
 
@@ -119,7 +122,7 @@ export function httpLink(options: HttpOptions): Link {
     // The fetch that a framework gives to a server may know the page's address.
     if (!options.fetch && isRelative(addresses[address] ?? "")) throw noHost();
     const headers = new Headers();
-    let url: string, init: RequestInit;
+    let url: string, init: RequestInit, carried: Carried | undefined;
     try {
       const token = tokenOf(options);
       await either(token, signal);
@@ -127,6 +130,11 @@ export function httpLink(options: HttpOptions): Link {
       const bearer = await token;
       if (bearer) headers.set("Authorization", `Bearer ${bearer}`);
       if (request.once) headers.set("Idempotency-Key", request.once);
+      carried = options.session?.carry(socket ? socket.session?.principal : bearer);
+      if (carried) {
+        headers.set("Martinelli-Session", carried.tokens);
+        headers.set("Prefer", "wait=5"); // for the writes of the tokens, as on a socket
+      }
       const { method, path } = route(request);
       if (method === "POST") headers.set("Content-Type", "application/json");
       url = `${addresses[address] ?? ""}${path}`;
@@ -136,8 +144,10 @@ export function httpLink(options: HttpOptions): Link {
       throw new MartinelliError({ code: "NotSent", message: `The request was not sent: ${String(cause)}`, fate: "not-run", cause });
     }
     const response = await (options.fetch ?? fetch)(url, init);
-    if (!response.ok) throw await errorOf(response);
-    return response;
+    carried?.answered(response.headers.get("Martinelli-Session"));
+    if (response.ok) return response;
+    const error = await errorOf(response);
+    throw carried?.failed(error) ?? error;
   }
 
   /** Converts what was thrown. Without an answer, or with a status above 500, later requests go to the next address. */

@@ -10,6 +10,7 @@ export { type Fate, MartinelliError } from "./errors.js";
 export type { HttpOptions } from "./http.js";
 export { local, type LocalOptions, type LocalPagedRef, type LocalQueryRef, type Origin } from "./local.js";
 export { type Condition, from, fromOrdered, type OrderField, type OrderOptions, type Query } from "./query.js";
+export { readYourWrites, type ReadYourWritesOptions, type SessionTokens } from "./read-your-writes.js";
 export type { CallOptions } from "./retry.js";
 export type { Family, GrainRef, ObserverRef, SagaRef, StreamRef } from "./schema.js";
 export type { Connection } from "./socket.js";

@@ -16,6 +16,7 @@ import type { Json } from "./codec.js";
 import { badResponse, disconnected, fromProblem, isTransient, MartinelliError, notify, type Problem, typed } from "./errors.js";
 import { addressesOf, type HttpOptions, isRelative, noHost, tokenOf } from "./http.js";
 import type { Link, Request, Session, Update } from "./protocol.js";
+import type { Carried } from "./read-your-writes.js";
 import { backoff, either, onAbort, QuotaRefusals, sleep } from "./retry.js";
 
 /** What the client needs of a WebSocket. */
@@ -55,15 +56,16 @@ export interface Subscription {
 }
 
 type Message =
-  | ({ op: "welcome" } & Session)
+  | ({ op: "welcome"; sessions?: boolean } & Session)
   | { op: "bye"; error: Problem }
   | { op: "token" | "pong" }
-  | { op?: undefined; id: number; result?: Json; error?: Problem; update?: Update; ack?: number };
+  | { op?: undefined; id: number; result?: Json; error?: Problem; update?: Update; ack?: number; session?: string };
 
 /** A request that was sent, and has not ended. */
 interface OpenRequest {
   request: Request;
   onUpdate: OnUpdate | undefined;
+  carried: Carried | undefined;
   resolve(result: Json): void;
   reject(error: MartinelliError): void;
 }
@@ -97,6 +99,8 @@ export class Socket implements Link {
   /** The platform's WebSocket, while one is open or opening. */
   #wire: WebSocketLike | undefined;
   #lastSession: Session | undefined;
+  /** The silo takes session tokens. Others would refuse a request that has one. */
+  #takesTokens = false;
   /** The heartbeat while there is a WebSocket, and the pause before the next try while there is none. */
   #timer: ReturnType<typeof setTimeout> | undefined;
   /** It doubles when a new connection falls silent, because a large first value may be on its way. The next pong resets it. */
@@ -134,9 +138,10 @@ export class Socket implements Link {
     if (this.connection.status !== "online" || signal.aborted) throw disconnected("not-run");
     const forget = onAbort(signal, () => this.#stop(id, disconnected("unknown")));
     return new Promise<Json>((resolve, reject) => {
-      this.#open.set(id, { request, onUpdate, resolve, reject });
+      const carried = this.#takesTokens ? this.#options.session?.carry(this.session?.principal) : undefined;
+      this.#open.set(id, { request, onUpdate, carried, resolve, reject });
       // A silo reads only the beginning of a message that is too large, so the id comes first.
-      this.#post({ id, ...request, isView: undefined });
+      this.#post({ id, ...request, isView: undefined, session: carried?.tokens });
     }).finally(forget);
   }
 
@@ -276,6 +281,7 @@ export class Socket implements Link {
         const last = this.#lastSession;
         if (last?.principal !== principal || last.cluster !== cluster) this.#lastSession = { principal, cluster };
         this.session = this.#lastSession;
+        this.#takesTokens = message.sessions === true;
         this.#newUntil = Date.now() + shortestPatience;
         this.#announce({ status: "online", principal }, () => this.audience.welcomed(principal));
         break;
@@ -297,7 +303,7 @@ export class Socket implements Link {
     }
   }
 
-  #answer({ id, update, ack = 0, error, result = null }: Extract<Message, { id: number }>): void {
+  #answer({ id, update, ack = 0, error, result = null, session }: Extract<Message, { id: number }>): void {
     const open = this.#open.get(id);
     if (!open) return;
     if (!error) this.#failures = 0;
@@ -310,7 +316,8 @@ export class Socket implements Link {
       return;
     }
     this.#open.delete(id);
-    if (error) open.reject(fromProblem(error));
+    open.carried?.answered(session);
+    if (error) open.reject(open.carried?.failed(fromProblem(error)) ?? fromProblem(error));
     else open.resolve(result);
   }
 

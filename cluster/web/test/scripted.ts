@@ -7,7 +7,7 @@ import type { Request } from "../src/protocol.js";
 import type { WebSocketLike } from "../src/socket.js";
 import type { Store } from "../src/store.js";
 
-export type Sent = Omit<Request, "op"> & { op: string; id: number; token?: string };
+export type Sent = Omit<Request, "op"> & { op: string; id: number; token?: string; session?: string };
 
 /** Lets all promises settle that can. */
 export const settle = () => new Promise((resolve) => setImmediate(resolve));
@@ -74,10 +74,10 @@ export function scripted<S extends Store | undefined = undefined>(
       rest.splice(rest.indexOf(found), 1);
       return found;
     },
-    async welcome(principal = "ada", cluster = "one"): Promise<Sent> {
+    async welcome(principal = "ada", cluster = "one", more: object = {}): Promise<Sent> {
       await emit("open");
       const hello = await silo.take("hello");
-      await silo.say({ op: "welcome", principal, cluster });
+      await silo.say({ op: "welcome", principal, cluster, ...more });
       return hello;
     },
     /** Breaks the connection, and waits for the client's next try. */
