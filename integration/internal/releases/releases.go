@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -119,12 +120,35 @@ func Build(ctx context.Context, commit string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	const name = "theatre"
+	return build(ctx, commit, "./"+Program(rolling)+"/cmd", "theatre", fmt.Sprintf("-%x", program[:6]))
+}
+
+// Sample returns the paths of a sample's command, such as ./samples/comments/cmd/comments, as the last release and as this
+// checkout build it. The first is cached like that of [Build], and the second is built into dir.
+func Sample(ctx context.Context, pkg, dir string) (released, current string, err error) {
+	root, err := Root()
+	if err != nil {
+		return "", "", err
+	}
+	if released, err = build(ctx, Release, pkg, path.Base(pkg), ""); err != nil {
+		return "", "", err
+	}
+	current = filepath.Join(dir, path.Base(pkg))
+	return released, current, child.Build(ctx, root, pkg, current, raceFlags()...)
+}
+
+// build returns the path of a command in the cache, and builds it from a commit if it is missing. variant names the sources that
+// come from this checkout.
+func build(ctx context.Context, commit, pkg, name, variant string) (string, error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
 	folder := filepath.Join(root, "bin")
 	if cache, err := os.UserCacheDir(); err == nil {
 		folder = filepath.Join(cache, "martinelli")
 	}
-	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s-%x", name, commit, runtime.GOOS, runtime.GOARCH, program[:6])) + strings.Join(raceFlags(), "")
+	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s%s", name, commit, runtime.GOOS, runtime.GOARCH, variant)) + strings.Join(raceFlags(), "")
 	if _, err := os.Stat(exe); err == nil {
 		return exe, nil
 	}
@@ -136,7 +160,7 @@ func Build(ctx context.Context, commit string) (string, error) {
 		return "", err
 	}
 	if err = Checkout(ctx, commit, rolling, source); err == nil {
-		err = child.Build(ctx, source, "./"+Program(rolling)+"/cmd", name, raceFlags()...)
+		err = child.Build(ctx, source, pkg, name, raceFlags()...)
 	}
 	if err == nil {
 		err = os.Rename(filepath.Join(source, name), exe) // whole at once, for who builds at the same time
