@@ -64,7 +64,7 @@ func (w *world) newLogin(s *silo.Silo) *login.Login {
 
 func startLogins(w *world) workload {
 	var people list[*person]
-	w.repeat(2, 3*time.Second, func() {
+	w.repeat(3, 2*time.Second, func() {
 		p := &person{world: w, name: fmt.Sprint("user-", w.tick())}
 		people.add(p)
 		p.live()
@@ -102,7 +102,8 @@ func (p *person) live() {
 			p.visit(a, false)
 		})
 		s, o := pick(p.sites...), p.begin("erase-login %s of %s", a.principal, p.name)
-		erased := p.finish(o, s.name+"-admin", p.within(o.what, 20*time.Second, func(ctx context.Context) error { return p.erase(ctx, s, a, 3*time.Second) }))
+		wait := pick(time.Second, 8*time.Second)
+		erased := p.finish(o, s.name+"-admin", p.within(o.what, 20*time.Second, func(ctx context.Context) error { return p.erase(ctx, s, a, wait) }))
 		pages.Wait()
 		if erased {
 			p.note("the disks were searched for the secrets of %s: %v", a.principal, p.checkSecrets(a))

@@ -137,6 +137,9 @@ func (w *world) bootstrap() {
 	if w.inRegions("revocation") || w.inRegions("region-builds") {
 		w.awaitLinks()
 	}
+	if w.late != nil { // The others may wait for its answer, and would refuse much of the workload meanwhile.
+		time.Sleep(upTo(2 * answerTime))
+	}
 }
 
 // probe makes a transaction and a write at the level All, under keys that no workload uses.
