@@ -60,6 +60,8 @@ type Edges struct {
 
 	revoked atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
 	joining bool        // the ledger joins the states of another region; only applying uses it
+	toRelay chan []byte // encoded orders
+	early   earlyRevocations
 
 	mu     sync.Mutex
 	host   *gateway.Host // nil until the first session comes
@@ -82,7 +84,7 @@ func (s *Edges) Host() *gateway.Host {
 		filter.Counters = s.AuthorizeRead == nil
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
-			Authorize: s.Authorize, AuthorizeRead: s.AuthorizeRead, Parts: s.edgeParts(),
+			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
 			Quotas: s.newQuotas(), Logins: s.Logins,
 			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.LedgerLog.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}

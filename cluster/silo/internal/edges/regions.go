@@ -30,6 +30,7 @@ import (
 //   - While that variable cannot be written, revocations wait in a record of ledger 0. The leader sends them later.
 //   - Each silo ends its own sessions while it applies the delta, before its variables get any later write. It ends all of its
 //     sessions if it gets states in place of the deltas: from another region, or in a snapshot of its own ledger.
+//   - It also relays them to the other silos, whose ledgers may be behind: see relay.go.
 //   - Tickets and grants are stored, so the leader ends them. It reads the variable, and notes in a record what it has done.
 //
 // The variable and both records keep only the latest revocations, and only hashes of the names.
@@ -144,6 +145,7 @@ func (s *Edges) FollowRegions() {
 		return
 	}
 	s.revoked.Store(true)
+	s.startRelay()
 	s.Hosts.Ledgers.FSM.Watch(s.applying)
 	failing := new(wire.Failing)
 	s.Hosts.Health.Watch(func(f *wire.Findings) {
@@ -160,30 +162,46 @@ func (s *Edges) FollowRegions() {
 // applying is called with the deltas of each entry of ledger 0, before the variables get them. The ledger waits meanwhile.
 func (s *Edges) applying(deltas []variables.Delta, snapshot bool) {
 	r := s.Ledger.Region()
-	all := snapshot && r.IsGlobal(builtin.Revocations) || r.Stage.Whole && !s.joining
+	var arrived []revocation // the zero value ends all sessions
+	if snapshot && r.IsGlobal(builtin.Revocations) || r.Stage.Whole && !s.joining {
+		arrived = append(arrived, revocation{})
+	}
 	s.joining = r.Stage.Whole
-	principals, rechecks := map[uint64]bool{}, map[gateway.HashedID]wire.Written{}
 	for _, d := range deltas {
 		if d.Variable != revocationsID {
 			continue
 		}
 		added, err := builtin.Added(d.Bytes)
-		all = all || err != nil
+		if err != nil {
+			arrived = append(arrived, revocation{})
+		}
 		for _, element := range slices.DeleteFunc(added, s.isOwn) {
-			switch one := decodeRevocation(element); one.Order {
-			case OrderEndSessions:
-				principals[one.Key] = true
-			case OrderRecheck:
-				rechecks[gateway.HashedID{Kind: one.Kind, Key: one.Key}] |= one.Written
-			default:
-				all = true
-			}
+			arrived = append(arrived, decodeRevocation(element))
 		}
 	}
-	if !all && len(principals)+len(rechecks) == 0 {
+	if len(arrived) == 0 {
 		return
 	}
 	s.revoked.Store(true)
+	if !snapshot { // Otherwise it is this silo that was behind.
+		s.relay(s.Ledger.Pos(), arrived)
+	}
+	s.carryOut(arrived)
+}
+
+// carryOut ends or rechecks the sessions of this silo that revocations of other regions concern.
+func (s *Edges) carryOut(revocations []revocation) {
+	all, principals, rechecks := false, map[uint64]bool{}, map[gateway.HashedID]wire.Written{}
+	for _, one := range revocations {
+		switch one.Order {
+		case OrderEndSessions:
+			principals[one.Key] = true
+		case OrderRecheck:
+			rechecks[gateway.HashedID{Kind: one.Kind, Key: one.Key}] |= one.Written
+		default:
+			all = true
+		}
+	}
 	s.endHashed(principals)
 	switch host := s.Present(); {
 	case host == nil:

@@ -26,6 +26,7 @@ const (
 	OrderRecheck                      // ask rules and hooks again about the sessions that read a variable
 	orderCatchUp                      // apply ledger 0 as far as it is committed now
 	orderEndHashed                    // end the sessions of the principal whose gateway.HashOf is the key, in decimal
+	orderRelayed                      // carry out the revocations in the key, unless ledger 0 is applied up to the position in the kind
 )
 
 // orderAgain is the pause before an order is sent again.
@@ -35,15 +36,22 @@ const orderAgain = 100 * time.Millisecond
 // lost its sessions, or will before it joins again.
 func (s *Edges) OrderAll(ctx context.Context, order byte, about wire.ID) error {
 	b := link.Revocation{Order: order, About: about}.Append(nil)
+	others := make(chan error, 1)
+	go func() { others <- s.orderOthers(ctx, b) }()
+	_, err := s.ServeRevoke(ctx, b)
+	return errors.Join(err, <-others)
+}
+
+// orderOthers is OrderAll without this silo, for an encoded order.
+func (s *Edges) orderOthers(ctx context.Context, b []byte) error {
 	members := slices.DeleteFunc(s.Self.Views.Current().Living(), func(m view.Member) bool { return m.ID == s.Self.ID })
 	failures := make([]error, len(members))
 	var sent sync.WaitGroup
 	for i, m := range members {
 		sent.Go(func() { failures[i] = s.orderOne(ctx, m, b) })
 	}
-	_, err := s.ServeRevoke(ctx, b)
 	sent.Wait()
-	return errors.Join(err, errors.Join(failures...))
+	return errors.Join(failures...)
 }
 
 // orderOne repeats an order until the silo has answered or is dead, or ctx ends.
@@ -75,6 +83,9 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 		hash, err := strconv.ParseUint(r.About.Key(), 10, 64)
 		s.endHashed(map[uint64]bool{hash: true})
 		return nil, err
+	}
+	if err == nil && r.Order == orderRelayed {
+		return nil, s.takeRelayed(r.About)
 	}
 	host := s.Present()
 	if err != nil || host == nil {
