@@ -92,13 +92,17 @@ func (r *runner) command(f finished) string {
 const longestRun = 5 * time.Minute
 
 // memoryOf returns the memory limit of a run, in MiB. No garbage is collected, so a stretched plan needs more: six silos
-// allocate up to 100 MiB per simulated second.
+// allocate up to 100 MiB per simulated second. So do regions that replace their files for erasures, or deploy after the faults.
 func memoryOf(run plan.Run) (int, error) {
 	p, err := plan.Draw(run.Seed, run.Overrides)
 	if err != nil {
 		return 0, err
 	}
-	return max(replay.DefaultMemory, 110*p.Value("seconds")*p.Value("stretch")), nil
+	least := replay.DefaultMemory
+	if p.On("regions") && (p.On("logins") || p.On("region-builds")) {
+		least *= 2
+	}
+	return max(least, 110*p.Value("seconds")*p.Value("stretch")), nil
 }
 
 // runOnce returns an error only if the seed could not be tried, or ctx has ended.

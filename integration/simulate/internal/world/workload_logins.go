@@ -71,6 +71,8 @@ func startLogins(w *world) workload {
 	})
 	return workload{
 		check: func() {
+			w.finishErasures(people.all())
+			time.Sleep(signInPause)
 			for _, p := range people.all() {
 				p.check()
 			}
@@ -102,8 +104,9 @@ func (p *person) live() {
 			p.visit(a, false)
 		})
 		s, o := pick(p.sites...), p.begin("erase-login %s of %s", a.principal, p.name)
+		a.beginErasure(o.id)
 		wait := pick(time.Second, 8*time.Second)
-		erased := p.finish(o, s.name+"-admin", p.within(o.what, 20*time.Second, func(ctx context.Context) error { return p.erase(ctx, s, a, wait) }))
+		erased := p.finish(o, s.name+"-admin", p.within(o.what, 20*time.Second, func(ctx context.Context) error { return s.eraseLogins(ctx, wait, a) }))
 		pages.Wait()
 		if erased {
 			p.note("the disks were searched for the secrets of %s: %v", a.principal, p.checkSecrets(a))
@@ -217,32 +220,35 @@ func (p *person) judge(a *account, began int64, principal string, err error) err
 	return nil
 }
 
-// erase erases the login in one region, often with the diary.
-func (p *person) erase(ctx context.Context, s *site, a *account, wait time.Duration) error {
+// beginErasure chooses the keys to erase: the login, often with the diary.
+func (a *account) beginErasure(tick int64) {
 	a.mu.Lock()
-	if a.erasingAt == never {
-		a.erasingAt = p.tick()
-		a.keys = []cluster.EraseKey{{Kind: "login.User", Key: a.principal}, {Kind: app.Diaries.Name, Key: a.principal}}[:pick(1, 2, 2)]
+	defer a.mu.Unlock()
+	a.erasingAt = tick
+	a.keys = []cluster.EraseKey{{Kind: "login.User", Key: a.principal}, {Kind: app.Diaries.Name, Key: a.principal}}[:pick(1, 2, 2)]
+}
+
+// eraseLogins erases accounts in one region, and notes how far it has come.
+func (s *site) eraseLogins(ctx context.Context, wait time.Duration, accounts ...*account) error {
+	var keys []cluster.EraseKey
+	for _, a := range accounts {
+		keys = append(keys, a.keys...)
 	}
-	a.mu.Unlock()
 	data, err := s.admin.Data(ctx)
 	if err != nil {
 		return err
 	}
-	result, err := data.Erase(ctx, a.keys, cluster.EraseOptions{Wait: wait})
-	switch {
-	case err == nil:
-		a.reportErased(p.tick())
-	case errors.Is(err, cluster.ErrNotErased) && result.Regions != nil && len(result.Remains) == len(result.Regions.Unconfirmed):
-		a.pending = s
+	result, err := data.Erase(ctx, keys, cluster.EraseOptions{Wait: wait})
+	for _, a := range accounts {
+		a.mu.Lock()
+		if err == nil {
+			a.erasedAt = s.w.tick()
+		} else if errors.Is(err, cluster.ErrNotErased) && result.Regions != nil && len(result.Remains) == len(result.Regions.Unconfirmed) {
+			a.pending = s
+		}
+		a.mu.Unlock()
 	}
 	return err
-}
-
-func (a *account) reportErased(tick int64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.erasedAt = tick
 }
 
 // checkSecrets searches the disks of all regions for what an erasure has covered.
@@ -257,20 +263,34 @@ func (p *person) checkSecrets(a *account) (err error) {
 	return err
 }
 
-// finishErasure does what the manual advises after an incomplete erasure: it waits for the other regions, or erases again.
-func (p *person) finishErasure(a *account) {
-	if a.pending == nil {
-		p.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return p.erase(ctx, pick(p.sites...), a, time.Minute) })
-		return
-	}
-	p.eventually("erasure", func(ctx context.Context) error {
-		links, err := a.pending.links(ctx)
-		if slices.ContainsFunc(links, func(l cluster.LinkReport) bool { return l.ErasureDue }) {
-			return fmt.Errorf("the status of %s shows an erasure as due: %+v", a.pending.name, links)
+// finishErasures does what the manual advises after incomplete erasures. It waits for those that lack only confirmations, and
+// repeats the others in one batch.
+func (w *world) finishErasures(people []*person) {
+	var repeated []*account
+	for _, p := range people {
+		for _, a := range p.accounts.all() {
+			switch {
+			case a.erasingAt == never || a.erasedAt != never:
+			case a.pending == nil:
+				repeated = append(repeated, a)
+			default:
+				w.eventually("erasure", a.pending.hasNoErasureDue)
+				a.erasedAt = w.tick()
+				w.eventually("erasure", func(context.Context) error { return p.checkSecrets(a) }) // before the batch replaces the files
+			}
 		}
-		return err
-	})
-	a.reportErased(p.tick())
+	}
+	if len(repeated) > 0 {
+		w.eventuallyWithin("erasure", patience, func(ctx context.Context) error { return pick(w.sites...).eraseLogins(ctx, time.Minute, repeated...) })
+	}
+}
+
+func (s *site) hasNoErasureDue(ctx context.Context) error {
+	links, err := s.links(ctx)
+	if slices.ContainsFunc(links, func(l cluster.LinkReport) bool { return l.ErasureDue }) {
+		return fmt.Errorf("the status of %s shows an erasure as due: %+v", s.name, links)
+	}
+	return err
 }
 
 // atEachSilo waits until a check succeeds at all silos of all regions.
@@ -287,7 +307,7 @@ func (p *person) atEachSilo(check func(context.Context, *site, *process) error) 
 	}
 }
 
-// check completes the person's erasures, which must leave nothing. Afterwards the person has one principal everywhere.
+// check searches for what the person's erasures have left. Afterwards the person must have one principal everywhere.
 func (p *person) check() {
 	var latest *account
 	overlaps := false // The latest sign-in was made during an erasure, so its token may be refused.
@@ -295,9 +315,6 @@ func (p *person) check() {
 		overlaps = latest != nil && latest.erasedAt > a.signedInAt
 		if latest = a; a.erasingAt == never {
 			continue
-		}
-		if a.erasedAt == never {
-			p.finishErasure(a)
 		}
 		p.eventually("erasure", func(context.Context) error { return p.checkSecrets(a) })
 	}
@@ -309,7 +326,6 @@ func (p *person) check() {
 			return nil
 		})
 	}
-	time.Sleep(signInPause)
 	switch {
 	case latest.erasingAt != never:
 		latest = p.signIn()
