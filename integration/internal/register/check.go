@@ -79,11 +79,14 @@ func activePeriodsOf(turns []Turn, taken map[Op]Life) map[Key]map[Life]*activePe
 }
 
 // CheckRelays checks that calls from an outdated activation are rejected. Once a register has accepted a relay from a grain's
-// newer activation, it must accept none from the older one.
+// newer activation, it must accept none from the older one, except as withoutAbandoned says.
 func CheckRelays(turns []Turn) (bad []Violation) {
 	type way struct{ from, to Key }
-	byWay := map[way][]Turn{}
+	byWay, failed := map[way][]Turn{}, map[Op]Turn{}
 	for _, t := range turns {
+		if t.Kind == Relay && !t.Effective {
+			failed[t.Op] = t
+		}
 		if t.Kind == Take && t.Effective {
 			w := way{t.From, t.Key}
 			byWay[w] = append(byWay[w], t)
@@ -91,6 +94,7 @@ func CheckRelays(turns []Turn) (bad []Violation) {
 	}
 	for _, all := range byWay {
 		slices.SortStableFunc(all, func(a, b Turn) int { return cmp.Compare(a.Start, b.Start) })
+		all = withoutAbandoned(all, failed)
 		over := map[Life]Turn{} // by whom each was followed
 		for i := 1; i < len(all); i++ {
 			a, b := all[i-1], all[i]
@@ -106,4 +110,20 @@ func CheckRelays(turns []Turn) (bad []Violation) {
 		}
 	}
 	return bad
+}
+
+// withoutAbandoned removes the takes that fencing does not concern. A call that has timed out may run after later calls.
+// Fencing tokens belong to slots, so that also holds if the caller was deactivated meanwhile, and activated again on the same
+// silo. The caller's turn must have ended before the newer activation's call. failed has the relays that ended in an error.
+func withoutAbandoned(takes []Turn, failed map[Op]Turn) (kept []Turn) {
+	for _, t := range takes {
+		if relay, ok := failed[t.Op]; ok && relay.Life == t.Of && len(kept) > 0 {
+			last := kept[len(kept)-1]
+			if last.Of.Silo == t.Of.Silo && last.Of.Run == t.Of.Run && last.Of.Activation > t.Of.Activation && relay.End <= last.Start {
+				continue
+			}
+		}
+		kept = append(kept, t)
+	}
+	return kept
 }

@@ -85,3 +85,26 @@ func TestAJournalThatADeathHasTorn(t *testing.T) {
 	_, err = register.Create(file, 1, 1)
 	require.Error(t, err, "each run has a file of its own")
 }
+
+func TestOnlyAnAbandonedCallOnOneSiloMayFollowTheNextActivation(t *testing.T) {
+	t.Parallel()
+	old := register.Life{Silo: 1, Run: 1, Activation: 1}
+	for name, c := range map[string]struct {
+		next       register.Life
+		relayEnd   int64
+		answered   bool
+		violations int
+	}{
+		"abandoned":           {next: register.Life{Silo: 1, Run: 1, Activation: 2}, relayEnd: 2},
+		"answered":            {next: register.Life{Silo: 1, Run: 1, Activation: 2}, relayEnd: 2, answered: true, violations: 1},
+		"the turn still runs": {next: register.Life{Silo: 1, Run: 1, Activation: 2}, relayEnd: 5, violations: 1},
+		"another silo":        {next: register.Life{Silo: 2, Run: 1, Activation: 2}, relayEnd: 2, violations: 1},
+		"a restarted silo":    {next: register.Life{Silo: 1, Run: 2, Activation: 2}, relayEnd: 2, violations: 1},
+	} {
+		take := func(op register.Op, of register.Life, at int64) register.Turn {
+			return register.Turn{Key: "sink", Op: op, Kind: register.Take, From: "r", Of: of, Start: at, End: at, Effective: true}
+		}
+		relay := register.Turn{Key: "r", Op: 2, Kind: register.Relay, Life: old, Start: 2, End: c.relayEnd, Effective: c.answered}
+		require.Len(t, register.CheckRelays([]register.Turn{take(1, old, 1), relay, take(3, c.next, 3), take(2, old, 4)}), c.violations, name)
+	}
+}
