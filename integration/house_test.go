@@ -130,6 +130,7 @@ var house = []struct {
 	{path: "txn/host"},
 	{path: "cluster/internal/backfill"},
 	{path: "cluster/internal/records"},
+	{path: "cluster/internal/builtin"},
 	{path: "cluster/internal/guard"},
 	{path: "cluster/internal/conceal"},
 	{path: "cluster/internal/logins"},
