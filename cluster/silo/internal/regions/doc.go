@@ -3,11 +3,14 @@
 //
 //	regions.go   the part; tells the ledger the settings and the global variables, while this silo leads it
 //	state.go     what this silo's ledger says of its region; makes reads, writes and session tokens wait
+//	record.go    keeps the region.Record: whether a new or restored region is ready, and whether it has lost data
 //	write.go     writes outside of blocks, and their ids
 //	pull.go      runs region.Links while this silo leads ledger 0, and opens its streams
 //	report.go    describes the links, and finds their troubles
 //	serve.go     answers the streams of other regions, on any silo
 //	secret.go    the headers and frames of a stream, and what proves the secret
+//	notes.go     what a sender adds between the frames: its status, and the schemas of regions
+//	watch.go     finds regions that do not fetch, clock skew, and conflicting schemas
 //
 // Package hosts calls [Open], and package silo calls [Regions.Start] when the silo serves. The host of variables calls
 // Regions, as a variables.Region, for each use of a global variable.

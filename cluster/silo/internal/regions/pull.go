@@ -9,6 +9,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -84,12 +85,15 @@ func (p *puller) run() {
 }
 
 // checkDelta is region.Config.Check. It refuses a delta that is malformed, or that the build of some silo cannot apply.
-// Replicas would leave out such a delta silently.
+// Replicas would leave out such a delta silently. It also refuses one that some silo might misread.
 func (s *Regions) checkDelta(variable wire.ID, delta []byte) error {
+	if err := s.Builds.Misreads(variable.Kind()); err != nil {
+		return err
+	}
 	if err := s.Variables.CheckDelta(variable, delta); err != nil {
 		return err
 	}
-	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayApply(variable, delta))
+	return cmp.Or(s.Builds.Everywhere(variable.Kind()), s.Builds.MayJoin(variable, delta))
 }
 
 func (p *puller) do(e region.Effect) {
@@ -129,7 +133,8 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 	if err != nil {
 		return err
 	}
-	g := newGreeting(p.Settings.Name, e.Request)
+	complaints := p.complaintsAbout(e.Region)
+	g := newGreeting(p.Settings.Name, e.Request, append([]string{wantsNotes}, complaints...)...)
 	request.Header = http.Header{header: {g.header(secrets)}, "Content-Type": {binaryType}, "Accept-Encoding": {"identity"}}
 	request.Close = true // the next try gets a new connection, and perhaps another silo
 	response, err := cmp.Or(p.Settings.Transport, http.DefaultTransport).RoundTrip(request)
@@ -141,14 +146,19 @@ func (p *puller) pull(ctx context.Context, e region.Open, reads <-chan struct{})
 		return refusalOf(e.Region, response)
 	}
 	frames, err := g.answered(response.Header.Get(header), secrets)
+	notes := &noteReader{Regions: p.Regions, sender: e.Region}
 	for err == nil {
 		select {
 		case <-reads:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+		// Only a request carries complaints. A transfer is not interrupted for them, because it would repeat a variable.
+		if !slices.Equal(complaints, p.complaintsAbout(e.Region)) && p.state.Load().Stage.Sender != e.Region {
+			return commit.LinkGap.Errorf("the stream is opened again with other options")
+		}
 		var frame []byte
-		if frame, err = frames.read(response.Body); err == nil {
+		if frame, err = notes.nextFrame(ctx, frames, response.Body); err == nil {
 			p.tell(region.Received{Stream: e.Stream, Frame: frame})
 		}
 	}

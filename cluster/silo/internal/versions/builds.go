@@ -6,9 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
@@ -54,20 +56,28 @@ type Config struct {
 	Self   *identity.Self
 	Kinds  map[string]wire.Kind
 	Ledger *commit.Ledger // ledger 0
+
+	// As in silo.Config.
+	AcceptSchemas []string
 }
 
-// Builds says which variables and fields all members have.
+// Builds says which variables and fields all members have, and how the builds of linked regions differ from theirs.
 type Builds struct {
 	Config
 
 	mu      sync.Mutex
 	number  uint64              // of the view that lacking is about
 	lacking map[string][]string // by kind, the addresses of silos; nil for a kind that all have
+
+	schemaWrites atomic.Uint64 // counts the ledger's writes of schemas and profiles
+	linked       atomic.Pointer[linked]
 }
 
 // New returns the Builds of an incarnation. It starts nothing.
 func New(c Config) *Builds {
-	return &Builds{Config: c}
+	s := &Builds{Config: c}
+	c.Ledger.WatchWrites(s.noteWrites) // the ledger ends with the incarnation too
+	return s
 }
 
 // check says who lacks a variable that a block would change. The error is a *wire.NotEverywhere.
@@ -159,9 +169,13 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 const guessPairs = 100
 
 // KindNames returns the names whose hash a member shows. Each saga once had three views. Silos of 2c29b50 still count their
-// names, and the hashes of one application must be equal in both releases.
+// names, and the hashes of one application must be equal in both releases. For that reason the built-in
+// global variables do not count.
 func KindNames(kinds map[string]wire.Kind) (names []string) {
 	for name, k := range kinds {
+		if builtin.Is(name) {
+			continue
+		}
 		names = append(names, name)
 		if k.Grain() != nil && strings.HasPrefix(name, txn.SagaPrefix) {
 			names = append(names, name+".states", name+".listed", name+".runs")
