@@ -40,8 +40,9 @@ func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 //   - Each write is an entry of the ledger, so it requires a majority of the region's silos. During an upgrade that adds
 //     the variable, writes fail with a [*NotEverywhere]. One block changes at most 2 MiB of global variables.
 //   - A read or a write above the level [One] comes after all that the region has committed.
-//   - While a region catches up by states, reads and writes wait. Shortly before their deadline they fail with
-//     grains.ErrNotExecuted. They do not wait for a region that has sent nothing for five seconds.
+//   - Reads and writes wait while a new or restored region catches up, and while a region merges the states that it has
+//     fetched. Shortly before their deadline they fail with grains.ErrNotExecuted.
+//   - A write of a CRDT field that a linked region is known to lack fails with a [*NotEverywhere].
 //   - A [Session] carries a caller's writes to another region. A caller that reads a state in one region, and joins a change of it
 //     in another, needs one too. Otherwise a third region may show a removal before the addition.
 //   - Devices only read the variable, and write it through grains. A mesh refuses it.

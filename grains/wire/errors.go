@@ -110,7 +110,7 @@ var errUnserved = errors.New("a call inside of the atomic block was not executed
 // Each silo decides blocks by itself, and those silos could not. It is an ErrNoSuchKind.
 type NotEverywhere struct {
 	Variable string   // its name as declared
-	Silos    []string // addresses
+	Silos    []string // addresses, or "in region NAME" for the silos of a linked region
 }
 
 func (e *NotEverywhere) Error() string {

@@ -37,6 +37,8 @@ func (r *StreamRoom) Readers() (principals []string) {
 }
 
 // IsRead says whether a principal has a stream.
+//
+// Deprecated: Silos no longer use it.
 func (r *StreamRoom) IsRead(principal string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
