@@ -169,6 +169,9 @@ func (l *link) receive(b []byte) {
 		l.answered = true
 	// LinkTrimmed goes on to enqueue: it comes with a batch, which has the sender's vector.
 	case f.refusal != nil && f.refusal.Cause != commit.LinkTrimmed:
+		if l.repair.asked && !l.brought { // a sender that withholds its states still sends entries
+			l.repair.at = l.links.now + repairPause
+		}
 		l.stop(f.refusal)
 	case f.batch.From.Name != l.name:
 		l.stop(commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", l.name, f.batch.From.Name))

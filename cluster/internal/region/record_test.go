@@ -367,6 +367,28 @@ func TestARepairThatFailsDoesNotStopEntries(t *testing.T) {
 	w.requireRest()
 }
 
+func TestARepairThatIsRefusedDoesNotStopEntries(t *testing.T) {
+	w := calmWorld(t, 0)
+	w.readEvery = 0
+	eu, us := w.two()
+	eu.writeSome(10)
+	w.requireRest()
+	w.bendFacts = func(f *Facts) {
+		if f.Region.ID.Name == "eu" { // its store is down
+			f.Keepers = nil
+		}
+	}
+	w.RunFor(time.Second)
+	us.loseStore("a")
+	w.RunFor(20 * time.Second)
+	eu.write("b")
+	w.RunFor(time.Second)
+	require.Contains(t, us.look().Sets["b"], 10)
+	require.Equal(t, []string{"eu"}, us.record().Repair.From)
+	w.bendFacts = nil
+	w.requireRest()
+}
+
 func TestAnEarlierReleaseRepairsOnceItsLogIsTrimmed(t *testing.T) {
 	w := calmWorld(t, 0)
 	w.readEvery, w.ignoresRepairs = 0, true
