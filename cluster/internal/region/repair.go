@@ -95,6 +95,9 @@ func (p Repair) review(f *Facts) Repair {
 // incidents changes whenever the states that the region has just sent may lack something.
 func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
 
+// Overlooks says that the facts show a loss or an outage that the leader has yet to record. Variables may already read as empty.
+func (p Repair) Overlooks(f Facts) bool { return p.review(&f).incidents() != p.incidents() }
+
 // withholds returns the refusal of a region that must not send its states to another, which would never learn what they lack.
 // After a loss, that is only so while a third region can repair it without states from it, so no two regions wait for each
 // other. A region that asks for a repair fetches from that third one too.

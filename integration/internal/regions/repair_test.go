@@ -1,8 +1,12 @@
 package regions
 
 import (
+	"context"
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -83,7 +87,20 @@ func TestWhatAPartialBackupLacksIsFetched(t *testing.T) {
 	})
 }
 
-// Other silos take the place of a dead one that has no vote, and read its variables as empty.
+// awaitReplica returns within some milliseconds of when a silo can read the comments of a wine.
+func (w *world) awaitReplica(s *silo.Silo, wine string) {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		short, cancel := context.WithTimeout(w.ctx, 10*time.Millisecond)
+		_, err := Comments.At(s, wine).All(short)
+		if cancel(); err == nil {
+			return
+		}
+		require.True(w.t, time.Now().Before(end), err)
+	}
+}
+
+// Other silos take the place of a dead one that has no vote, and read its variables as empty. The request for states arrives just
+// then, before the leader has noted the outage.
 func TestNoStatesAreSentWhileTheirOnlyReplicaIsDown(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu := w.start("eu", 4, shortLog)
@@ -93,9 +110,28 @@ func TestNoStatesAreSentWhileTheirOnlyReplicaIsDown(t *testing.T) {
 		members := eu.View().Members
 		addr := members[slices.IndexFunc(members, func(m view.Member) bool { return !m.Voter })].Addr
 		down := slices.IndexFunc(eu.configs, func(c silo.Config) bool { return c.Advertise == addr })
+		var requests atomic.Int32
+		replaced := make(chan struct{})
+		us := w.start("us", 1, func(c *silo.Config) {
+			inner := c.Region.Transport
+			c.Region.Transport = roundTripper(func(r *http.Request) (*http.Response, error) {
+				if requests.Add(1) > 2 { // the first two learn that the log is trimmed
+					select {
+					case <-replaced:
+					case <-r.Context().Done():
+					}
+				}
+				return inner.RoundTrip(r)
+			})
+		})
+		w.eventually("us asks for states", func() bool { return requests.Load() > 2 })
 		eu.kill(down)
-		time.Sleep(15 * time.Second)
-		us := w.start("us", 1)
+		for _, s := range eu.silos {
+			for i := 0; s != nil && i < 40; i++ {
+				w.awaitReplica(s, fmt.Sprint("wine", i))
+			}
+		}
+		close(replaced)
 		us.awaitTrouble("all replicas of a variable may be down")
 		require.NoError(t, eu.startSilo(down))
 		w.awaitTotal(40, us)

@@ -98,9 +98,9 @@ func (s *Regions) stopWaiting() error {
 	return s.writeRecord(rec, version)
 }
 
-// review writes the record anew if the facts have changed it.
-func (s *Regions) review(links []region.Status) error {
-	ledger, members := s.Ledgers.Ledger, s.Self.Views.Current()
+// facts returns what the record depends on. links is nil on a silo that does not run them.
+func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts {
+	ledger := s.Ledgers.Ledger
 	f := region.Facts{Links: links, Replicas: s.leastReplicas(), Era: ledger.Era()}
 	for _, m := range members.Keepers() {
 		f.Keepers = append(f.Keepers, string(m.ID))
@@ -112,7 +112,13 @@ func (s *Regions) review(links []region.Status) error {
 		return known && rights.HasHandedOver(ledger, m)
 	}
 	f.Region = ledger.Region()
-	rec, version := region.ReadRecord(ledger)
+	return f
+}
+
+// review writes the record anew if the facts have changed it.
+func (s *Regions) review(links []region.Status) error {
+	f := s.facts(links, s.Self.Views.Current())
+	rec, version := region.ReadRecord(s.Ledgers.Ledger)
 	if next := rec.Review(f); !bytes.Equal(next.Encode(), rec.Encode()) {
 		return s.writeRecord(next, version)
 	}

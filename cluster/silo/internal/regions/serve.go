@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/region"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -178,6 +179,7 @@ func (a *answer) CatchUp() error {
 // States implements region.Host. It reads the variables for a transfer. Its errors go to the other region, so they name no
 // key.
 func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wire.ID, []byte) error) error {
+	var checked *view.Table
 	for _, id := range variables {
 		ctx, cancel := context.WithTimeout(a.ctx, sendTime)
 		deltas, err := a.Variables.Export(ctx, id, pos, limit)
@@ -187,6 +189,14 @@ func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wi
 		} else if err != nil { // its text has the key
 			return cmp.Or[error](a.ctx.Err(), commit.LinkUnreachable.Errorf("region %q cannot read a variable of %.100q, so it cannot send states. See siloctl status there, and start its silos that are down",
 				a.Settings.Name, id.Kind()))
+		}
+		// region.Serve goes by the record, which follows a change of the members only at the leader's next review.
+		if members := a.Self.Views.Current(); members != checked {
+			if rec, _ := region.ReadRecord(a.Ledgers.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
+				return commit.LinkUnreachable.Errorf("region %q sends no states, because silos with replicas are down or have been removed. If this lasts, see siloctl status there, and finish its upgrade",
+					a.Settings.Name)
+			}
+			checked = members
 		}
 		for delta := range deltas {
 			if err := each(id, delta); err != nil {
