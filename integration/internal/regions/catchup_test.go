@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -76,6 +77,7 @@ func (w *world) apart(changes ...func(*silo.Config)) (eu, us *region) {
 // requireServing reads Total for some time, and requires a value without a wait.
 func (r *region) requireServing(want int64, lasting time.Duration) {
 	r.w.t.Helper()
+	synctest.Wait() // until all silos have applied what is committed
 	for end := time.Now().Add(lasting); time.Now().Before(end); time.Sleep(time.Second / 2) {
 		began := time.Now()
 		require.Equal(r.w.t, want, must(Total.On(r).Value(r.w.ctx)))
@@ -152,7 +154,8 @@ func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 1), w.start("us", 3, without("motto"))
 		eu.comment("before", 1)
-		require.NoError(t, Motto.On(eu).Set(w.ctx, "new"))
+		inSession := variable.WithSession(w.ctx, new(variable.Session))
+		require.NoError(t, Motto.On(eu).Set(inSession, "new"))
 		eu.comment("after", 1)
 		us.comment("us", 1)
 		w.awaitTotal(3, eu)
@@ -165,8 +168,8 @@ func TestAVariableThatABuildLacksPausesTheLink(t *testing.T) {
 			}
 		}
 		w.awaitTotal(3, us)
-		for _, s := range us.silos {
-			motto, _, err := Motto.On(s).Value(w.ctx)
+		for _, s := range us.silos { // one that has just started may be behind the silo that has shown the total
+			motto, _, err := Motto.On(s).Value(inSession)
 			require.Equal(t, "new", must(motto, err))
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,6 +28,7 @@ func isReady(s *silo.Silo) bool {
 func (r *region) requireReady(want bool) {
 	t := r.w.t
 	t.Helper()
+	synctest.Wait() // until all silos have applied what is committed
 	for _, s := range r.silos {
 		if s == nil {
 			continue

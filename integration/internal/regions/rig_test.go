@@ -181,12 +181,14 @@ func (w *world) cut(a, b string) {
 
 func (w *world) heal() { w.locked(func() { clear(w.cuts) }) }
 
-// eventually waits for up to a minute.
+// eventually waits for up to a minute. The condition may have been seen on one silo, so it then lets the others finish what they do
+// at the same instant.
 func (w *world) eventually(what string, holds func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(100 * time.Millisecond) {
 		require.True(w.t, time.Now().Before(end), "waiting until %s", what)
 	}
+	synctest.Wait()
 }
 
 // awaitTotal waits until Total has a value in some regions.
