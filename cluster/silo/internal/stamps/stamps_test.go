@@ -89,3 +89,36 @@ func TestATransactionWithoutGlobalWritesAllocatesNothing(t *testing.T) {
 	amend, entries := Amend(kinds, nil), [][]byte{transaction(write("local", "a", 1), write("local", "b", 2))}
 	require.Zero(t, testing.AllocsPerRun(10, func() { amend(entries, 0) }))
 }
+
+// A change of the second part repeats the first, with the timestamp that the transaction has seen. If the write of the first part
+// were raised above that, the change would be lost.
+func TestALexPairKeepsAChangeThatFollowsTheWriteOfItsFirstPart(t *testing.T) {
+	t.Parallel()
+	type register = *crdt.Register[string]
+	type pair = *crdt.LexPair[register, register]
+	codec := crdt.LexPairCodec(crdt.RegisterCodec(text), crdt.RegisterCodec(text))
+	lattice := variable.OfKind(variable.Of[pair]("pair", variable.Global), codec).Variable().Lattice
+	draftActor := crdt.NewDraft().Actor
+	draft := func(first, second register) []byte {
+		p := crdt.NewLexPair(first, crdt.NewRegister(text))
+		p.ChangeSecond(func(r register) register { return r.Join(second) })
+		return codec.Append(nil, p)
+	}
+	drafts := [][]byte{
+		draft(crdt.NewRegister(text).Set(100, draftActor, "first"), nil),
+		draft(crdt.NewRegister(text).Set(100, crdt.BlockActor, "first"), crdt.NewRegister(text).Set(110, draftActor, "second")),
+	}
+	require.NoError(t, restamp(lattice, drafts, 200))
+
+	state := crdt.NewLexPair(crdt.NewRegister(text), crdt.NewRegister(text))
+	var own []byte
+	for _, op := range drafts {
+		encoded, newOwn, err := lattice.Effect(7, own, op)
+		require.NoError(t, err)
+		delta, err := codec.Decode(encoded)
+		require.NoError(t, err)
+		state.Join(delta)
+		own = newOwn
+	}
+	require.EqualValues(t, 200, state.Second().Timestamp())
+}
