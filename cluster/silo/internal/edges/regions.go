@@ -91,7 +91,7 @@ func without(all, some []string) []string {
 }
 
 // TellRegions has the linked regions carry out an OrderEndSessions or an OrderRecheck. It requires a majority of this region's
-// silos, and waits for no other region.
+// silos, and waits for no other region. ctx must have a deadline.
 func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) error {
 	regions := s.Hosts.Regions
 	if len(regions.Linked()) == 0 {
@@ -102,13 +102,12 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(about.Key()),
 		Written: wire.WrittenOf(about), Subject: grant.OfVariable(signing.Scheme{}, about), Epoch: sha256.Sum256([]byte(about.Key())),
 	}
-	if regions.ServesNow(builtin.Revocations) {
-		// The region may begin to wait for another at any moment.
-		soon, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		if s.send(soon, []string{r.encode()}) == nil {
-			return nil
-		}
+	// Later writes can overtake a revocation that waits in the record. So this try gets enough time to outlast an election.
+	end, _ := ctx.Deadline()
+	half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
+	defer cancel()
+	if regions.Begin(half, builtin.Revocations) == nil && regions.ServesNow(builtin.Revocations) && s.send(half, []string{r.encode()}) == nil {
+		return nil
 	}
 	err := s.changeRecord(ctx, unsentRecord, func(record []byte) ([]byte, error) {
 		unsent := append(elementsOf(record), r.encode())
@@ -163,7 +162,7 @@ func (s *Edges) FollowRegions() {
 func (s *Edges) applying(deltas []variables.Delta, snapshot bool) {
 	r := s.Ledger.Region()
 	var arrived []revocation // the zero value ends all sessions
-	if snapshot && r.IsGlobal(builtin.Revocations) || r.Stage.Whole && !s.joining {
+	if r.IsGlobal(builtin.Revocations) && (snapshot || r.Stage.Whole && !s.joining) {
 		arrived = append(arrived, revocation{})
 	}
 	s.joining = r.Stage.Whole
@@ -236,6 +235,9 @@ func (s *Edges) sendUnsent(ctx context.Context) error {
 	_, record, _ := s.Ledger.Get(unsentRecord)
 	if len(record) == 0 || len(regions.Linked()) == 0 {
 		return nil
+	}
+	if err := regions.Begin(ctx, builtin.Revocations); err != nil {
+		return err
 	}
 	if !regions.ServesNow(builtin.Revocations) {
 		return regions.MayShare(builtin.Revocations)

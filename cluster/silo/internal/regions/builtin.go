@@ -8,22 +8,57 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// This file says when the variables of package builtin may be used.
+// This file says when the variables of package builtin may be used. Release 0.4 reports a family of the ledger that its build
+// lacks, and a family is never removed. So the ledger takes a built-in one only when it is needed: that of logins if the
+// application has them, that of revocations at the first one, and either if a linked region has taken it.
 
-// isWanted says whether the ledger is to take a kind as global. It takes a built-in one only once another region has it too. So a
-// cluster without such a region can be rolled back to a release that would report the kind as missing.
+// isWanted says whether the ledger is to take a kind as global without being asked.
 func (s *Regions) isWanted(r *commit.Region, kind string) bool {
-	if !builtin.Is(kind) {
-		return true
+	return !builtin.Is(kind) || kind == builtin.Logins && s.Kinds[logins.UserKind].Grain() != nil && s.isUpgraded(r, kind)
+}
+
+// isUpgraded says that some linked region has answered, and that all those have a built-in variable.
+func (s *Regions) isUpgraded(r *commit.Region, kind string) bool {
+	return len(s.older(r, kind)) == 0 && slices.ContainsFunc(r.Others, hasAnswered)
+}
+
+func hasAnswered(other commit.LinkedRegion) bool { return other.ID.Cluster != "" }
+
+// Begin has the ledger take a built-in variable, unless a silo or a region lacks it. MayShare then says so.
+func (s *Regions) Begin(ctx context.Context, kind string) error {
+	if !s.isUpgraded(&s.state.Load().Region, kind) {
+		return nil
 	}
-	lacking := s.Lacking(kind)
-	return slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool {
-		return !other.Removed && !slices.Contains(lacking, other.ID.Name)
-	})
+	return s.take(ctx, kind)
+}
+
+// take is Begin, whatever the other regions have. It returns when this silo's state has the variable.
+func (s *Regions) take(ctx context.Context, kind string) error {
+	st := s.state.Load()
+	if st.IsGlobal(kind) || st.IsDropped(kind) || !st.Founded || !builtin.Is(kind) || s.mayBecomeGlobal(kind) != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, proposalTime)
+	defer cancel()
+	entry := commit.EncodeEntry(commit.SetRegion{Cluster: st.ID.Cluster, Families: []string{kind}})
+	_, err := s.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
+	for ; err == nil && !st.IsGlobal(kind); st = s.state.Load() {
+		select {
+		case <-st.replaced:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("the ledger of this region has not taken the variable %s: %w", kind, err)
+	}
+	return nil
 }
 
 // Linked returns the names of the other regions that are not removed. It includes those of the settings that the ledger has yet
@@ -60,7 +95,7 @@ func (s *Regions) MayShare(kind string) error {
 		return fmt.Errorf("a silo of this region has an earlier release: %w", err)
 	}
 	st := s.state.Load()
-	old := s.older(st, kind)
+	old := s.older(&st.Region, kind)
 	switch {
 	case st.IsDropped(kind):
 		return versions.Dropped(kind)
@@ -86,17 +121,15 @@ func (s *Regions) AwaitGlobal(ctx context.Context) error {
 
 // ServesNow says whether a write of a built-in variable may be made, and would not wait for another region.
 func (s *Regions) ServesNow(kind string) bool {
-	ended, cancel := context.WithCancel(context.Background())
-	cancel()
-	_, err := s.Await(ended, kind, nil)
-	return err == nil && s.MayShare(kind) == nil
+	st := s.state.Load()
+	return st.Founded && !st.record.Waits(&st.Region) && s.MayShare(kind) == nil
 }
 
 // older names the regions that have answered, and lack a built-in variable.
-func (s *Regions) older(st *state, kind string) []string {
-	return slices.DeleteFunc(slices.Clone(s.Lacking(kind)), func(name string) bool {
-		other := st.Other(name)
-		return other == nil || other.ID.Cluster == ""
+func (s *Regions) older(r *commit.Region, kind string) []string {
+	return slices.DeleteFunc(s.Lacking(kind), func(name string) bool {
+		other := r.Other(name)
+		return other == nil || !hasAnswered(*other)
 	})
 }
 
