@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -31,7 +32,7 @@ func TestOnlySilosUseTheBuiltInVariables(t *testing.T) {
 			c.Authorize = func(context.Context, wire.Access) error { return nil }
 			c.AuthorizeRead = func(context.Context, wire.Reading) error { return nil }
 		}
-		eu, us := w.start("eu", 1, allowAll), w.start("us", 1)
+		eu, us := w.start("eu", 1, allowAll, withLogins), w.start("us", 1)
 		eu.comment("wine", 1)
 		w.awaitTotal(1, us)
 		family, quiet := builtIn("martinelli.logins"), slog.New(slog.DiscardHandler)
@@ -49,6 +50,32 @@ func TestOnlySilosUseTheBuiltInVariables(t *testing.T) {
 		}))
 		defer device.Close()
 		require.ErrorIs(t, device.Hold(w.ctx, family.At(device, "")), grains.ErrDenied)
+	})
+}
+
+// Release 0.4 warns of each global variable that the ledger has taken and its build lacks.
+func TestABuiltInVariableIsTakenOnlyWhenItIsNeeded(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 3)
+		isTaken := func(r *region, kind string) bool {
+			_, err := builtIn(kind).At(r.silos[0], "").Len(w.ctx)
+			return err == nil
+		}
+		eu.comment("wine", 1)
+		w.awaitTotal(1, us)
+		for _, r := range []*region{eu, us} {
+			require.False(t, isTaken(r, "martinelli.logins"))
+			require.False(t, isTaken(r, "martinelli.revocations"))
+		}
+
+		bob := eu.bareSession("bob")
+		require.NoError(t, us.silos[2].Revoke(w.ctx, "bob"))
+		time.Sleep(time.Second) // A link that has paused takes longer.
+		require.Error(t, bob.Context().Err())
+		require.False(t, isTaken(eu, "martinelli.logins"))
+
+		require.NoError(t, eu.restart(0, withLogins))
+		w.eventually("a region without logins has followed", func() bool { return isTaken(us, "martinelli.logins") })
 	})
 }
 

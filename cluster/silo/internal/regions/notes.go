@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/region"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -22,9 +23,10 @@ import (
 // The stream begins with a statusNote, which is repeated for watch.go. A profileNote has a versions.Profile: first the sender's own, and then those that it has of
 // other regions, because it forwards their writes too. They are sent again when one changes. A build is in the ledger before it
 // writes, and the receiver stores a profile before it reads on. So no write is checked before the schema that it was made with.
+// A builtinNote follows them, with the name of a built-in variable that the sender's ledger has taken (builtin.go).
 
 const (
-	statusNote, profileNote = 1, 2
+	statusNote, profileNote, builtinNote = 1, 2, 3
 	// statusEvery is how often a sender repeats its status.
 	statusEvery = 10 * time.Second
 )
@@ -46,6 +48,7 @@ type noteWriter struct {
 	caller   greeting
 	statusAt time.Duration // when the next status is due
 	profiles [][]byte      // as last sent
+	builtin  []string      // the variables that have had a note
 }
 
 // due returns what must be sent ahead of a frame that has been read from the ledger.
@@ -82,6 +85,11 @@ func (w *noteWriter) due(s *Regions, now time.Duration, frame []byte) (notes [][
 	if w.profiles = profiles; len(changed) > 0 {
 		notes = append(notes, region.Announcement(size))
 	}
+	for _, kind := range r.Families {
+		if builtin.Is(kind) && !r.IsDropped(kind) && !slices.Contains(w.builtin, kind) {
+			changed, w.builtin = append(changed, append([]byte{0, builtinNote}, kind...)), append(w.builtin, kind)
+		}
+	}
 	return append(notes, changed...), nil
 }
 
@@ -107,6 +115,8 @@ func (n *noteReader) nextFrame(ctx context.Context, frames *frames, body io.Read
 			err = n.takeStatus(b[2:])
 		case b[1] == profileNote:
 			err = n.takeProfile(ctx, b[2:])
+		case b[1] == builtinNote && n.admitted:
+			err = n.take(ctx, string(b[2:]))
 		}
 		if err != nil {
 			return nil, err
