@@ -11,8 +11,8 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/cluster/edge/store"
-	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/cluster/session"
+	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/rules"
@@ -123,6 +123,37 @@ func TestARevocationEndsTheTicketsInAnotherRegionAndSparesOthers(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.Equal(t, []*peering.Ticket{adas, second}, []*peering.Ticket{ticket(ada), ticket(bob)})
 	})
+}
+
+func TestAllTicketsEndIfARevocationWasPushedOut(t *testing.T) {
+	for _, met := range []bool{true, false} { // The revocations wait in the variable, or else in the record.
+		t.Run(fmt.Sprint(met), func(t *testing.T) {
+			simulated(t, "eu us", func(t *testing.T, w *world) {
+				if !met {
+					w.cut("eu", "us")
+				}
+				eu, us := w.start("eu", 1), w.start("us", 1)
+				time.Sleep(10 * time.Second)
+				ticket := func() []byte {
+					return must(us.bareSession("bob").Request(w.ctx, session.ServiceTicket, session.Control, nil))
+				}
+				first := ticket()
+				w.cut("eu", "us")
+				require.NoError(t, eu.silos[0].Revoke(w.ctx, "bob"))
+				for i := range 1030 {
+					require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
+				}
+				w.heal()
+				time.Sleep(30 * time.Second)
+				second := ticket()
+				require.NotEqual(t, first, second)
+
+				require.NoError(t, eu.silos[0].Revoke(w.ctx, "carl"))
+				time.Sleep(5 * time.Second)
+				require.Equal(t, second, ticket())
+			})
+		})
+	}
 }
 
 func TestRevocationsBeforeTheFirstContactArriveLater(t *testing.T) {

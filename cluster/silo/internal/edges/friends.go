@@ -82,6 +82,9 @@ func (s *Edges) changeBulletin(ctx context.Context, change func(grant.Bulletin) 
 	})
 }
 
+// everySubject makes endGrants end all certificates and grants.
+const everySubject grant.Subject = 0
+
 // endGrants adds a revocation to the bulletin. noted is false if there is no bulletin, because nothing was ever granted. The
 // caller then orders tickets to be renewed, which tells the devices.
 func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, err error) {
@@ -90,7 +93,12 @@ func (s *Edges) endGrants(ctx context.Context, of grant.Subject) (noted bool, er
 		err = s.Past.CatchUp(ctx)
 	}
 	if noted = err == nil && s.hasBulletin(); noted {
-		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin { return b.Revoke(of, time.Now().UnixNano()) })
+		err = s.changeBulletin(ctx, func(b grant.Bulletin) grant.Bulletin {
+			if b = b.Revoke(of, time.Now().UnixNano()); of == everySubject {
+				b.Floor, b.Revocations = b.Serial, nil
+			}
+			return b
+		})
 	}
 	if err != nil {
 		return false, fmt.Errorf("ending the grants for friends: %w", err)

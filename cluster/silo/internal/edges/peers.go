@@ -6,11 +6,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant/signing"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -84,7 +86,11 @@ func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, erro
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
 	_, epoch, err := s.Hosts.Blocks.Load(ctx, epochRecord(principal))
-	return epoch, err
+	if err != nil || s.Kinds[builtin.Revocations].Variable() == nil {
+		return epoch, err
+	}
+	_, common, err := s.Hosts.Blocks.Load(ctx, epochRecordOf(revocation{}.Epoch)) // It changes when all tickets end.
+	return slices.Concat(epoch, common), err
 }
 
 // EndTickets gives a principal other tickets, and tells its devices. The devices of a principal share their secrets, so the

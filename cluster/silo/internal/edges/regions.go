@@ -33,7 +33,8 @@ import (
 //   - It also relays them to the other silos, whose ledgers may be behind: see relay.go.
 //   - Tickets and grants are stored, so the leader ends them. It reads the variable, and notes in a record what it has done.
 //
-// The variable and both records keep only the latest revocations, and only hashes of the names.
+// The variable and both records keep only the latest revocations, and only hashes of the names. A region that may have missed
+// older ones ends all tickets and grants.
 
 // mostRevocations is how many revocations of one origin are kept.
 const mostRevocations = 1024
@@ -50,7 +51,7 @@ var (
 type revocation struct {
 	Origin uint64
 	Time   int64 // in nanoseconds since 1970
-	// Order is OrderEndSessions or OrderRecheck. Any other value ends all sessions.
+	// Order is OrderEndSessions or OrderRecheck. Any other value ends all sessions, tickets and grants.
 	Order byte
 	// Kind and Key are the gateway.HashOf of the parts of an ID. A principal is a key.
 	Kind, Key uint64
@@ -263,13 +264,20 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	}
 	_, record, _ := s.Ledger.Get(doneRecord)
 	done := elementsOf(record)
-	for some := range slices.Chunk(without(slices.DeleteFunc(slices.Clone(all), s.isOwn), done), 32) {
+	foreign := slices.DeleteFunc(all, s.isOwn)
+	if mayHaveMissed(foreign, done) {
+		if err := s.endTicketsOf(ctx, revocation{}); err != nil {
+			return err
+		}
+		return s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(foreign), nil })
+	}
+	for some := range slices.Chunk(without(foreign, done), 32) {
 		for _, element := range some {
 			if err := s.endTicketsOf(ctx, decodeRevocation(element)); err != nil {
 				return err
 			}
 		}
-		trimmed := without(done, all)
+		trimmed := without(done, foreign)
 		done = append(without(done, trimmed), some...)
 		if err := s.changeRecord(ctx, doneRecord, func([]byte) ([]byte, error) { return recordOf(done), nil }); err != nil {
 			return err
@@ -278,10 +286,23 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	return nil
 }
 
+// mayHaveMissed says whether an origin may have removed revocations that were not done here. It removes the oldest first, and only
+// when it has mostRevocations. all is sorted.
+func mayHaveMissed(all, done []string) bool {
+	for i := 0; i+mostRevocations <= len(all); i++ {
+		origin := decodeRevocation(all[i]).Origin
+		oldest := i == 0 || decodeRevocation(all[i-1]).Origin != origin
+		if oldest && decodeRevocation(all[i+mostRevocations-1]).Origin == origin && !slices.Contains(done, all[i]) {
+			return true
+		}
+	}
+	return false
+}
+
 // endTicketsOf is EndTickets or EndGrants for a revocation of another region.
 func (s *Edges) endTicketsOf(ctx context.Context, r revocation) error {
 	if r.Order != OrderEndSessions && r.Order != OrderRecheck {
-		return nil
+		r = revocation{} // Its key, subject and epoch stand for everybody.
 	}
 	noted, err := s.endGrants(ctx, r.Subject)
 	if err == nil && noted {
