@@ -18,7 +18,8 @@
 //
 // In linked regions the characters are derived from the issuer and subject under a key that the regions share, so a person
 // has one principal in all of them, even while they are cut off from each other. A principal that a region had before is
-// used by the others instead. A first login waits while the region's global variables do.
+// used by the others instead. A first login waits while the region's global variables do, and while another region is sharing
+// its principals.
 //
 // # Erasure
 //

@@ -37,6 +37,7 @@ type Region interface {
 	Has(kind string) bool
 	MayShare(kind string) error
 	AwaitGlobal(ctx context.Context) error
+	Writes(kind string) map[string]uint64
 }
 
 // Directory gives a person the same principal in all linked regions. It is stored in the global family builtin.Logins.
@@ -57,6 +58,8 @@ type Directory struct {
 	Secrets   []string
 	IsDeleted func(wire.ID) bool
 	Delete    func(context.Context, wire.ID) error
+
+	activity activity
 }
 
 // Each element of a variable begins with one of these.

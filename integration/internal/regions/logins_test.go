@@ -185,6 +185,27 @@ func TestClustersThatAreLinkedLaterKeepTheirPrincipals(t *testing.T) {
 	})
 }
 
+func TestAFirstLoginWaitsForThePrincipalsOfAnotherRegion(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		eu := w.start("eu", 1, withLogins, unlinked)
+		token := w.signIn("Ada")
+		ada := w.principal(token, eu)
+		w.link(eu)
+		us := w.start("us", 1, withLogins)
+		require.Equal(t, ada, w.principal(token, us))
+	})
+}
+
+func TestARegionThatIsCutOffBeforeItHasSharedItsPrincipalsStopsNoFirstLogin(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		eu, us := w.start("eu", 1, withLogins), w.start("us", 1, withLogins)
+		w.awaitTotal(0, us)
+		w.cut("eu", "us")
+		w.settle()
+		w.principal(w.signIn("Ada"), eu, us)
+	})
+}
+
 // Each principal is erased in a region in which the person has never signed in.
 func TestAnErasureEndsALoginInAllRegionsAndTheirFiles(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {

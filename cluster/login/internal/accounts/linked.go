@@ -98,11 +98,8 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 	if err != nil || principal != "" && !d.IsErased(principal) { // So a known person does not wait for global variables.
 		return principal, err
 	}
-	shared, err := d.Open(ctx)
-	var o Offer
-	if err == nil {
-		o.Principal, o.Erased, err = shared.Offer(ctx, key)
-	}
+	shared, offered, erased, err := d.AwaitOffer(ctx, key)
+	o := Offer{offered, erased}
 	if err == nil && principal != "" {
 		err = s.Drop(ctx, principal, cmp.Or(o.Erased, time.Now().Unix()), false)
 	}

@@ -62,6 +62,7 @@ func (s *Admin) ShareLogins() {
 }
 
 func (s *loginSharing) tend(ctx context.Context) error {
+	s.Directory.NoteActivity()
 	regions := s.Hosts.Regions
 	var led []*ledgers.Replica
 	if regions.Has(builtin.Logins) && regions.MayShare(builtin.Logins) == nil {

@@ -136,7 +136,21 @@ func (s *Regions) older(r *commit.Region, kind string) []string {
 // Uses says whether all silos have a built-in variable, and the ledger keeps it or can be expected to after the first contact.
 func (s *Regions) Uses(kind string) bool {
 	st := s.state.Load()
-	return s.Builds.Everywhere(kind) == nil && !st.IsDropped(kind) && (st.IsGlobal(kind) || len(s.Linked()) > 0 && len(s.older(st, kind)) == 0)
+	return s.Builds.Everywhere(kind) == nil && !st.IsDropped(kind) && (st.IsGlobal(kind) || len(s.Linked()) > 0 && len(s.older(&st.Region, kind)) == 0)
+}
+
+// Writes counts the global writes of each region that has answered. It is empty while one of them lacks a built-in variable.
+func (s *Regions) Writes(kind string) map[string]uint64 {
+	st, writes := s.state.Load(), map[string]uint64{}
+	if !s.isUpgraded(&st.Region, kind) {
+		return writes
+	}
+	for _, other := range st.Others {
+		if hasAnswered(other) {
+			writes[other.ID.Name] = other.Has.Of(other.ID.Origin())
+		}
+	}
+	return writes
 }
 
 // IsCaughtUp says whether this region has all writes that the others have reported.

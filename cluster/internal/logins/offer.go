@@ -1,0 +1,63 @@
+package logins
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file delays a first login while another region is publishing its principals, because the person may have one there. A
+// region that has stopped writing delays nobody: it may be cut off for long, or be new and still catching up.
+
+// activeFor is how long a region counts as active after its first answer, and after each of its writes.
+const activeFor = 10 * time.Second
+
+// activity has what this silo has last seen of the other regions, by name.
+type activity struct {
+	mu      sync.Mutex
+	writes  map[string]uint64
+	changed map[string]time.Time
+}
+
+// NoteActivity returns the active regions. Call it once a second, so that a change is noticed when it happens.
+func (d *Directory) NoteActivity() (active []string) {
+	a := &d.activity
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	writes, changed := d.Region.Writes(builtin.Logins), map[string]time.Time{}
+	for region, count := range writes {
+		changed[region] = a.changed[region]
+		if last, known := a.writes[region]; !known || last != count {
+			changed[region] = time.Now()
+		}
+		if time.Since(changed[region]) < activeFor {
+			active = append(active, region)
+		}
+	}
+	a.writes, a.changed = writes, changed
+	slices.Sort(active)
+	return active
+}
+
+// AwaitOffer is Open and Offer for a first login. It waits while the person's principal may still arrive.
+func (d *Directory) AwaitOffer(ctx context.Context, subject string) (s Shared, principal string, erased int64, err error) {
+	for {
+		if s, err = d.Open(ctx); err == nil {
+			principal, erased, err = s.Offer(ctx, subject)
+		}
+		publishing := slices.DeleteFunc(d.NoteActivity(), s.HasPublished)
+		if err != nil || len(publishing) == 0 || principal != s.next(subject) { // Any other offer is an alias, or follows an erasure.
+			return s, principal, erased, err
+		}
+		if !backoff.Sleep(ctx, 200*time.Millisecond) {
+			return s, "", 0, fmt.Errorf("first logins wait until region %s has shared its principals. If this lasts, see siloctl status there: %w",
+				publishing[0], wire.ErrNotExecuted)
+		}
+	}
+}
