@@ -286,6 +286,7 @@ var house = []struct {
 	{path: "integration/internal/inbox"},
 	{path: "integration/internal/upgrade/v1"},
 	{path: "integration/internal/upgrade/v2"},
+	{path: "integration/internal/upgrade/revoking"},
 	{path: "integration/internal/upgrade"},
 	{path: "integration/internal/board"},
 	{path: "integration/internal/board/v1"},

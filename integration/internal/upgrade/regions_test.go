@@ -91,8 +91,8 @@ func (w *linkedRegions) newRegion(name string, silos int) *linkedRegion {
 	return r
 }
 
-// start starts some silos with one build, and returns when they are ready.
-func (r *linkedRegion) start(exe string, some ...int) {
+// launch starts some silos with one build.
+func (r *linkedRegion) launch(exe string, some ...int) {
 	for _, i := range some {
 		command := []string{
 			"env", "-i", "GORACE=report_bugs=0", "REGION=" + r.name, "REGIONS=eu=" + r.eu.balancer.URL + ",us=" + r.us.balancer.URL,
@@ -104,6 +104,11 @@ func (r *linkedRegion) start(exe string, some ...int) {
 		r.running[i], err = child.Start(child.Options{Command: command, Take: func([]byte) bool { return true }})
 		require.NoError(r, err)
 	}
+}
+
+// start is launch, and returns when the silos are ready.
+func (r *linkedRegion) start(exe string, some ...int) {
+	r.launch(exe, some...)
 	for _, i := range some {
 		r.eventually(func(c *assert.CollectT) {
 			_, _, err := r.page(i, "")
@@ -292,4 +297,9 @@ func TestLinkedRegionsOfTheLastRelease(t *testing.T) {
 	eu.stop(0)
 	eu.start(release, 0)
 	w.replicateBothWays("eu is rolled back")
+	for _, name := range builtInVariables { // The release would warn of each that a ledger has taken.
+		for _, r := range []*linkedRegion{eu, us} {
+			require.ErrorContains(t, r.operator().DropGlobal(t.Context(), name), "has had no global variable of that name")
+		}
+	}
 }
