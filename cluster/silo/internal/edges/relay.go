@@ -14,9 +14,12 @@ import (
 )
 
 // A silo that is cut off from the ledger's leader applies no revocations of other regions, but its sessions still get changes
-// from replicas on other silos. So each silo relays the revocations that it applies to all others: whichever silo sends a later
-// change has sent those first. A silo that is behind carries them out early. It then allows none of the reads that they concern
-// until its ledger has caught up, because its hooks may not see the write that has ended the right.
+// from replicas on other silos. So each silo relays the revocations that it applies to all others. A silo that is behind carries
+// them out early. It then allows none of the reads that they concern until its ledger has caught up, because its hooks may not see
+// the write that has ended the right.
+//
+// The ledger does not wait for the relay, or one slow silo would delay all transactions. So a change that arrives in the region
+// together with a revocation can still reach such a session first.
 
 const (
 	// relayQueue is how many orders may wait for the goroutine that sends them. Further ones are left to the ledger.
