@@ -140,6 +140,7 @@ func TestAllTicketsEndIfARevocationWasPushedOut(t *testing.T) {
 				first := ticket()
 				w.cut("eu", "us")
 				require.NoError(t, eu.silos[0].Revoke(w.ctx, "bob"))
+				time.Sleep(time.Second) // so that it is the oldest
 				for i := range 1030 {
 					require.NoError(t, eu.silos[0].Revoke(w.ctx, fmt.Sprint(i)))
 				}
