@@ -212,6 +212,7 @@ func TestADeltaThatDoesNotDecodePausesTheLink(t *testing.T) {
 			c.Grains = slices.DeleteFunc(c.Grains, func(k grains.Kind) bool { return k.Name() == "long-tags" })
 			c.Grains = append(c.Grains, variable.CounterKind(variable.Counter("tags", variable.Global)))
 		})
+		w.awaitTotal(0, us) // a new region whose link pauses would not serve
 		eu.comment("before", 1)
 		require.NoError(t, Tags.On(eu).Add(w.ctx, "no number"))
 		eu.comment("after", 1)
