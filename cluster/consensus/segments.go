@@ -114,7 +114,7 @@ func (s *segments) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &checkedReader{r, &checked{base: info.BaseIndex, sums: held.sums}}, nil
+	return &checkedReader{file: r, checked: checked{base: info.BaseIndex, sums: held.sums}}, nil
 }
 
 // checked holds the checksums of a file's entries.
@@ -139,14 +139,22 @@ func (c *checked) read(from types.SegmentReader, index uint64) (*types.PooledBuf
 }
 
 type checkedReader struct {
-	types.SegmentReader
-	checked *checked
+	file    types.SegmentReader
+	checked checked
+	reads   openReads
 }
 
 // GetLog implements types.SegmentReader.
 func (r *checkedReader) GetLog(index uint64) (*types.PooledBuffer, error) {
-	return r.checked.read(r.SegmentReader, index)
+	if !r.reads.begin() {
+		return nil, fs.ErrClosed
+	}
+	defer r.reads.end()
+	return r.checked.read(r.file, index)
 }
+
+// Close implements types.SegmentReader.
+func (r *checkedReader) Close() error { return r.reads.close(r.file.Close) }
 
 // logFiles gives raft-wal the file system of the silo. It implements types.VFS.
 type logFiles struct {

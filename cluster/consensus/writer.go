@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"hash/crc32"
+	"io/fs"
 	"sync"
 
 	"github.com/hashicorp/raft-wal/segment"
@@ -17,6 +18,7 @@ type checkedWriter struct {
 	info    types.SegmentInfo
 	filer   *segment.Filer
 	sealing *sealing
+	reads   openReads
 
 	mu   sync.RWMutex // is held for reading while file is used
 	file types.SegmentWriter
@@ -67,6 +69,10 @@ func (w *checkedWriter) retire() {
 }
 
 func (w *checkedWriter) GetLog(index uint64) (*types.PooledBuffer, error) {
+	if !w.reads.begin() {
+		return nil, fs.ErrClosed
+	}
+	defer w.reads.end()
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	return w.checked.read(w.file, index)
@@ -91,9 +97,11 @@ func (w *checkedWriter) LastIndex() uint64 {
 }
 
 func (w *checkedWriter) Close() error {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	return w.file.Close()
+	return w.reads.close(func() error {
+		w.mu.RLock()
+		defer w.mu.RUnlock()
+		return w.file.Close()
+	})
 }
 
 // fullFile is a reader that answers as the writer of a full file does.
