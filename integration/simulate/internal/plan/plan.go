@@ -151,6 +151,9 @@ func (p Plan) stayWithinGuarantees() {
 			}
 		}
 	}
+	if p.On("regions") && p.On("logins") { // Erasures replace the files of all silos, which outgrows the memory of a long run.
+		p["stretch"] = 1
+	}
 	switch {
 	case p.On("region-builds") && p.On("region-conflict"): // The links stay paused.
 		p.set(0, "forms", "logins", "revocation", "late-region")
