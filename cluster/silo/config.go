@@ -35,7 +35,8 @@ type Config struct {
 	Grains []grains.Kind
 	// AcceptSchemas names kinds whose types may differ from those of earlier builds. Without it, Start refuses a build that
 	// would misread them (*WrongBuild). Name only kinds of which nothing was ever stored: the cluster forgets their
-	// earlier schemas, and stored values may be misread. Remove it when all silos have the build. Default: none.
+	// earlier schemas, and stored values may be misread. Remove it when all silos have the build. It also resolves a conflict
+	// between linked regions: see docs/regions.md. Default: none.
 	AcceptSchemas []string
 	// AcceptMixedCopies lets silos serve whose directories are copies of different ages. Blocks may be split then, and new writes
 	// lost. It is for taking a backup if there is none. Default: Start fails with a *consensus.MixedCopies.

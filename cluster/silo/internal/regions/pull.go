@@ -176,7 +176,7 @@ func refusalOf(name string, response *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // the status says enough
 	err := fmt.Errorf("its address answers with status %d, %q", response.StatusCode, bytes.TrimSpace(text))
 	if response.StatusCode == http.StatusForbidden {
-		return commit.LinkStranger.Errorf("region %q refuses this one: %v. Give both a secret in common, and set their clocks", name, err)
+		return commit.LinkStranger.Errorf("region %q refuses this one: %v. Check that both have a secret in common, and that their clocks are synchronized", name, err)
 	}
 	return err
 }

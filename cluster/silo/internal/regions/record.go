@@ -168,6 +168,6 @@ func waitsFor(st *state) string {
 	if len(awaited) == 0 {
 		return fmt.Sprintf("It waits up to %v for their answers", region.AnswerTime)
 	}
-	return fmt.Sprintf("It waits for the writes of %s. See the links in siloctl status. To serve without those writes, run siloctl remove-region here",
+	return fmt.Sprintf("It waits for the writes of %s. Fix the links that siloctl status lists. Run siloctl remove-region here only for a region that is permanently lost",
 		strings.Join(awaited, ", "))
 }

@@ -141,7 +141,7 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 		report(slices.Contains(made, unfetched), "it does not fetch the writes of this cluster",
 			"If this cluster is a copy, stop it, or start it without Config.Region. Otherwise see siloctl status in that region, and whether its address for this region leads here")
 		report(told(unfetched), "a cluster that uses its name and the secret reports that its writes are not fetched here",
-			"If the link from that region works, there are two such clusters: stop the copy and rotate the secret, or correct the address. Otherwise repair the link")
+			"Repair the link from that region if it does not work. If this lasts for a minute while it works, there are two such clusters: stop the copy and rotate the secret, or correct the address")
 		report(slices.Contains(made, clockAhead), "its clock is ahead of this region's", fmt.Sprintf("They differ by at least %.1f s. %s", w.ahead.Seconds(), setClocks))
 		report(told(clockAhead), "its clock is behind this region's", fmt.Sprintf("They differ by more than %v. %s", mostSkew, setClocks))
 	}
