@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -172,11 +173,14 @@ func (s Shared) aliases(e entry) []string { return slices.DeleteFunc(e.all(alias
 
 // Offer returns the principal for a subject that has none in this region, and the time of the person's last erasure or 0. The
 // principal is empty if the silo has no key.
+//
+// It reads at Majority. A silo learns of a deletion before its variables show the writes that came just before it, so a plain
+// read could lack the time of the erasure. It could also lack an alias whose region has already reported it as published.
 func (s Shared) Offer(ctx context.Context, subject string) (principal string, erased int64, _ error) {
 	if s.key == "" {
 		return "", 0, nil
 	}
-	principal, e, err := s.current(ctx, subject)
+	principal, e, err := s.current(variable.WithLevel(ctx, variable.Majority), subject)
 	if others := slices.DeleteFunc(s.aliases(e), func(one string) bool { return one == principal }); len(others) > 0 {
 		principal = others[0]
 	}

@@ -1,10 +1,13 @@
 package logins
 
 import (
+	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -21,4 +24,37 @@ func TestDroppingTheFamilyErasesNobody(t *testing.T) {
 		d := &Directory{Region: keeping{has: kept}, IsDeleted: func(wire.ID) bool { return true }}
 		require.Equal(t, kept, d.IsErased("user:ada"))
 	}
+}
+
+// lagging is a silo whose variables show one element of the ledger only to reads that catch up.
+type lagging struct {
+	wire.Engine
+	variable wire.ID
+	element  string
+}
+
+func (lagging) Hosted(string) (wire.Kind, bool) { return builtin.Kinds()[1], true }
+
+func (l lagging) Read(ctx context.Context, id wire.ID, use func(wire.Object)) error {
+	state := builtin.Kinds()[1].Variable().Lattice.New()
+	if id == l.variable && wire.ConsistencyOf(ctx).Level != wire.One {
+		verbatim := crdt.Codec[string]{Append: func(b []byte, v string) []byte { return append(b, v...) }}
+		if _, err := state.Join(crdt.NewSet[string]().Add(&crdt.Minter{Actor: 1}, l.element).Append(nil, verbatim)); err != nil {
+			return err
+		}
+	}
+	use(state)
+	return nil
+}
+
+func TestAnOfferHasTheTimeOfAnErasureThatHasJustArrived(t *testing.T) {
+	t.Parallel()
+	s := Shared{Directory: &Directory{Region: keeping{has: true}}, key: "key"}
+	erased := s.next("ada")
+	s.IsDeleted = func(id wire.ID) bool { return id == idOf(erased) }
+	s.Place = wire.NewPlace(lagging{wire.Of(wire.AtPlace{}), idOf(s.next(erased)), afterTag + "17"})
+	principal, at, err := s.Offer(t.Context(), "ada")
+	require.NoError(t, err)
+	require.Equal(t, s.next(erased), principal)
+	require.EqualValues(t, 17, at)
 }
