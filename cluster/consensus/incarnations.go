@@ -80,7 +80,9 @@ type incarnations struct {
 	dir string // empty: in memory
 
 	// saving is held, before mu, while the file is replaced. Mu is not held then: every connection begins under it.
-	saving sync.Mutex
+	// It is a channel of capacity one, so that simulated time passes while a goroutine waits for it.
+	saving chan struct{}
+	closed bool // the directory may belong to the next incarnation; guarded by saving
 
 	mu     sync.Mutex
 	self   Run
@@ -106,7 +108,7 @@ type savedIncarnations struct {
 }
 
 func newIncarnations(on disk.FS, dir, id string) *incarnations {
-	return &incarnations{on: on, dir: dir, self: Run{Store: id}, others: map[string]Run{}, outdated: make(chan struct{})}
+	return &incarnations{on: on, dir: dir, self: Run{Store: id}, others: map[string]Run{}, saving: make(chan struct{}, 1), outdated: make(chan struct{})}
 }
 
 // loadIncarnations reads what a directory remembers; nothing where it was made by a build that did not note it.
@@ -136,9 +138,19 @@ func loadIncarnations(on disk.FS, dir, id string) (*incarnations, error) {
 	return r, nil
 }
 
+// close waits for a save that is under way, and refuses later ones. A connection may call Meet after its silo has stopped.
+func (r *incarnations) close() {
+	r.saving <- struct{}{}
+	defer func() { <-r.saving }()
+	r.closed = true
+}
+
 // save makes durable what is known, with self in place of r.self. Both locks are held. It lets go of mu while it waits for the disk.
 func (r *incarnations) save(self Run) error {
 	if r.dir != "" {
+		if r.closed {
+			return fmt.Errorf("consensus: saving the runs of the store: %w", fs.ErrClosed)
+		}
 		others := slices.SortedFunc(maps.Values(r.others), func(a, b Run) int { return compareIDs(Server{ID: a.Store}, Server{ID: b.Store}) })
 		data, err := json.MarshalIndent(savedIncarnations{self, others, r.witnesses}, "", "\t")
 		if err != nil {
@@ -160,8 +172,8 @@ func (r *incarnations) save(self Run) error {
 // directories of builds that noted it elsewhere.
 func (s *Store) Begin(number, after uint64, addr string) (Run, error) {
 	r := s.incarnations
-	r.saving.Lock()
-	defer r.saving.Unlock()
+	r.saving <- struct{}{}
+	defer func() { <-r.saving }()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	after = max(after, r.self.Mark)
@@ -187,8 +199,8 @@ func (s *Store) Advance(now time.Time) (Run, error) { return s.incarnations.adva
 func (s *Store) AdvanceWaiting(now time.Time) (Run, error) { return s.incarnations.advance(now, false) }
 
 func (r *incarnations) advance(now time.Time, serves bool) (Run, error) {
-	r.saving.Lock()
-	defer r.saving.Unlock()
+	r.saving <- struct{}{}
+	defer func() { <-r.saving }()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := r.self
@@ -213,8 +225,8 @@ func (s *Store) Meet(other Run) error {
 	r := s.incarnations
 	news, err := r.meet(other)
 	if news {
-		r.saving.Lock()
-		defer r.saving.Unlock()
+		r.saving <- struct{}{}
+		defer func() { <-r.saving }()
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		_ = r.save(r.self) // or else the next mark does

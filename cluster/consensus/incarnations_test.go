@@ -374,3 +374,20 @@ func TestAStartAsksTheWitnessesOfTheLastRun(t *testing.T) {
 	require.Equal(t, []string{"voter:1", "member:1"}, s.Places(16))
 	require.NoError(t, s.Close())
 }
+
+func TestAClosedStoreLeavesItsDirectoryAlone(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s, err := OpenStore(dir)
+	require.NoError(t, err)
+	_, err = s.Begin(10, 0, "a:1")
+	require.NoError(t, err)
+	require.NoError(t, s.Close())
+	before, err := os.ReadFile(filepath.Join(dir, incarnationsFile))
+	require.NoError(t, err)
+
+	require.NoError(t, s.Meet(Run{Store: "other", Number: 20, Mark: 20, Addr: "b:1"}))
+	after, err := os.ReadFile(filepath.Join(dir, incarnationsFile))
+	require.NoError(t, err)
+	require.Equal(t, string(before), string(after))
+}

@@ -131,7 +131,10 @@ func OpenStoreOn(on disk.FS, dir string) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.unlock = unlock
+	s.unlock = func() error {
+		s.incarnations.close()
+		return unlock()
+	}
 	if err := s.load(storeState{Format: storeFormat, StoreID: mintID()}); err != nil {
 		return nil, errors.Join(err, unlock())
 	}
