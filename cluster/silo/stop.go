@@ -19,8 +19,8 @@ import (
 )
 
 // Here an incarnation ends. Silo.Stop calls leave, and then close. leave hands over, in this order: slots, the lead of the
-// logs, writes to variables, votes, and replicas of ledgers. Then it waits for clients to turn to other silos. close ends
-// the sessions and closes the parts. Both go through s.disks, so that neither waits for a stalled disk.
+// logs, sessions, writes to variables, votes, and replicas of ledgers. Then it waits for clients to turn to other silos. close ends
+// any remaining sessions and closes the parts. Both go through s.disks, so that neither waits for a stalled disk.
 
 // leave gives what the silo holds to the others, and leadership too.
 func (s *run) leave(ctx context.Context) { s.disks.Try(func() { s.handOverAll(ctx) }) }
@@ -44,6 +44,12 @@ func (s *run) handOverAll(ctx context.Context) {
 	}
 	// A leader that cannot step down is replaced a moment later.
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, (*consensus.Group).StepDown)
+	// Revoke and Recheck no longer reach this silo, but its sessions would still get changes from the others.
+	if s.edges != nil && (left || s.membership.WasRemoved()) {
+		soon, cancel := withinHalf(ctx, partingTime)
+		s.edges.Close(soon)
+		cancel()
+	}
 	switch {
 	case left:
 		if s.config.Network == nil {

@@ -101,3 +101,13 @@ func TestASiloThatIsBehindARevocationAsksNoHookAboutThatPrincipal(t *testing.T) 
 		w.eventually("bob holds the tags", func() bool { return hold(bob) == nil })
 	})
 }
+
+// The silo is no member any more, so it would not be told of a revocation. Its process is still running.
+func TestADrainedSiloEndsItsSessions(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		_, us := w.start("eu", 1), w.start("us", 3)
+		open := us.bareSession("bob")
+		require.NoError(t, us.operator.Drain(w.ctx, us.silos[0].Addr(), nil))
+		w.awaitEnd(open)
+	})
+}
