@@ -223,7 +223,11 @@ func (s source) LastClaims(ctx context.Context, principal string) (*grains.Claim
 	return &grains.Claims{Name: r.Last.Name, Email: r.Last.Email, Roles: r.Last.Roles}, nil
 }
 
-func (s source) Forget(is func(principal string) bool) { s.principals.forget(is) }
+func (s source) Forget(principal string) {
+	s.ForgetWhere(func(one string) bool { return one == principal })
+}
+
+func (s source) ForgetWhere(is func(principal string) bool) { s.principals.forget(is) }
 
 // Examine also does the periodic work, so that no goroutine outlives the silo.
 func (s source) Examine(f *wire.Findings) {

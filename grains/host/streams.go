@@ -49,16 +49,17 @@ func (g *gate) endStreams() {
 	}
 }
 
-// EndStreamsOf ends the streams that some principals read. Their clients would go on with them in their next sessions.
-func (h *Host) EndStreamsOf(is func(principal string) bool) {
+// EndStreamsWhere is EndStreamsOf for some principals.
+func (h *Host) EndStreamsWhere(is func(principal string) bool) {
 	for _, principal := range h.streams.Readers() {
 		if is(principal) {
-			h.endStreamsOf(principal)
+			h.EndStreamsOf(principal)
 		}
 	}
 }
 
-func (h *Host) endStreamsOf(principal string) {
+// EndStreamsOf ends the streams that a principal reads. Its client would go on with them in its next session.
+func (h *Host) EndStreamsOf(principal string) {
 	for _, a := range h.table.all() {
 		a.gate.lock()
 		streams := a.gate.streams

@@ -13,10 +13,16 @@ type Source interface {
 	// LastClaims returns the claims that were last verified for a principal by any source. They are nil if no source makes
 	// such principals. It is an error if they are erased, or too old to count.
 	LastClaims(ctx context.Context, principal string) (*wire.Claims, error)
-	// Forget drops what the source has in memory about some principals.
-	Forget(is func(principal string) bool)
+	// Forget drops what the source has in memory about a principal.
+	Forget(principal string)
 	// Examine is called every few seconds while the silo serves. It must not wait.
 	Examine(*wire.Findings)
+}
+
+// Cache is implemented by each Source. It is apart, because the methods of Source are part of the importable API.
+type Cache interface {
+	// ForgetWhere is Forget for some principals.
+	ForgetWhere(is func(principal string) bool)
 }
 
 // Registry has the sources of a silo, one for each issuer. The zero value has none, and so has nil.

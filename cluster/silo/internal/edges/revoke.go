@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -108,9 +109,9 @@ func (s *Edges) endHashed(principals map[uint64]bool) {
 		return
 	}
 	is := func(principal string) bool { return principals[gateway.HashOf(principal)] }
-	s.Hosts.Grains.EndStreamsOf(is) // Also without sessions here: one on another silo may read this silo's iterators.
+	s.Hosts.Grains.EndStreamsWhere(is) // Also without sessions here: one on another silo may read this silo's iterators.
 	for _, source := range s.Logins.Sources() {
-		source.Forget(is)
+		source.(logins.Cache).ForgetWhere(is)
 	}
 	if host := s.Present(); host != nil {
 		host.EndHashed(principals)
