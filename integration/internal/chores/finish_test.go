@@ -145,7 +145,7 @@ func TestLongWorkDoesNotKeepASiloFromLeaving(t *testing.T) {
 				began := time.Now()
 				stopAsRunDoes(t, c, 1)
 				require.Less(t, time.Since(began), 15*time.Second)
-				time.Sleep(30 * time.Second)
+				time.Sleep(max(30*time.Second, time.Until(quick)+36*time.Second)) // work that began just before quick is slow too
 				for _, key := range hands {
 					require.Positive(t, ended.of(key), key)
 				}

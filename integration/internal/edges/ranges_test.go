@@ -174,7 +174,7 @@ func TestAHookSeesAPrefixOnlyIfItAsksForThat(t *testing.T) {
 	for _, asks := range []bool{false, true} {
 		t.Run(fmt.Sprint(asks), func(t *testing.T) {
 			onSilos(t, graintest.Config{Silos: 2, AuthorizeRead: hook, AuthorizeRanges: asks}, func(t *testing.T, ctx context.Context, c *graintest.Cluster) {
-				require.NoError(t, Notes.At(c, "secret").Add(ctx, "x"))
+				require.NoError(t, Notes.At(c, "secret").Add(variable.WithLevel(ctx, variable.All), "x")) // a device may ask either silo
 				for _, principal := range []string{"ada", "admin"} {
 					d := c.Device(principal)
 					some := edge.Prefix(d.Node, Notes, "s")
