@@ -27,6 +27,7 @@ func TestEverythingStoredIsDeclared(t *testing.T) {
 	}
 
 	noRecords := []string{"martinelli.key", "martinelli.restored", "martinelli.cluster"}
+	noRecords = append(noRecords, "martinelli.logins", "martinelli.revocations") // global variables, declared with all others
 	names, kinds := regexp.MustCompile(`"(martinelli\.[a-z-]+)"|= (?:wire\.)?ReminderState \+ (\d+)`), map[string]bool{}
 	for _, dir := range []string{"..", "../../cluster", "../../grains"} {
 		require.NoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
