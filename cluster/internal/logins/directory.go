@@ -38,6 +38,7 @@ type Region interface {
 	Has(kind string) bool
 	MayShare(kind string) error
 	AwaitGlobal(ctx context.Context) error
+	IsCaughtUp() bool
 	Writes(kind string) map[string]uint64
 }
 
@@ -180,7 +181,16 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	if s.key == "" {
 		return "", 0, nil
 	}
-	principal, e, err := s.current(variable.WithLevel(ctx, variable.Majority), subject)
+	ctx = variable.WithLevel(ctx, variable.Majority)
+	principal, e, err := s.current(ctx, subject)
+	// A deletion can arrive before the time of its erasure: a state transfer has its own order, and a log replaces the earlier
+	// changes of a deleted variable by the deletion.
+	if err == nil && principal != s.next(subject) && e.after() == 0 {
+		if !s.Region.IsCaughtUp() {
+			return "", 0, fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
+		}
+		principal, e, err = s.current(ctx, subject) // the transfer may have ended just now
+	}
 	if others := slices.DeleteFunc(s.aliases(e), func(one string) bool { return one == principal }); len(others) > 0 {
 		principal = others[0]
 	}

@@ -17,6 +17,7 @@ type keeping struct {
 }
 
 func (k keeping) Has(string) bool { return k.has }
+func (keeping) IsCaughtUp() bool  { return false }
 
 func TestDroppingTheFamilyErasesNobody(t *testing.T) {
 	t.Parallel()
@@ -57,4 +58,8 @@ func TestAnOfferHasTheTimeOfAnErasureThatHasJustArrived(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, s.next(erased), principal)
 	require.EqualValues(t, 17, at)
+
+	s.Place = wire.NewPlace(lagging{Engine: wire.Of(wire.AtPlace{})}) // Only the deletion has arrived.
+	_, _, err = s.Offer(t.Context(), "ada")
+	require.ErrorIs(t, err, wire.ErrNotExecuted)
 }

@@ -155,7 +155,7 @@ func (s *Regions) Writes(kind string) map[string]uint64 {
 
 // IsCaughtUp says whether this region has all writes that the others have reported.
 func (s *Regions) IsCaughtUp() bool {
-	st := s.state.Load()
-	has := st.Has()
-	return !slices.ContainsFunc(st.Others, func(other commit.LinkedRegion) bool { return !has.Covers(other.Has) })
+	r := s.Ledgers.Ledger.Region() // The state may lag behind the deletions of a transfer.
+	has := r.Has()
+	return r.Stage.Sender == "" && !slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool { return !has.Covers(other.Has) })
 }
