@@ -123,6 +123,9 @@ func (e *Engine) Prepare(ctx context.Context, variable wire.ID, op []byte) (comm
 func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 	in := link.BranchOf(wire.BlockOf(ctx))
 	checked, err := checks(ctx, in)
+	if checked && !wire.ConsistencyOf(ctx).Validated { // the replica must know it too
+		ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
+	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("variable %v: %w", variable, err)

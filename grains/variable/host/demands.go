@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -20,6 +21,9 @@ type demands struct {
 	stamps  []wire.Stamp // of the session, or of a copy that is followed
 	once    string       // the id of a write that may be repeated
 	again   bool         // this is a repetition
+
+	// validated says that a transaction relies on the position of the ledger that the read reports. Earlier releases ignore it.
+	validated bool
 
 	// These are not sent.
 	of  *wire.Session
@@ -57,7 +61,7 @@ func (d demands) served(id wire.ID, stamps []wire.Stamp) {
 
 // demandsOf returns the demands of a caller's context for one variable.
 func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
-	d.level = c.Level
+	d.level, d.validated = c.Level, c.Validated
 	if c.Once != nil {
 		d.once, d.again, d.pin = c.Once.ID, c.Once.Silo != "", &c.Once.Silo
 	}
@@ -125,6 +129,11 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, re
 		return nil, 0, err
 	}
 	at = h.position.now()
+	if d.validated {
+		if err := h.fetchCommitted(ctx, t); err != nil {
+			return nil, at, err
+		}
+	}
 	if _, err := h.satisfy(ctx, t, d); err != nil {
 		return nil, at, err
 	}
@@ -163,6 +172,11 @@ func (h *Host) satisfy(ctx context.Context, t target, d demands) (equal []view.S
 			err = fmt.Errorf("%w: %w", errSilent, err)
 		}
 	}()
+	if t.kind.Global && (d.level != wire.One || slices.ContainsFunc(d.stamps, wire.Stamp.OfRegion)) {
+		if err := h.fetchCommitted(ctx, t); err != nil {
+			return nil, err
+		}
+	}
 	for _, s := range d.stamps {
 		if s.OfRegion() { // a stamp of global writes, for which awaitRegion has waited
 			continue

@@ -54,6 +54,7 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendBool(b, 25, v.summarise)
 	b = wire.AppendBool(b, 26, v.stranger)
 	b = wire.AppendBool(b, 27, v.emptied)
+	b = wire.AppendBool(b, 28, v.demands.validated)
 	return b
 }
 
@@ -240,6 +241,12 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			v.emptied = bool(raw)
+		case 28:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.demands.validated = bool(raw)
 		}
 	}
 	return err

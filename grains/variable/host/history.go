@@ -63,6 +63,9 @@ func (t target) hasBase() bool {
 	return h.complete && (first.first == 0 || isReplica(first.last, t.kind, t.id, t.at.self))
 }
 
+// isSettled says that no earlier replica has writes of a variable that a level or a transaction must ask for.
+func (t target) isSettled() bool { return t.at.history.settled() && t.hasBase() }
+
 // baseView returns the number of a view, such that this silo has all writes of a variable at Majority from before that view's
 // epoch. It is 0 if there is none, and in the replies of earlier releases.
 func (t target) baseView() uint64 {
@@ -82,7 +85,8 @@ func (t target) hasCollected(store view.SiloID, number uint64) bool {
 }
 
 // hasEarlierWrites says whether this silo has each write of a variable that succeeded at Majority before the present epoch.
-// The level All also needs the writes at One, which a single replica may have.
+// The level All also needs the writes at One, which a single replica may have. The level One stands for the commits of the
+// ledger, which every replica has: see committed.go.
 // consulted are the silos that it has just fetched the variable from, and itself. stores are all that may have data.
 // fetchedBase says that isBase holds for one of the consulted silos.
 func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, stores []view.Member, fetchedBase bool) bool {
@@ -101,16 +105,30 @@ func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, stor
 	epochs := t.at.history.epochs
 	for i, e := range epochs[:len(epochs)-1] {
 		replicas := e.last.Replicas(t.id, t.kind.Replicas)
-		if n := unheard(replicas, epochs[i+1].first); n > len(replicas)/2 || n > 0 && level == wire.All {
+		if len(replicas)-unheard(replicas, epochs[i+1].first) < neededOf(level, len(replicas)) {
 			return false
 		}
 	}
 	if fetchedBase || t.hasBase() {
 		return true
 	}
+	if level == wire.One { // too few stores are left to be all replicas of an epoch
+		return unheard(stores, epochs[0].first) < len(t.replicas())
+	}
 	// The replicas of other epochs are unknown, and any store may have the only copy: it was the only silo, or got the other
 	// copy in a handover. Retired stores count too, because they may have handed over to a store after that was collected.
 	return unheard(t.at.view.Members, epochs[0].first) == 0
+}
+
+// neededOf returns how many of an earlier epoch's replicas together have all writes that hasEarlierWrites asks for.
+func neededOf(level wire.Level, replicas int) int {
+	switch level {
+	case wire.One:
+		return min(1, replicas)
+	case wire.All:
+		return replicas
+	}
+	return replicas - replicas/2
 }
 
 // append encodes a history. Each epoch is the number of its first view, followed by the keepers of its last.

@@ -54,6 +54,14 @@ func (p *placement) checkEpoch(r request) error {
 	return nil
 }
 
+// checkStarted fails while the membership log is replayed, and the view is from an earlier epoch than the stored history.
+func (p *placement) checkStarted() error {
+	if p.view == nil || p.view.Number < p.history.present().first {
+		return fmt.Errorf("silo %s is starting, and does not know the replicas yet", p.self)
+	}
+	return nil
+}
+
 // quorumCall is what a coordinator does with one other silo. It must make its requests through x.
 type quorumCall func(ctx context.Context, x *exchange, silo view.SiloID) error
 
@@ -151,8 +159,8 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 
 // fetchInEpoch is one attempt of fetchForLevel. It fails with errOtherEpoch if the target's epoch has ended.
 func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
-	if t.at.view.Number < t.at.history.present().first {
-		return nil, fmt.Errorf("silo %s is starting, and does not know the replicas yet", x.cfg.Self)
+	if err := t.at.checkStarted(); err != nil {
+		return nil, err
 	}
 	var mu sync.Mutex
 	var equal []view.SiloID
@@ -179,8 +187,11 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 
 // fetchEarlierWrites consults more silos, if those that were consulted may lack a write of an earlier epoch.
 func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, level wire.Level, consulted []view.SiloID) error {
-	if t.at.history.settled() && t.hasBase() {
+	if t.isSettled() {
 		return nil
+	}
+	if err := t.at.checkStarted(); err != nil {
+		return err
 	}
 	stores := x.cfg.storesWithData(t.at.view)
 	if t.hasEarlierWrites(level, append(consulted, x.cfg.Self), stores, false) {
@@ -206,15 +217,18 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, level wire.
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("the level applies to the earlier replicas too (%w): start the silos that are down, or remove them", err)
+		return fmt.Errorf("the earlier replicas are needed too (%w): start the silos that are down, or remove them", err)
 	}
 	return nil
 }
 
 // serveConsult answers opConsult. The reply's more says that the state here has another hash than the asker's. Above the
 // level One only a replica that has caught up answers, because the asker counts it towards a quorum. It refuses a stamp
-// whose state this store has lost.
-func (h *Host) serveConsult(t target, r request) (reply, error) {
+// whose state this store has lost. It first waits for the position of the ledger that the request names.
+func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, error) {
+	if !h.position.await(ctx, r.applied) {
+		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
+	}
 	if r.level != wire.One {
 		if err := h.placer.serves(t); err != nil {
 			return reply{}, err

@@ -75,9 +75,9 @@ type request struct {
 	from        uint64   `pb:"13"`
 	question    []byte   `pb:"14"`       // of opRead: to be answered in place of sending the state
 	items       []item   `pb:"15,roomy"` // of opSinceMany: keys and digests
-	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead: the position of the ledger that the replica has applied first
+	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead, opConsult: the position of the ledger that the replica has applied first
 
-	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again"`
+	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated"`
 	hash    uint64       `pb:"21"`                 // of opConsult
 	actor   crdt.Actor   `pb:"22"`                 // of opBorrow: who lacks
 	amount  uint64       `pb:"23"`                 // that many rights

@@ -18,7 +18,7 @@ import (
 // refuses reads and writes, and other replicas serve them. It serves each variable as soon as that one is fetched, and fetches
 // first those that callers wait for. catchup.go does the fetching. Writes that only a former replica has arrive later, by
 // its handover. This suffices for the level One, which goes on without silos that are down. If all earlier replicas are down,
-// it therefore lacks even the writes at All. history.go covers the other levels.
+// it therefore lacks even the writes at All. history.go covers the other levels, and committed.go the transactions.
 //
 // An earlier replica answers only when three things hold. It has the asker's view, so it takes no more writes that the asker
 // would miss. It has applied as much of the ledger as the asker, which has left out the deltas of variables that it did not

@@ -160,7 +160,7 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 	case opDigest, opTake:
 		return reply{}, fmt.Errorf("variable %v: it is handed over by silos alone, to its replicas: %w", id, wire.ErrNotExecuted)
 	case opConsult:
-		return h.serveConsult(t, r)
+		return h.serveConsult(ctx, t, r)
 	case opBorrow:
 		return h.lender.lend(ctx, from, t, r)
 	case opMutate, opPrepare, opRead, opReadNow, opTail, opAdmit:

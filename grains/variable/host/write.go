@@ -91,6 +91,12 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		return nil, 0, err
 	}
 	at = h.position.now()
+	t := target{h.placement.Load(), k, id}
+	if inBlock && !t.isSettled() && observesPast(k.Lattice, op) {
+		if err := h.fetchCommitted(ctx, t); err != nil {
+			return nil, 0, err
+		}
+	}
 	v := h.table.get(id)
 	if v == nil && h.IsDeleted(id) {
 		return nil, 0, h.table.checkLives(id)
@@ -100,7 +106,7 @@ func (h *Host) prepareForLedger(ctx context.Context, k *wire.VariableKind, id wi
 		return bytes.Clone(op), at, nil
 	}
 	// The write will take effect in the name of the ledger's actor, or of the region's for a global variable.
-	a := h.admitter.admission(ctx, target{h.placement.Load(), k, id}, ledger)
+	a := h.admitter.admission(ctx, t, ledger)
 	if k.Global { // any region may still write, so a stranger must not name dots that have not arrived
 		a.Maker, a.InBlock, a.Member = h.region.Actor(), inBlock, func(crdt.Actor) bool { return true }
 	}

@@ -1,0 +1,55 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A replica's position in the ledger does not prove that a variable shows all commits up to there. The silo has left out the
+// deltas from before it became a replica, and it serves the level One even if all earlier replicas are down (newcomer.go).
+// Whatever relies on the position therefore calls fetchCommitted first: a validated read, a transaction's write that replaces
+// or removes something, and a session or a level for a global variable.
+//
+// Each replica of an epoch applies all commits of that epoch, even after a crash. So one replica of each epoch in the history
+// suffices. This silo is usually that replica, or its collector has fetched from one, and then no other silo is asked.
+
+// fetchCommitted makes the state here include all commits that this silo has applied. The error is a wire.ErrNotExecuted.
+func (h *Host) fetchCommitted(ctx context.Context, t target) error {
+	for !t.isSettled() && !h.cfg.hooks.ignoreDemands.On() {
+		x := *h.exchange
+		x.applied = h.position.upTo.Load()
+		limited, cancel := context.WithTimeout(ctx, consultTime)
+		err := x.fetchEarlierWrites(limited, t, wire.One, nil)
+		cancel()
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, errOtherEpoch) {
+			return fmt.Errorf("variable %v: silo %s may lack committed writes: %v: %w", t.id, h.cfg.Self, err, wire.ErrNotExecuted)
+		}
+		t.at = h.placement.Load()
+	}
+	return nil
+}
+
+// observesPast says whether the effect of a transaction's operation depends on what was committed before it. It does not for
+// an addition to a counter or a set, so these keep working while all earlier replicas are down.
+func observesPast(l wire.Lattice, op []byte) bool {
+	late, ok := l.(wire.LateLattice)
+	if !ok {
+		return false
+	}
+	_, _, err := late.EffectAfter(trialActor, nil, op, unknownPast{})
+	return errors.Is(err, wire.ErrMissed)
+}
+
+// unknownPast is a wire.Past that fails each operation which asks for it.
+type unknownPast struct{}
+
+func (unknownPast) States() ([]wire.Object, error) { return nil, wire.ErrMissed }
+func (unknownPast) Changed() (bool, error)         { return false, wire.ErrMissed }
+func (unknownPast) Change() uint64                 { return 0 }
+func (unknownPast) Before(uint64) ([]byte, bool)   { return nil, false }

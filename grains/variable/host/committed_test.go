@@ -1,0 +1,109 @@
+package host
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// readValidated returns the elements of a set as a transaction on a host reads them.
+func readValidated(ctx context.Context, h *Host, id wire.ID) ([]string, error) {
+	var state []byte
+	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
+	if _, err := h.ReadAt(ctx, id, 1, func(o wire.Object) { state = o.State() }); err != nil || len(state) == 0 {
+		return nil, err
+	}
+	set, err := crdt.DecodeSet(state, text)
+	return slices.Sorted(set.All()), err
+}
+
+// nodesInOrder returns all nodes in the order in which they would be replicas of a variable.
+func (w *world) nodesInOrder(id wire.ID) (nodes []int) {
+	for _, m := range w.views.Current().Replicas(id, wire.Everywhere) {
+		nodes = append(nodes, w.index(m.ID))
+	}
+	return nodes
+}
+
+func TestATransactionMissesNoCommitWhenAllEarlierReplicasAreDown(t *testing.T) {
+	t.Parallel()
+	for _, end := range []string{"one returns", "both are removed"} {
+		t.Run(end, func(t *testing.T) {
+			var removed atomic.Bool
+			simulate(t, 5, func(t *testing.T, w *world) {
+				id := wire.NewID("test.Bags", "k")
+				nodes := w.nodesInOrder(id)
+				time.Sleep(2 * formerViewTime)
+				w.commitAdd("a", id)
+				time.Sleep(time.Second)
+				w.partition(nodes[:2]...)
+				w.die(nodes[:2]...)
+				time.Sleep(5 * time.Second)
+				for _, i := range nodes[2:] { // The last is no replica.
+					_, err := readValidated(t.Context(), w.host(i), id)
+					requireNotExecuted(t, err)
+					require.ErrorContains(t, err, "may lack committed writes")
+					_, _, err = w.host(i).Prepare(t.Context(), id, remove("a"), 1)
+					requireNotExecuted(t, err)
+					_, _, err = w.host(i).Prepare(t.Context(), id, add("b"), 1)
+					require.NoError(t, err, "an addition depends on no earlier commit")
+					require.NoError(t, w.host(i).Read(t.Context(), id, func(wire.Object) {}), "the level One goes on")
+				}
+
+				var want []string
+				if removed.Store(end == "both are removed"); !removed.Load() {
+					w.partition(nodes[0])
+					w.tell(nodes[1], true)
+					want = []string{"a"}
+				}
+				got, err := readValidated(t.Context(), w.host(nodes[2]), id)
+				require.NoError(t, err)
+				require.Equal(t, want, got)
+			}, func(w *world) { w.retired = func(view.Member) bool { return removed.Load() } })
+		})
+	}
+}
+
+func TestTransactionsGoOnWhileTheReplicasAreReplacedOneByOne(t *testing.T) {
+	t.Parallel()
+	simulate(t, 5, func(t *testing.T, w *world) {
+		id := wire.NewID("test.Bags", "k")
+		nodes := w.nodesInOrder(id)
+		time.Sleep(2 * formerViewTime)
+		w.commitAdd("a", id)
+		for _, i := range nodes[:2] {
+			time.Sleep(5 * time.Second)
+			w.close(i)
+			w.die(i)
+			got, err := readValidated(t.Context(), w.host(nodes[4]), id)
+			require.NoError(t, err)
+			require.Equal(t, []string{"a"}, got)
+		}
+	})
+}
+
+// The history of a store from release 0.4 is incomplete until all silos have answered, which a rolling upgrade may delay.
+func TestTransactionsGoOnWithAnIncompleteHistoryWhileOneSiloIsDown(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		id := wire.NewID("test.Bags", "k")
+		nodes := w.nodesInOrder(id)
+		w.commitAdd("a", id)
+		w.close(nodes[2])
+		w.tell(nodes[2], false)
+		v := w.views.Current()
+		w.views.Set(view.Frozen(v.Number+5, nil, v.Members...))
+		got, err := readValidated(t.Context(), w.host(nodes[0]), id)
+		require.NoError(t, err)
+		require.Equal(t, []string{"a"}, got)
+		require.False(t, w.host(nodes[0]).placement.Load().history.complete)
+	})
+}
