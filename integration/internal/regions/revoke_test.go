@@ -104,6 +104,35 @@ func TestAnExpelledMemberGetsNoLaterWriteInAnotherRegion(t *testing.T) {
 	}
 }
 
+// The region has no majority for more than half of the call's time, so the revocation is first stored for later.
+func TestNoWriteOvertakesARevocationThatWasDelayed(t *testing.T) {
+	for _, outage := range []time.Duration{11 * time.Second, 11300 * time.Millisecond, 11600 * time.Millisecond} {
+		t.Run(outage.String(), func(t *testing.T) {
+			simulated(t, "eu us", func(t *testing.T, w *world) {
+				eu, us := w.start("eu", 3, onlyMembers), w.start("us", 1, onlyMembers)
+				at := eu.silos[0]
+				require.NoError(t, Tags.On(at).Add(w.ctx, "ada", "bob"))
+				time.Sleep(10 * time.Second)
+				ada, bob := us.reader("ada"), us.reader("bob")
+				require.NoError(t, Tags.On(at).Remove(w.ctx, "bob"))
+				for i, s := range eu.silos {
+					a, b := s.Addr(), eu.silos[(i+1)%3].Addr()
+					eu.network.Cut(a, b)
+					time.AfterFunc(outage, func() { eu.network.Heal(a, b) })
+				}
+				ctx, cancel := context.WithTimeout(w.ctx, 20*time.Second)
+				defer cancel()
+				require.NoError(t, at.Recheck(ctx, Comments.At(at, "board").ID()))
+				require.NoError(t, Comments.At(at, "board").Add(w.ctx, "why bob had to go"))
+				w.eventually("ada has the comment", func() bool {
+					require.False(t, w.reads(bob, "why bob had to go"))
+					return w.reads(ada, "why bob had to go")
+				})
+			})
+		})
+	}
+}
+
 func TestARevocationEndsTheTicketsInAnotherRegionAndSparesOthers(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 1), w.start("us", 3)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/grant"
@@ -103,11 +104,10 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(about.Key()),
 		Written: wire.WrittenOf(about), Subject: grant.OfVariable(signing.Scheme{}, about), Epoch: sha256.Sum256([]byte(about.Key())),
 	}
-	// Later writes can overtake a revocation that waits in the record. So this try gets enough time to outlast an election.
 	end, _ := ctx.Deadline()
-	half, cancel := context.WithTimeout(ctx, time.Until(end)/2)
+	half, cancel := context.WithTimeout(ctx, time.Until(end)/2) // leaves time to store it
 	defer cancel()
-	if regions.Begin(half, builtin.Revocations) == nil && regions.ServesNow(builtin.Revocations) && s.send(half, []string{r.encode()}) == nil {
+	if s.sendUntilDone(half, r) == nil {
 		return nil
 	}
 	err := s.changeRecord(ctx, unsentRecord, func(record []byte) ([]byte, error) {
@@ -120,7 +120,30 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 	if err != nil {
 		return fmt.Errorf("storing it for the other regions: %w", err)
 	}
+	// Later writes can overtake a revocation that waits in the record. That only counts as success if it cannot be sent at all.
+	if err := s.sendUntilDone(ctx, r); err != nil && err != errNotShared {
+		return fmt.Errorf("the other regions may get it only after later writes (%s). Try again: %w", wire.WithoutFate(err.Error()), wire.ErrUnknown)
+	}
 	return nil
+}
+
+// errNotShared says that this region is not ready, that no other has answered yet, or that a silo has release 0.4.
+var errNotShared = errors.New("revocations cannot be sent yet")
+
+// sendUntilDone repeats send until it succeeds or ctx ends. It returns errNotShared at once.
+func (s *Edges) sendUntilDone(ctx context.Context, r revocation) error {
+	for {
+		err := s.Hosts.Regions.Begin(ctx, builtin.Revocations)
+		if err == nil && !s.Hosts.Regions.ServesNow(builtin.Revocations) {
+			return errNotShared
+		}
+		if err == nil {
+			err = s.send(ctx, []string{r.encode()})
+		}
+		if err == nil || !backoff.Sleep(ctx, orderAgain) {
+			return err
+		}
+	}
 }
 
 // send adds revocations to the variable, and removes the oldest of this origin.
