@@ -99,7 +99,10 @@ func memoryOf(run plan.Run) (int, error) {
 		return 0, err
 	}
 	least := replay.DefaultMemory
-	if p.On("regions") && (p.On("logins") || p.On("region-builds")) {
+	switch {
+	case p.On("regions") && p.On("logins"):
+		least *= 3
+	case p.On("regions") && p.On("region-builds"):
 		least *= 2
 	}
 	return max(least, 110*p.Value("seconds")*p.Value("stretch")), nil
