@@ -99,7 +99,8 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 	if len(regions.Linked()) == 0 {
 		return nil
 	}
-	kind, _ := wire.SplitGroup(about.Kind()) // the whole view is rechecked
+	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) { *c = wire.Consistency{} }) // The caller's level and token are for its own variables.
+	kind, _ := wire.SplitGroup(about.Kind())                                               // the whole view is rechecked
 	r := revocation{
 		Origin: uint64(regions.Actor()), Time: time.Now().UnixNano(), Order: order, Kind: gateway.HashOf(kind), Key: gateway.HashOf(about.Key()),
 		Written: wire.WrittenOf(about), Subject: grant.OfVariable(signing.Scheme{}, about), Epoch: sha256.Sum256([]byte(about.Key())),
