@@ -84,12 +84,18 @@ func (p Repair) review(f *Facts) Repair {
 		p.Copies = most
 	}
 	p.Stores = f.Stores
-	away := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
-	if len(away) >= f.Replicas && !p.Outage {
+	outage := f.ShowOutage()
+	if outage && !p.Outage {
 		p.Outages++
 	}
-	p.Outage = len(away) >= f.Replicas
+	p.Outage = outage
 	return p
+}
+
+// ShowOutage says what Repair.Outage will be after the next review.
+func (f *Facts) ShowOutage() bool {
+	away := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
+	return len(away) >= f.Replicas
 }
 
 // incidents changes whenever the states that the region has just sent may lack something.

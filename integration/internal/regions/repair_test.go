@@ -138,3 +138,26 @@ func TestNoStatesAreSentWhileTheirOnlyReplicaIsDown(t *testing.T) {
 		require.Equal(t, 40, us.wines())
 	})
 }
+
+// A grain would read the variables of the dead silo as empty, and so miss writes that the token stands for.
+func TestATokenFailsWhileTheOnlyReplicaOfAVariableIsDown(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 4)
+		w.start("us", 1)
+		w.time.Advance(settleTime)
+		eu.comment("wine", 40)
+		members := eu.View().Members
+		addr := members[slices.IndexFunc(members, func(m view.Member) bool { return !m.Voter })].Addr
+		down := slices.IndexFunc(eu.configs, func(c silo.Config) bool { return c.Advertise == addr })
+		up := (down + 1) % 4
+		token := eu.tokenOf(up, `{"add": ["red"]}`, "new")
+		read := func() int {
+			return eu.request(up, http.MethodGet, "/variables/total", "", sessionHeader, token, "Prefer", "wait=1").Code
+		}
+		eu.kill(down)
+		time.Sleep(15 * time.Second)
+		require.Equal(t, http.StatusServiceUnavailable, read())
+		require.NoError(t, eu.startSilo(down))
+		w.eventually("the token is served", func() bool { return read() == http.StatusOK })
+	})
+}

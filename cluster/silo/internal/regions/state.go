@@ -34,6 +34,7 @@ var (
 	errJoining    = fmt.Errorf("the region is new or restored, and has not caught up with the others. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
 	errNoRegion   = fmt.Errorf("the ledger has yet to take the variable as global. Try again, or see siloctl status: %w", wire.ErrNotExecuted)
 	errBehind     = fmt.Errorf("writes of another region have not arrived: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
+	errOutage     = fmt.Errorf("the writes of the token may be only on silos that are down. Start those, or remove them: %w: %w", wire.ErrNotExecuted, wire.ErrBehind)
 )
 
 // state is what the ledger has said of its region lately. Readers use it without the ledger's lock. It is never changed.
@@ -142,6 +143,9 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		if known := s.shown.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
 			return nil
 		}
+		if f := s.facts(nil, v); f.ShowOutage() { // The leader records it a moment later.
+			return errOutage
+		}
 		err := s.Variables.AwaitSilos(ctx, v, st.pos)
 		if err == nil {
 			s.shown.Store(&shown{v.Number, st.Has()})
@@ -170,6 +174,8 @@ func (s *Regions) obstacle(st *state, kind string, wanted commit.Vector) error {
 		return wire.ErrSessionLost
 	case len(wanted) > 0 && !st.Has().Covers(wanted):
 		return errBehind
+	case len(wanted) > 0 && st.record.Repair.Outage:
+		return errOutage
 	case kind == "":
 		return nil
 	case st.IsDropped(kind):
