@@ -138,7 +138,8 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		ctx = wire.WithQuestion(ctx, nil)
 	}
 	var wrong error
-	at, err := e.Variables.ReadAt(ctx, variable, in.After, func(o wire.Object) {
+	// A position above 0 tells the replica that the one which it reports matters.
+	at, err := e.Variables.ReadAt(ctx, variable, max(in.After, 1), func(o wire.Object) {
 		if changes := in.Changes(variable); len(changes) > 0 {
 			if l, ok := e.Kinds[variable.Kind()].Variable().Lattice.(wire.LateLattice); ok {
 				if o, wrong = l.With(o, changes); wrong != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -22,7 +23,9 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 		x := *h.exchange
 		x.applied = h.position.upTo.Load()
 		limited, cancel := context.WithTimeout(ctx, consultTime)
-		err := x.fetchEarlierWrites(limited, t, wire.One, nil)
+		err := x.fetchEarlierWrites(limited, t, nil, func(consulted []view.SiloID, base uint64) bool {
+			return t.hasCommits(consulted, base, h.cfg.storesWithData(t.at.view))
+		})
 		cancel()
 		if err == nil {
 			return nil
@@ -33,6 +36,25 @@ func (h *Host) fetchCommitted(ctx context.Context, t target) error {
 		t.at = h.placement.Load()
 	}
 	return nil
+}
+
+// hasCommits is the earlierCheck for commits. stores are all that may have data.
+func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.Member) bool {
+	h := t.at.history
+	base = max(base, h.upgradedAt) // The earlier release has left no record of what it could not fetch.
+	for i, e := range h.epochs[:len(h.epochs)-1] {
+		replicas, end := e.last.Replicas(t.id, t.kind.Replicas), h.epochs[i+1].first
+		if end > base && len(replicas) > 0 && t.unheard(replicas, consulted, end) == len(replicas) {
+			return false
+		}
+	}
+	if h.isBase(base) || t.hasBase() {
+		return true
+	}
+	// Some epochs are unknown. If the cluster had its first data before those, too few stores must be left to be all replicas
+	// of one. Otherwise there may have been only one silo.
+	unheard := t.unheard(stores, consulted, h.epochs[0].first)
+	return unheard == 0 || max(base, h.epochs[0].first) > 0 && unheard < len(t.replicas())
 }
 
 // observesPast says whether the effect of a transaction's operation depends on what was committed before it. It does not for

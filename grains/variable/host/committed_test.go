@@ -43,6 +43,9 @@ func TestATransactionMissesNoCommitWhenAllEarlierReplicasAreDown(t *testing.T) {
 				nodes := w.nodesInOrder(id)
 				time.Sleep(2 * formerViewTime)
 				w.commitAdd("a", id)
+				for i := range w.nodes {
+					w.host(i).Applied(7)
+				}
 				time.Sleep(time.Second)
 				w.partition(nodes[:2]...)
 				w.die(nodes[:2]...)
@@ -57,6 +60,10 @@ func TestATransactionMissesNoCommitWhenAllEarlierReplicasAreDown(t *testing.T) {
 					require.NoError(t, err, "an addition depends on no earlier commit")
 					require.NoError(t, w.host(i).Read(t.Context(), id, func(wire.Object) {}), "the level One goes on")
 				}
+
+				at, err := w.host(nodes[2]).ReadAt(t.Context(), id, 1, func(wire.Object) {})
+				require.NoError(t, err)
+				require.EqualValues(t, 1, at, "a transaction must not derive an operation from this state")
 
 				var want []string
 				if removed.Store(end == "both are removed"); !removed.Load() {
@@ -106,4 +113,31 @@ func TestTransactionsGoOnWithAnIncompleteHistoryWhileOneSiloIsDown(t *testing.T)
 		require.Equal(t, []string{"a"}, got)
 		require.False(t, w.host(nodes[0]).placement.Load().history.complete)
 	})
+}
+
+// Silo a was the only one at first, and is down. Silo b has replayed the views, because release 0.4 stored no history.
+func TestTransactionsGoOnAfterAnUpgradeWithoutTheFirstSilo(t *testing.T) {
+	t.Parallel()
+	id, k := wire.NewID("test.Bags", "k"), &wire.VariableKind{Replicas: 2}
+	table := func(number uint64, silos ...view.SiloID) *view.Table {
+		var members []view.Member
+		for _, silo := range silos {
+			members = append(members, view.Member{Run: view.Run{ID: silo}, State: view.Active})
+		}
+		return view.Frozen(number, nil, members...)
+	}
+	present := table(2, "a", "b")
+	replayed := newHistory().with(table(1, "a")).with(present)
+	has := func(h history, base uint64) bool {
+		return target{&placement{self: "b", view: present, history: &h}, k, id}.hasCommits([]view.SiloID{"b"}, base, present.Members)
+	}
+	require.False(t, has(*replayed, 0))
+	require.True(t, has(*replayed, 2), "a consulted silo has collected from it")
+	replayed.upgradedAt = 2
+	stored, err := decodeHistory(replayed.append(nil))
+	require.NoError(t, err)
+	require.True(t, has(*stored, 0))
+
+	skipped := newHistory().with(present)
+	require.False(t, has(*skipped, 0), "the first silo may have been alone with the data")
 }

@@ -129,9 +129,11 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, re
 		return nil, 0, err
 	}
 	at = h.position.now()
-	if d.validated {
-		if err := h.fetchCommitted(ctx, t); err != nil {
+	if d.validated || after > 0 {
+		if err := h.fetchCommitted(ctx, t); err != nil && d.validated {
 			return nil, at, err
+		} else if err != nil {
+			at = min(at, 1) // An operation that a transaction derives from this state has missed everything.
 		}
 	}
 	if _, err := h.satisfy(ctx, t, d); err != nil {

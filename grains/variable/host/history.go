@@ -26,6 +26,8 @@ type history struct {
 	complete bool
 	// collected has the epoch in which the collector last fetched from each store.
 	collected map[view.SiloID]epoch
+	// upgradedAt is the number of the view with which this store had last caught up under a release without a history, or 0.
+	upgradedAt uint64
 }
 
 // newHistory returns the history of a cluster before its first view.
@@ -84,58 +86,40 @@ func (t target) hasCollected(store view.SiloID, number uint64) bool {
 	return ok && e.first >= number && isReplica(e.last, t.kind, t.id, t.at.self)
 }
 
-// hasEarlierWrites says whether this silo has each write of a variable that succeeded at Majority before the present epoch.
-// The level All also needs the writes at One, which a single replica may have. The level One stands for the commits of the
-// ledger, which every replica has: see committed.go.
-// consulted are the silos that it has just fetched the variable from, and itself. stores are all that may have data.
-// fetchedBase says that isBase holds for one of the consulted silos.
-func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, stores []view.Member, fetchedBase bool) bool {
-	wasConsulted := func(m view.Member) bool { return slices.Contains(consulted, m.ID) }
-	unheard := func(members []view.Member, since uint64) (n int) {
-		for _, m := range members {
-			if !wasConsulted(m) && !t.hasCollected(m.ID, since) {
-				n++
-			}
+// unheard counts the members that this silo has neither consulted, nor collected from since the view with that number.
+func (t target) unheard(members []view.Member, consulted []view.SiloID, since uint64) (n int) {
+	for _, m := range members {
+		if !slices.Contains(consulted, m.ID) && !t.hasCollected(m.ID, since) {
+			n++
 		}
-		return n
 	}
-	if stores = slices.DeleteFunc(slices.Clone(stores), wasConsulted); len(stores) == 0 {
-		return true
-	}
+	return n
+}
+
+// hasEarlierWrites says whether this silo has each write of a variable that succeeded at Majority before the present epoch.
+// The level All also needs the writes at One, which a single replica may have.
+// consulted are the silos that it has just fetched the variable from, and itself. base is the highest of their baseViews.
+func (t target) hasEarlierWrites(level wire.Level, consulted []view.SiloID, base uint64) bool {
 	epochs := t.at.history.epochs
 	for i, e := range epochs[:len(epochs)-1] {
 		replicas := e.last.Replicas(t.id, t.kind.Replicas)
-		if len(replicas)-unheard(replicas, epochs[i+1].first) < neededOf(level, len(replicas)) {
+		if n := t.unheard(replicas, consulted, epochs[i+1].first); n > len(replicas)/2 || n > 0 && level == wire.All {
 			return false
 		}
 	}
-	if fetchedBase || t.hasBase() {
+	if t.at.history.isBase(base) || t.hasBase() {
 		return true
-	}
-	if level == wire.One { // too few stores are left to be all replicas of an epoch
-		return unheard(stores, epochs[0].first) < len(t.replicas())
 	}
 	// The replicas of other epochs are unknown, and any store may have the only copy: it was the only silo, or got the other
 	// copy in a handover. Retired stores count too, because they may have handed over to a store after that was collected.
-	return unheard(t.at.view.Members, epochs[0].first) == 0
-}
-
-// neededOf returns how many of an earlier epoch's replicas together have all writes that hasEarlierWrites asks for.
-func neededOf(level wire.Level, replicas int) int {
-	switch level {
-	case wire.One:
-		return min(1, replicas)
-	case wire.All:
-		return replicas
-	}
-	return replicas - replicas/2
+	return t.unheard(t.at.view.Members, consulted, epochs[0].first) == 0
 }
 
 // append encodes a history. Each epoch is the number of its first view, followed by the keepers of its last.
 //
-//pb:message History - 1=complete,type=bool 2=first,type=[]uint64 3=keepers,type=[]Keepers
+//pb:message History - 1=complete,type=bool 2=first,type=[]uint64 3=keepers,type=[]Keepers 4=upgradedAt,type=uint64
 func (h *history) append(b []byte) []byte {
-	b = wire.AppendBool(b, 1, h.complete)
+	b = wire.AppendUint(wire.AppendBool(b, 1, h.complete), 4, h.upgradedAt)
 	for _, e := range h.epochs {
 		b = wire.AppendElement(wire.AppendUint(b, 2, e.first), 3, e.last, appendKeepers)
 	}
@@ -158,6 +142,8 @@ func decodeHistory(b []byte) (*history, error) {
 				return view.Frozen(number, nil, members...), err
 			})
 			h.epochs = append(h.epochs, epoch{first, last})
+		case 4:
+			h.upgradedAt, err = f.Uint()
 		}
 		return err
 	})
@@ -168,11 +154,13 @@ func decodeHistory(b []byte) (*history, error) {
 }
 
 // history returns the stored history. A release that does not know the record leaves it as it is, so the views that such a
-// release has seen are later replayed, or count as skipped.
-func (s *store) history() (*history, error) {
+// release has seen are later replayed, or count as skipped. keepers are the stored ones.
+func (s *store) history(keepers *view.Table) (*history, error) {
 	b, closer, err := s.db.Get(historyKey)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return newHistory(), nil
+		h := newHistory()
+		h.upgradedAt = keepers.Number
+		return h, nil
 	}
 	var h *history
 	if err == nil {

@@ -85,7 +85,7 @@ func Open(ctx context.Context, cfg Config) (*Host, error) {
 		seen, err = s.seen()
 	}
 	if err == nil {
-		past, err = s.history()
+		past, err = s.history(settled)
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.close())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -175,7 +176,7 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		return err
 	})
 	if err == nil {
-		err = x.fetchEarlierWrites(ctx, t, level, consulted)
+		err = x.fetchEarlierWrites(ctx, t, consulted, func(silos []view.SiloID, base uint64) bool { return t.hasEarlierWrites(level, silos, base) })
 	}
 	if err != nil || x.table.hash(t.id) != hash {
 		return nil, err
@@ -185,8 +186,12 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 	return slices.Clone(equal), nil
 }
 
+// earlierCheck says whether this silo has the earlier writes that a caller needs, once it has consulted some silos. Those
+// include itself, and base is the highest of their baseViews.
+type earlierCheck func(consulted []view.SiloID, base uint64) bool
+
 // fetchEarlierWrites consults more silos, if those that were consulted may lack a write of an earlier epoch.
-func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, level wire.Level, consulted []view.SiloID) error {
+func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, consulted []view.SiloID, has earlierCheck) error {
 	if t.isSettled() {
 		return nil
 	}
@@ -194,25 +199,34 @@ func (x *exchange) fetchEarlierWrites(ctx context.Context, t target, level wire.
 		return err
 	}
 	stores := x.cfg.storesWithData(t.at.view)
-	if t.hasEarlierWrites(level, append(consulted, x.cfg.Self), stores, false) {
+	suffice := func(silos []view.SiloID, base uint64) bool {
+		isLeft := func(m view.Member) bool { return !slices.Contains(silos, m.ID) }
+		return !slices.ContainsFunc(stores, isLeft) || has(silos, base)
+	}
+	if suffice(append(consulted, x.cfg.Self), 0) {
 		return nil
 	}
-	// callUntil also asks whether the silos that have not answered yet can be enough. So each counts until it has answered.
-	var withoutBase sync.Map // of view.SiloID
-	mayHaveBase := func(silo view.SiloID) bool {
-		_, without := withoutBase.Load(silo)
-		return silo != x.cfg.Self && !without
-	}
+	// callUntil also asks whether the silos that have not answered yet can be enough. So each has the best base until then.
+	var bases sync.Map // of view.SiloID to uint64
+	bases.Store(x.cfg.Self, uint64(0))
 	enough := func(silos []view.SiloID) bool {
-		return t.hasEarlierWrites(level, silos, stores, slices.ContainsFunc(silos, mayHaveBase))
+		var highest uint64
+		for _, silo := range silos {
+			base, answered := bases.Load(silo)
+			if !answered {
+				return suffice(silos, math.MaxUint64)
+			}
+			highest = max(highest, base.(uint64))
+		}
+		return suffice(silos, highest)
 	}
 	_, err := x.callUntil(ctx, t, stores, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
 		answer, err := x.consultForReply(ctx, t, silo, wire.One, x.table.hash(t.id))
 		if answered(err) && errors.Is(err, wire.ErrNoSuchKind) { // its build does not have the variable
 			answer, err = reply{}, nil
 		}
-		if err == nil && !t.at.history.isBase(answer.version) {
-			withoutBase.Store(silo, true)
+		if err == nil {
+			bases.Store(silo, answer.version)
 		}
 		return err
 	})
