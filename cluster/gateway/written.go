@@ -55,6 +55,10 @@ func (w *recentVariables) all() wire.Written {
 // allVariables makes a hook ask all replicas about whatever it reads.
 const allVariables = ^wire.Written(0)
 
+// ReadFresh has all hooks ask all replicas for a while, as after a recheck of everything. It is for a new host whose silo may
+// have missed a revocation.
+func (h *Host) ReadFresh() { h.rechecked.addAll(allVariables) }
+
 // asking returns the context of a hook that is asked about the guest and a variable or a view. It completes the wire.Asked that
 // ctx may have. After a recheck the hook must see the change that has ended a right, wherever that was made.
 func (g *Guest) asking(ctx context.Context, about wire.ID) context.Context {

@@ -61,6 +61,41 @@ func TestOnlyCodeInSilosRevokes(t *testing.T) {
 	})
 }
 
+// The device connects to silo 0, whose replica of the members lags.
+func TestTheFirstSessionOfASiloIsCheckedAgainstAnEarlierRevocation(t *testing.T) {
+	t.Parallel()
+	for _, way := range []string{"Revoke", "Recheck", "Revoke while the silo is down"} {
+		t.Run(way, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mayRead := func(ctx context.Context, r grains.Reading) error {
+					isMember, err := Notes.At(grains.HookOf(ctx), "members").Contains(ctx, r.Principal)
+					if err == nil && !isMember {
+						err = errors.New("no member")
+					}
+					return err
+				}
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: Grains(), Lag: time.Second, AuthorizeRead: mayRead})
+				ctx, s := t.Context(), c.Silo(2)
+				require.NoError(t, Notes.At(s, "members").Add(variable.WithLevel(ctx, variable.All), "bob"))
+				if way == "Revoke while the silo is down" {
+					c.Kill(0)
+				}
+				require.NoError(t, Notes.At(s, "members").Remove(ctx, "bob"))
+				if way == "Recheck" {
+					require.NoError(t, s.Recheck(ctx, Notes.At(s, "us").ID()))
+				} else {
+					require.NoError(t, s.Revoke(ctx, "bob"))
+				}
+				if way == "Revoke while the silo is down" {
+					c.Restart(0)
+				}
+				bob := c.Device("bob")
+				require.ErrorIs(t, bob.Hold(ctx, Notes.At(bob, "us")), grains.ErrDenied)
+			})
+		})
+	}
+}
+
 func TestAGrantSeesARoleThatIsStillSpreading(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

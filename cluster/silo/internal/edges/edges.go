@@ -66,6 +66,7 @@ type Edges struct {
 	mu     sync.Mutex
 	host   *gateway.Host // nil until the first session comes
 	closed bool
+	missed bool // a revocation or a recheck has come before the host was made
 }
 
 // New returns the Edges of an incarnation. It starts nothing.
@@ -88,7 +89,18 @@ func (s *Edges) Host() *gateway.Host {
 			Quotas: s.newQuotas(), Logins: s.Logins,
 			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.LedgerLog.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}
+		if s.missed || s.Self.Incarnation > 1 { // A silo that was down has missed the orders of that time.
+			s.host.ReadFresh()
+		}
 	}
+	return s.host
+}
+
+// hostForOrder is Present for a revocation or a recheck. If there is no host yet, a later one learns that it has missed an order.
+func (s *Edges) hostForOrder() *gateway.Host {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.missed = s.missed || s.host == nil
 	return s.host
 }
 

@@ -227,7 +227,7 @@ func (s *Edges) carryOut(revocations []revocation) {
 		}
 	}
 	s.endHashed(principals)
-	switch host := s.Present(); {
+	switch host := s.hostForOrder(); {
 	case host == nil:
 	case all:
 		host.EndAllSessions()

@@ -88,7 +88,7 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	if err == nil && r.Order == orderRelayed {
 		return nil, s.takeRelayed(r.About)
 	}
-	host := s.Present()
+	host := s.hostForOrder()
 	if err != nil || host == nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (s *Edges) endHashed(principals map[uint64]bool) {
 	for _, source := range s.Logins.Sources() {
 		source.(logins.Cache).ForgetWhere(is)
 	}
-	if host := s.Present(); host != nil {
+	if host := s.hostForOrder(); host != nil {
 		host.EndHashed(principals)
 	}
 }
