@@ -13,34 +13,37 @@ import (
 // This file has the commands backup, verify and restore. backup is an order (orders.go). The other two read only local
 // files, and print their result as an order does. Package cluster does the work.
 
-const backupHelp = `A backup holds the transactional state of all grains, all variables, what grains save in a grains.State (unless
-Config.States keeps it elsewhere), reminders, and durable calls that wait, as they are at one moment. So it does
-with the events and states in the silos' own NATS servers. Each atomic block is in it whole or not at all. It does
-not hold what other servers keep, what grains keep only in memory, nor which silos there are.
-It does hold the files of all stores, also those in a bucket. If the bytes of some are lost, the command saves
-everything else, names them, and exits with 1, or with 0 if --partial is given.
-The cluster goes on meanwhile; atomic blocks wait for some milliseconds. All silos must be up, unless --partial is
-given. DIR holds all data of the cluster: protect it like the silos' data directories.
+const backupHelp = `A backup is a point-in-time copy of the transactional state of all grains, all variables, every grains.State
+(unless Config.States stores it elsewhere), reminders, and pending durable calls. It includes the events and states
+in the silos' embedded NATS servers. Each transaction is included either completely or not at all. A backup does not
+include data on external servers, data that grains keep only in memory, or the cluster's membership.
 
-With --base the backup is incremental. It needs its base, and the bases of that, whenever it is read. Keep them, and
+It includes the files of all file stores, even those in a bucket. If the contents of some files are lost, the
+command saves everything else, lists those files, and exits with 1, or with 0 if --partial is given.
+
+The cluster keeps serving during a backup, which pauses transactions for a few milliseconds. All silos must be up,
+unless --partial is given. DIR contains all of the cluster's data: protect it like the silos' data directories.
+
+With --base, the backup is incremental. Reading it requires the whole chain of its base backups. Keep them all, and
 move them only together.
 
 Check a backup with siloctl verify, and restore it with siloctl restore.
 `
 
-const restoreHelp = `DIR is a backup. DATADIR is a new directory. Then start the new cluster:
+const restoreHelp = `DIR is a backup, and DATADIR is a new directory. After the restore, start the new cluster:
 
-  1. Start one silo with DATADIR as its Config.DataDir. It founds a cluster with a new id.
-  2. Start the others with empty directories, and a Config.Join that names the first. They join it.
-     Do not restore the backup for them too: such silos refuse to start.
-  3. Start clients again, or have them connect anew.
+  1. Start one silo with DATADIR as its Config.DataDir. It bootstraps a cluster with a new id.
+  2. Start the other silos with empty directories, and with a Config.Join that names the first one.
+     Do not restore the backup for them as well, or they will refuse to start.
+  3. Restart the clients, or make them reconnect.
 
-The silos must host the grains and variables of the old cluster, and their build must not be older. The old cluster
-may go on, because silos of the two refuse each other. DIR is not changed. This command asks no silo.
+The silos must host the grains and variables of the old cluster, and must not run an older build. The old cluster
+may keep running, because silos of different clusters reject each other. This command does not change DIR, and does
+not contact any silo.
 `
 
-const verifyHelp = `Reads all files of the backup in DIR, compares them with their checksums, and prints the cluster, the position and
-the time of the backup. It reads the bases of an incremental backup too. This command asks no silo.
+const verifyHelp = `Reads all files of the backup in DIR, verifies their checksums, and prints the backup's cluster, ledger position
+and time. For an incremental backup, it also reads the base backups. This command does not contact any silo.
 `
 
 // backupTimeout is how long a backup may take by default.
@@ -105,14 +108,14 @@ type localCommand struct {
 }
 
 var localCommands = []localCommand{
-	{"verify", "DIR", "read a whole backup, and describe it", verifyHelp, 1, func(args []string) (orderResult, error) {
+	{"verify", "DIR", "check the integrity of a backup, and describe it", verifyHelp, 1, func(args []string) (orderResult, error) {
 		b, err := cluster.VerifyBackup(args[0])
 		if err != nil {
 			return orderResult{}, err
 		}
 		return orderResult{cluster: b.Cluster, message: args[0] + " is whole: " + described(b)}, nil
 	}},
-	{"restore", "DIR DATADIR", "make the data directory of a new cluster's first silo from a backup", restoreHelp, 2, func(args []string) (orderResult, error) {
+	{"restore", "DIR DATADIR", "create the data directory of a new cluster's first silo from a backup", restoreHelp, 2, func(args []string) (orderResult, error) {
 		b, err := cluster.RestoreBackup(args[0], args[1])
 		if err != nil {
 			return orderResult{}, err

@@ -33,34 +33,35 @@ type dataCommand struct {
 }
 
 var dataCommands = []dataCommand{
-	{"list", "[KIND]", "list the kinds that store something, or the keys of one", listHelp, 0, 1, orderTimeout, listFlags, list},
-	{"get", "KIND [KEY]", "show what a grain, a variable or a run has stored, or a view", getHelp, 1, 2, orderTimeout, getFlags, get},
-	{"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, if it is still the one that was read", putHelp, 2, 3, orderTimeout, putFlags, put},
-	{"export", "FILE", "write the stored values of one moment as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
-	{"import", "FILE", "store the states, sets, maps and registers in a file of JSON Lines or CSV", importHelp, 1, 1, backupTimeout, importFlags, importFile},
-	{"erase", "KIND KEY…", "delete grains, runs and variables, and remove their bytes from all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
+	{"list", "[KIND]", "list the kinds that have stored data, or the keys of one kind", listHelp, 0, 1, orderTimeout, listFlags, list},
+	{"get", "KIND [KEY]", "show the stored data of a grain, a variable or a run, or the contents of a view", getHelp, 1, 2, orderTimeout, getFlags, get},
+	{"put", "KIND [KEY] JSON", "replace a state, a set, a map or a register, unless it has changed since you read it", putHelp, 2, 3, orderTimeout, putFlags, put},
+	{"export", "FILE", "write a point-in-time snapshot of the stored values as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
+	{"import", "FILE", "load states, sets, maps and registers from a JSON Lines or CSV file", importHelp, 1, 1, backupTimeout, importFlags, importFile},
+	{"erase", "KIND KEY…", "delete grains, runs and variables, and purge their data from the disks of all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
 }
 
 const (
-	listHelp = `KIND may leave out its package. Keys are sorted by their bytes. To read all values of a kind, use siloctl export.
+	listHelp = `You can omit the package in KIND. Keys are sorted in byte order. To read all values of a kind, use siloctl export.
 `
-	getHelp = `Prints the states, events, reminders and durable calls of a grain as JSON, or a variable, or the run of a saga.
-The fields of a struct key are joined by commas. A single variable has no key. The exit code is 1 if nothing is stored,
-or if the variable was deleted.
+	getHelp = `Prints JSON: the states, events, reminders and durable calls of a grain, or a variable, or the run of a saga.
+Separate the fields of a struct key with commas. A variable that is not part of a family has no key. The exit code
+is 1 if nothing is stored, or if the variable was deleted.
 
-A view goes by its exact name, which siloctl flow shows. With KEY you get the rows of that key: JSON, unless it is a string.
-Write view:NAME if a grain, a variable or a saga answers to that name too.
+Specify a view by its exact name, as siloctl flow shows it. Add KEY to get only the rows of that key. Write the key
+as JSON, unless it is a string. Write view:NAME if a grain, a variable or a saga has the same name.
 
---query filters, orders and pages a set, a map or a view, such as '{"where": {"field": "value.cents", "ge": 1000}, "size": 20}'.
-It prints the items, their total, and next. Give next as the member "after" for the following page. docs/queries.md has the form.
+--query filters, sorts and paginates a set, a map or a view, such as '{"where": {"field": "value.cents", "ge": 1000}, "size": 20}'.
+It prints the items, their total, and the cursor "next". To get the following page, pass that cursor as "after".
+docs/queries.md describes the syntax.
 `
-	putHelp = `Read the state with siloctl get, and give its tag to --if. JSON is the whole new value, or - for standard input.
-Write -- before a value that begins with a minus. The silo logs the order with your name.
+	putHelp = `Read the state with siloctl get, and pass its tag to --if. JSON is the complete new value, or - for standard input.
+Write -- before a value that begins with a minus sign. The silo logs the command with your name.
 
-A txn.State changes as by an atomic block. A grains.State changes between two calls of its grain. That grain then
-leaves memory, and loses what it has not saved. No rule of the application checks the value.
+A txn.State is changed as in a transaction. A grains.State is changed between two calls to its grain. That grain is
+then deactivated, and loses any unsaved changes. The application's rules do not check the value.
 
-Of a set, a map or a register, the silo writes only the difference. That is an ordinary write, which reaches devices.
+For a set, a map or a register, the silo writes only the difference. This is an ordinary write, which reaches devices.
 `
 )
 
@@ -206,7 +207,7 @@ func printJSON[T any](to io.Writer, document T) error {
 
 func listFlags(f *flag.FlagSet, o *dataOptions) {
 	f.StringVar(&o.keys.Prefix, "prefix", "", "list the keys that begin with this `text`")
-	f.StringVar(&o.keys.From, "from", "", "list from this `key` on")
+	f.StringVar(&o.keys.From, "from", "", "start the list at this `key`")
 	f.IntVar(&o.keys.Limit, "limit", 100, "list at most this `number` of keys, up to 10000")
 }
 
@@ -271,12 +272,12 @@ func (r *dataInvocation) listKinds(all []cluster.StoredKind) error {
 }
 
 func stateFlag(f *flag.FlagSet, o *dataOptions) {
-	f.StringVar(&o.state, "state", "", "the `name` of one field of the grain")
+	f.StringVar(&o.state, "state", "", "select only the grain's field with this `name`")
 }
 
 func getFlags(f *flag.FlagSet, o *dataOptions) {
 	stateFlag(f, o)
-	f.StringVar(&o.query, "query", "", "show the page that this `JSON` selects from a set, a map or a view")
+	f.StringVar(&o.query, "query", "", "show the page that this `JSON` query selects from a set, a map or a view")
 }
 
 func get(ctx context.Context, r *dataInvocation) error {
@@ -375,14 +376,14 @@ func escapedJSON(json string) string {
 }
 
 func dropFlag(f *flag.FlagSet, o *dataOptions) {
-	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false, "replace a value although it has fields that the silo's schema lacks, or is one of a variable that the silo cannot read. That is then lost")
+	f.BoolVar(&o.rule.DropUnknown, "drop-unknown", false, "replace a value even if it has fields that the silo's schema lacks, or belongs to a variable that the silo cannot read. That data is lost")
 }
 
 func putFlags(f *flag.FlagSet, o *dataOptions) {
 	stateFlag(f, o)
-	f.StringVar(&o.tag, "if", "", "the `tag` that siloctl get has shown, or "+cluster.Absent+" to make a state that is not stored")
+	f.StringVar(&o.tag, "if", "", "the `tag` that siloctl get printed, or "+cluster.Absent+" to create a new state")
 	dropFlag(f, o)
-	f.UintVar(&o.version, "version", 0, "the `number` of the version that the JSON has (default: that of the stored value)")
+	f.UintVar(&o.version, "version", 0, "the schema version `number` of the JSON (default: the version of the stored value)")
 }
 
 func put(ctx context.Context, r *dataInvocation) error {

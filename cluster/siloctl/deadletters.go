@@ -22,15 +22,15 @@ import (
 // and drop first fetch the letters to turn shortened ids or --all into whole ids, and then send one order for those ids.
 
 const (
-	lettersAbout = "list the events, durable calls and ticks that were given up; show, retry or drop them"
-	lettersHelp  = `  siloctl dead-letters              the letters, oldest first
-  siloctl dead-letters show ID      one letter, with its arguments and its whole error
-  siloctl dead-letters retry ID…    order one more try. A letter is gone when its method has succeeded
-  siloctl dead-letters drop ID…     remove letters for good; requires --yes
+	lettersAbout = "list the events, durable calls and ticks that ran out of attempts; show, retry or drop them"
+	lettersHelp  = `  siloctl dead-letters              list the dead letters, oldest first
+  siloctl dead-letters show ID      show one, with its arguments and its full error
+  siloctl dead-letters retry ID…    request one more attempt. A dead letter is removed when its method succeeds
+  siloctl dead-letters drop ID…     delete dead letters permanently; requires --yes
 
-An id may be shortened to four characters or more, if no other begins with them.
-With --all in place of the ids, retry and drop take all letters that --source, --kind, --grain-key and --method select.
-The exit code of a list is 1 if the cluster has a letter, selected or not.
+You can shorten an id to any unique prefix of at least four characters.
+With --all instead of ids, retry and drop apply to all dead letters that match --source, --kind, --grain-key and --method.
+When listing, the exit code is 1 if the cluster has any dead letter, even one that does not match.
 The command is for administrators, and needs a majority of the silos.
 `
 	// lettersTimeout is the default for a command that may write thousands of letters, one after the other.
@@ -69,13 +69,13 @@ func (o *letterOptions) flags() *flag.FlagSet {
 	f := newFlags("dead-letters", &o.options, orderTimeout)
 	f.Lookup("timeout").Usage += "; with --all the default is " + lettersTimeout.String()
 	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
-	f.StringVar(&o.query.Source, "source", "", "select the letters of this `source`: event, call or tick")
-	f.StringVar(&o.query.Kind, "kind", "", "select the letters for grains of this `kind`: billing.Account, or Account")
-	f.StringVar(&o.query.Key, "grain-key", "", "select the letters for grains with this `key`")
-	f.StringVar(&o.query.Method, "method", "", "select the letters for methods of this `name`: Charge, or billing.Account.Charge")
-	f.IntVar(&o.limit, "limit", 50, "list at most this `number` of letters")
-	f.BoolVar(&o.all, "all", false, "retry or drop all letters that are selected")
-	f.BoolVar(&o.yes, "yes", false, "confirm drop")
+	f.StringVar(&o.query.Source, "source", "", "select dead letters from this `source`: event, call or tick")
+	f.StringVar(&o.query.Kind, "kind", "", "select dead letters for grains of this `kind`: billing.Account, or Account")
+	f.StringVar(&o.query.Key, "grain-key", "", "select dead letters for grains with this `key`")
+	f.StringVar(&o.query.Method, "method", "", "select dead letters for methods with this `name`: Charge, or billing.Account.Charge")
+	f.IntVar(&o.limit, "limit", 50, "list at most this `number` of dead letters")
+	f.BoolVar(&o.all, "all", false, "retry or drop all selected dead letters")
+	f.BoolVar(&o.yes, "yes", false, "confirm that drop deletes dead letters permanently")
 	return f
 }
 
@@ -291,7 +291,7 @@ func (p program) listLetters(ctx context.Context, of deadLetterAdmin, o letterOp
 	}
 	var found error
 	if page.Total > 0 {
-		found = fmt.Errorf("there are dead letters: %d. Mend the cause and retry them, or drop them", page.Total)
+		found = fmt.Errorf("there are dead letters: %d. Fix the cause and retry them, or drop them", page.Total)
 	} else if o.query != (cluster.DeadLetterQuery{}) {
 		found = noMatchError(ctx, of)
 	}

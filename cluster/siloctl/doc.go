@@ -1,44 +1,44 @@
-// Command siloctl shows the state of a cluster and its data, changes which silos belong to it, and makes backups.
+// Command siloctl shows the state of a cluster and its data, changes its membership, and takes backups.
 //
 //	siloctl status  --silos 10.0.0.1:7000      whether the cluster is healthy, and if not, why, and what to do
-//	siloctl members --silos dns:silos:7000     the silos, their states and their part in the logs
-//	siloctl grains  --silos file:/etc/silos    active grains, variables and operators by kind and silo, and the longest turns
+//	siloctl members --silos dns:silos:7000     the silos, their states and their roles in the Raft logs
+//	siloctl grains  --silos file:/etc/silos    active grains, variables and operators per kind and silo, and the longest calls
 //	siloctl slots   --silos nats://n:4222/wine the slots that each silo holds, and those that are moving
 //	siloctl flow    --silos 10.0.0.1:7000      the running dataflow graph, with rates and lag; --svg FILE draws it
 //	siloctl schema  --silos 10.0.0.1:7000      the kinds, whether the running builds agree on them, and undeclared data
 //
-// --silos takes what cluster.Config.Silos takes; the environment variable MARTINELLI_SILOS stands in for it, and
-// MARTINELLI_CA, MARTINELLI_CERT and MARTINELLI_KEY for --ca, --cert and --key.
+// --silos accepts the same values as cluster.Config.Silos. The environment variables MARTINELLI_SILOS, MARTINELLI_CA,
+// MARTINELLI_CERT and MARTINELLI_KEY are the defaults of --silos, --ca, --cert and --key.
 // One silo that answers is enough, and no majority is needed. With --json each of these commands prints one
 // document, the [cluster.Report], which has the counts of grains, the graph or the kinds if the command asks for them.
 //
-// Four commands change something. Silos take them from administrators alone: from who shows the cluster's secret
+// Four commands change the cluster. Silos accept them only from administrators, who present the cluster's secret
 // (--secret-file, or the environment variable MARTINELLI_SECRET) or a certificate with a name in the silos'
-// Config.Operators, and, where there is neither TLS nor a secret, from their own machine.
+// Config.Operators. A silo with neither TLS nor a secret accepts them from its own machine.
 //
-//	siloctl drain ADDR|ID        has a silo give everything to the others, and end as if told to stop
-//	siloctl remove ADDR|ID       takes a silo's store out for good: its directory can never come back
-//	siloctl return-rights ID     returns the rights to bounded counters of a removed store that did not stop in order
-//	siloctl init ADDR,ADDR,…     founds a cluster of silos that were started without a list, and wait
+//	siloctl drain ADDR|ID        moves a silo's work to the other silos, then shuts it down gracefully
+//	siloctl remove ADDR|ID       removes a silo's store permanently: its directory cannot be used again
+//	siloctl return-rights ID     reclaims the rights to bounded counters of a removed store that had no graceful shutdown
+//	siloctl init ADDR,ADDR,…     bootstraps a cluster from waiting silos that were started without a list
 //
-// To take a machine away, drain its silo and then remove it. A silo that is only started anew needs neither. One
-// whose directory was lost comes back as another store: remove the old one, by its id. What each refuses, and
-// what to do then, its --help says. They wait until what they were told is done, say how far it is on standard
-// error, and with --json print a document of their own: order, silo, done and, if there is one, problem.
+// To decommission a machine, drain its silo and then remove it. A restart needs neither. A silo that has lost its
+// directory rejoins as a new store: remove the old store by its id. Each command's --help says when it is refused, and
+// what to do then. These commands wait for completion, and print progress on standard error. With --json, they print a
+// document with the fields order, silo, done and, after a failure, problem.
 //
 // Three are about linked regions, whose links status shows:
 //
-//	siloctl remove-region NAME   ends the links with another region
-//	siloctl relink-region NAME   takes that back
+//	siloctl remove-region NAME   unlinks another region
+//	siloctl relink-region NAME   links a removed region again
 //	siloctl drop-global NAME     deletes a global variable or family in all regions
 //
 // Three are about backups. Their --help describes how to make and restore one:
 //
 //	siloctl backup DIR           writes a consistent copy of a running cluster into a new directory
-//	siloctl verify DIR           reads a whole backup, and describes it
-//	siloctl restore DIR DATADIR  makes the data directory of a new cluster's first silo from a backup
+//	siloctl verify DIR           checks the integrity of a backup, and describes it
+//	siloctl restore DIR DATADIR  creates the data directory of a new cluster's first silo from a backup
 //
-// The last two ask no silo. They accept the flags that say how to reach one, and ignore them.
+// The last two do not contact any silo. They accept the connection flags, and ignore them.
 //
 // Six show and change stored values as JSON, without the application's binary. They are for administrators:
 //
@@ -46,20 +46,20 @@
 //	siloctl get KIND KEY         what a grain, a variable or a run has stored, or a view
 //	siloctl put KIND KEY JSON    replaces a state, a set, a map or a register, if it still has the tag that --if names
 //	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup; --entries: a map or a set as a table
-//	siloctl import FILE          stores those of such a file
-//	siloctl erase KIND KEY…      deletes grains, runs and variables, and removes their bytes from all silos
+//	siloctl import FILE          loads such a file
+//	siloctl erase KIND KEY…      deletes grains, runs and variables, and purges their data from the disks of all silos
 //
 // One is about sagas, and acts as a client of the cluster:
 //
 //	siloctl sagas [SAGA]         the unfinished runs; with show, resume, cancel or abandon SAGA ID, one of them
 //
-// One is about background work that was given up, and is for administrators:
+// One is about background work that has run out of attempts, and is for administrators:
 //
 //	siloctl dead-letters         the events, durable calls and ticks; with show, retry or drop ID, those letters
 //
-// One follows a change of the application:
+// One shows the progress of a schema change:
 //
-//	siloctl migrations           how far stored values are converted or moved, and when old ones are gone; --wait waits
+//	siloctl migrations           how many stored values are converted or moved; --wait waits until no old ones remain
 //
 // The exit code is 0 if the cluster is healthy, or the command succeeded; 1 if not (standard error and the document
 // say why); 2 if the command line is wrong; and 3 if no silo answered. Background work that fails is a warning, and
@@ -69,11 +69,11 @@
 // has none. The command sagas calls grains, so it is a client.
 //
 // The commands sagas and dead-letters, and those for stored values, require a majority. Just after a start, the command
-// grains may show no active grains: when a silo joins, the grains whose slots move to it end until their next call.
+// grains may show no active grains: when a silo joins, the grains whose slots move to it are deactivated until their next call.
 //
 // # CSV
 //
-// A table comes back from a spreadsheet as it was. Export puts an apostrophe before these, and import takes it off:
+// A table survives a round trip through a spreadsheet unchanged. Export prefixes these with an apostrophe, which import removes:
 //
 //   - A text that begins like a formula, a number, an amount or a date, or with an apostrophe: '=1+1, '007.
 //   - A number with more than two decimals, with an exponent, or with more than 11 digits (8 before a point): '1.234,

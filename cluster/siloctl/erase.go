@@ -15,19 +15,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster"
 )
 
-const eraseHelp = `Deletes the states, journals, reminders and dead letters of grains, and finished runs of sagas. Then each
-silo replaces the logs, snapshots and tables that had them. Give all keys of a person at once, up to 256, and stop
-what calls them first. The silos log the order with your name, and without the keys.
+const eraseHelp = `Deletes the states, journals, reminders and dead letters of grains, and finished runs of sagas. Each silo then
+rewrites the logs, snapshots and tables that contained them. First stop whatever calls these grains, and then pass
+all keys of one person in one command, up to 256. The silos log the command with your name, but without the keys.
 
-It also deletes variables of families. Their keys can never be used again, so check the spelling.
-With a store of files and a key it deletes that file, and all bytes that the key has had.
-With a stream and a key it deletes the events of that key. Name them before the grains that receive them.
+It also deletes variables in families. Their keys can never be used again, so check the spelling.
+Given a file store and a key, it deletes that file, and all earlier contents of that key.
+Given a stream and a key, it deletes the events of that key. List streams before the grains that subscribe to them.
 
 Global variables are erased in all linked regions. The grains and other variables of those regions are not touched.
 
-It refuses a grain with durable calls that wait or are dead letters, because they may be owed to others.
+It refuses to erase a grain whose durable calls are pending or are dead letters, because others may depend on them.
 
-The exit code is 0 only if all silos have done it. Otherwise the command says what remains, and can be repeated.
+The exit code is 0 only if all silos have finished. Otherwise the command says what remains, and you can repeat it.
 
 ` + notErased + "\n"
 
@@ -35,7 +35,7 @@ const notErased = "Not erased: devices that stay offline, the keys and events of
 
 func eraseFlags(f *flag.FlagSet, o *dataOptions) {
 	f.BoolVar(&o.yes, "yes", false, "confirm that this cannot be undone")
-	f.BoolVar(&o.dropCalls, "drop-calls", false, "give up durable calls that wait or are dead letters: they are never made")
+	f.BoolVar(&o.dropCalls, "drop-calls", false, "discard durable calls that are pending or are dead letters, so that they never run")
 	f.DurationVar(&o.wait, "wait", time.Minute, "how long to wait for other regions to confirm, as a `duration`")
 }
 

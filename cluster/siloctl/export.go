@@ -22,15 +22,15 @@ import (
 // a writer of package files. States that a provider keeps outside of the ledger are in no backup: they are reported as
 // missing, or read afterwards with --providers.
 
-const exportHelp = `FILE is a new file, or - for standard output. Without --backup the command takes a backup into a directory beside
-FILE, and removes that afterwards. So all silos must be up, and the disk needs room for it. FILE is of one moment.
+const exportHelp = `FILE is a new file, or - for standard output. Without --backup, the command takes a temporary backup in a directory
+next to FILE. So all silos must be up, and the disk needs room for that backup. FILE is a point-in-time snapshot.
 
-JSON Lines has a line for each state, event, reminder, durable call, variable and run. CSV has one state of one
---kind, with a column for each field. An apostrophe stands before what a spreadsheet would run or change.
-With --entries, CSV has a map or a set, with a row for each entry and a column for each field.
+JSON Lines has one line per state, event, reminder, durable call, variable and run. CSV contains one state of one
+--kind, with one column per field. Cells that a spreadsheet would evaluate or alter are prefixed with an apostrophe.
+With --entries, CSV contains a map or a set, with one row per entry and one column per field.
 
-States that Config.States keeps outside of the ledger are exported only with --providers. They are read one by one
-after the backup, so they are not of its moment. The exit code is 1 if any are missing.
+States that Config.States stores outside the ledger are exported only with --providers. They are read one by one
+after the backup, so they are not part of the snapshot. The exit code is 1 if any are missing.
 `
 
 type exportOptions struct {
@@ -39,14 +39,14 @@ type exportOptions struct {
 }
 
 func exportFlags(f *flag.FlagSet, o *dataOptions) {
-	f.Func("kind", "export only the kind of this `name`; give it again for more", func(name string) error {
+	f.Func("kind", "export only the kind with this `name`; repeat the flag for several kinds", func(name string) error {
 		o.kinds = append(o.kinds, name)
 		return nil
 	})
-	f.StringVar(&o.state, "state", "", "export only the field of this `name`, of one --kind")
-	f.StringVar(&o.backup, "backup", "", "read the backup in this `directory`, and ask no silo")
-	f.BoolVar(&o.providers, "providers", false, "also read the states that are outside of the ledger, each at its own moment")
-	f.BoolVar(&o.entries, "entries", false, "write the map or the set of --kind as CSV, with a row for each entry")
+	f.StringVar(&o.state, "state", "", "export only the field with this `name`; requires exactly one --kind")
+	f.StringVar(&o.backup, "backup", "", "read the backup in this `directory`, instead of contacting the silos")
+	f.BoolVar(&o.providers, "providers", false, "also export the states stored outside the ledger, which are not part of the snapshot")
+	f.BoolVar(&o.entries, "entries", false, "write the map or the set of --kind as CSV, with one row per entry")
 	f.StringVar(&o.format, "format", "", "`jsonl` or csv (default: csv if FILE ends with .csv)")
 }
 

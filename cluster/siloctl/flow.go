@@ -17,31 +17,31 @@ import (
 // This file has the flags and the tables of the command flow, which shows the running dataflow graph. program.command gets
 // the graph from cluster.Inspect, as Report.Flow. svg.go draws the same graph for --svg.
 
-const flowHelp = `The first table has the sources, the operators with the size of their outputs, and the copies that readers
-on silos use. Readers in clients are not shown. An operator starts at its first reader.
+const flowHelp = `The first table lists the sources, the operators with the sizes of their outputs, and the copies that readers
+on silos use. Readers in clients are not shown. An operator starts when it is first read.
 
-  NAME (2/4)    one part of a node that is split by key; a node of the kind gather unites the parts
+  NAME (2/4)    one partition of a node that is split by key; a node of the kind gather combines the partitions
   NAME (local)  the silo computes it from its own replicas, for readers that are cut off
   NAME (copy)   the copy of the output that the readers on the silo share
-  NAME@CODE     builds that run side by side compute the node differently; each code is one of the ways
+  NAME@CODE     the running builds compute the node differently; each CODE identifies one version
 
-The second table has the edges. The silos are asked twice, --interval apart.
+The second table lists the edges. The silos are sampled twice, --interval apart.
 
-  rate          elements added or removed each second; snapshots do not count
+  rate          elements added or removed per second, excluding snapshots
   lag           the time from the arrival of the last change at the receiver's silo until it was applied;
-                0 if the edge is idle; if it is behind, the time since it was known to be up to date
+                0 if the edge is idle; if it is behind, the time since it was last known to be up to date
 
 States other than running:
 
   starting      it has no output yet
-  behind        it has not been known to be up to date for over a second
-  cut off       a node before it is out of reach; detected only if all sources are Everywhere
-  failed        it has failed, and is tried again; the edges into it are closed
-  absent        it is asked for, but does not run on its silo
-  unknown       its silo did not tell
+  behind        it was last known to be up to date more than a second ago
+  cut off       an upstream node is unreachable; detected only if all sources are Everywhere
+  failed        it has failed and is being retried; its incoming edges are closed
+  absent        it has been requested, but is not running on its silo
+  unknown       its silo did not report it
 
-The exit code is 1 if a node has failed or is cut off. The reason for a failure may quote an element, so only
-those in Config.Operators are told it. The picture never has it.
+The exit code is 1 if a node has failed or is cut off. The error of a failed node may quote an element, so it is
+shown only to the administrators in Config.Operators. It never appears in the picture.
 
 `
 
@@ -56,7 +56,7 @@ func flowFlags(f *flag.FlagSet, interval *time.Duration, svg *string) {
 		}
 		return nil
 	})
-	f.Func("svg", "also draw the graph into this `file`, which is replaced", func(path string) error {
+	f.Func("svg", "also draw the graph into this `file`, which is overwritten if it exists", func(path string) error {
 		if *svg = path; path == "" || path[0] == '-' {
 			return errors.New("the name of a file is needed: flow.svg")
 		}

@@ -25,25 +25,26 @@ import (
 // send notes each line in a progress file (import_progress.go) before the line leaves. When the command is repeated, such
 // lines are only compared with their states.
 
-const importHelp = `FILE has JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos check the whole
-file first, and the command names the line of an error. --check stops there, writes nothing, and prints the counts that
-the import would have. Otherwise the command stores each txn.State and grains.State by itself, as put does:
+const importHelp = `FILE contains JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos validate the
+whole file first, and the command reports the line of any error. With --check, it then writes nothing, and prints what
+the import would do. Otherwise the command stores each txn.State and grains.State separately, as put does:
 
-  not stored, and no tag in the line   it is created
-  not stored, but a tag in the line    it is kept so: it was cleared, or this is another cluster. --create makes it
+  not stored, and the line has no tag  it is created
+  not stored, but the line has a tag   it is kept absent: it was cleared, or this is another cluster. --create creates it
   stored with the file's value         it is unchanged
   stored with the line's tag           it is replaced
   stored with any other value          it is kept. --overwrite replaces it
 
-The sets, maps and registers of an export take --variables. Replacing one removes all that its line lacks, on devices too.
+To import the sets, maps and registers of an export, pass --variables. Replacing one removes every element that is not
+in its line, on devices too.
 
-With --entries, FILE is CSV with a row for each entry of the map or the set of --kind. The table above then applies to each
-entry. Entries that the file lacks are not removed.
+With --entries, FILE is CSV with one row per entry of the map or the set that --kind names. The table above then applies
+to each entry. Entries that are not in the file are not removed.
 
-If a silo fails, the lines that it had are not stored again. Those whose values are not there are named as in doubt.
-The exit code is 1 if a state was kept or is in doubt.
-After an interruption, run the command again. FILE.progress tells it which lines it must not store again.
-CSV may have commas, semicolons or tabs, a title above the header, and columns in any order.
+If a silo fails, the lines that were sent to it are not sent again. Those whose values are not found afterwards are
+reported as in doubt. The exit code is 1 if a state was kept or is in doubt.
+After an interruption, run the command again. FILE.progress records the lines that must not be stored twice.
+CSV may be separated by commas, semicolons or tabs, and may have a title above the header and columns in any order.
 `
 
 type importOptions struct {
@@ -57,33 +58,33 @@ type importOptions struct {
 }
 
 func importFlags(f *flag.FlagSet, o *dataOptions) {
-	f.StringVar(&o.kind, "kind", "", "store the states under the kind of this `name`; CSV requires it")
-	f.StringVar(&o.state, "state", "", "the `name` of the field that CSV has, if the kind has several")
-	f.BoolVar(&o.rule.Create, "create", false, "make states that are not stored, although their lines have tags")
-	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "make or replace states whatever their tags are")
+	f.StringVar(&o.kind, "kind", "", "store the states under the kind with this `name`; CSV requires it")
+	f.StringVar(&o.state, "state", "", "the `name` of the field that the CSV file contains, if the kind has several")
+	f.BoolVar(&o.rule.Create, "create", false, "create missing states even if their lines have tags")
+	f.BoolVar(&o.rule.Overwrite, "overwrite", false, "create or replace states regardless of their tags")
 	dropFlag(f, o)
-	f.BoolVar(&o.check, "check", false, "only check the file, and say what the import would do")
-	f.BoolVar(&o.entries, "entries", false, "read CSV with a row for each entry of the map or the set of --kind")
-	f.BoolVar(&o.allowEmpty, "allow-empty", false, "accept an empty file, which is how JSON Lines without records is exported")
-	f.BoolVar(&o.skipOthers, "skip-others", false, "leave out events, reminders, durable calls, runs, and the variables that --variables does not take")
-	f.BoolVar(&o.variables, "variables", false, "also store the sets, maps and registers of an export")
-	f.IntVar(&o.fromLine, "from-line", 1, "leave out the lines before this `number`")
-	f.StringVar(&o.progressFile, "progress", "", "the `file` that notes which lines were sent, until the import is done (default FILE.progress)")
-	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16: windows-1252")
-	f.Func("dates", "the `order` in a date such as 01/02/2026: dmy or mdy", func(order string) error {
+	f.BoolVar(&o.check, "check", false, "dry run: validate the file, and print what the import would do")
+	f.BoolVar(&o.entries, "entries", false, "read CSV with one row per entry of the map or the set of --kind")
+	f.BoolVar(&o.allowEmpty, "allow-empty", false, "accept an empty file, which a JSON Lines export without records produces")
+	f.BoolVar(&o.skipOthers, "skip-others", false, "skip events, reminders, durable calls, runs, and the variables that --variables does not cover")
+	f.BoolVar(&o.variables, "variables", false, "also import the sets, maps and registers of an export")
+	f.IntVar(&o.fromLine, "from-line", 1, "skip the lines before this `number`")
+	f.StringVar(&o.progressFile, "progress", "", "the `file` that records which lines were sent, until the import is done (default FILE.progress)")
+	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16, such as windows-1252")
+	f.Func("dates", "the `order` of day and month in a date such as 01/02/2026: dmy or mdy", func(order string) error {
 		if o.spelling.Dates = order; order != "dmy" && order != "mdy" {
 			return errors.New("it is neither dmy nor mdy")
 		}
 		return nil
 	})
-	f.Func("decimal", "the decimal `sign` in a number such as 1.500: . or , (default without --entries: . between commas, and , between semicolons)", func(sign string) error {
+	f.Func("decimal", "the decimal `separator` in a number such as 1.500: . or , (default without --entries: a point in comma-separated files, a comma in semicolon-separated ones)", func(sign string) error {
 		if o.spelling.Decimal = sign; sign != "." && sign != "," {
 			return errors.New("it is neither a point nor a comma")
 		}
 		return nil
 	})
 	o.spelling.Zone = time.UTC
-	f.Func("zone", "the time `zone` of times without an offset: Europe/Berlin (default UTC)", func(name string) (err error) {
+	f.Func("zone", "the time `zone` of times without an offset, such as Europe/Berlin (default UTC)", func(name string) (err error) {
 		o.spelling.Zone, err = time.LoadLocation(name)
 		return err
 	})

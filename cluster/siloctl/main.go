@@ -68,12 +68,12 @@ type command struct {
 }
 
 var commands = []command{
-	{"status", "whether the cluster is healthy, and if not, why, and what to do", cluster.Inspection{Schema: true}, printStatus},
-	{"members", "the silos, their states and their part in the logs", cluster.Inspection{}, printMembers},
-	{"grains", "active grains, variables and operators by kind and silo, and the longest turns", cluster.Inspection{Grains: true}, printGrains},
-	{"slots", "the slots that each silo holds, and those that are moving", cluster.Inspection{}, printSlots},
-	{"flow", "the running dataflow graph, with rate and lag for each edge; --svg draws it", cluster.Inspection{Flow: flowInterval}, printFlow},
-	{"schema", "the kinds, whether the running builds declare them and agree, and undeclared data", cluster.Inspection{Schema: true}, printSchema},
+	{"status", "show whether the cluster is healthy, with the cause and the next step for each problem", cluster.Inspection{Schema: true}, printStatus},
+	{"members", "list the silos, with their states and their roles in the Raft logs", cluster.Inspection{}, printMembers},
+	{"grains", "count active grains, variables and operators per kind and silo, and list the longest-running calls", cluster.Inspection{Grains: true}, printGrains},
+	{"slots", "show how many slots each silo holds, and which slots are moving", cluster.Inspection{}, printSlots},
+	{"flow", "show the running dataflow graph, with the rate and lag of each edge; --svg draws it", cluster.Inspection{Flow: flowInterval}, printFlow},
+	{"schema", "list the kinds, whether the running builds agree on them, and any undeclared data", cluster.Inspection{Schema: true}, printSchema},
 }
 
 // options are the flags, the same for all commands.
@@ -151,7 +151,7 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 	}
 	if c.name == "status" {
 		help = statusHelp
-		f.BoolVar(&o.strict, "strict", false, "exit with 1 if the cluster is degraded too")
+		f.BoolVar(&o.strict, "strict", false, "also exit with 1 if the cluster is only degraded")
 	}
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
@@ -189,9 +189,9 @@ func (p program) command(ctx context.Context, c command, args []string) int {
 	return code
 }
 
-const statusHelp = `A problem keeps silos from serving: the cluster is not healthy. A trouble is background work that
-fails, such as a reminder, a view or a provider: the cluster is degraded. Troubles are printed as
-warnings, and leave the exit code at 0, so that an upgrade that mends them can go on.
+const statusHelp = `A problem prevents silos from serving, and makes the cluster unhealthy. A health warning ("trouble" in the
+output) means that background work keeps failing, such as a reminder, a view or a provider. The cluster is then
+degraded. Warnings leave the exit code at 0, so that they do not block an upgrade that fixes them.
 
 `
 
@@ -285,15 +285,15 @@ const readTimeout = 10 * time.Second
 func newFlags(name string, o *options, timeout time.Duration) *flag.FlagSet {
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard) // the caller of Parse prints errors and help
-	f.StringVar(&o.silos, "silos", "", "`where` to find silos (one that answers is enough): host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosVariable+")")
-	f.StringVar(&o.listen, "listen", "", "`host:port` of this machine at which silos reach this command (default: the address that faces\nthem, any free port)")
+	f.StringVar(&o.silos, "silos", "", "`where` to find silos (one reachable silo is enough): host:port,host:port or dns:name:port,\ndns+srv:_service._tcp.name, file:/path, nats://host:port/name (default $"+silosVariable+")")
+	f.StringVar(&o.listen, "listen", "", "`host:port` of this machine at which silos connect back to this command (default: the local\naddress on the route to them, and any free port)")
 	f.StringVar(&o.tls.Cert, "cert", "", "`file` with your certificate, in PEM (default $MARTINELLI_CERT)")
 	f.StringVar(&o.tls.Key, "key", "", "`file` with the private key of --cert, in PEM (default $MARTINELLI_KEY)")
 	f.StringVar(&o.tls.CA, "ca", "", "`file` with the certificate of the CA that all nodes trust, in PEM (default $MARTINELLI_CA)")
 	f.StringVar(&o.tls.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")
-	f.BoolVar(&o.trust, "trust-network", false, "connect without certificates to silos on other machines")
+	f.BoolVar(&o.trust, "trust-network", false, "allow connections without TLS to silos on other machines")
 	o.timeout = timeout
-	f.Func("timeout", fmt.Sprintf("`duration` that the command may take: 5s, 2m (default %v)", timeout), func(text string) (err error) {
+	f.Func("timeout", fmt.Sprintf("maximum `duration` of the command, such as 5s or 2m (default %v)", timeout), func(text string) (err error) {
 		if o.timeout, err = time.ParseDuration(text); err != nil {
 			return fmt.Errorf("a number with a unit is needed: 5s, 2m")
 		}
@@ -315,13 +315,13 @@ const exitCodesHelp = `
 Exit codes:
   0  the cluster is healthy, or the command succeeded
   1  the cluster is not healthy, or the command failed; standard error says why
-  2  the command line is wrong
+  2  the command line is invalid
   3  no silo answered
 `
 
 func usage() string {
 	var b strings.Builder
-	b.WriteString("siloctl shows the state of a cluster and its data, changes which silos belong to it, and makes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nCommands that only read:\n")
+	b.WriteString("siloctl shows the state of a cluster and its data, changes its membership, and takes backups.\n\n  siloctl COMMAND --silos WHERE [flags]\n\nRead-only commands:\n")
 	for _, c := range commands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name, c.about)
 	}
@@ -336,7 +336,7 @@ func usage() string {
 	for _, c := range dataCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
-	b.WriteString("\nCommands that need no silo:\n")
+	b.WriteString("\nCommands that need no running cluster:\n")
 	for _, c := range localCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}

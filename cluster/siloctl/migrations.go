@@ -23,17 +23,17 @@ import (
 // can wait for it.
 
 const (
-	migrationsAbout = "how far stored values are converted or moved, and when the old ones are gone"
-	migrationsHelp  = `Each line is a migration (//grain:migrate) of the silos' builds, or a kind that their state.Move concerns.
+	migrationsAbout = "show the progress of converting or moving stored values, and whether old values remain"
+	migrationsHelp  = `Each line is a migration (//grain:migrate) in the silos' builds, or a kind that their state.Move applies to.
 
-  waiting  for silos with an older build, or with another Config.States
-  running  the silos convert or move the values that no grain has saved yet
-  failing  some values have failed, and are tried again. Administrators are shown their keys
-  on use   no backfill reaches the values: keep the migration, or the state.Move
-  done     no old value is left: the migration, or the old provider, may be removed
+  waiting  some silos still have an older build, or a different Config.States
+  running  the silos are converting or moving the values that no grain has saved yet
+  failing  some values have failed and are being retried. Administrators see their keys
+  on use   no backfill reaches these values, so keep the migration or the state.Move
+  done     no old value remains, so you can remove the migration or the old provider
 
-The exit code is 1 if a line is failing. With --wait it is 0 only if all lines are done or on use, and all silos
-that are up have told.
+The exit code is 1 if a line is failing. With --wait, it is 0 only if all lines are "done" or "on use", and all
+running silos have reported.
 `
 	// migrationsWait is how long --wait waits by default, and migrationsEvery how often it asks.
 	migrationsWait, migrationsEvery = 24 * time.Hour, time.Second
@@ -47,7 +47,7 @@ type migrationAdmin interface {
 func (p program) migrations(ctx context.Context, args []string) int {
 	var o orderOptions
 	f := newFlags("migrations", &o.options, readTimeout)
-	wait := f.Bool("wait", false, "wait until all are done, for a day or for --timeout, and say how far they are on standard error")
+	wait := f.Bool("wait", false, "wait until all are done, at most one day or --timeout, and print progress on standard error")
 	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator (default: the value of $"+secretVariable+")")
 	switch err := f.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):

@@ -39,27 +39,27 @@ type order struct {
 }
 
 var orders = []order{
-	{"drain", "ADDR|ID", "move everything from a silo to the others, then stop it", drainHelp,
+	{"drain", "ADDR|ID", "move a silo's work to the other silos, then shut it down gracefully", drainHelp,
 		func(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
 			return orderResult{message: "silo " + o.argument + " has left the cluster, and holds nothing any more"}, to.Drain(ctx, o.argument, tell)
 		}},
-	{"remove", "ADDR|ID", "remove a silo's store from the cluster for good", removeHelp,
+	{"remove", "ADDR|ID", "remove a silo's store (its data directory) from the cluster permanently", removeHelp,
 		func(ctx context.Context, to admin, o orderOptions, tell func(cluster.Progress)) (orderResult, error) {
 			return orderResult{message: "store " + o.argument + " is removed from the cluster: its directory can never come back"}, to.Remove(ctx, o.argument, o.force, tell)
 		}},
-	{"return-rights", "ID", "return the rights of a removed store to bounded counters", rightsHelp,
+	{"return-rights", "ID", "reclaim the rights to bounded counters that a removed store held", rightsHelp,
 		func(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
 			return orderResult{message: "the other silos may use the rights of store " + o.argument}, to.ReturnRights(ctx, o.argument)
 		}},
-	{"init", "ADDR,ADDR,…", "found a cluster of silos that wait for this", initHelp,
+	{"init", "ADDR,ADDR,…", "bootstrap a cluster from silos that are waiting for this command", initHelp,
 		func(ctx context.Context, to admin, o orderOptions, _ func(cluster.Progress)) (orderResult, error) {
 			id, err := to.Init(ctx, o.list())
 			return orderResult{cluster: id, message: fmt.Sprintf("cluster %s is founded by %s", id, strings.Join(o.list(), ", "))}, err
 		}},
 	{"backup", "DIR", "write a consistent copy of a running cluster into a new directory", backupHelp, backUp},
-	{"remove-region", "NAME", "end the links with another region", removeRegionHelp, removeRegion},
-	{"relink-region", "NAME", "link a region again that was removed", relinkRegionHelp, relinkRegion},
-	{"drop-global", "NAME", "delete a global variable or family in all regions, for good", dropGlobalHelp, dropGlobal},
+	{"remove-region", "NAME", "unlink another region", removeRegionHelp, removeRegion},
+	{"relink-region", "NAME", "link a removed region again", relinkRegionHelp, relinkRegion},
+	{"drop-global", "NAME", "permanently delete a global variable or family in all regions", dropGlobalHelp, dropGlobal},
 }
 
 // confirmations has the orders that destroy something: why they ask, and the question about their argument.
@@ -70,30 +70,31 @@ var confirmations = map[string]struct{ why, question string }{
 }
 
 const (
-	drainHelp = `Name the silo by its address or its store id. It moves its grains to the other silos, each when its current
-call has ended, and then its process ends as after SIGTERM. Its data directory stays: start the silo again
-with it, and it comes back. The command waits until the silo has left the cluster. It is refused if no other
+	drainHelp = `Specify the silo by its address or its store id. It moves each of its grains to another silo as soon as the grain's
+current call has finished, and then exits as it would after SIGTERM. Its data directory is kept: restart the silo
+with it to rejoin the cluster. The command waits until the silo has left the cluster. It is refused if no other
 active silo hosts the same kinds of grains.
 `
-	removeHelp = `A store is what a silo keeps in its data directory. Name it by its id or by the silo's address. Once it is
-removed, no silo can start with its directory again. Keep the directory of a silo that was not drained: it may
-have the only copy of some writes to variables.
+	removeHelp = `A store is the data directory of a silo. Specify it by its id or by the silo's address. Once it is removed, no silo
+can start with that directory again. If the silo was not drained, keep the directory: it may have the only copy of
+some writes to variables.
 
-Drain the silo first. A silo that still runs is removed only with --force: its calls are cut off. The command
-waits until the silo has left the cluster and its logs. It is refused if a majority of the voting silos would
-then be missing. In that case start the silos that do not answer again, or first remove those that are gone for
-good. At a terminal the command asks for confirmation; without one it requires --yes.
+Drain the silo first. Removing a running silo requires --force, and interrupts its calls. The command waits until
+the silo has left the cluster and its Raft logs. It is refused if the remaining voting silos would lack a majority.
+In that case, restart the unreachable silos, or first remove those that are permanently lost.
+In a terminal, the command asks for confirmation. Otherwise it requires --yes.
 `
-	rightsHelp = `The rights of a removed store to bounded counters return by themselves if its silo was drained or stopped in order.
-Any other may be cut off, and go on taking. siloctl status names such a store once rights are missed.
+	rightsHelp = `A removed store's rights to bounded counters are returned automatically if its silo was drained or shut down
+gracefully. Any other silo might only be partitioned from the cluster, and still be using its rights. siloctl status
+names such a store once its rights are needed.
 
-Make sure that the silo does not run, and give the id of its store. What it has taken without telling another silo
-can then be taken again.
+Make sure that the silo is not running, and pass the id of its store. Any amount that it took without replicating the
+change to another silo can then be taken a second time.
 `
-	initHelp = `This is for silos that were started with a Config.Join that is no list (dns:, file: or nats:) and without
-Config.Expect. They wait for this command. Name each by the address that it advertises. Each is asked first, and
-nothing happens unless all of them answer and agree. Silos that are started later join the cluster. If the command
-is interrupted, repeat it with the same list.
+	initHelp = `Silos wait for this command if they were started without Config.Expect, and with a Config.Join that uses discovery
+(dns:, file: or nats:) instead of a list. Specify each silo by its advertised address. The command contacts all of
+them first, and does nothing unless they all answer and agree. Silos that start later join the cluster. If the
+command is interrupted, repeat it with the same list.
 `
 )
 
@@ -140,14 +141,14 @@ func newOrderFlags(name string, o *orderOptions) *flag.FlagSet {
 	f := newFlags(name, &o.options, timeout)
 	if name == "backup" {
 		f.StringVar(&o.base, "base", "", "store only what has changed since the backup in this `directory`")
-		f.BoolVar(&o.partial, "partial", false, "back up although silos are dead, without the writes that only they have")
+		f.BoolVar(&o.partial, "partial", false, "back up even if silos are down, without the writes that only they have")
 	}
-	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator. If the silos\nuse certificates, it counts only with the certificate of a silo (default: the value of $"+secretVariable+")")
+	f.StringVar(&o.secretFile, "secret-file", "", "`file` with the cluster's secret, which proves that you are an administrator. If the silos\nuse certificates, it is accepted only with a silo's certificate (default: the value of $"+secretVariable+")")
 	if _, asks := confirmations[name]; asks {
-		f.BoolVar(&o.yes, "yes", false, "do not ask")
+		f.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	}
 	if name == "remove" {
-		f.BoolVar(&o.force, "force", false, "remove a silo that lives, too")
+		f.BoolVar(&o.force, "force", false, "remove the silo even if it is still running")
 	}
 	return f
 }

@@ -24,18 +24,18 @@ type regionAdmin interface {
 }
 
 const (
-	removeRegionHelp = `This region then exchanges nothing with that one, and keeps no log for it. Its writes that no other region has
-fetched stay there. No erasure reaches it: destroy its directories and backups. Give the command in each region
-that remains, and then change the secret: with it, the removed region can pass for any other. The command
-relink-region takes the removal back.
+	removeRegionHelp = `This region stops replicating with the removed one, and no longer keeps a log for it. Writes that no other region has
+fetched remain only in the removed region. Erasures no longer reach it, so destroy its directories and backups. Run
+the command in each remaining region, and then rotate the regions' secret: with the old one, the removed region can
+impersonate any other. The command relink-region undoes the removal.
 `
-	relinkRegionHelp = `The name then belongs to the first cluster that answers at its address. That may be a new one. Both regions
-catch up. Give the command in each region that has removed it.
+	relinkRegionHelp = `The region's name is assigned to the first cluster that answers at its address, which may be a new cluster. Both
+regions then catch up. Run the command in each region that has removed it.
 `
-	dropGlobalHelp = `Stop writing the variable in all regions, and replace its declaration by //grain:dropped in all builds. Then give
-this command in one region that has had it. All its data is deleted in all regions, and its name cannot be used
-again. The command is refused while a silo of this region declares it. A later erase in each region removes its
-bytes from the files.
+	dropGlobalHelp = `Stop writing to the variable in all regions, and replace its declaration with //grain:dropped in all builds. Then run
+this command in one region that had the variable. All its data is deleted in all regions, and its name cannot be used
+again. The command is refused while a silo of this region still declares it. A later siloctl erase in each region
+purges its data from the disks.
 `
 )
 
