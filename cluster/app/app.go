@@ -93,12 +93,12 @@ func run(ctx context.Context, c Config, args []string, getenv func(string) strin
 
 func usage() string {
 	text := fmt.Sprintf(`Usage:
-  %[1]s              serve
+  %[1]s              run the server
   %[1]s backup       back up the running server into BACKUPS
-  %[1]s verify DIR   read a whole backup
-  %[1]s restore DIR  make DATA from a backup
+  %[1]s verify DIR   check the integrity of a backup
+  %[1]s restore DIR  create DATA from a backup
 
-Settings, from the environment:`, filepath.Base(os.Args[0]))
+Environment variables:`, filepath.Base(os.Args[0]))
 	for _, v := range envVars {
 		text += fmt.Sprintf("\n  %s=%s\n      %s", v.name, v.example, v.about)
 	}

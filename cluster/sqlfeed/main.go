@@ -24,12 +24,12 @@ import (
 
 const exitFailed, exitUsage = 1, 2
 
-const about = `sqlfeed keeps a copy of what a cluster's grains and sagas store in PostgreSQL. It is for administrators.
+const about = `sqlfeed maintains a PostgreSQL copy of what a cluster's grains and sagas store. It is for administrators.
 
   sqlfeed --silos WHERE --postgres URL [flags]
 
-It runs until it is stopped, and tries again when silos or the database fail. The exit code is 1 after
-a failure that needs you, and 2 if the command line is wrong.
+It runs until it is stopped, and retries when silos or the database fail. The exit code is 1 after
+a failure that needs manual intervention, and 2 if the command line is invalid.
 
 Flags:
 `
@@ -71,13 +71,13 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 		*value = getenv(variable)
 	}
 	inherit(&database, "postgres", "MARTINELLI_POSTGRES", "`URL` of the database. A password may be in $PGPASSWORD or ~/.pgpass")
-	inherit(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as siloctl takes it. Name several")
+	inherit(&c.Silos, "silos", "MARTINELLI_SILOS", "`where` to find silos, as for siloctl. List several, for failover")
 	inherit(&c.TLS.Cert, "cert", "MARTINELLI_CERT", "`file` with an administrator's certificate, in PEM")
 	inherit(&c.TLS.Key, "key", "MARTINELLI_KEY", "`file` with the private key of --cert")
 	inherit(&c.TLS.CA, "ca", "MARTINELLI_CA", "`file` with the certificate of the cluster's CA")
 	flags.StringVar(&c.TLS.SiloName, "silo-name", "", "the DNS `name` in the certificates of silos (default "+actor.DefaultSiloName+")")
-	flags.StringVar(&c.Listen, "listen", "", "`host:port` at which silos reach this command (default: the address that faces them)")
-	flags.BoolVar(&c.TrustNetwork, "trust-network", false, "connect without certificates to silos on other machines")
+	flags.StringVar(&c.Listen, "listen", "", "`host:port` at which silos connect back to this command (default: the local address on the route to them)")
+	flags.BoolVar(&c.TrustNetwork, "trust-network", false, "allow connections without TLS to silos on other machines")
 	flags.Func("secret-file", "`file` with the cluster's secret (default: the value of $MARTINELLI_SECRET)", func(name string) error {
 		b, err := os.ReadFile(name)
 		if f.secret = string(bytes.TrimRight(b, "\r\n")); err == nil && f.secret == "" {
@@ -89,10 +89,10 @@ func parse(args []string, getenv func(string) string, stdout io.Writer) (_ *feed
 		f.kinds = slices.Compact(slices.Sorted(slices.Values(append(f.kinds, strings.Split(names, ",")...))))
 		return nil
 	})
-	flags.StringVar(&f.schema, "schema", "martinelli", "`name` of the schema in PostgreSQL that gets the tables")
-	flags.DurationVar(&f.every, "every", time.Second, "the pause between two updates")
-	flags.BoolVar(&f.once, "once", false, "bring the tables up to date, and end")
-	flags.BoolVar(&f.fresh, "fresh", false, "replace what the tables have by a fresh copy: after a restore, or for other kinds")
+	flags.StringVar(&f.schema, "schema", "martinelli", "`name` of the PostgreSQL schema for the tables")
+	flags.DurationVar(&f.every, "every", time.Second, "the interval between updates")
+	flags.BoolVar(&f.once, "once", false, "bring the tables up to date, and exit")
+	flags.BoolVar(&f.fresh, "fresh", false, "replace the contents of the tables with a fresh copy, after a restore or a change of kinds")
 	asJSON := flags.Bool("json", false, "print progress as JSON Lines")
 
 	var help strings.Builder

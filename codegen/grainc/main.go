@@ -19,38 +19,38 @@ implementations (structs that embed grains.Implements), structs of lattices, var
 It writes into each package:
 
   grain_gen.go    GetX for each interface, Key for each implementation, Grains and Shared, encoders,
-                  the methods of lattices; under build constraints also grain_gen.2.go and so on
-  grain_gen.lock  the numbers and types of all that is sent or stored; keep it under version control
+                  the methods of lattices; with build constraints, also grain_gen.2.go and so on
+  grain_gen.lock  the numbers and types of everything that is sent or stored; keep it under version control
 
-Packages are patterns as for the go command; the default is the current directory. grainc prints all errors,
-as file:line:col, with the fix.
+Packages are patterns, as for the go command. The default is the current directory. grainc prints each error
+with its position (file:line:col) and how to fix it.
 
 flags:
   -check        write nothing; list stale files, and fail if there are any
   -proto FILE   also describe the interfaces of one package in a .proto file, for other languages
   -ts FILE      also write the types and references of the packages in TypeScript
   -openapi FILE also describe their HTTP API in OpenAPI 3.1, as JSON
-  -serve LIST   limit these two to what the API serves: patterns as in silo.APIConfig, with commas between
+  -serve LIST   limit -ts and -openapi to what the API serves: comma-separated patterns, as in silo.APIConfig
   -strict       treat warnings as errors
 
-Changes of an existing lock file (added, removed, renamed, refused) are printed, one a line.
+Changes to an existing lock file (added, removed, renamed, refused) are printed, one per line.
 
-In the packages:
+Directives:
   //go:generate go tool grainc .
-  //grain:readonly    above a method that changes nothing: it runs in parallel with others of its kind
+  //grain:readonly    above a method that changes nothing: it runs in parallel with other read-only methods
   //grain:reentrant   above a method or an interface: other calls run while the method waits for a call
   //grain:oneway      above a method: callers do not wait for it
-  //grain:idempotent  above a method that may run twice: the call is repeated if its reply is lost
+  //grain:idempotent  above a method that may run twice: the call is retried if its reply is lost
   //grain:version 2   above a grain interface: shown in errors about incompatible builds
-  //grain:kind a.User above a grain interface: the name of its kind, where another package's is the same
+  //grain:kind a.User above a grain interface: sets the name of its kind, if the default collides with another package's
   //grain:idle 5m     above an implementation: how long its grains stay in memory without calls
-  //grain:was Old     above something that was called Old: it keeps the number of Old
+  //grain:was Old     above a declaration that was renamed from Old: it keeps the number of Old
   //grain:migrate     above a function that converts a stored type to its next version
   //grain:dropped variable taps
-                      anywhere: the stored data of that variable, field, state or kind is not needed
+                      anywhere: the stored data of that variable, field, state or kind is no longer needed
   //crdt:lattice      above a struct whose fields are lattices: makes the struct a lattice
 
-Exit codes: 0 success, 1 errors or stale files, 2 wrong command line.
+Exit codes: 0 success, 1 errors or stale files, 2 invalid command line.
 `
 
 func main() {

@@ -13,22 +13,22 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/martinelli/internal/process"
 )
 
-const usage = `usage: martinelli new [flags] DIRECTORY   make an application
-       go tool martinelli dev [flags]     run it, and build it again at each change
-       go tool martinelli build [flags]   make one program, with the page in it
+const usage = `usage: martinelli new [flags] DIRECTORY   create an application
+       go tool martinelli dev [flags]     run it, and rebuild it after each change
+       go tool martinelli build [flags]   build one executable, with the web page embedded
        go tool martinelli test [flags] [PACKAGES]
                                           run graintest.Explore with exact replay (default: ./...)
 
 flags of new:
-  --module PATH     the path of the Go module (default: example.com/ and the directory's name)
-  --no-web          make a service in Go alone, which needs no Node.js
+  --module PATH     the path of the Go module (default: example.com/ followed by the directory's name)
+  --no-web          create a Go-only service, which does not need Node.js
 
 flags of dev:
-  --http ADDRESS    a loopback address to serve at (default: 127.0.0.1:8080)
-  --fresh           begin without data. The old data, and lock files that refuse your change, are moved aside
+  --http ADDRESS    the loopback address to listen on (default: 127.0.0.1:8080)
+  --fresh           start with no data. The old data, and any lock files that reject your change, are moved aside
 
 flags of build:
-  -o FILE           where the program goes (default: bin/ and the module's name)
+  -o FILE           the output file (default: bin/ followed by the module's name)
   --target OS/ARCH  build for another system, such as linux/arm64 (default: GOOS and GOARCH)
 
 flags of test:
@@ -37,9 +37,9 @@ flags of test:
   --seed N          try only this seed
   --parallel N      how many seeds run at once (default: the number of CPUs, at most 4)
   --memory MIB      the memory limit per seed (default: 4096)
-  --timeout TIME    the limit of real time per seed (default: 5m)
+  --timeout TIME    the wall-clock time limit per seed (default: 5m)
 
-Exit codes: 0 success, 1 errors, 2 wrong command line.
+Exit codes: 0 success, 1 errors, 2 invalid command line.
 `
 
 func main() {

@@ -1,4 +1,4 @@
-// Command wasmc builds a program for browsers, as small as it gets. See docs/edge.md.
+// Command wasmc builds a WebAssembly program for browsers, optimized for size. See docs/edge.md.
 //
 // It writes main.wasm, Go's loader, and main.wasm.br. Plain go build works too, but gives a larger download that has the code
 // of silos.
@@ -38,20 +38,20 @@ import (
 const usage = `usage: go tool wasmc [flags] [package]
        go tool wasmc -worker [flags] [packages]
 
-wasmc compiles a package main for browsers. The default is the current directory. It writes:
+wasmc compiles a main package to WebAssembly for browsers. The default is the current directory. It writes:
 
   main.wasm      the program
-  main.wasm.br   the same in brotli; serve it as main.wasm, with "Content-Encoding: br"
+  main.wasm.br   the same, compressed with brotli; serve it as main.wasm, with "Content-Encoding: br"
   wasm_exec.js   Go's loader
 
 flags:
-  -o DIR        where the files go (default: site)
-  -quality N    of brotli, from 0 to 11 (default 11, which takes half a minute)
-  -tags A,B     more build tags
-  -worker       generate the main: the offline node of the TypeScript client, with the variables and views of the packages
-  -friends      with -worker: the node also exchanges changes with other browsers, by WebRTC
+  -o DIR        the output directory (default: site)
+  -quality N    the brotli compression level, from 0 to 11 (default: 11, which takes half a minute)
+  -tags A,B     additional build tags
+  -worker       build the offline node of the TypeScript client, with the variables and views of the packages
+  -friends      with -worker: the node also exchanges changes with other browsers over WebRTC
 
-Exit codes: 0 success, 1 errors, 2 wrong command line.
+Exit codes: 0 success, 1 errors, 2 invalid command line.
 `
 
 func main() {
