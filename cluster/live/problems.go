@@ -64,7 +64,7 @@ func (s *Snapshot) findProblems() {
 	s.checkVariables()
 	s.checkLoad()
 	if old := s.addrsWhere(func(x *Silo) bool { return x.Condition == OlderBuild }); len(old) > 0 {
-		s.addProblem(Note, old, "The totals leave out what runs there.", "%s an older build, which sends no figures.", subject(old, "runs", "run"))
+		s.addProblem(Note, old, "The totals exclude those silos.", "%s an older build, which sends no figures.", subject(old, "runs", "run"))
 	}
 	order := []Severity{Critical, Warning, Note}
 	slices.SortStableFunc(s.Problems, func(a, b Problem) int {
@@ -100,7 +100,7 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 	})
 	leased := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.Leased })) > 0
 	led := len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLeader })) > 0
-	const logs = "An election takes a few seconds. If this lasts, check that the silos reach each other at the port after their own."
+	const logs = "An election takes a few seconds. If this persists, check that the silos can reach each other's Raft port, which is their listening port plus one."
 	switch {
 	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !led):
 		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
@@ -123,18 +123,18 @@ func (s *Snapshot) checkLeases() {
 }
 
 func (s *Snapshot) checkMembers() {
-	const down = "A silo counts as down when it dies, stops or is cut off. Start it again, or remove it for good with siloctl remove."
+	const down = "A silo counts as down when it crashes, stops or is unreachable. Restart it, or remove it permanently with siloctl remove."
 	if voters := s.addrsWhere(func(x *Silo) bool { return x.Condition == Down && x.Voter }); len(voters) > 0 {
-		s.addProblem(Critical, voters, "The cluster misses a vote. "+down, "%s down.", subject(voters, "is", "are"))
+		s.addProblem(Critical, voters, "The cluster is missing a voter. "+down, "%s down.", subject(voters, "is", "are"))
 	}
 	if others := s.addrsWhere(func(x *Silo) bool { return x.Condition == Down && !x.Voter }); len(others) > 0 {
 		s.addProblem(Warning, others, down, "%s down.", subject(others, "is", "are"))
 	}
 	if absent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Absent }); len(absent) > 0 {
-		s.addProblem(Warning, absent, "That is normal while a silo starts. If it lasts, see its log and the leader's.", "%s not joined yet.", subject(absent, "has", "have"))
+		s.addProblem(Warning, absent, "That is normal while a silo starts. If it persists, check its log and the leader's log.", "%s not joined yet.", subject(absent, "has", "have"))
 	}
 	if removed := s.addrsWhere(func(x *Silo) bool { return x.Condition == Removed }); len(removed) > 0 {
-		s.addProblem(Critical, removed, "A removed silo joins again by itself. If it does not, check its link to the silo that leads the membership log.",
+		s.addProblem(Critical, removed, "A removed silo rejoins automatically. If it does not, check its link to the silo that leads the membership log.",
 			"%s running, but removed from the cluster.", subject(removed, "is", "are"))
 	}
 	silent := s.addrsWhere(func(x *Silo) bool { return x.Condition == Silent })
@@ -223,7 +223,7 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 		}
 	}
 	if said > troublesNamed {
-		s.addProblem(Warning, nil, "The command siloctl status lists them.", "%s not shown.", count(said-troublesNamed, "more trouble is", "more troubles are"))
+		s.addProblem(Warning, nil, "The command siloctl status lists them.", "%s not shown.", count(said-troublesNamed, "more health warning is", "more health warnings are"))
 	}
 	return ofFlows
 }
@@ -256,7 +256,7 @@ func (s *Snapshot) checkFlows(troubles map[string]trouble.Trouble) {
 	if len(late) > 1 {
 		format = "The flows %s lag by up to %.0f s on %s."
 	}
-	s.addProblem(Warning, where, "Views there show an old state. If no link is faulty, an operator is too slow.", format, list(late), lag, list(where))
+	s.addProblem(Warning, where, "Views there are stale. If no link is faulty, an operator is too slow.", format, list(late), lag, list(where))
 }
 
 func (s *Snapshot) checkVariables() {
@@ -285,14 +285,14 @@ func (s *Snapshot) checkLoad() {
 				t, at = *x.figures.Longest, x.Addr
 			}
 		}
-		s.addProblem(Warning, stuck, "Other calls of that grain wait. The command siloctl grains lists the longest calls.",
+		s.addProblem(Warning, stuck, "Other calls to that grain are waiting. The command siloctl grains lists the longest calls.",
 			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, at)
 	}
 	if unsure := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(unsure) > 0 {
-		s.addProblem(Warning, unsure, "They may have committed. Their callers must ask for the outcome.", "%s atomic blocks a second end in doubt.", number(s.Total.Unknown))
+		s.addProblem(Warning, unsure, "They may have committed. Their callers must look up the outcome.", "%s atomic blocks a second end in doubt.", number(s.Total.Unknown))
 	}
 	if t := s.Total; t.Retries >= contendedRetries && t.Retries > t.Committed {
-		s.addProblem(Warning, nil, "Look at the hot grains: blocks that use the same grains get in each other's way.",
+		s.addProblem(Warning, nil, "Look at the hot grains: transactions that use the same grains conflict with each other.",
 			"Atomic blocks contend: there are %s retries a second, and %s commits.", number(t.Retries), number(t.Committed))
 	}
 	if full := s.addrsWithFigures(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {

@@ -40,7 +40,7 @@ export function drawGraph({silos, links, problems}, chosen, choose) {
 
 function line(l, silos, attributes) {
 	const a = points[l.from], b = points[l.to], from = silos[l.from].addr, to = silos[l.to].addr;
-	const says = t => `${number(t.messages_per_s)} messages and ${bytes(t.bytes_per_s)} a second`;
+	const says = t => `${number(t.messages_per_s)} messages and ${bytes(t.bytes_per_s)} per second`;
 	return svg("line", {x1: a.x, y1: a.y, x2: b.x, y2: b.y, ...attributes}, svg("title", {}, `${from} → ${to}: ${says(l.forth)}\n${to} → ${from}: ${says(l.back)}`));
 }
 

@@ -47,12 +47,12 @@ function draw() {
 function drawProblems() {
 	const problems = failure == null ? state.problems : [{
 		severity: "critical", text: "The silo that serves this page does not answer.",
-		advice: `What you see is old. Open the page of another silo. (${failure})`,
+		advice: `The data shown is out of date. Open the page of another silo. (${failure})`,
 	}];
 	const real = problems.filter(p => p.severity != "note");
 	let [verdict, severity] = ["All is well", "good"];
 	if (real.length > 0) [verdict, severity] = [real.length == 1 ? "1 problem" : `${real.length} problems`, real[0].severity];
-	else if (!state.settled) [verdict, severity] = ["Asking the silos…", "note"];
+	else if (!state.settled) [verdict, severity] = ["Loading…", "note"];
 	if (byId("verdict").textContent != verdict) byId("verdict").textContent = verdict; // screen readers repeat each change
 	byId("verdict").className = severity;
 	document.title = `${verdict} · Cluster`;
@@ -65,8 +65,8 @@ function drawTotals() {
 	const up = state.silos.filter(s => tone(s) != "critical" && s.condition != "not joined").length;
 	byId("totals").replaceChildren(
 		total("silos up", `${up} of ${state.silos.length}`, null, up < state.silos.length ? "critical" : null),
-		figure("grains", "grains"), figure("calls a second", "calls_per_s"), figure("calls waiting", "waiting"),
-		figure("blocks a second", "committed_per_s"), figure("aborts a second", "aborted_per_s"), figure("retries a second", "retries_per_s"));
+		figure("grains", "grains"), figure("calls per second", "calls_per_s"), figure("calls waiting", "waiting"),
+		figure("commits per second", "committed_per_s"), figure("aborts per second", "aborted_per_s"), figure("retries per second", "retries_per_s"));
 }
 
 function sparkline(values) {
@@ -77,7 +77,7 @@ function sparkline(values) {
 function drawSilos() {
 	const blamed = blamedBy(state.problems);
 	const rank = s => tone(s) == "critical" ? 0 : blamed.has(s.addr) ? 1 : tone(s) == "good" ? 3 : 2;
-	table("silos", ["silo", "state", "role", "#slots", "#grains", "#calls/s", "#blocks/s", "#aborts/s"], state.silos.toSorted((a, b) => rank(a) - rank(b)).map(s => ({
+	table("silos", ["silo", "state", "role", "#slots", "#grains", "#calls/s", "#commits/s", "#aborts/s"], state.silos.toSorted((a, b) => rank(a) - rank(b)).map(s => ({
 		attributes: {
 			class: s.id == chosen ? "chosen" : null, tabindex: 0, "data-id": s.id,
 			pointerdown: () => choose(s.id), keydown: event => { if (event.key == "Enter") choose(s.id); },
@@ -85,11 +85,11 @@ function drawSilos() {
 		cells: [
 			{text: s.addr, title: [s.addr, `store ${s.id}`, s.version, ...Object.entries(s.labels ?? {}).map(l => l.join("="))].join("\n")},
 			{text: s.condition, tone: tone(s)},
-			s.leads && s.leads_ledger ? "leads both logs" : s.leads ? "leads members" : s.leads_ledger ? "leads ledger" : s.voter ? "votes" : "",
-			number(s.slots) + (s.moving ? ` (${number(s.moving)} move)` : ""),
+			s.leads && s.leads_ledger ? "leader of both logs" : s.leads ? "membership leader" : s.leads_ledger ? "ledger leader" : s.voter ? "voter" : "",
+			number(s.slots) + (s.moving ? ` (${number(s.moving)} moving)` : ""),
 			...["grains", "calls_per_s", "committed_per_s", "aborted_per_s"].map(field => number(s.load?.[field])),
 		],
-	})), "None is known.");
+	})), "No silos are known.");
 }
 
 function drawLinks() {
@@ -97,11 +97,11 @@ function drawLinks() {
 	if (byId("chosen").hidden = at < 0) return;
 	byId("chosen-name").textContent = `Links of ${state.silos[at].addr}`;
 	const links = state.links.filter(l => l.from == at || l.to == at).sort((a, b) => !a.fault - !b.fault);
-	table("links", ["with", "state", "#sent/s", "#bytes/s", "#received/s", "#bytes/s", "#round trip"], links.map(l => ({cells: [
+	table("links", ["peer", "state", "#sent/s", "#bytes/s", "#received/s", "#bytes/s", "#round trip"], links.map(l => ({cells: [
 		state.silos[l.from + l.to - at].addr, {text: l.fault ?? "works", tone: l.fault ? "critical" : "good"},
 		...(l.from == at ? [l.forth, l.back] : [l.back, l.forth]).flatMap(t => [number(t.messages_per_s), bytes(t.bytes_per_s)]),
 		seconds(l.fault ? null : l.round_trip_s),
-	]})), "None is known.");
+	]})), "No links are known.");
 }
 
 function drawRegions() {
@@ -110,7 +110,7 @@ function drawRegions() {
 	table("regions", ["region", "link", "#lag", "#behind", "#ahead"], state.region.links.map(l => ({cells: [
 		l.region, {text: l.state, tone: tones[l.state] ?? "warning", title: l.problem ?? l.state},
 		seconds(l.state == "removed" || l.state == "unknown" ? null : l.lag_s), number(l.behind), number(l.ahead),
-	]})), "None is known.");
+	]})), "No links are known.");
 }
 
 function drawTables() {
@@ -119,14 +119,14 @@ function drawTables() {
 		{text: f.name, title: `${f.name} (${f.operator})`}, {text: f.state, tone: tones[f.state], title: [f.failure ?? f.state, ...f.where ?? []].join("\n")},
 		{text: f.runs_on.length > 1 ? `${f.runs_on.length} silos` : f.runs_on[0] ?? "–", title: f.runs_on.join("\n")},
 		number(f.elements_per_s), seconds(f.lag_s),
-	]})), "No flow runs.");
+	]})), "No flows are running.");
 	table("hot", ["#calls/s", "kind", "key", "silo"], state.hot.map(g => ({cells: [
 		number(g.calls_per_s), g.kind, g.key_hidden ? {text: "hidden", tone: "note", title: "Keys may be personal data. Config.Live.Keys shows them."} : g.key ?? "",
 		g.silo,
-	]})), "No grain stands out.");
-	table("diverged", ["silo", "lags behind", "#changes", "#variables", "#for"], state.diverged.slice(0, rowsShown).map(d => ({cells: [
+	]})), "There are no hot grains.");
+	table("diverged", ["silo", "lags behind", "#changes", "#variables", "#duration"], state.diverged.slice(0, rowsShown).map(d => ({cells: [
 		d.to, d.from, number(d.pending), number(d.differing), {text: seconds(d.seconds), tone: "warning"},
-	]})), "No replica that is up lags by more than a second.");
+	]})), "No running replica lags by more than a second.");
 }
 
 byId("pause").addEventListener("click", ({target}) => {

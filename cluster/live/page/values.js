@@ -9,7 +9,7 @@ const button = (text, click) => html("button", {click}, text);
 
 // load fills a section with what draw makes of an answer. The section's last question wins.
 async function load(id, query, draw) {
-	const waiting = note("Asking the silos…");
+	const waiting = note("Loading…");
 	byId(id).replaceChildren(waiting);
 	try {
 		const answer = await fetch("values.json?" + query);
@@ -24,7 +24,7 @@ function list(kind, prefix, from = "") {
 	byId("records").replaceChildren(note("Choose a key."));
 	load("keys", `kind=${kind}&prefix=${prefix}&from=${from}`, ({keys, next}) => [
 		html("h2", {}, "Keys"),
-		keys.length == 0 && note("No such key has stored anything."),
+		keys.length == 0 && note("No matching key has stored data."),
 		html("div", {class: "scroll tall"}, ...keys.map(key => button(readable(key), () => show(kind, key)))),
 		next && button("Next keys", () => list(kind, prefix, next)),
 	]);
