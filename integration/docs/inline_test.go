@@ -63,3 +63,19 @@ func TestInlineMakeCommandsNameTargets(t *testing.T) {
 		}
 	}
 }
+
+// A command's help lists its flags, and an unknown command fails.
+func TestInlineSiloctlCommandsAndFlagsExist(t *testing.T) {
+	t.Parallel()
+	siloctl := filepath.Join(t.TempDir(), "siloctl.exe")
+	command(t, "../..", nil, "go", "build", "-o", siloctl, "./cluster/siloctl")
+	for _, args := range inlineCommands(t, manual(t), "siloctl") {
+		words := strings.Fields(args)
+		help := command(t, "", nil, siloctl, words[0], "--help")
+		for _, word := range words[1:] {
+			if strings.HasPrefix(word, "--") {
+				assert.Regexp(t, `(?m)^  `+regexp.QuoteMeta(word)+`\s`, help, "siloctl %s: there is no flag %s", args, word)
+			}
+		}
+	}
+}
