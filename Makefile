@@ -436,7 +436,7 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
 .PHONY: bench-placement
-bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and 811117a, against their bars (four minutes)
+bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and release 0.3, against their bars (four minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
 
 .PHONY: bench-zones
@@ -453,11 +453,11 @@ bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)
 
 .PHONY: bench-tunings
-bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside 811117a (ten minutes; ARGS="--only GatherTime": one)
+bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside release 0.3 (ten minutes; ARGS="--only GatherTime": one)
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
 
 .PHONY: bench-idle
-bench-idle: ## measure three idle silos, and the outage when one is killed, beside 811117a (five minutes)
+bench-idle: ## measure three idle silos, and the outage when one is killed, beside release 0.3 (five minutes)
 	$(GO) run ./integration/bench idle $(ARGS)
 
 .PHONY: bench-disk
@@ -543,7 +543,7 @@ bench-change: ## measure a backfill of a million states, against its bars (some 
 	$(GO) run ./integration/bench change $(ARGS)
 
 .PHONY: bench-compile
-bench-compile: ## measure compile times, and variables and operators at run time, beside 811117a, against their bars (three minutes after the first build; requires ../shared/trials)
+bench-compile: ## measure compile times, and variables and operators at run time, beside release 0.3, against their bars (three minutes after the first build; requires ../shared/trials)
 	$(GO) run ./integration/bench compile $(ARGS)
 
 .PHONY: bench-dev
@@ -564,7 +564,7 @@ bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are ki
 	$(GO) run ./integration/bench web $(ARGS)
 
 .PHONY: bench-lists
-bench-lists: ## measure the watchers and queries of a large map, beside 2c29b50, against their bars (five minutes after the first build, 2 GB)
+bench-lists: ## measure the watchers and queries of a large map, beside release 0.4, against their bars (five minutes after the first build, 2 GB)
 	$(GO) run ./integration/bench lists $(ARGS)
 
 .PHONY: bench-text

@@ -121,4 +121,4 @@ package stream
 //   - fate: whether a failed call has had an effect. wire.ErrNotExecuted says no, and wire.ErrUnknown perhaps.
 //   - origin: who has begun the request that published an event. The receiving method runs with that origin.
 //   - wire.Failing: remembers since when some work fails, for a trouble. Note(nil) ends the failure.
-//   - 2d1121a, 811117a: earlier releases.
+//   - 2d1121a, 811117a: releases 0.2 and 0.3.

@@ -42,4 +42,4 @@ package natskv
 //   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
 //   - forget: to purge an empty record. state.Owner.Forget allows it once no silo's release needs those records.
 //   - unsure: said of an operation of which a write has got no answer, and may still take effect (requests.go).
-//   - 2d1121a: an earlier release.
+//   - 2d1121a: release 0.2.

@@ -36,4 +36,4 @@ package postgres
 //   - slot: a set of grains of one kind that all have the same token. It has a row of its own (slots.go).
 //   - fence: to make the saves of owners with smaller tokens fail, with state.ErrFenced.
 //   - address: the kind, key and field of a row, and the caller's token. They are $1 to $4 of most statements.
-//   - 2d1121a: an earlier release.
+//   - 2d1121a: release 0.2.

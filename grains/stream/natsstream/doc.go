@@ -83,4 +83,4 @@ package natsstream
 //   - plain name, keyed name: an event's ID alone, and its ID with its key (once.go).
 //   - trouble: a lasting failure that siloctl status shows. A wire.Failing remembers since when some work fails.
 //   - part: one of the 16 sets into which a hash divides the keys of a stream.
-//   - 2d1121a, 811117a: earlier releases.
+//   - 2d1121a, 811117a: releases 0.2 and 0.3.
