@@ -97,6 +97,9 @@ func (a *answer) serve(b []byte) (err error) {
 	case here.ID.Name != a.to:
 		return commit.LinkStranger.Errorf("the address of region %q leads to region %q. Correct the address", a.to, here.ID.Name)
 	}
+	if err := a.catchUpForNewCaller(); err != nil {
+		return err
+	}
 	a.record, _ = ReadRecord(a.Ledger)
 	batch, has, err := a.Ledger.Export(a.from, a.has, a.FrameBytes)
 	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.has)) {
@@ -118,6 +121,20 @@ func (a *answer) serve(b []byte) (err error) {
 		}
 	}
 	return err
+}
+
+// catchUpForNewCaller keeps a replica that lags from answering a new or restored region, which serves once it has the writes that
+// it is first told of. A replica that knows the caller's cluster has at least the writes from before that cluster began.
+func (a *answer) catchUpForNewCaller() error {
+	here := a.Ledger.Region()
+	if known := here.Other(a.from.Name); known != nil && known.ID == a.from {
+		return nil
+	}
+	// The announcement counts as an answer, so the caller goes on waiting if this region has no majority.
+	if err := a.Host.Send((&frame{announces: 1}).body(nil)); err != nil {
+		return err
+	}
+	return a.Host.CatchUp()
 }
 
 // send announces a frame that would take long on a slow link, and sends it.

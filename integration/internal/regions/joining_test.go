@@ -130,6 +130,31 @@ func TestARegionWithoutAnAnswerServesAndWarns(t *testing.T) {
 	})
 }
 
+// The new region first reaches only a silo that is cut off from the rest of its cluster.
+func TestANewRegionTakesNoAnswerFromASiloThatLags(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu := w.start("eu", 3)
+		require.NoError(t, Total.On(eu).Add(w.ctx, 1))
+		leader, behind := eu.leaderAndFollower()
+		all := slices.Clone(eu.silos)
+		for _, s := range all {
+			if s != behind {
+				eu.network.Cut(s.Addr(), behind.Addr())
+			}
+		}
+		require.NoError(t, Total.On(leader).Add(w.ctx, 1))
+		w.locked(func() { eu.silos = []*silo.Silo{behind} })
+		us := w.start("us", 1)
+		time.Sleep(2 * time.Second)
+		us.requireReady(false)
+		time.Sleep(20 * time.Second)
+		us.requireReady(false)
+
+		w.locked(func() { eu.silos = all })
+		require.EqualValues(t, 2, must(Total.On(us).Value(w.ctx)))
+	})
+}
+
 func TestARestoredRegionDoesNotShowWhatWasDeleted(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 1), w.start("us", 1)
