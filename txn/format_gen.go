@@ -4,9 +4,112 @@ package txn
 
 import (
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/internal/limiter"
+	"google.golang.org/protobuf/encoding/protowire"
 	"math"
 	"time"
 )
+
+func putSagaChildren(b []byte, v *sagaChildren) []byte {
+	b = wire.AppendString(b, 1, string(v.Saga))
+	b = wire.AppendUint(b, 2, uint64(v.Started))
+	for i := range v.Running {
+		b = protowire.AppendVarint(append(b, 0x18), uint64(v.Running[i]))
+	}
+	for i := range v.Ended {
+		b = protowire.AppendVarint(append(b, 0x20), uint64(v.Ended[i]))
+	}
+	b = wire.AppendBool(b, 5, v.Waiting)
+	b = wire.AppendBool(b, 6, v.Cancelled)
+	return b
+}
+
+func takeSagaChildren(b []byte, v *sagaChildren) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Saga = string(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Started = uint64(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Running = append(v.Running, uint64(raw))
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Ended = append(v.Ended, uint64(raw))
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Waiting = bool(raw)
+		case 6:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Cancelled = bool(raw)
+		}
+	}
+	return err
+}
+
+func putSagaParent(b []byte, v *sagaParent) []byte {
+	b = wire.AppendString(b, 1, string(v.Saga))
+	b = wire.AppendString(b, 2, string(v.Run))
+	b = wire.AppendUint(b, 3, uint64(v.Number))
+	return b
+}
+
+func takeSagaParent(b []byte, v *sagaParent) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Saga = string(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Run = string(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Number = uint64(raw)
+		}
+	}
+	return err
+}
 
 // decodeSagaRequest decodes the message SagaRequest. Bytes alias b, unless their field is copied.
 func decodeSagaRequest(b []byte) (none sagaRequest, _ error) {
@@ -22,6 +125,16 @@ func putSagaRequest(b []byte, v *sagaRequest) []byte {
 	b = wire.AppendBytes(b, 2, v.Data)
 	b = wire.AppendUint(b, 3, uint64(v.Which))
 	b = wire.AppendUint(b, 4, uint64(v.Size))
+	b = wire.AppendUint(b, 5, uint64(v.Round))
+	b = append(b, 0x32, 0)
+	b = wire.SealedUnlessEmpty(putSagaParent(b, &v.Parent), len(b)-2, 2)
+	b = append(b, 0x3a, 0)
+	b = wire.SealedUnlessEmpty(putLimitRequest(b, &v.Limit), len(b)-2, 2)
+	b = append(b, 0x42, 0)
+	b = wire.SealedUnlessEmpty(putPermit(b, &v.Permit), len(b)-2, 2)
+	for i := range v.Runs {
+		b = protowire.AppendString(append(b, 0x4a), string(v.Runs[i]))
+	}
 	return b
 }
 
@@ -63,6 +176,42 @@ func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
 				return f.Errorf("%d, of %d at most", raw, uint64(math.MaxUint32))
 			}
 			v.Size = int(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Round = uint64(raw)
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sagaParent
+			err = takeSagaParent(raw, &x)
+			v.Parent = x
+		case 7:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x limiter.Request
+			err = takeLimitRequest(raw, &x)
+			v.Limit = x
+		case 8:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x limiter.Permit
+			err = takePermit(raw, &x)
+			v.Permit = x
+		case 9:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Runs = append(v.Runs, string(raw))
 		}
 	}
 	return err
@@ -86,6 +235,12 @@ func putSagaReply(b []byte, v *sagaReply) []byte {
 	}
 	b = wire.AppendUint(b, 3, uint64(v.Total))
 	b = wire.AppendString(b, 4, string(v.Next))
+	b = wire.AppendBool(b, 5, v.Waits)
+	b = append(b, 0x32, 0)
+	b = wire.SealedUnlessEmpty(putPermit(b, &v.Permit), len(b)-2, 2)
+	for i := range v.Runs {
+		b = protowire.AppendString(append(b, 0x3a), string(v.Runs[i]))
+	}
 	return b
 }
 
@@ -128,6 +283,26 @@ func takeSagaReply(b []byte, v *sagaReply) (err error) {
 				return bad
 			}
 			v.Next = string(raw)
+		case 5:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Waits = bool(raw)
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x limiter.Permit
+			err = takePermit(raw, &x)
+			v.Permit = x
+		case 7:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Runs = append(v.Runs, string(raw))
 		}
 	}
 	return err
@@ -190,6 +365,44 @@ func takeSagaRow(b []byte, v *sagaRow) (err error) {
 	return err
 }
 
+func putSagaRound(b []byte, v *sagaRound) []byte {
+	b = wire.AppendString(b, 1, string(v.Step))
+	b = wire.AppendUint(b, 2, uint64(v.Number))
+	b = wire.AppendUint(b, 3, uint64(v.Signalled))
+	return b
+}
+
+func takeSagaRound(b []byte, v *sagaRound) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Step = string(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Number = uint64(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Signalled = uint64(raw)
+		}
+	}
+	return err
+}
+
 // decodeSagaRecord decodes the message SagaRecord. Bytes alias b, unless their field is copied.
 func decodeSagaRecord(b []byte) (none sagaRecord, _ error) {
 	var v sagaRecord
@@ -241,6 +454,18 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 	for i := range v.Pivots {
 		b = wire.AppendString(b, 32, string(v.Pivots[i]))
 	}
+	for i := range v.Rounds {
+		b = append(b, 0x8a, 0x02, 0)
+		b = wire.Sealed(putSagaRound(b, &v.Rounds[i]), len(b))
+	}
+	b = wire.AppendBool(b, 34, v.Paused)
+	b = wire.AppendString(b, 35, string(v.Queued))
+	b = append(b, 0xa2, 0x02, 0)
+	b = wire.SealedUnlessEmpty(putSagaParent(b, &v.Parent), len(b)-3, 3)
+	b = append(b, 0xaa, 0x02, 0)
+	b = wire.SealedUnlessEmpty(putSagaChildren(b, &v.Children), len(b)-3, 3)
+	b = wire.AppendUint(b, 38, uint64(v.Round))
+	b = wire.AppendUint(b, 39, uint64(v.RunningChildren))
 	return b
 }
 
@@ -455,6 +680,57 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return bad
 			}
 			v.Pivots = append(v.Pivots, string(raw))
+		case 33:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sagaRound
+			err = takeSagaRound(raw, &x)
+			v.Rounds = append(v.Rounds, x)
+		case 34:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Paused = bool(raw)
+		case 35:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Queued = string(raw)
+		case 36:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sagaParent
+			err = takeSagaParent(raw, &x)
+			v.Parent = x
+		case 37:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sagaChildren
+			err = takeSagaChildren(raw, &x)
+			v.Children = x
+		case 38:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Round = uint64(raw)
+		case 39:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(raw) > uint64(math.MaxUint32) {
+				return f.Errorf("%d, of %d at most", raw, uint64(math.MaxUint32))
+			}
+			v.RunningChildren = int(raw)
 		}
 	}
 	return err
@@ -500,6 +776,68 @@ func takeSagaWait(b []byte, v *sagaWait) (err error) {
 				return bad
 			}
 			v.Began = time.Time(raw)
+		}
+	}
+	return err
+}
+
+func putLimitRequest(b []byte, v *limiter.Request) []byte {
+	b = wire.AppendInt(b, 1, int64(v.Lead))
+	b = wire.AppendInt(b, 2, int64(v.Lease))
+	return b
+}
+
+func takeLimitRequest(b []byte, v *limiter.Request) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.Lead = time.Duration(raw)
+		case 2:
+			raw, bad := f.Int()
+			if bad != nil {
+				return bad
+			}
+			v.Lease = time.Duration(raw)
+		}
+	}
+	return err
+}
+
+func putPermit(b []byte, v *limiter.Permit) []byte {
+	b = wire.AppendTime(b, 1, v.Start)
+	b = wire.AppendTime(b, 2, v.Expires)
+	return b
+}
+
+func takePermit(b []byte, v *limiter.Permit) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.Start = time.Time(raw)
+		case 2:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.Expires = time.Time(raw)
 		}
 	}
 	return err

@@ -80,8 +80,8 @@ func onData[T, R any](f func(*T) R) func(any) R {
 //     Steps has four entries in the ledger by its end. Wait costs one read.
 //   - With several ledgers, a run and its reminder are in one. A step that changes a grain in another ledger spans
 //     both.
-//   - Runs and their lists are on disk. A run that sleeps, awaits a signal or has finished takes no memory once its
-//     grain is idle.
+//   - Runs and their lists are on disk. A run that has finished or waits for a limit leaves memory at once. One that sleeps or
+//     awaits a signal does so when its grain is idle.
 //   - On each silo, 36,864 runs of a saga can be inside a step, and 4,096 can begin a slow step every five seconds.
 //     Further runs wait. Cancel has room of its own to end a call under way.
 //   - A run that gets a signal, Resume or Cancel during a [Call] costs a block each minute until the call returns, and
@@ -118,7 +118,7 @@ func (s SagaOf[T]) Timeout(d time.Duration) SagaOf[T] {
 //   - If it finishes by an earlier version, it keeps the saga's Timeout that it had.
 //   - If it has begun a [Call], it ignores a Pivot that is added or removed there, and a compensation that is added.
 //   - If a compensation that it may need is removed, it is stuck until that is restored.
-//   - If a silo of the release 811117a has stored it, it keeps the times of its present step.
+//   - If a silo of release 0.3 has stored it, it keeps the times of its present step.
 func (s SagaOf[T]) Version(n uint32) SagaOf[T] {
 	s.version = n
 	return s
@@ -137,7 +137,7 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 // A run cannot move while the present version lacks a [Call] that the run has begun, a compensation that it may need, or the pivot
 // that it has made. Declare Finishes too for such runs.
 //
-// A run also makes a step that now stands before its position. The release 811117a did not store which step was the
+// A run also makes a step that now stands before its position. Release 0.3 did not store which step was the
 // pivot. So its runs that are past the pivot can move only if the present version has every step that they have made.
 func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
 	s.moves = append(slices.Clip(s.moves), earlierData{version, onData(convert)})
@@ -148,7 +148,8 @@ func (s SagaOf[T]) Moves(version uint32, convert func(*T) error) SagaOf[T] {
 // returns nil. [TryOf] tells it which run it serves. A panic is a failed try.
 type Action[T any] = func(ctx context.Context, c grains.Caller, data *T) error
 
-// StepOf is a step of a [SagaOf] T. [Step], [Call] and [Await] make one. Its name is that of its function, or of its signal.
+// StepOf is a step of a [SagaOf] T. [Step], [Call], [Await] and [Children] make one. Its name is that of its function, its
+// signal or its child saga.
 type StepOf[T any] struct{ stepDeclaration }
 
 // stepDeclaration is a StepOf whose functions take the data as any.
@@ -160,6 +161,12 @@ type stepDeclaration struct {
 	receive func(codec any) (dataAction, bool)
 	when    func(data any) bool      // from If; may be nil
 	at      func(data any) time.Time // from At; may be nil
+
+	// These are from saga_options.go, and may be nil.
+	otherwise func(data any, cause error)
+	again     func(data any) bool
+	limitKey  func(data any) string
+	children  *childrenDeclaration
 }
 
 // dataAction is an Action that takes the data as any. Only the function of an Await reads signal, the encoded value of its
@@ -182,16 +189,32 @@ type stepRules struct {
 	pause, timeout, after time.Duration
 	pivot                 bool
 	retries               bool // Retry was declared
+
+	hasElse, pauses         bool
+	backTo                  string // the name of the first step of the loop that this step ends
+	limited                 bool   // a limit or LimitBy was declared
+	hasRate, hasConcurrency bool
+	rate, concurrency       int
+	period                  time.Duration
+	child                   string // the name of the saga of Children
+	atOnce                  int
 }
 
-// stepSort says whether a step is a Step, a Call or an Await. Records store these texts, as a part of labels.
+// catches says that a failure of the step does not fail the run.
+func (s *stepRules) catches() bool { return s.hasElse || s.pauses }
+
+// stepSort says whether a step is a Step, a Call, an Await or Children. Records store these texts, as a part of labels.
 type stepSort string
 
 const (
-	blockStep stepSort = "step"
-	callStep  stepSort = "call"
-	awaitStep stepSort = "await"
+	blockStep    stepSort = "step"
+	callStep     stepSort = "call"
+	awaitStep    stepSort = "await"
+	childrenStep stepSort = "children"
 )
+
+// actsAtOnce says that a step of this sort may have effects from when it begins, and not only when it succeeds.
+func (s stepSort) actsAtOnce() bool { return s == callStep || s == childrenStep }
 
 // Step is a step that is an atomic block. It commits together with the run's position, so it takes effect exactly once. So
 // does its compensation undo, which may be nil. The rules of [Atomic] hold for both.
@@ -288,7 +311,7 @@ func (s StepOf[T]) If(f func(*T) bool) StepOf[T] {
 }
 
 // Pivot marks the point of no return. Once the step has succeeded, the run is never compensated: later steps are tried, and
-// signals are awaited, without limit. From then on Cancel is refused; if the step is a [Call], from when it begins.
+// signals are awaited, without limit, unless they have [StepOf.Else] or [StepOf.PauseOnFailure]. From then on Cancel is refused; if the step is a [Call], from when it begins.
 //
 // Mark a Call that cannot be undone. If such a Call has a compensation and runs out of tries, it is compensated.
 // Without one it ignores the limit of Retry, and is tried until it succeeds or returns a [Final] error.
@@ -318,6 +341,8 @@ type Try struct {
 	Key string
 	// Failed counts the tries before this one that are known to have failed.
 	Failed int
+	// Round counts the rounds of a step inside a loop, from 1. It is 0 for other steps.
+	Round int
 }
 
 type tryKey struct{}
@@ -329,8 +354,11 @@ func TryOf(ctx context.Context) Try {
 }
 
 // SignalOf is a message with a value of type V that runs can [Await].
-type SignalOf[V any] struct{ name string }
+type SignalOf[V any] struct {
+	name  string
+	round int // from InRound
+}
 
 // Signal declares a signal. Declare it at package level, in the package of the saga. Names are as those of sagas, and V must be
 // a type that grainc can encode.
-func Signal[V any](name string) SignalOf[V] { return SignalOf[V]{name} }
+func Signal[V any](name string) SignalOf[V] { return SignalOf[V]{name: name} }

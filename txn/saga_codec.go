@@ -1,12 +1,14 @@
 package txn
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
 // This file has the messages of a run's grain, and the hand-written parts of their encoding. The functions put… and decode…
@@ -14,7 +16,24 @@ import (
 // one again.
 
 func sagaRecordCodec() wire.Codec[sagaRecord] {
-	return wire.Codec[sagaRecord]{Append: appendSagaRecord, Decode: decodeSagaRecord, Clone: cloneSagaRecord}
+	return wire.Codec[sagaRecord]{Append: appendStoredRun, Decode: decodeStoredRun, Clone: cloneSagaRecord}
+}
+
+// unreadableForOlder is the field Tries with a value that its decoder refuses.
+const unreadableForOlder = "\x78\x80\x80\x80\x80\x10"
+
+// appendStoredRun encodes a record for the ledger. A silo of release 0.4 would drop the rounds, the parent and the children of a run
+// when it stores a signal, for example. The run would then repeat idempotency keys, or wait for ever. So such a record begins with
+// bytes that make that release leave it untouched.
+func appendStoredRun(b []byte, r sagaRecord) []byte {
+	if r.Parent.Saga != "" || r.unfinished() && (len(r.Rounds) > 0 || r.Children.Saga != "") {
+		b = append(b, unreadableForOlder...)
+	}
+	return putSagaRecord(b, &r)
+}
+
+func decodeStoredRun(b []byte) (sagaRecord, error) {
+	return decodeSagaRecord(bytes.TrimPrefix(b, []byte(unreadableForOlder)))
 }
 
 func appendSagaRecord(b []byte, v sagaRecord) []byte { return putSagaRecord(b, &v) }
@@ -44,11 +63,20 @@ func (r *sagaRecord) signal(name string, value []byte) {
 // sagaRequest is the arguments of all methods of a run's grain.
 //
 //pb:options decode=decodeSagaRequest
+//pb:message LimitRequest limiter.Request 1=Lead,zigzag 2=Lease,zigzag
+//pb:message Permit limiter.Permit 1=Start 2=Expires
 type sagaRequest struct {
 	Name  string    `pb:"1"`      // of the signal; for List, the Next of the page before
 	Data  []byte    `pb:"2,copy"` // of the run, or the signal
 	Which Selection `pb:"3"`
 	Size  int       `pb:"4,max=math.MaxUint32"` // of a page
+	Round uint64    `pb:"5"`                    // of the signal
+
+	// Only silos send these. Name is then the key of the grain that calls.
+	Parent sagaParent      `pb:"6,omitempty"`
+	Limit  limiter.Request `pb:"7,omitempty"`
+	Permit limiter.Permit  `pb:"8,omitempty"`
+	Runs   []string        `pb:"9"`
 }
 
 func appendSagaRequest(b []byte, v sagaRequest) []byte { return putSagaRequest(b, &v) }
@@ -61,6 +89,11 @@ type sagaReply struct {
 	Page  []sagaRecord `pb:"2"`
 	Total int          `pb:"3,max=math.MaxUint32"`
 	Next  string       `pb:"4"`
+
+	// Only silos get these.
+	Waits  bool           `pb:"5"` // the run was waiting for the caller
+	Permit limiter.Permit `pb:"6,omitempty"`
+	Runs   []string       `pb:"7"`
 }
 
 func appendSagaReply(b []byte, v sagaReply) []byte { return putSagaReply(b, &v) }

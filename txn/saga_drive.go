@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -55,6 +56,9 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 		close(g.end.found)
 		g.end = nil
 	}
+	if err == nil && (!d.seen.unfinished() || d.seen.Queued != "") {
+		g.leaveMemory()
+	}
 	return errors.Join(err, d.panicked, d.stuck)
 }
 
@@ -102,6 +106,7 @@ type sagaDriver struct {
 	idle bool       // that block has found nothing due, and has set the reminder if the run needs one
 	// triedMove says that this turn has tried to move the run.
 	triedMove bool
+	lead      time.Duration // for the next limiter.Request
 	// For the silo's log: the first panic, and the last try of a run that is stuck.
 	panicked, stuck error
 }
@@ -117,6 +122,9 @@ func (d *sagaDriver) next(ctx context.Context) error {
 		if !r.due(now) {
 			return d.change(ctx, nil, nil)
 		}
+		if r.isUncollected() {
+			return d.tellParent(ctx)
+		}
 		return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
 			*r = sagaRecord{}
 			return nil
@@ -129,7 +137,7 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	// The run moves, and takes this build's options, before it may time out: those may give it more time.
 	s := plan.step(r.Step)
 	// After a move has failed, the next try waits for r.Again. A run that is about to time out gets one try at once.
-	if plan.version != r.Version && (!r.Again.After(now) || r.overdue(now) && !d.triedMove) {
+	if plan.version != r.Version && !r.Paused && (!r.Again.After(now) || r.overdue(now) && !d.triedMove) {
 		return d.move(ctx, plan)
 	}
 	if r.applyOptions(d.program, s) {
@@ -138,7 +146,7 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	if r.overdue(now) {
 		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			if r.overdue(now) { // unless the signal has just come
-				r.fail(timedOut, ErrTimeout.Error(), now)
+				r.timeOut(plan, s, now)
 			}
 			return nil
 		})
@@ -146,13 +154,17 @@ func (d *sagaDriver) next(ctx context.Context) error {
 	switch {
 	case !r.due(now):
 		return d.change(ctx, nil, nil)
+	case s.limited:
+		return d.limitedCall(ctx, plan, s)
 	case !r.Begun:
 		return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
 			r.begin(s, now)
 			return nil
 		})
 	case s.sort == callStep:
-		return d.call(ctx, plan, s)
+		return d.call(ctx, plan, s, time.Time{})
+	case s.sort == childrenStep:
+		return d.children(ctx, plan, s)
 	}
 	return d.block(ctx, plan, s)
 }
@@ -171,9 +183,11 @@ func (d *sagaDriver) change(ctx context.Context, work func(context.Context) erro
 				return r, err
 			}
 		}
-		idle = !r.due(time.Now())
+		// A new round begins in a new turn, or a loop of Steps would keep Cancel and Status out for ever.
+		now := time.Now()
+		idle = !r.due(now) || !slices.Equal(r.Rounds, d.seen.Rounds)
 		if at, ok := r.next(); ok && idle {
-			err = d.remind(ctx, at)
+			err = d.remind(ctx, later(at, now))
 		}
 		return r, err
 	})
@@ -229,38 +243,46 @@ func (d *sagaDriver) move(ctx context.Context, to *sagaPlan) error {
 		return nil
 	}
 	// The step is made up, and only gives the first pause.
-	return d.failed(ctx, &sagaStep{stepRules: stepRules{pause: time.Second}}, err, false)
+	return d.failed(ctx, to, &sagaStep{stepRules: stepRules{pause: time.Second}}, err, false)
 }
 
-// block tries a Step or an Await, or its compensation, in the block that also advances the position. After an error it calls
-// failed, whose last argument says whether the try counts towards the step's limit. The application's errors and timeouts
-// count, even if a timeout comes from a lost message. Faults of the cluster or the build do not: see isFault.
+// block tries a Step or an Await, or its compensation, in the block that also advances the position.
 func (d *sagaDriver) block(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
-	action, try := d.action(ctx, s)
+	var result callResult
+	return d.transact(ctx, plan, s, func(ctx context.Context) error {
+		result.data, result.err = d.action(s)(ctx, d.sagaGrain, d.seen.Data, d.seen.Signals[s.name])
+		return result.failure()
+	}, func(r *sagaRecord, now time.Time) error { return result.record(r, plan, s, now) })
+}
+
+// transact is change as a try of a step. After an error it calls failed, whose last argument says whether the try counts towards
+// the step's limit. The application's errors and timeouts count, even if a timeout comes from a lost message. Faults of the
+// cluster or the build do not: see isFault.
+func (d *sagaDriver) transact(ctx context.Context, plan *sagaPlan, s *sagaStep, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
+	try := d.tryContext(ctx, s)
 	if s.sort != awaitStep {
 		var cancel context.CancelFunc
 		try, cancel = context.WithTimeout(try, s.timeout)
 		defer cancel()
 	}
-	var data []byte
-	var own error // what the step's function has returned, in the block's last attempt
-	var late bool // the function has returned after the try's deadline
+	var own error // what work has returned, in the block's last attempt
+	var late bool // it has returned after the try's deadline
 	err := d.change(try, func(ctx context.Context) error {
-		data, own = action(ctx, d.sagaGrain, d.seen.Data, d.seen.Signals[s.name])
+		own = work(ctx)
 		end, _ := ctx.Deadline()
 		late = !time.Now().Before(end)
 		return own
-	}, func(r *sagaRecord, now time.Time) error { return r.succeed(plan, s, data, now) })
+	}, apply)
 	switch {
 	case err == nil:
 		return nil
 	case late: // the block's error only says that its context has ended
-		return d.failed(ctx, s.withTimeoutTries(), overran(own), isFinal(own) || !isFault(own))
+		return d.failed(ctx, plan, s.withTimeoutTries(), overran(own), isFinal(own) || !isFault(own))
 	case own != nil && (isFinal(err) || ownDeadline(err)):
-		return d.failed(ctx, s.withTimeoutTries(), err, true)
+		return d.failed(ctx, plan, s.withTimeoutTries(), err, true)
 	}
 	// If this block is in doubt, the block of failed either finds that it has committed, or keeps it from committing.
-	return d.failed(ctx, s, err, isAnswer(err))
+	return d.failed(ctx, plan, s, err, isAnswer(err))
 }
 
 // withTimeoutTries returns a copy of the step with the limit for tries that time out. A timeout may be only a lost message.
@@ -318,21 +340,24 @@ func isAnswer(err error) bool {
 const callGrace = time.Second
 
 // call tries a Call, or its compensation, and records the outcome in a block. The function runs on a goroutine of its own,
-// outside any block. While call waits for it, other turns of the grain run, such as Status and Cancel.
-func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
-	seen, g := d.seen, d.sagaGrain
-	began := time.Now()
+// outside any block. While call waits for it, other turns of the grain run, such as Status and Cancel. start is the
+// start time of a permit, or zero. If the try cannot begin then, call returns errMissedPermit.
+func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, start time.Time) error {
+	seen, g, action := d.seen, d.sagaGrain, d.action(s)
+	began := later(time.Now(), start)
 	end := began.Add(s.timeout)
 	if limit := seen.limit(); !limit.IsZero() && limit.Before(end) {
 		end = limit
 	}
-	action, try := d.action(context.Background(), s) // it is no part of the turn, which it may outlive
-	try, cancel := context.WithDeadline(try, end)
+	try, cancel := context.WithDeadline(d.tryContext(context.Background(), s), end) // it is no part of the turn, which it may outlive
 	defer cancel()
 	wait, stop := context.WithDeadline(ctx, end.Add(callGrace))
 	defer stop()
 	g.calling = &runningCall{&seen, began, cancel}
 	got, ok, leaving := awaitCall(wait, func() (r callResult) {
+		if !start.IsZero() && (!backoff.Sleep(try, time.Until(start)) || time.Since(start) > s.tolerance()) {
+			return callResult{err: errMissedPermit}
+		}
 		r.data, r.err = action(try, g, seen.Data, nil)
 		return r
 	})
@@ -342,25 +367,44 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep) erro
 		return errLeaving
 	case !ok:
 		got.err = fmt.Errorf("no answer within %v, and the function ignores the end of its context: %w", s.timeout, context.DeadlineExceeded)
+	case got.err == errMissedPermit:
+		return got.err
 	case errors.Is(got.err, context.DeadlineExceeded) && time.Since(began) >= s.timeout:
 		got.err = overran(got.err)
 	}
-	if got.err != nil {
+	if got.failure() != nil {
 		// During a move, the Call may have waited for a grain that moves too. That is not its own failure.
-		return d.failed(ctx, s, got.err, !leaving || isFinal(got.err) || !unreached(got.err) && !errors.As(got.err, new(*grains.CallError)))
+		return d.failed(ctx, plan, s, got.err, !leaving || isFinal(got.err) || !unreached(got.err) && !errors.As(got.err, new(*grains.CallError)))
 	}
-	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error { return r.succeed(plan, s, got.data, now) })
+	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error { return got.record(r, plan, s, now) })
 	if err == nil {
 		return nil
 	}
 	// The Call has succeeded, and only its record has failed. So the try does not count, and the Call is made again.
-	return d.failed(ctx, s, err, false)
+	return d.failed(ctx, plan, s, err, false)
 }
 
-// callResult is what the function of a Call has returned.
+// callResult is what the function of a step has returned.
 type callResult struct {
 	data []byte
 	err  error
+}
+
+// failure returns the error, unless that is a Later.
+func (c callResult) failure() error {
+	if _, postponed := c.err.(laterError); postponed {
+		return nil
+	}
+	return c.err
+}
+
+// record notes a result that is no failure.
+func (c callResult) record(r *sagaRecord, plan *sagaPlan, s *sagaStep, now time.Time) error {
+	if postponed, ok := c.err.(laterError); ok {
+		r.postpone(s, c.data, postponed.at, now)
+		return nil
+	}
+	return r.succeed(plan, s, c.data, now)
 }
 
 // awaitCall runs f on a goroutine, and gives the turn up until f returns (ok) or ctx ends. leaving says that the grain is
@@ -393,15 +437,26 @@ func awaitCall(ctx context.Context, f func() callResult) (got callResult, ok, le
 // maxCallKey is an upper bound for the length of an idempotency key.
 const maxCallKey = 128
 
-// action returns the step's function, or its compensation if the run is compensating. It also returns the context for it,
-// with the values of the run's Start, the idempotency key and the Try.
-func (d *sagaDriver) action(ctx context.Context, s *sagaStep) (sagaAction, context.Context) {
-	t := Try{Saga: d.program.name, Run: d.GrainID().Key(), Step: s.name, Key: d.seen.Nonce + "." + s.name, Failed: d.seen.Tries}
-	action, key := s.do, t.Key
+// action returns the step's function, or its compensation if the run is compensating.
+func (d *sagaDriver) action(s *sagaStep) sagaAction {
 	if d.seen.Phase == Compensating {
-		action, key = s.undo, t.Key+".undo"
+		return s.undo
 	}
-	return action, context.WithValue(withCallKey(ctx, d.seen.Values, key), tryKey{}, t)
+	return s.do
+}
+
+// tryContext returns the context for an action: with the values of the run's Start, the idempotency key, the Try and the
+// dependencies.
+func (d *sagaDriver) tryContext(ctx context.Context, s *sagaStep) context.Context {
+	t := Try{Saga: d.program.name, Run: d.GrainID().Key(), Step: s.name, Key: d.seen.keyOf(s.name), Failed: d.seen.Tries, Round: int(s.roundIn(&d.seen))}
+	key := t.Key
+	if d.seen.Phase == Compensating {
+		key += ".undo"
+	}
+	if d.program.dependencies != nil {
+		ctx = context.WithValue(ctx, dependenciesKey{}, d.program.dependencies)
+	}
+	return context.WithValue(withCallKey(ctx, d.seen.Values, key), tryKey{}, t)
 }
 
 // withCallKey sets the value that grains.CallKey reads.
@@ -411,8 +466,8 @@ func withCallKey(ctx context.Context, values *wire.Values, key string) context.C
 
 // failed records a failed try in a block. The run then either pauses before the next try, or fails and begins to compensate.
 // counts says whether the try counts towards the step's limit. Only such a try can fail the run, and never during
-// compensation or after a pivot.
-func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, counts bool) error {
+// compensation or after a pivot. A step with an Else, or one that pauses, does that in place of failing, also after a pivot.
+func (d *sagaDriver) failed(ctx context.Context, plan *sagaPlan, s *sagaStep, cause error, counts bool) error {
 	final := isFinal(cause)
 	_, outgrown := errors.AsType[dataOutgrown](cause)
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -422,17 +477,20 @@ func (d *sagaDriver) failed(ctx context.Context, s *sagaStep, cause error, count
 		// A Call that is a pivot may have taken effect. If it has no compensation, only its own Final error can fail the run.
 		undoable := !r.Firm || slices.Contains(r.Undo, s.label)
 		spent := s.tries > 0 && r.Spent >= s.tries
-		if counts && r.Phase == Running && !r.Past && (final || undoable && (spent || outgrown)) {
+		switch mayFail := counts && r.Phase == Running; {
+		case mayFail && s.catches() && (final || spent || outgrown):
+			r.catch(plan, s, cause, now)
+		case mayFail && !r.Past && (final || undoable && (spent || outgrown)):
 			r.Cause = wire.AppendError(nil, cause, d.program.errors)
 			r.fail(stepFailed, briefly(cause), now)
-		} else {
+		default:
 			r.retry(cause, s.pause, now)
 		}
 		return nil
 	})
 	if p, ok := errors.AsType[*stepPanic](cause); ok && d.panicked == nil {
 		d.panicked = fmt.Errorf("a function of the saga has panicked: %s\n%s", p.value, p.stack)
-	} else if err == nil && d.seen.stuck() {
+	} else if err == nil && d.seen.stuck() && !d.seen.Paused {
 		d.stuck = fmt.Errorf("the run is stuck: %d tries of %s have failed while it is %v: %s", d.seen.Tries, nameOf(d.seen.Step), d.seen.Phase, d.seen.Error)
 	}
 	if err != nil {

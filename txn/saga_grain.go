@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2" // seeded by the system; crypto/rand would stay in every page
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
 // This file is the grain behind each run. Its kind is built by hand, where grainc generates those of other grains. The
@@ -25,6 +27,7 @@ type sagaGrain struct {
 	wire.Grain
 	program *sagaProgram
 	run     State[sagaRecord]
+	limiter State[limiter.State] // only of a grain that has no run: see saga_limits.go
 
 	driverToken chan struct{} // capacity one. A turn takes the token out while it drives the run
 	end         *sagaEnd      // nil until a Wait needs it
@@ -53,7 +56,32 @@ const (
 	opResume
 	opAbandon
 	opDelete
+	opRepair
+	// Only silos call the following ones.
+	opStartChild
+	opChildEnded
+	opCollect
+	opAcquire
+	opRelease
+	opWake
+	opSwapPage
+	opAdmit
 )
+
+func (op sagaOp) name() string {
+	return [...]string{
+		"Advance", "Start", "Status", "Data", "Wait", "List", "Signal", "Cancel", "Resume", "Abandon", "Delete", "Repair",
+		"StartChild", "ChildEnded", "Collect", "Acquire", "Release", "Wake", "SwapPage", "Admit",
+	}[op-opAdvance]
+}
+
+// silosMethod is a method by which runs and limiters call each other.
+type silosMethod struct {
+	*wire.Method[sagaRequest, sagaReply]
+}
+
+// OnlyForSilos makes wire.GrainKind.Closed refuse the calls of clients.
+func (silosMethod) OnlyForSilos() {}
 
 // sagaState is the number of the state that holds the record.
 const sagaState = 1
@@ -78,54 +106,70 @@ func (m startMethod) Codec(signal string) any {
 
 // grain returns the kind of the grains of the saga's runs.
 func (p *sagaProgram) grain() grains.Kind {
-	methods := []wire.Handler{advanceMethod(), startMethod{opStart.method(), p}}
-	for op := opStatus; op <= opDelete; op++ {
+	methods := []wire.Handler{opAdvance.reminder(), startMethod{opStart.method(), p}}
+	for op := opStatus; op <= opRepair; op++ {
 		methods = append(methods, op.method())
 	}
+	for op := opStartChild; op <= opSwapPage; op++ {
+		methods = append(methods, silosMethod{op.method()})
+	}
+	methods = append(methods, opAdmit.reminder())
 	// Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
 		g.driverToken <- struct{}{}
 		wire.Bind(at, sagaState, "run", &g.run, sagaRecordCodec())
+		if !inPage && strings.HasPrefix(at.GrainID().Key(), limiterPrefix) {
+			wire.Bind(at, limiterState, "limiter", &g.limiter, limiterCodec())
+		}
 		return g
 	}, methods...)
 }
 
-// advanceMethod describes the method that the run's reminder calls.
-func advanceMethod() *wire.Method[wire.Tick, struct{}] {
+// reminder describes Advance or Admit, which the reminder of a run or of a limiter calls.
+func (op sagaOp) reminder() *wire.Method[wire.Tick, struct{}] {
 	return &wire.Method[wire.Tick, struct{}]{
-		Number: uint32(opAdvance), Name: "Advance", Traits: wire.Traits{Reminder: true}, Result: wire.EmptyCodec,
+		Number: uint32(op), Name: op.name(), Traits: wire.Traits{Reminder: true}, Result: wire.EmptyCodec,
 		Limits: wire.Limits{Timeout: wire.NoTimeout}, // each step has its own
 		Args: wire.Codec[wire.Tick]{ // the record says what is due
 			Append: func(b []byte, _ wire.Tick) []byte { return b },
 			Decode: func([]byte) (wire.Tick, error) { return wire.Tick{}, nil },
 		},
 		Do: func(ctx context.Context, impl any, _ wire.Tick) (struct{}, error) {
+			switch {
+			case inPage: // A page hosts no run, so it need not contain the driver.
+				return struct{}{}, wire.ErrUnsupported
+			case op == opAdmit:
+				return struct{}{}, impl.(*sagaGrain).admit(ctx)
+			}
 			return struct{}{}, impl.(*sagaGrain).advance(ctx)
 		},
 	}
 }
 
-// method describes any method but Advance, for both the caller and the grain.
+// method describes any method but those of reminders, for both the caller and the grain.
 func (op sagaOp) method() *wire.Method[sagaRequest, sagaReply] {
 	// The methods from Status to List only read. Each other one may be repeated.
 	reads := op >= opStatus && op <= opList
 	return &wire.Method[sagaRequest, sagaReply]{
 		Number: uint32(op), Traits: wire.Traits{ReadOnly: reads, Idempotent: !reads},
-		Name:   [...]string{"Start", "Status", "Data", "Wait", "List", "Signal", "Cancel", "Resume", "Abandon", "Delete"}[op-opStart],
+		Name:   op.name(),
 		Args:   wire.Codec[sagaRequest]{Append: appendSagaRequest, Decode: decodeSagaRequest},
 		Result: wire.Codec[sagaReply]{Append: appendSagaReply, Decode: decodeSagaReply},
 		Errors: &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/txn", Errors: []wire.ErrorEntry{
 			wire.Sentinel(1, ErrNoRun), wire.Sentinel(2, ErrTooLate), wire.Sentinel(3, ErrRunLimit), wire.Sentinel(4, ErrNoSignal),
-			wire.Sentinel(5, ErrUnfinished),
+			wire.Sentinel(5, ErrUnfinished), wire.Sentinel(6, ErrNotPaused), wire.Sentinel(7, ErrRound),
 		}},
 		Do: func(ctx context.Context, impl any, q sagaRequest) (sagaReply, error) {
+			if inPage {
+				return sagaReply{}, wire.ErrUnsupported
+			}
 			return impl.(*sagaGrain).serve(ctx, op, q)
 		},
 	}
 }
 
-// serve runs any method but Advance. A change is one atomic block, or a part of the caller's block.
+// serve runs any method but those of reminders. A change is one atomic block, or a part of the caller's block.
 func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaReply, error) {
 	switch op {
 	case opList:
@@ -133,10 +177,22 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 			return sagaReply{}, fmt.Errorf("only the grain with the empty key lists runs. Use List of the saga: %w", wire.ErrDenied)
 		}
 		return g.list(ctx, q)
-	case opWait:
-		return g.wait(ctx)
-	case opStatus, opData:
-		return g.read(ctx, op == opData)
+	case opWait, opStatus, opData:
+		return g.serveRead(ctx, op)
+	case opChildEnded:
+		return g.serveChildEnded(ctx, q)
+	case opCollect:
+		return g.serveCollect(ctx)
+	case opAcquire, opRelease:
+		return g.serveLimiter(ctx, op, q)
+	case opWake:
+		return g.serveWake(ctx, q)
+	case opSwapPage:
+		return g.serveSwapPage(ctx, q)
+	case opStartChild:
+		op = opStart
+	default:
+		q.Parent = sagaParent{} // No client may name one.
 	}
 	// Start guesses that the id is new, which saves loading the state. If the guess is wrong, the ledger refuses the
 	// attempt. So only the first attempt may guess. A caller's block never does, because each of its attempts comes here
@@ -192,7 +248,26 @@ func (g *sagaGrain) store(ctx context.Context, r sagaRecord) error {
 
 // remind has advance called at a time, and again until it returns nil.
 func (g *sagaGrain) remind(ctx context.Context, at time.Time) error {
-	return wire.SetReminder(ctx, g, advanceMethod(), grains.At(at).Retry(math.MaxInt32, time.Second))
+	return setReminder(ctx, g, opAdvance, at)
+}
+
+func setReminder(ctx context.Context, g *sagaGrain, op sagaOp, at time.Time) error {
+	return wire.SetReminder(ctx, g, op.reminder(), grains.At(at).Retry(math.MaxInt32, time.Second))
+}
+
+// storeAndWake is store and remind.
+func (g *sagaGrain) storeAndWake(ctx context.Context, r sagaRecord, at time.Time) error {
+	if err := g.store(ctx, r); err != nil {
+		return err
+	}
+	return g.remind(ctx, at)
+}
+
+// leaveMemory deactivates the grain after this turn, unless a Wait is under way: later calls would have to wait for that.
+func (g *sagaGrain) leaveMemory() {
+	if g.end == nil {
+		grains.Deactivate(g)
+	}
 }
 
 // apply changes r as a caller asks. It returns false if there is nothing to change, as for a repeated call. The cases after
@@ -204,9 +279,11 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 	case op == opStart && r.Phase != 0:
 		return false, nil
 	case op == opStart:
-		return true, g.start(ctx, r, q.Data, now)
+		return true, g.start(ctx, r, q, now)
 	case op == opDelete && r.unfinished():
 		return false, fmt.Errorf("%w: it is %v. Wait for it, or abandon it", ErrUnfinished, r.Phase)
+	case op == opDelete && r.isUncollected():
+		return false, fmt.Errorf("%w: its parent has yet to take its result. Try again, or abandon the parent", ErrUnfinished)
 	case op == opDelete: // also without a run: an empty record may be left of one
 		*r = sagaRecord{}
 		return true, g.run.Delete(ctx) // unlike store, it tells the caller if that cannot be done
@@ -214,9 +291,11 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 		return false, ErrNoRun
 	case op == opSignal:
 		return g.receive(r, q)
+	case op == opRepair:
+		return true, g.repair(r, q)
 	case op == opResume:
-		r.Again = time.Time{}
-		return r.unfinished(), nil
+		r.resume(now)
+		return r.unfinished() || r.isUncollected(), nil
 	case op == opCancel && (r.Phase == Compensating || r.Phase == Compensated), op == opAbandon && r.Phase == Abandoned:
 		return false, nil
 	case !r.unfinished():
@@ -235,25 +314,21 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 }
 
 // start checks the id and the data, and makes r the record of a new run at its first step.
-func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now time.Time) error {
-	p := g.program
-	if err := checkRunID(g.GrainID().Key()); err != nil {
+func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, q sagaRequest, now time.Time) error {
+	p, id := g.program, g.GrainID().Key()
+	if err := checkRunID(id); err != nil {
 		return err
 	}
-	if len(data) > maxSagaData {
-		return tooMuchData(len(data))
+	if strings.HasPrefix(id, limiterPrefix) {
+		return fmt.Errorf("%w: ids that begin with %q are reserved: choose another", ErrRunLimit, limiterPrefix)
 	}
-	// Decoding checks the data. newer keeps the caller's bytes unless they are of an older version of the type.
-	recoded, err := p.recode(data)
+	data, err := p.checkData(q.Data)
 	if err != nil {
 		return err
 	}
-	if data = newer(data, recoded); len(data) > maxSagaData { // a migration may add to it
-		return tooMuchData(len(data))
-	}
 	*r = sagaRecord{
 		Phase: Running, Nonce: fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()), Version: p.present.version, Plan: p.present.hash,
-		Data: data, Values: wire.ValuesOf(ctx).WithClaims(nil), Started: now, Keep: p.keep,
+		Data: data, Values: wire.ValuesOf(ctx).WithClaims(nil), Started: now, Keep: p.keep, Parent: q.Parent,
 	}
 	// The values of a context have a size limit, and each step adds its key to them. Find out now whether that fits.
 	if longest := withCallKey(context.Background(), r.Values, string(make([]byte, maxCallKey))); longest.Err() != nil {
@@ -265,11 +340,60 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, data []byte, now t
 	return r.goToNextStep(p.present, now)
 }
 
-// receive checks a signal, and stores it in r. Only the first value of each signal counts.
+// checkData returns what a run stores for a caller's data.
+func (p *sagaProgram) checkData(data []byte) ([]byte, error) {
+	if len(data) > maxSagaData {
+		return nil, tooMuchData(len(data))
+	}
+	// Decoding checks the data. newer keeps the caller's bytes unless they are of an older version of the type.
+	recoded, err := p.recode(data)
+	if err != nil {
+		return nil, err
+	}
+	if data = newer(data, recoded); len(data) > maxSagaData { // a migration may add to it
+		return nil, tooMuchData(len(data))
+	}
+	return data, nil
+}
+
+// repair replaces the data of a paused run, or the value of one of its signals.
+func (g *sagaGrain) repair(r *sagaRecord, q sagaRequest) (err error) {
+	switch {
+	case !r.Paused:
+		return fmt.Errorf("%w: it is %v. Only a step with PauseOnFailure pauses its run", ErrNotPaused, r.Phase)
+	case q.Name != "":
+		delete(r.Signals, q.Name)
+		return g.storeSignal(r, q)
+	}
+	r.Data, err = g.program.checkData(q.Data)
+	return err
+}
+
+// receive takes a signal. Only the first value of each signal counts, in each round.
 func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err error) {
+	var step *sagaStep
+	inLoop := false
+	if r.unfinished() {
+		plan, err := g.program.planOf(r)
+		if err == nil {
+			step = plan.named(q.Name)
+		}
+		inLoop = step != nil && step.inLoop || err != nil && r.roundOf(q.Name).Number > 1
+	}
+	if repeated, err := r.checkRound(q.Name, q.Round, inLoop); repeated || err != nil {
+		return false, err
+	}
 	if _, sent := r.Signals[q.Name]; sent {
 		return false, nil
 	}
+	if step != nil && step.sort == awaitStep && step.hasElse && r.passed(step) {
+		return false, fmt.Errorf("%w: it has gone on without the signal %s", ErrTooLate, q.Name)
+	}
+	return true, g.storeSignal(r, q)
+}
+
+// storeSignal checks a signal, and stores it in r.
+func (g *sagaGrain) storeSignal(r *sagaRecord, q sagaRequest) error {
 	signal, known := g.program.signals[q.Name]
 	size := len(q.Data)
 	for _, value := range r.Signals {
@@ -277,22 +401,35 @@ func (g *sagaGrain) receive(r *sagaRecord, q sagaRequest) (changed bool, err err
 	}
 	switch {
 	case !known:
-		return false, g.program.noSignal(q.Name)
+		return g.program.noSignal(q.Name)
 	case r.Phase != Running:
-		return false, fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
+		return fmt.Errorf("%w: it is %v", ErrTooLate, r.Phase)
 	case size > maxSagaData:
-		return false, tooMuchData(size)
+		return tooMuchData(size)
 	}
 	recoded, err := signal.recode(q.Data)
 	if err != nil {
-		return false, &wire.DecodeFailure{Err: wire.At("signal "+q.Name, err)}
+		return &wire.DecodeFailure{Err: wire.At("signal "+q.Name, err)}
 	}
 	value := newer(q.Data, recoded)
 	if size += len(value) - len(q.Data); size > maxSagaData { // a migration may add to it
-		return false, tooMuchData(size)
+		return tooMuchData(size)
 	}
 	r.signal(q.Name, value)
-	return true, nil
+	return nil
+}
+
+// serveRead runs Wait, Status or Data. A caller's block may come back, so the grain stays for that.
+func (g *sagaGrain) serveRead(ctx context.Context, op sagaOp) (reply sagaReply, err error) {
+	if op == opWait {
+		reply, err = g.wait(ctx)
+	} else {
+		reply, err = g.read(ctx, op == opData)
+	}
+	if err == nil && !reply.Run.unfinished() && wire.BlockOf(ctx) == nil {
+		g.leaveMemory()
+	}
+	return reply, err
 }
 
 func (g *sagaGrain) read(ctx context.Context, withData bool) (sagaReply, error) {

@@ -69,12 +69,14 @@ func (q sagaRequest) checkPage() error {
 // without what a Status does not need.
 func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 	if r.unfinished() {
-		if _, err := p.planOf(&r); err != nil {
+		if plan, err := p.planOf(&r); err != nil {
 			r.Problem = err.Error()
+		} else if s := plan.step(r.Step); s != nil {
+			r.Round = s.roundIn(&r)
 		}
 		r.Undo, r.Done = nil, nil
 	}
-	r.ID = id
+	r.ID, r.Rounds = id, nil
 	return r.brief()
 }
 
@@ -83,6 +85,8 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
 	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
+	r.RunningChildren += len(r.Children.Running)
+	r.Parent, r.Children = sagaParent{}, sagaChildren{Waiting: r.Children.Waiting}
 	if !r.lostPivots() {
 		r.Done = nil
 	}

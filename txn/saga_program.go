@@ -40,6 +40,8 @@ type sagaProgram struct {
 	codec         any                                          // a wire.Codec of the data
 	recode        func(data []byte) ([]byte, error)            // returns data as this build encodes them
 	errors        *wire.ErrorTable                             // of the saga's package
+	data          dataCodec
+	dependencies  map[any]any // by a nil pointer to their type; see WithDependencies
 }
 
 // sagaPlan is the steps of one version.
@@ -55,7 +57,7 @@ func (p *sagaProgram) longestTurn() (longest time.Duration) {
 	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.present) {
 		var sum time.Duration
 		for _, s := range plan.steps {
-			if s.sort == blockStep {
+			if s.sort == blockStep || s.sort == childrenStep {
 				sum += 2 * min(s.timeout, 24*time.Hour) // so the sum does not overflow
 			}
 		}
@@ -71,9 +73,29 @@ type sagaStep struct {
 	do, undo sagaAction
 	// evaluate calls the step's If and At with the run's data. made is false if the step is left out. at is zero without At.
 	evaluate func(data []byte) (made bool, at time.Time, err error)
+	optional bool // it has an If
+
+	otherwise func(data []byte, cause error) ([]byte, error) // nil without Else
+	limitKey  func(data []byte) (string, error)
+	children  *childrenDeclaration
+
+	inLoop bool
+	loop   []*sagaStep // the steps of the loop that this step ends, or nil
+	again  func(data []byte) (bool, error)
 }
 
-// sagaAction is an Action on encoded data. It returns the data as the Action has left them.
+// compensates says that the step has something to do when the run fails.
+func (s *sagaStep) compensates() bool { return s.undo != nil || s.sort == childrenStep }
+
+// roundIn returns the step's round in a run, or 0 if it is inside no loop.
+func (s *sagaStep) roundIn(r *sagaRecord) uint64 {
+	if !s.inLoop {
+		return 0
+	}
+	return r.roundOf(s.name).Number
+}
+
+// sagaAction is an Action on encoded data. It returns the data as the Action has left them, also with a Later.
 type sagaAction func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error)
 
 // SignalCodec is a signal with its encoding, for generated code.
@@ -138,7 +160,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 		return nil, fmt.Errorf("Timeout(%v) is negative", s.timeout)
 	}
 	p = &sagaProgram{
-		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec.typed, errors: errs,
+		name: s.name, keep: s.keep, timeout: s.timeout, codec: codec.typed, data: codec, errors: errs,
 		earlier: map[uint32]*sagaPlan{}, moves: map[uint32]func([]byte) ([]byte, error){}, signals: map[string]SignalCodec{}, allSignals: signals,
 	}
 	p.recode = func(data []byte) ([]byte, error) { return withData(codec, data, func(any) error { return nil }) }
@@ -200,11 +222,16 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 		if err == nil && slices.ContainsFunc(plan.steps, func(o *sagaStep) bool { return o.name == s.name }) {
 			err = fmt.Errorf("another step is called %s too: give one of them another name with Named", s.name)
 		}
+		if plan.steps = append(plan.steps, s); err == nil && s.again != nil {
+			err = plan.closeLoop()
+		}
 		if err != nil {
 			return nil, fmt.Errorf("step %d of version %d of the saga: %w", i+1, version, err)
 		}
-		plan.steps = append(plan.steps, s)
 		_, _ = fmt.Fprintln(hash, s.label)
+		if s.loop != nil {
+			_, _ = fmt.Fprintln(hash, "back to", s.backTo)
+		}
 	}
 	plan.hash = hash.Sum64()
 	return plan, nil
@@ -213,7 +240,7 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 // compileStep checks and compiles one step. For an Await it also adds the signal to p.signals.
 func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaStep, error) {
 	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec, d.undo)}
-	if d.do == nil && d.receive == nil {
+	if d.do == nil && d.receive == nil && d.children == nil {
 		return nil, errors.New("its function is nil")
 	}
 	if s.name == "" && d.do != nil {
@@ -229,7 +256,11 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	case s.timeout < 0 || s.timeout == 0 && s.sort != awaitStep:
 		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
 	}
+	if err := d.checkOptions(); err != nil {
+		return nil, err
+	}
 	s.label = string(s.sort) + " " + s.name
+	s.bindOptions(d, codec)
 	s.evaluate = func(data []byte) (made bool, at time.Time, err error) {
 		if d.when == nil && d.at == nil {
 			return true, at, nil
@@ -255,12 +286,86 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	return nil, fmt.Errorf("no signal %s is known: declare it at package level beside the saga, do not rename its step, and run go generate", s.name)
 }
 
+// checkOptions checks the options of saga_options.go. closeLoop checks the rest of a loop.
+func (d *stepDeclaration) checkOptions() error {
+	switch {
+	case d.hasElse && d.otherwise == nil:
+		return errors.New("the function of its Else is nil")
+	case d.backTo != "" && d.again == nil:
+		return errors.New("the function of its BackTo is nil")
+	case d.hasElse && d.pauses:
+		return errors.New("it has both Else and PauseOnFailure: remove one")
+	case d.hasElse && d.pivot:
+		return errors.New("a pivot cannot have an Else, because nobody would know whether the run can still be compensated: use PauseOnFailure")
+	case d.sort == childrenStep && (d.catches() || d.pivot):
+		return errors.New("Children takes no Else, PauseOnFailure or Pivot: note failures in the data, and handle them in the next step")
+	case d.sort == childrenStep && !isSagaName(d.child):
+		return errors.New("the saga of its children has no valid name: if its variable is assigned later, use txn.Ref")
+	case d.sort == childrenStep && (d.atOnce < 1 || d.atOnce > maxAtOnce):
+		return fmt.Errorf("it has %d children at once: allow 1 to %d", d.atOnce, maxAtOnce)
+	case d.limited && d.sort != callStep:
+		return errors.New("only a Call can have a RateLimit, a ConcurrencyLimit or LimitBy")
+	case d.hasRate && (d.rate < 1 || d.period <= 0 || d.period > longestPeriod):
+		return fmt.Errorf("RateLimit(%d, %v) requires a positive number and a period of up to a year, such as RateLimit(5, time.Second)", d.rate, d.period)
+	case d.hasConcurrency && (d.concurrency < 1 || d.concurrency > maxAtOnce):
+		return fmt.Errorf("ConcurrencyLimit(%d) is not between 1 and %d", d.concurrency, maxAtOnce)
+	case d.limited && !d.hasRate && !d.hasConcurrency:
+		return errors.New("LimitBy requires a RateLimit or a ConcurrencyLimit")
+	}
+	return nil
+}
+
+// longestPeriod bounds the period of a rate limit, so that no sum of intervals overflows.
+const longestPeriod = 366 * 24 * time.Hour
+
+// bindOptions gives the step the functions of those options, for encoded data.
+func (s *sagaStep) bindOptions(d stepDeclaration, codec dataCodec) {
+	s.optional, s.children = d.when != nil, d.children
+	if d.otherwise != nil {
+		s.otherwise = func(data []byte, cause error) ([]byte, error) {
+			return withData(codec, data, func(v any) error {
+				d.otherwise(v, cause)
+				return nil
+			})
+		}
+	}
+	if d.again != nil {
+		s.again = func(data []byte) (again bool, err error) {
+			_, err = withData(codec, data, func(v any) error {
+				again = d.again(v)
+				return nil
+			})
+			return again, err
+		}
+	}
+	s.limitKey = func(data []byte) (key string, err error) {
+		if d.limitKey != nil {
+			_, err = withData(codec, data, func(v any) error {
+				key = d.limitKey(v)
+				return nil
+			})
+		}
+		return key, err
+	}
+}
+
 func bindAction(codec dataCodec, f dataAction) sagaAction {
 	if f == nil {
 		return nil
 	}
 	return func(ctx context.Context, c grains.Caller, data, signal []byte) ([]byte, error) {
-		return withData(codec, data, func(v any) error { return f(ctx, c, v, signal) })
+		var postponed error
+		data, err := withData(codec, data, func(v any) error {
+			err := f(ctx, c, v, signal)
+			if at, ok := laterOf(err); ok {
+				postponed, err = laterError{at}, nil
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		return data, postponed
 	}
 }
 
@@ -336,14 +441,23 @@ func (p *sagaPlan) step(label string) *sagaStep {
 	return nil
 }
 
+func (p *sagaPlan) named(name string) *sagaStep {
+	for _, s := range p.steps {
+		if s.name == name {
+			return s
+		}
+	}
+	return nil
+}
+
 // lacks names what an unfinished run needs and the plan does not have: the Call that the run has begun, or a compensation
 // that it may need. It returns "" if nothing is missing.
 func (p *sagaPlan) lacks(r *sagaRecord) string {
-	if r.Phase == Running && r.Begun && sortOf(r.Step) == callStep && p.step(r.Step) == nil {
-		return "the call " + nameOf(r.Step)
+	if r.isUnderWay() && p.step(r.Step) == nil {
+		return "the " + r.Step
 	}
 	for _, label := range r.Undo {
-		if s := p.step(label); s == nil || s.undo == nil {
+		if s := p.step(label); s == nil || !s.compensates() {
 			return "the compensation of " + nameOf(label)
 		}
 	}
@@ -356,9 +470,7 @@ func (p *sagaPlan) lacksForMove(r *sagaRecord) string {
 	if lacked := p.lacks(r); lacked != "" {
 		return lacked
 	}
-	gone := func(name string) bool {
-		return !slices.ContainsFunc(p.steps, func(s *sagaStep) bool { return s.name == name })
-	}
+	gone := func(name string) bool { return p.named(name) == nil }
 	if i := slices.IndexFunc(r.Pivots, gone); i >= 0 {
 		return fmt.Sprintf("the pivot %s, which the run has made (if you have renamed it, add .Named(%[1]q))", r.Pivots[i])
 	}

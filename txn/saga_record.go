@@ -60,9 +60,18 @@ type sagaRecord struct {
 	// Pivots names the pivots that were made. A silo of 811117a drops Waits and Pivots when it stores the run.
 	Pivots []string `pb:"32,omitempty"`
 
+	// Release 0.4 drops these when it stores the run: see appendStoredRun.
+	Rounds   []sagaRound  `pb:"33"`
+	Paused   bool         `pb:"34"` // the step has failed, and the run waits for Resume
+	Queued   string       `pb:"35"` // the key of the limiter in whose queue the run waits
+	Parent   sagaParent   `pb:"36,omitempty"`
+	Children sagaChildren `pb:"37,omitempty"`
+
 	// Only replies have these.
-	ID      string `pb:"29"`
-	Problem string `pb:"30"` // why the build cannot go on
+	ID              string `pb:"29"`
+	Problem         string `pb:"30"` // why the build cannot go on
+	Round           uint64 `pb:"38"` // of the step, if that is inside a loop
+	RunningChildren int    `pb:"39,max=math.MaxUint32"`
 }
 
 // failureReason is why a run did not complete. It is stored.
@@ -85,6 +94,9 @@ const (
 
 func (r *sagaRecord) unfinished() bool { return r.Phase == Running || r.Phase == Compensating }
 
+// isUncollected says that the run is a finished child whose parent may still need its result.
+func (r *sagaRecord) isUncollected() bool { return r.Parent.Saga != "" && !r.unfinished() }
+
 // reachedPivot says that the run cannot be cancelled. An earlier release may have stored Past without Firm.
 func (r *sagaRecord) reachedPivot() bool { return r.Firm || r.Past }
 
@@ -103,6 +115,7 @@ func (r *sagaRecord) leavePosition() {
 	r.Step, r.Begun = "", false
 	r.Tries, r.Spent, r.Error = 0, 0, ""
 	r.Due, r.Again, r.Until = time.Time{}, time.Time{}, time.Time{}
+	r.Paused, r.Queued, r.Children.Waiting = false, "", false
 }
 
 // passed says whether the run has made or left out a step with the name of s. It compares names and not labels, because a
@@ -111,20 +124,32 @@ func (r *sagaRecord) passed(s *sagaStep) bool {
 	return slices.ContainsFunc(r.Done, func(label string) bool { return nameOf(label) == s.name })
 }
 
+// firstUnpassed returns the first step of p that the run has not passed, or nil.
+func (r *sagaRecord) firstUnpassed(p *sagaPlan) *sagaStep {
+	if i := slices.IndexFunc(p.steps, func(s *sagaStep) bool { return !r.passed(s) }); i >= 0 {
+		return p.steps[i]
+	}
+	return nil
+}
+
+// isUnderWay says that the run has begun a step which it cannot leave for another version's steps.
+func (r *sagaRecord) isUnderWay() bool {
+	return r.Phase == Running && r.Begun && sortOf(r.Step).actsAtOnce()
+}
+
 // goToNextStep goes to the first step of p that the run has not passed, and that its If does not leave out. It begins that
-// step unless the run must sleep first. If no step remains, the run is completed.
+// step unless the run must first sleep, or get a permit. If no step remains, the run is completed.
 func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 	r.leavePosition()
-	for _, s := range p.steps {
-		if r.passed(s) {
-			continue
-		}
+	for s := r.firstUnpassed(p); s != nil; s = r.firstUnpassed(p) {
 		made, at, err := s.evaluate(r.Data)
 		if err != nil {
 			return fmt.Errorf("the If or At of %s: %w", s.name, err)
 		}
 		if !made {
-			r.Done = append(r.Done, s.label)
+			if err := r.pass(s); err != nil {
+				return err
+			}
 			continue
 		}
 		// A step that sleeps or awaits gets an entry in Waits (saga_wait.go). If it has one, a move has put the step off,
@@ -137,7 +162,7 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 		case w != nil:
 			w.At = at
 		}
-		if r.Step, r.Due = s.label, r.wait(s.name).end(s); !r.Due.After(now) {
+		if r.Step, r.Due = s.label, r.wait(s.name).end(s); !r.Due.After(now) && !s.limited {
 			r.begin(s, now)
 		}
 		return nil
@@ -157,15 +182,16 @@ func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
 	if w := r.wait(s.name); w != nil && w.Began.IsZero() {
 		w.Began = now
 	}
-	if r.Until = r.signalDeadline(s); s.sort == callStep {
+	if r.Until = r.signalDeadline(s); s.sort.actsAtOnce() {
 		r.noteEffect(s)
 	}
+	r.Children = sagaChildren{Saga: s.child}
 }
 
 // noteEffect records that a step has taken effect, or may have: its compensation joins Undo, and a pivot ends cancelling and
-// the run's deadline. For a Call that happens when it begins, for other steps when they succeed.
+// the run's deadline. For a Call and for Children that happens when they begin, for other steps when they commit.
 func (r *sagaRecord) noteEffect(s *sagaStep) {
-	if s.undo != nil && !r.Past {
+	if s.compensates() && !r.Past && !slices.Contains(r.Undo, s.label) {
 		r.Undo = append(r.Undo, s.label)
 	}
 	if s.pivot {
@@ -181,7 +207,7 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 		r.compensate(now)
 		return nil
 	}
-	if s.sort != callStep {
+	if !s.sort.actsAtOnce() {
 		r.noteEffect(s)
 	}
 	// Firm without Past says that this step was a pivot when it began.
@@ -191,8 +217,9 @@ func (r *sagaRecord) succeed(p *sagaPlan, s *sagaStep, data []byte, now time.Tim
 	if r.Firm { // it was a pivot when it began, whatever this build says
 		r.Past, r.Undo = true, nil
 	}
-	r.Done = append(r.Done, s.label)
-	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })
+	if err := r.pass(s); err != nil {
+		return err
+	}
 	return r.goToNextStep(p, now)
 }
 
@@ -224,7 +251,7 @@ func (r *sagaRecord) compensate(now time.Time) {
 func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.leavePosition()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
-	r.Done, r.Values, r.Waits, r.Pivots = nil, nil, nil, nil
+	r.Done, r.Values, r.Waits, r.Pivots, r.Children = nil, nil, nil, nil, sagaChildren{}
 	if p != Abandoned { // the Undo of an abandoned run says what is left to do by hand
 		r.Undo = nil
 	}
@@ -234,7 +261,7 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 }
 
 // move gives the run the present version, and its converted data. planOf has checked that this version has all that the run
-// needs. The run stays at its step if it is compensating, has begun a Call, or that step is also the next one in the new
+// needs. The run stays at its step if it is compensating, has begun a Call or Children, or that step is also the next one in the new
 // version.
 func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 	to := p.present
@@ -245,11 +272,10 @@ func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 	if r.Phase == Running && !r.Deadline.IsZero() && !r.Deadline.After(now) { // it must not begin a pivot now
 		r.fail(timedOut, ErrTimeout.Error(), now)
 	}
-	if r.Phase != Running || r.Begun && sortOf(r.Step) == callStep {
+	if r.Phase != Running || r.isUnderWay() {
 		return nil
 	}
-	next := slices.IndexFunc(to.steps, func(s *sagaStep) bool { return !r.passed(s) })
-	if next >= 0 && to.steps[next].label == r.Step {
+	if next := r.firstUnpassed(to); next != nil && next.label == r.Step {
 		return nil
 	}
 	r.noteWait(to.step(r.Step), now) // when the run comes back to the step, it does not wait again
@@ -265,10 +291,12 @@ func (r *sagaRecord) awaits() bool {
 // limit is when the run times out if nothing else happens; zero for never.
 func (r *sagaRecord) limit() time.Time {
 	switch {
-	case r.Phase != Running || r.Past:
+	case r.Phase != Running:
 		return time.Time{}
-	case r.awaits() && !r.Until.IsZero() && (r.Deadline.IsZero() || r.Until.Before(r.Deadline)):
+	case r.awaits() && !r.Paused && !r.Until.IsZero() && (r.Past || r.Deadline.IsZero() || r.Until.Before(r.Deadline)):
 		return r.Until
+	case r.Past:
+		return time.Time{}
 	}
 	return r.Deadline
 }
@@ -280,9 +308,12 @@ func (r *sagaRecord) overdue(now time.Time) bool {
 }
 
 // next returns when the driver has something to do: the end of a sleep or pause, or a timeout. The zero time means at once.
-// ok is false if there is no run, or if it waits for a signal without a limit.
+// ok is false if there is no run, or if it waits without a limit for something that will wake it.
 func (r *sagaRecord) next() (at time.Time, ok bool) {
-	at, ok = later(r.Due, r.Again), r.Phase != 0 && !r.awaits()
+	if r.isUncollected() {
+		return r.Again, true
+	}
+	at, ok = later(r.Due, r.Again), r.Phase != 0 && !r.awaits() && !r.Paused && r.Queued == "" && !r.Children.Waiting
 	if limit := r.limit(); !limit.IsZero() && (!ok || limit.Before(at)) {
 		return limit, true
 	}
@@ -307,5 +338,6 @@ func briefly(err error) string {
 func cloneSagaRecord(r sagaRecord) sagaRecord {
 	r.Done, r.Undo, r.Signals = slices.Clone(r.Done), slices.Clone(r.Undo), maps.Clone(r.Signals) // bytes are replaced, never changed
 	r.Waits, r.Pivots = slices.Clone(r.Waits), slices.Clone(r.Pivots)
+	r.Rounds, r.Children.Running, r.Children.Ended = slices.Clone(r.Rounds), slices.Clone(r.Children.Running), slices.Clone(r.Children.Ended)
 	return r
 }

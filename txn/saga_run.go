@@ -32,6 +32,10 @@ var (
 	ErrRunLimit error = sagaError("outside of the limits of sagas")
 	// ErrNoSignal: no version of the saga awaits that signal in the build of the run's silo.
 	ErrNoSignal error = sagaError("the saga awaits no such signal")
+	// ErrNotPaused: only a paused run can be repaired.
+	ErrNotPaused error = sagaError("the run is not paused")
+	// ErrRound: a signal for a loop names no round, or one that the run has not reached. See [SignalOf.InRound].
+	ErrRound error = sagaError("the signal does not name the run's round")
 	// ErrWaitInBlock: Wait was called inside an atomic block, whose locks would keep the run from going on.
 	ErrWaitInBlock error = sagaError("a run cannot be awaited inside an atomic block. Wait after the block")
 	// ErrCancelled is the cause of a [Failure] after Cancel.
@@ -77,9 +81,16 @@ type Status struct {
 	// Step is made or compensated next; "" if the run has finished. Awaits says that it waits for its signal.
 	Step   string `json:"step,omitempty"`
 	Awaits bool   `json:"awaits,omitempty"`
-	// Tries counts how often that has failed.
+	// Round counts the rounds of that step from 1, if it is inside a loop.
+	Round int `json:"round,omitempty"`
+	// Paused says that the step has failed, and that the run waits for [Run.Resume]. Queued says that it waits for its turn at
+	// a limit. Children counts its children that are running.
+	Paused   bool `json:"paused,omitempty"`
+	Queued   bool `json:"queued,omitempty"`
+	Children int  `json:"children,omitempty"`
+	// Tries counts how often the step has failed.
 	Tries int `json:"tries,omitempty"`
-	// Stuck says that five tries or more have failed, or that the silo's build cannot go on with the run.
+	// Stuck says that five tries or more have failed, that the run is paused, or that the silo's build cannot go on with the run.
 	Stuck bool `json:"stuck"`
 	// ReachedPivot says that a run in the phase Running can no longer be cancelled.
 	ReachedPivot bool `json:"reached_pivot,omitempty"`
@@ -96,11 +107,32 @@ type Status struct {
 	Wakes time.Time `json:"wakes,omitzero"`
 }
 
+// WaitsFor says what an unfinished run waits for: "repair", "retry", "signal", "children", "limit" or "time". It is "" if the
+// run is at work or has finished.
+func (s Status) WaitsFor() string {
+	switch {
+	case s.Paused:
+		return "repair"
+	case s.Queued:
+		return "limit"
+	case s.Awaits:
+		return "signal"
+	case s.Tries > 0 && s.Wakes.After(time.Now()):
+		return "retry"
+	case s.Children > 0:
+		return "children"
+	case s.Wakes.After(time.Now()):
+		return "time"
+	}
+	return ""
+}
+
 // status turns a summary, as the run's grain has sent it, into a Status.
 func (r *sagaRecord) status() Status {
 	s := Status{
 		ID: r.ID, Version: r.Version, Phase: r.Phase, Step: nameOf(r.Step), Awaits: r.awaits(), Tries: r.Tries,
 		Stuck: r.stuck(), ReachedPivot: r.Phase == Running && r.reachedPivot(), Problem: r.Problem, Started: r.Started, Ended: r.Ended,
+		Round: int(r.Round), Paused: r.Paused, Queued: r.Queued != "", Children: r.RunningChildren,
 	}
 	if s.Problem == "" {
 		s.Problem = r.Error
@@ -119,7 +151,7 @@ func (r *sagaRecord) status() Status {
 	return s
 }
 
-func (r *sagaRecord) stuck() bool { return r.Tries >= stuckAfter || r.Problem != "" }
+func (r *sagaRecord) stuck() bool { return r.Tries >= stuckAfter || r.Paused || r.Problem != "" }
 
 // Failure is the error of a run that has finished without completing. errors.Is and errors.As find its cause. They do not find
 // the errors of calls and contexts in it, such as grains.ErrUnknown: the fate of the run is known.
@@ -205,12 +237,20 @@ func checkRunID(id string) error {
 
 // program returns the saga as the caller's node knows it.
 func (r runRef) program() (*sagaProgram, error) {
-	if k, _ := wire.Of(r.caller).Hosted(SagaPrefix + r.saga); k.Grain() != nil {
-		if m, ok := k.Grain().Method(uint32(opStart)).(startMethod); ok {
-			return m.program, nil
-		}
+	k, _ := wire.Of(r.caller).Hosted(SagaPrefix + r.saga)
+	if p := programOf(k); p != nil {
+		return p, nil
 	}
 	return nil, fmt.Errorf("saga %s: %w: add the Shared() of its package to this node's Config.Grains", r.saga, wire.ErrNoSuchKind)
+}
+
+// programOf returns nil unless the kind is that of a saga.
+func programOf(k grains.Kind) *sagaProgram {
+	if k.Grain() == nil {
+		return nil
+	}
+	m, _ := k.Grain().Method(uint32(opStart)).(startMethod)
+	return m.program
 }
 
 func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
@@ -220,7 +260,7 @@ func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
 	}
 	codec, ok := codecAs[T](p.codec, p.recode)
 	if !ok {
-		err = fmt.Errorf("saga %s has data of another type at this node: %w", r.run.saga, wire.ErrIncompatible)
+		err = otherDataType(r.run.saga)
 	}
 	return p, codec, err
 }
@@ -329,8 +369,18 @@ func (r Run[T]) Status(ctx context.Context) (Status, error) {
 // be compensated or has been. Error: [ErrTooLate].
 func (r Run[T]) Cancel(ctx context.Context) error { return r.run.send(ctx, opCancel, "", nil) }
 
-// Resume ends the pause after a failed try, and gives a run that waits the present version and its options.
-// It does not end a sleep that those options still call for.
+// Repair replaces the data of a run that [StepOf.PauseOnFailure] has paused. The run stays paused until [Run.Resume].
+// Errors: [ErrNotPaused] and [ErrRunLimit]. A silo of release 0.4 answers grains.ErrNoSuchMethod.
+func (r Run[T]) Repair(ctx context.Context, data T) error {
+	_, codec, err := r.codec()
+	if err == nil {
+		err = r.run.send(ctx, opRepair, "", codec.Append(nil, data))
+	}
+	return err
+}
+
+// Resume has a paused run try its step again. It also ends the pause after a failed try or a [Later], and gives a run that waits
+// the present version and its options. It does not end a sleep that those options still call for.
 func (r Run[T]) Resume(ctx context.Context) error { return r.run.send(ctx, opResume, "", nil) }
 
 // Abandon finishes the run at once, without further steps or compensations. It is for a compensation that can never succeed:
@@ -343,9 +393,17 @@ func (r Run[T]) Abandon(ctx context.Context) error { return r.run.send(ctx, opAb
 func (r Run[T]) Delete(ctx context.Context) error { return r.run.send(ctx, opDelete, "", nil) }
 
 // Send stores the signal in a run. Only the first value counts: sending again returns nil. Inside an atomic block the signal
-// is sent if the block commits. Errors: [ErrNoRun], [ErrNoSignal], [ErrTooLate] and [ErrRunLimit].
+// is sent if the block commits. Errors: [ErrNoRun], [ErrNoSignal], [ErrTooLate], [ErrRound] and [ErrRunLimit].
 func (s SignalOf[V]) Send(ctx context.Context, to AnyRun, value V) error {
-	r := to.ref()
+	return s.deliver(ctx, to.ref(), opSignal, value)
+}
+
+// Repair replaces the value of the signal in a paused run, or gives it one. It is otherwise like [Run.Repair].
+func (s SignalOf[V]) Repair(ctx context.Context, in AnyRun, value V) error {
+	return s.deliver(ctx, in.ref(), opRepair, value)
+}
+
+func (s SignalOf[V]) deliver(ctx context.Context, r runRef, op sagaOp, value V) error {
 	p, err := r.program()
 	if err != nil {
 		return err
@@ -354,7 +412,8 @@ func (s SignalOf[V]) Send(ctx context.Context, to AnyRun, value V) error {
 	if !ok {
 		return p.noSignal(s.name)
 	}
-	return r.send(ctx, opSignal, s.name, codec.Append(nil, value))
+	_, err = r.call(ctx, op, sagaRequest{Name: s.name, Data: codec.Append(nil, value), Round: uint64(s.round)})
+	return err
 }
 
 func (p *sagaProgram) noSignal(name string) error {

@@ -15,7 +15,7 @@ import (
 // ListOfRun is for silos. For the encoded record of a run, it returns the ledger's list that has the run, the run's sort key
 // in that list, and the shortened record that the list keeps. The list is "" if the run belongs in none.
 func ListOfRun(record []byte) (list string, order int64, brief string) {
-	r, err := decodeSagaRecord(record)
+	r, err := decodeStoredRun(record)
 	if err != nil || r.Phase == 0 {
 		return "", 0, ""
 	}
@@ -32,7 +32,7 @@ func (r *sagaRecord) class() sagaRecord {
 		return sagaRecord{Phase: Completed}
 	}
 	class := sagaRecord{Phase: Running, Version: r.Version, Plan: r.Plan, Undo: r.Undo}
-	if r.Phase == Running && r.Begun && sortOf(r.Step) == callStep {
+	if r.isUnderWay() {
 		class.Step, class.Begun = r.Step, true
 	}
 	if r.Past {
@@ -41,7 +41,7 @@ func (r *sagaRecord) class() sagaRecord {
 	if r.lostPivots() {
 		class.Done = r.Done
 	}
-	if r.Tries >= stuckAfter {
+	if r.Tries >= stuckAfter || r.Paused {
 		class.Tries = stuckAfter
 	}
 	return class

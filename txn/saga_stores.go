@@ -34,16 +34,16 @@ func (g *sagaGrain) GrainStores() []wire.Store {
 func sagaStore(s wire.Store, value func(*sagaRecord) ([]byte, bool), convert func(*sagaRecord) error) wire.Store {
 	s.Number = sagaState
 	s.Older = func(record []byte, version uint32) bool {
-		r, err := decodeSagaRecord(record)
+		r, err := decodeStoredRun(record)
 		stored, has := value(&r)
 		return err != nil || has && wire.VersionOf(stored) < version
 	}
 	s.Convert = func(record []byte, _ uint32) ([]byte, error) {
-		r, err := decodeSagaRecord(record)
+		r, err := decodeStoredRun(record)
 		if err == nil {
 			err = convert(&r)
 		}
-		return appendSagaRecord(nil, r), err
+		return appendStoredRun(nil, r), err
 	}
 	return s
 }

@@ -39,7 +39,7 @@ func (w *sagaWait) end(s *sagaStep) time.Time {
 
 // signalDeadline returns when the wait for a step's signal ends; zero for never.
 func (r *sagaRecord) signalDeadline(s *sagaStep) time.Time {
-	if w := r.wait(s.name); w != nil && s.sort == awaitStep && s.timeout > 0 && !r.Past {
+	if w := r.wait(s.name); w != nil && s.sort == awaitStep && s.timeout > 0 && (!r.Past || s.catches()) {
 		return w.Began.Add(s.timeout)
 	}
 	return time.Time{}

@@ -10,6 +10,7 @@ import "errors"
 var (
 	errBringsEvents = errors.New("only silos bring events to grains: publish the event")
 	errSealed       = errors.New("only silos run, list and change the reminders and durable calls of a saga or a stream: use the functions of its package")
+	errOnlySilos    = errors.New("only silos call this method of a saga: use the functions of package txn")
 	errExpiry       = errors.New("only silos let a state expire, and only its writes set the time: call a method of the grain")
 	errPostSchedule = errors.New("a durable call has no schedule: set a reminder")
 )
@@ -25,6 +26,9 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 	case isExpiry(method):
 		return errExpiry
 	case !IsAboutReminders(m):
+		if _, closed := m.(interface{ OnlyForSilos() }); closed {
+			return errOnlySilos
+		}
 		if k.Sealed && (m.Info().Reminder || m.Info().Durable) {
 			return errSealed
 		}

@@ -93,11 +93,13 @@ func (c *Catalog) Erasable(name string) (*Kind, error) {
 	return c.Find(name)
 }
 
-// IsUnfinished says whether the record of a run has steps or compensations to make.
+// IsUnfinished says whether the record of a run has steps or compensations to make, or a result that its parent has yet to take.
 func IsUnfinished(run []byte) (is bool) {
 	_ = wire.EachField(run, func(f wire.Field) error { // nothing drives a run that cannot be read
 		if n, _ := f.Raw(); f.Number == 1 {
 			is = txn.Phase(n) == txn.Running || txn.Phase(n) == txn.Compensating
+		} else if f.Number == 36 {
+			is = true
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -214,7 +215,7 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 		case 13:
 			err = k.showSignal(&run, b)
 		case 15:
-			run.Tries = n
+			run.Tries = n & math.MaxUint32 // A higher bit only keeps release 0.4 from reading the record.
 		case 17:
 			run.Error = string(b)
 		case 18:

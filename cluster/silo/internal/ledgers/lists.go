@@ -22,7 +22,7 @@ import (
 
 // Lister lists reminders, copies and the runs of sagas. It does not depend on the application's build. Raise its version when
 // any mark changes. Stored pages are then made anew too.
-var Lister = commit.Lister{Version: "5", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
+var Lister = commit.Lister{Version: "6", Of: func(k commit.StateKey) func([]byte) []commit.Mark {
 	switch {
 	case k.State == wire.ReminderState:
 		return reminder.Marks

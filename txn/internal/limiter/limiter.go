@@ -1,0 +1,221 @@
+// Package limiter is internal to the framework: it decides when the runs of a saga may attempt a call that has a rate limit or a
+// concurrency limit. A [State] belongs to one step and one key. Its methods do no I/O and read no clock.
+//
+// A run asks for a permit just before each attempt. If there is no room, the run joins a queue and sleeps on disk. When there is
+// room, [State.Admit] reserves it for the first runs of the queue, and the host wakes them to ask again. Only a permit has a start
+// time, and that is at most a few seconds ahead. So reservations that an outage has delayed cannot all start at once.
+//
+// The State has both ends of the queue. The host stores the middle in pages, so no operation costs more with a longer queue.
+package limiter
+
+import (
+	"hash/fnv"
+	"slices"
+	"time"
+)
+
+const (
+	// PageSize is how many runs a page of the queue has, and how many can have a reservation at once.
+	PageSize = 64
+	// horizon is how far ahead of their start time runs are woken. It hides the time that waking takes.
+	horizon = time.Second
+	// ReservationTime is how long a woken run has to ask again.
+	ReservationTime = 10 * time.Second
+)
+
+// Limits are those of a step. A zero field is no limit.
+type Limits struct {
+	// Interval is the least time between the start times of two permits.
+	Interval time.Duration
+	// Concurrency is how many runs may have a lease.
+	Concurrency int
+}
+
+// State is what is stored for one key. The zero value has no permits and no queue. A page is a State with only a Head.
+//
+//pb:options copy append=*Append decode=Decode
+type State struct {
+	Next         time.Time     `pb:"1"` // the earliest start time of the next permit
+	Leases       []Lease       `pb:"2"`
+	Reservations []Reservation `pb:"3"`
+
+	// The queue has the ids of runs: Head, then the pages from FirstPage to before EndPage, and then Tail.
+	Head      []string `pb:"4"`
+	FirstPage uint64   `pb:"5"`
+	EndPage   uint64   `pb:"6"`
+	Tail      []string `pb:"7"`
+}
+
+// Lease counts an attempt for the concurrency limit, until the run releases it or it expires.
+type Lease struct {
+	Run     uint64    `pb:"1,fixed"` // a hash of the id
+	Expires time.Time `pb:"2"`
+}
+
+// Reservation keeps room for a run that is being woken.
+type Reservation struct {
+	Run     string    `pb:"1"`
+	Expires time.Time `pb:"2"`
+}
+
+// Request asks for a permit.
+type Request struct {
+	// Lead is the least time until the start. It is positive if the run has just missed the start time of a permit.
+	Lead time.Duration
+	// Lease is how long after its start time the attempt has surely ended.
+	Lease time.Duration
+}
+
+// Permit allows one attempt. The zero value says that the run has joined the queue.
+type Permit struct {
+	Start   time.Time
+	Expires time.Time // of the lease, which it identifies; zero without a concurrency limit
+}
+
+// Clone returns a copy that shares no memory.
+func (s State) Clone() State {
+	s.Leases, s.Reservations = slices.Clone(s.Leases), slices.Clone(s.Reservations)
+	s.Head, s.Tail = slices.Clone(s.Head), slices.Clone(s.Tail)
+	return s
+}
+
+func hashOf(run string) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(run))
+	return h.Sum64()
+}
+
+func (s *State) hasQueue() bool { return len(s.Head)+len(s.Tail) > 0 || s.FirstPage < s.EndPage }
+
+// nextStart is the start time that a run without a reservation can expect.
+func (s *State) nextStart(l Limits, now time.Time) time.Time {
+	return latest(s.Next, now).Add(time.Duration(len(s.Reservations)) * l.Interval)
+}
+
+func (s *State) isFull(l Limits) bool {
+	return len(s.Reservations) >= PageSize || l.Concurrency > 0 && len(s.Leases)+len(s.Reservations) >= l.Concurrency
+}
+
+func (s *State) hasRoom(l Limits, now time.Time) bool {
+	return !s.isFull(l) && (l.Interval == 0 || !s.nextStart(l, now).After(now.Add(horizon)))
+}
+
+// expire drops old leases. A run whose reservation has expired may never have been woken, so it joins the queue again.
+func (s *State) expire(now time.Time) {
+	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return !l.Expires.After(now) })
+	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool {
+		if r.Expires.After(now) {
+			return false
+		}
+		s.Tail = append(s.Tail, r.Run)
+		return true
+	})
+}
+
+// Acquire returns a permit for a run, or adds the run to the queue. A lease that the run still has is replaced: its last attempt
+// has ended, or was lost with its silo.
+func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
+	hash, before := hashOf(run), len(s.Reservations)+len(s.Leases)
+	s.Withdraw(run)
+	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.After(now) })
+	hasTurn := len(s.Reservations)+len(s.Leases) < before || r.Lead > 0
+	s.expire(now)
+	earliest := now.Add(r.Lead)
+	permit := Permit{Start: earliest}
+	if l.Interval > 0 {
+		permit.Start = latest(earliest, s.Next)
+	}
+	switch {
+	case !hasTurn && (s.hasQueue() || !s.hasRoom(l, now)):
+		s.Tail = append(s.Tail, run)
+		return Permit{}
+	case s.isFull(l) || permit.Start.After(earliest.Add(2*horizon)):
+		s.Head = slices.Insert(s.Head, 0, run)
+		return Permit{}
+	}
+	if l.Interval > 0 {
+		s.Next = permit.Start.Add(l.Interval)
+	}
+	if l.Concurrency > 0 {
+		permit.Expires = permit.Start.Add(r.Lease)
+		s.Leases = append(s.Leases, Lease{hash, permit.Expires})
+	}
+	return permit
+}
+
+// Release ends the lease of a permit. It leaves a later lease of the same run alone.
+func (s *State) Release(run string, p Permit) {
+	hash := hashOf(run)
+	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.Equal(p.Expires) })
+}
+
+// Withdraw ends the reservation of a run.
+func (s *State) Withdraw(run string) {
+	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run })
+}
+
+// Admit reserves the room that there is for the runs of Head, and returns those. The host wakes them, and calls Withdraw for each
+// that no longer waits.
+func (s *State) Admit(l Limits, now time.Time) (runs []string) {
+	s.expire(now)
+	if len(s.Head) == 0 && s.FirstPage == s.EndPage {
+		s.Head, s.Tail = s.Tail, nil
+	}
+	for ; len(s.Head) > 0 && s.hasRoom(l, now); s.Head = s.Head[1:] {
+		// A run can be in the queue twice, for example after Resume.
+		if run := s.Head[0]; !slices.ContainsFunc(s.Reservations, func(r Reservation) bool { return r.Run == run }) {
+			runs, s.Reservations = append(runs, run), append(s.Reservations, Reservation{run, now.Add(ReservationTime)})
+		}
+	}
+	return runs
+}
+
+// Spill takes a full Tail out of the state, and returns the number of the page under which the host must store it.
+func (s *State) Spill() (page uint64, runs []string) {
+	if len(s.Tail) < PageSize {
+		return 0, nil
+	}
+	page, runs = s.EndPage, s.Tail
+	s.EndPage, s.Tail = s.EndPage+1, nil
+	return page, runs
+}
+
+// Refill returns the page that the host must move to Head before it calls Admit.
+func (s *State) Refill() (page uint64, ok bool) {
+	if len(s.Head) > 0 || s.FirstPage == s.EndPage {
+		return 0, false
+	}
+	s.FirstPage++
+	return s.FirstPage - 1, true
+}
+
+// Due returns when the host must call Admit next. ok is false if the state can be deleted.
+func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
+	consider := func(t time.Time) {
+		if !ok || t.Before(at) {
+			at, ok = t, true
+		}
+	}
+	for _, r := range s.Reservations {
+		consider(r.Expires)
+	}
+	for _, lease := range s.Leases {
+		consider(lease.Expires)
+	}
+	switch {
+	case s.hasQueue() && !s.isFull(l) && l.Interval == 0:
+		consider(now)
+	case s.hasQueue() && !s.isFull(l):
+		consider(s.nextStart(l, now).Add(-horizon / 2)) // Half of the horizon then has room, so several runs are woken at once.
+	case !ok && s.Next.After(now):
+		consider(s.Next)
+	}
+	return latest(at, now), ok
+}
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,48 @@
+package txn
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/grains"
+)
+
+// This file brings the arguments of the generated function Grains to the steps that call Dependency.
+
+// Provided is the value of a [Dependency], for generated code.
+type Provided struct{ key, value any }
+
+// Provide is for generated code.
+func Provide[D any](value D) Provided {
+	var key *D
+	return Provided{key, value}
+}
+
+// WithDependencies gives values to the sagas among kinds, and returns kinds. It is for generated code, which calls it before
+// any node has the kinds.
+func WithDependencies(kinds []grains.Kind, values ...Provided) []grains.Kind {
+	byType := map[any]any{}
+	for _, v := range values {
+		byType[v.key] = v.value
+	}
+	for _, k := range kinds {
+		if p := programOf(k); p != nil {
+			p.dependencies = byType
+		}
+	}
+	return kinds
+}
+
+// dependenciesKey is the context key of sagaProgram.dependencies.
+type dependenciesKey struct{}
+
+// dependencyOf returns the value for a nil pointer to its type.
+func dependencyOf(ctx context.Context, key any) any {
+	all, _ := ctx.Value(dependenciesKey{}).(map[any]any)
+	value, ok := all[key]
+	if !ok {
+		panic(fmt.Sprintf("txn.Dependency has no value of the type %s. Call it in the saga's package with the context of a step, run go generate, "+
+			"and give the silo the Grains of that package", fmt.Sprintf("%T", key)[1:]))
+	}
+	return value
+}

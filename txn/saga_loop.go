@@ -1,0 +1,102 @@
+package txn
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+)
+
+// This file has the rules of loops. Going back makes the run forget the steps of the loop, with their signals and compensations,
+// and raises the round of each. The round is a part of a step's idempotency key, and of the address of its signal.
+
+// sagaRound is the round of a step to which the run has gone back. Other steps are in round 1.
+type sagaRound struct {
+	Step      string `pb:"1"` // the name
+	Number    uint64 `pb:"2"`
+	Signalled uint64 `pb:"3"` // the last earlier round in which the step's signal came
+}
+
+// roundOf returns the round of the step with that name.
+func (r *sagaRecord) roundOf(name string) sagaRound {
+	if i := slices.IndexFunc(r.Rounds, func(round sagaRound) bool { return round.Step == name }); i >= 0 {
+		return r.Rounds[i]
+	}
+	return sagaRound{Step: name, Number: 1}
+}
+
+// keyOf returns the idempotency key of the step with that name. It has no number in round 1, so a loop can be added to a step that
+// is under way.
+func (r *sagaRecord) keyOf(name string) string {
+	key := r.Nonce + "." + name
+	if round := r.roundOf(name).Number; round > 1 {
+		key += "." + strconv.FormatUint(round, 10)
+	}
+	return key
+}
+
+// pass leaves a step that was made, skipped or given up, and goes back if its loop says so.
+func (r *sagaRecord) pass(s *sagaStep) error {
+	r.Done = append(r.Done, s.label)
+	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })
+	if s.loop == nil {
+		return nil
+	}
+	again, err := s.again(r.Data)
+	if err != nil {
+		return fmt.Errorf("the BackTo of %s: %w", s.name, err)
+	}
+	for i := 0; again && i < len(s.loop); i++ {
+		r.beginRound(s.loop[i].name)
+	}
+	return nil
+}
+
+// beginRound forgets what the step with that name has done.
+func (r *sagaRecord) beginRound(name string) {
+	round := r.roundOf(name)
+	if _, sent := r.Signals[name]; sent {
+		round.Signalled = round.Number
+	}
+	round.Number++
+	isOwn := func(label string) bool { return nameOf(label) == name }
+	r.Done, r.Undo = slices.DeleteFunc(r.Done, isOwn), slices.DeleteFunc(r.Undo, isOwn)
+	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == name })
+	r.Rounds = append(slices.DeleteFunc(r.Rounds, func(round sagaRound) bool { return round.Step == name }), round)
+	delete(r.Signals, name)
+}
+
+// checkRound says whether a signal repeats one of an earlier round, or why the run does not take it. inLoop says that its Await is
+// inside a loop.
+func (r *sagaRecord) checkRound(name string, sentFor uint64, inLoop bool) (repeated bool, err error) {
+	switch round := r.roundOf(name); {
+	case sentFor == 0 && inLoop:
+		return false, fmt.Errorf("%w: the signal %s is awaited in a loop, which is in round %d. Name the round that it is for", ErrRound, name, round.Number)
+	case sentFor == 0 || sentFor == round.Number:
+		return false, nil
+	case sentFor > round.Number:
+		return false, fmt.Errorf("%w: the signal %s is for round %d, and the run is only in round %d", ErrRound, name, sentFor, round.Number)
+	case sentFor == round.Signalled:
+		return true, nil
+	default:
+		return false, fmt.Errorf("%w: the signal %s is for round %d, and the run is in round %d", ErrTooLate, name, sentFor, round.Number)
+	}
+}
+
+// closeLoop checks the BackTo of the plan's last step so far, and marks the steps of its loop.
+func (p *sagaPlan) closeLoop() error {
+	last := p.steps[len(p.steps)-1]
+	first := slices.IndexFunc(p.steps, func(s *sagaStep) bool { return s.name == last.backTo })
+	if first < 0 {
+		return fmt.Errorf("BackTo(%q) names neither this step nor an earlier one", last.backTo)
+	}
+	last.loop = slices.Clone(p.steps[first:])
+	for _, s := range last.loop {
+		if s.inLoop = true; s.pivot {
+			return fmt.Errorf("its loop contains the pivot %s. Put the pivot before or after the loop", s.name)
+		}
+	}
+	if !slices.ContainsFunc(last.loop, func(s *sagaStep) bool { return !s.optional }) {
+		return fmt.Errorf("each step of its loop has an If, so the run could go back to %s for ever without doing anything. Remove one", last.backTo)
+	}
+	return nil
+}
