@@ -14,7 +14,7 @@ import (
 
 const golden = "testdata/ok"
 
-var goldenPackages = []string{"hello", "wine", "shop", "shop/server", "rich", "club", "guild", "guild/hall", "market", "placed"}
+var goldenPackages = []string{"hello", "wine", "shop", "shop/server", "rich", "club", "guild", "guild/hall", "market", "placed", "delivery", "delivery/packing"}
 
 var fingerprint = regexp.MustCompile("0x[0-9a-f]{16}")
 

@@ -78,6 +78,9 @@ func isNode(t types.Type) bool {
 // declared elsewhere.
 func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	init := c.inits[v]
+	if load.IsSaga(v.Type()) && (init == nil || c.isSagaRef(init)) {
+		return nil // sagaReferences checks these
+	}
 	if init == nil {
 		c.report(v.Pos(), "%s is not declared by a call of its own, so nothing can be known of it: initialise it where it is declared", v.Name())
 		return nil

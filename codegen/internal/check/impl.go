@@ -225,9 +225,10 @@ func (c *checker) constructors() {
 		}
 		all = append(all, f)
 	}
-	c.m.Deps = load.Dependencies(all)
-	for n, d := range c.m.Deps {
-		for _, other := range c.m.Deps[:n] {
+	c.m.Deps = load.Dependencies(all, c.p.StepDependencies())
+	params := load.Dependencies(all, nil)
+	for n, d := range params {
+		for _, other := range params[:n] {
 			if other.Name == d.Name && d.Name != "" && d.Name != "_" {
 				c.report(all[0].Pos(), "constructors take %s both as %s and as %s: they become one parameter of Grains, so rename one", d.Name, c.show(other.Type), c.show(d.Type))
 			}

@@ -26,7 +26,7 @@ type Saga struct {
 	Versions []SagaVersion
 }
 
-// SagaVersion is the steps of one version, as the lock file has them: "(step reserve, call pay)".
+// SagaVersion is the steps of one version, as the lock file has them: "(step reserve, call pay, back to reserve)".
 type SagaVersion struct {
 	Number uint64
 	Steps  string
@@ -126,6 +126,9 @@ func (c *checker) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 	var labels []string
 	for _, arg := range call.Args[1:] {
 		labels = append(labels, c.stepLabel(arg))
+		if loop := c.stepOption(arg, "BackTo"); loop != nil {
+			labels = append(labels, c.loopLabel(loop))
+		}
 	}
 	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
 		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos()})
@@ -140,10 +143,12 @@ func (c *checker) stepLabel(e ast.Expr) string {
 	}
 	first, methods := c.callChain(call)
 	sort, name := c.ofTxn(first), ""
-	if sort != "Step" && sort != "Call" && sort != "Await" || len(first.Args) == 0 {
+	if !slices.Contains([]string{"Step", "Call", "Await", "Children"}, sort) || len(first.Args) == 0 {
 		return ""
 	}
-	if f := function(c.p.Info, first.Args[0]); f != nil {
+	if sort == "Children" {
+		name = c.sagaName(c.p, first.Args[0], map[*types.Var]bool{})
+	} else if f := function(c.p.Info, first.Args[0]); f != nil {
 		name = f.Name()
 	} else if signal := c.callOf(first.Args[0]); signal != nil && c.ofTxn(signal) == "Signal" {
 		name = c.firstText(signal)
@@ -161,6 +166,29 @@ func (c *checker) stepLabel(e ast.Expr) string {
 		return ""
 	}
 	return strings.ToLower(sort) + " " + name
+}
+
+// loopLabel returns what follows the label of a step for its call of BackTo; "" if the target cannot be read.
+func (c *checker) loopLabel(backTo *ast.CallExpr) string {
+	if target := c.firstText(backTo); target != "" && isStreamName(target) {
+		return "back to " + target
+	}
+	return ""
+}
+
+// stepOption returns the last call of the method with that name in the declaration of a step, or nil.
+func (c *checker) stepOption(step ast.Expr, name string) *ast.CallExpr {
+	call := c.callOf(step)
+	if call == nil {
+		return nil
+	}
+	_, methods := c.callChain(call)
+	for _, m := range slices.Backward(methods) {
+		if c.ofTxn(m) == name {
+			return m
+		}
+	}
+	return nil
 }
 
 // callOf returns the call that an expression is, or that a package-level variable was declared with.

@@ -396,7 +396,8 @@ func renamedSteps(locked, declared string) (advice string) {
 	for _, gone := range before {
 		sort, old, _ := strings.Cut(gone, " ")
 		i := slices.IndexFunc(come, func(step string) bool { return strings.HasPrefix(step, sort+" ") })
-		if i < 0 || sort == "await" || slices.Contains(now, gone) { // an Await has the name of its signal
+		// An Await has the name of its signal, and "back to pay" is no step.
+		if i < 0 || sort == "await" || sort == "back" || slices.Contains(now, gone) {
 			continue
 		}
 		advice += fmt.Sprintf("if %s is the renamed %s, add .Named(%q) to it; ", strings.TrimPrefix(come[i], sort+" "), old, old)

@@ -88,7 +88,8 @@ func (m *Model) without(fails func(constraint.Expr) bool) *Model {
 			constructors = append(constructors, i.Constructor)
 		}
 	}
-	v.Deps = load.Dependencies(constructors)
+	uses := drop(m.Package.StepDependencies(), func(u load.DependencyUse) bool { return u.Constraint != nil && fails(u.Constraint) })
+	v.Deps = load.Dependencies(constructors, uses)
 	return &v
 }
 

@@ -18,6 +18,7 @@ import (
 // lists writes the functions Grains and Shared.
 func (e *emitter) lists() {
 	names := e.depNames()
+	shared := e.sharedWithDependencies(names)
 	var params []string
 	for n, d := range e.m.Deps {
 		params = append(params, names[n]+" "+e.typ(d.Type))
@@ -26,9 +27,9 @@ func (e *emitter) lists() {
 	e.p("// Grains returns everything in this package that a silo hosts.")
 	e.p("func Grains(%s) []%s.Kind {", strings.Join(params, ", "), e.grains())
 	if len(e.m.Impls) == 0 && len(e.m.Rules) == 0 && len(e.m.FileStores) == 0 {
-		e.p("return %s.WithSchema(%s(), Shared())\n}\n", e.wire(), e.m.SchemaFunc())
+		e.p("return %s.WithSchema(%s(), %s)\n}\n", e.wire(), e.m.SchemaFunc(), shared)
 	} else {
-		e.p("return %s.WithSchema(%s(), append(Shared(),", e.wire(), e.m.SchemaFunc())
+		e.p("return %s.WithSchema(%s(), append(%s,", e.wire(), e.m.SchemaFunc(), shared)
 		for _, i := range e.m.Impls {
 			e.kind(i, names)
 		}
@@ -112,6 +113,9 @@ func (e *emitter) shared(before, after string) {
 func (e *emitter) depNames() []string {
 	for _, d := range e.m.Deps {
 		e.typ(d.Type) // so that all imports have their names
+		if d.ForSteps {
+			e.txn()
+		}
 	}
 	var names []string
 	for _, d := range e.m.Deps {

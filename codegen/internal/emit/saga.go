@@ -19,6 +19,24 @@ func (e *emitter) sagas() {
 		for _, signal := range e.m.Signals {
 			args = append(args, fmt.Sprintf("%s.Codec(%s)", signal.Name, e.storedCodec(signal.Value, signal.History)))
 		}
-		e.p("%s.SagaKinds(%s),", e.use(load.Module+"/txn", "txn"), strings.Join(args, ", "))
+		e.p("%s.SagaKinds(%s),", e.txn(), strings.Join(args, ", "))
 	}
 }
+
+// sharedWithDependencies returns the call of Shared in Grains, with the values for txn.Dependency if there are any. Shared
+// compiles the sagas anew in each call, so each result of Grains has its own values. names are from depNames.
+func (e *emitter) sharedWithDependencies(names []string) string {
+	var values []string
+	for n, d := range e.m.Deps {
+		if d.ForSteps {
+			e.taken[names[n]] = true // The parameter must not hide a package that is imported later.
+			values = append(values, fmt.Sprintf("%s.Provide[%s](%s)", e.txn(), e.typ(d.Type), names[n]))
+		}
+	}
+	if len(values) == 0 {
+		return "Shared()"
+	}
+	return fmt.Sprintf("%s.WithDependencies(Shared(), %s)", e.txn(), strings.Join(values, ", "))
+}
+
+func (e *emitter) txn() string { return e.use(load.Module+"/txn", "txn") }

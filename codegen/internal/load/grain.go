@@ -96,12 +96,6 @@ func Prefix(pkg *types.Package) string {
 	return pkg.Name()
 }
 
-// Dependency is a parameter of a grain's constructor, and so of the generated function Grains.
-type Dependency struct {
-	Name string
-	Type types.Type
-}
-
 // Constructor returns the function that makes an implementation, newUser for user; nil for none.
 func Constructor(impl *types.TypeName) *types.Func {
 	name := impl.Name()

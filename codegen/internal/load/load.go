@@ -20,8 +20,8 @@ import (
 
 // This file has Load, which works in three steps. It lists the packages and their dependencies with go/packages. It has the
 // go command build export data for the imports from other modules. Then it parses and type-checks the packages of the main
-// module, dependencies first, each twice: without and with its stub (stub.go). It runs go/types itself, because go/packages
-// would read the generated files.
+// module, dependencies first, each twice: without and with its stub (stub.go). A package that uses txn.Dependency is checked a
+// third time. It runs go/types itself, because go/packages would read the generated files.
 
 const (
 	// GeneratedFile is the name of what grainc writes into a package.
@@ -68,7 +68,9 @@ type Package struct {
 	Constraints map[token.Pos]constraint.Expr
 	Types       *types.Package
 	Info        *types.Info
-	Problems    []Problem
+	// DependencyUses are the places that name txn.Dependency.
+	DependencyUses []DependencyUse
+	Problems       []Problem
 	// Unparsed says that a file has a syntax error.
 	Unparsed bool
 	// TypeErrors are what the type-checker said. In a package that has nothing to do with grains they
@@ -223,6 +225,16 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 		p.Constraints = constraintsOf(l.fset, p.Files, listed.IgnoredFiles)
 	}
 	firstPass, _, _ := l.typeCheck(listed, p.Files, true) // tolerant: the generated names are still missing
+	p.Types = firstPass
+	if err := l.checkWithStub(listed, p, firstPass); err != nil || len(p.DependencyUses) == 0 {
+		return err
+	}
+	// The first pass has skipped the bodies of functions, so the stub's Grains lacked the parameters for txn.Dependency.
+	return l.checkWithStub(listed, p, firstPass)
+}
+
+// checkWithStub type-checks p with a new stub, and replaces the results of the previous type-check.
+func (l *loader) checkWithStub(listed *packages.Package, p *Package, firstPass *types.Package) error {
 	files := p.Files
 	stub, err := l.stub(p, firstPass)
 	if err != nil {
@@ -233,6 +245,7 @@ func (l *loader) check(listed *packages.Package, target bool) error {
 	}
 	var problems []Problem
 	p.Types, p.Info, problems = l.typeCheck(listed, files, false)
+	p.DependencyUses, p.TypeErrors = dependencyUses(l.fset, p), nil
 	generated := false
 	for _, problem := range problems {
 		// An indented message continues the error before it, and is kept or dropped with that.

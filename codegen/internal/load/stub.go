@@ -22,7 +22,7 @@ import (
 func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 	imports := map[string]string{} // path to name
 	qualify := func(o *types.Package) string {
-		if o == firstPass {
+		if o.Path() == p.Path {
 			return ""
 		}
 		if imports[o.Path()] == "" {
@@ -73,7 +73,7 @@ func (l *loader) stub(p *Package, firstPass *types.Package) (*ast.File, error) {
 	b.WriteString(observers)
 	if HasLists(firstPass) {
 		var params []string
-		for _, d := range dependencies(l, firstPass) {
+		for _, d := range dependencies(l, p) {
 			params = append(params, types.TypeString(d.Type, qualify))
 		}
 		declare("Grains", fmt.Sprintf("(%s) []grains_.Kind { panic(0) }", strings.Join(params, ", ")))
@@ -127,10 +127,10 @@ func hasMethod(t *types.TypeName, name string) bool {
 	return false
 }
 
-// dependencies returns the parameters of Grains as far as they can be told.
-func dependencies(l *loader, pkg *types.Package) []Dependency {
+// dependencies returns the parameters of Grains as far as they can be told. p has the result of the latest type-check.
+func dependencies(l *loader, p *Package) []Dependency {
 	var constructors []*types.Func
-	for _, t := range TypeNames(l.fset, pkg) {
+	for _, t := range TypeNames(l.fset, p.Types) {
 		if _, ok := Implemented(t.Type()); !ok {
 			continue
 		}
@@ -138,19 +138,5 @@ func dependencies(l *loader, pkg *types.Package) []Dependency {
 			constructors = append(constructors, f)
 		}
 	}
-	return Dependencies(constructors)
-}
-
-// Dependencies merges the parameters of constructors: those of one name and type are one.
-func Dependencies(constructors []*types.Func) []Dependency {
-	var all []Dependency
-	for _, f := range constructors {
-		for v := range f.Signature().Params().Variables() {
-			d := Dependency{v.Name(), v.Type()}
-			if !slices.ContainsFunc(all, func(o Dependency) bool { return o.Name == d.Name && types.Identical(o.Type, d.Type) }) {
-				all = append(all, d)
-			}
-		}
-	}
-	return all
+	return Dependencies(constructors, p.StepDependencies())
 }

@@ -1,0 +1,88 @@
+package check
+
+import (
+	"go/ast"
+	"go/constant"
+	"go/types"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
+)
+
+// This file reads what refers to a saga and declares none: txn.Ref, a package-level variable that is assigned later, and the
+// first argument of txn.Children. Steps use the first two to avoid an initialization cycle.
+
+// isSagaRef says whether e is a call of txn.Ref.
+func (c *checker) isSagaRef(e ast.Expr) bool {
+	call, ok := ast.Unparen(e).(*ast.CallExpr)
+	return ok && c.ofTxn(call) == "Ref"
+}
+
+// sagaName returns the declared name of the saga that an expression of the package p stands for; "" if it cannot be read.
+func (c *checker) sagaName(p *load.Package, e ast.Expr, seen map[*types.Var]bool) string {
+	switch x := ast.Unparen(e).(type) {
+	case *ast.SelectorExpr:
+		return c.sagaName(p, x.Sel, seen)
+	case *ast.Ident:
+		if v, ok := p.Info.Uses[x].(*types.Var); ok && v.Pkg() != nil && !seen[v] {
+			seen[v] = true
+			if home, init := initOf(c.program, p, v); init != nil {
+				return c.sagaName(home, init, seen)
+			}
+		}
+	case *ast.CallExpr:
+		f := callee(p.Info, x)
+		if f == nil || f.Pkg() == nil || f.Pkg().Path() != txnPath || len(x.Args) == 0 {
+			return ""
+		}
+		if option, ok := ast.Unparen(x.Fun).(*ast.SelectorExpr); ok && f.Signature().Recv() != nil {
+			return c.sagaName(p, option.X, seen)
+		}
+		if name := p.Info.Types[x.Args[0]].Value; name != nil && name.Kind() == constant.String {
+			return constant.StringVal(name)
+		}
+	}
+	return ""
+}
+
+// sagaReferences checks the calls of txn.Ref and the assignments to variables of sagas, anywhere in the package.
+func (c *checker) sagaReferences() {
+	for _, f := range c.p.Files {
+		for n := range ast.Preorder(f) {
+			switch n := n.(type) {
+			case *ast.CallExpr:
+				if c.isSagaRef(n) {
+					c.sagaRef(n)
+				}
+			case *ast.AssignStmt:
+				for i, to := range n.Lhs {
+					c.sagaAssignment(to, n.Rhs[min(i, len(n.Rhs)-1)])
+				}
+			}
+		}
+	}
+}
+
+// sagaRef refuses a txn.Ref that names a saga of this package, and has another type of data.
+func (c *checker) sagaRef(call *ast.CallExpr) {
+	args, ok := load.Is(c.p.Info.TypeOf(call), txnPath, "SagaOf")
+	i := slices.IndexFunc(c.m.Sagas, func(s *Saga) bool { return s.DeclaredName == c.firstText(call) })
+	if !ok || i < 0 || isTypeParameter(localPart(args[0])) {
+		return
+	}
+	if s := c.m.Sagas[i]; !types.Identical(args[0], s.Data.Go) {
+		c.report(call.Pos(), "txn.Ref[%s] names the saga %s, whose data has the type %s: write txn.Ref[%[3]s](%[2]q)", c.show(args[0]), s.DeclaredName, c.show(s.Data.Go))
+	}
+}
+
+// sagaAssignment refuses a new saga in a package-level variable that has no initializer. No silo would host it.
+func (c *checker) sagaAssignment(to, value ast.Expr) {
+	id, _ := ast.Unparen(to).(*ast.Ident)
+	v, ok := c.p.Info.Uses[id].(*types.Var)
+	if !ok || v.Parent() != c.p.Types.Scope() || !load.IsSaga(v.Type()) || c.inits[v] != nil {
+		return
+	}
+	if call, ok := ast.Unparen(value).(*ast.CallExpr); ok && !c.isSagaRef(call) {
+		c.report(to.Pos(), "%s gets its saga from a call after it is declared, so no silo would host that saga: initialize it where it is declared, and use txn.Ref in steps that need it", v.Name())
+	}
+}
