@@ -31,7 +31,7 @@
 //   - Package-level variables of type variable.Var, variable.Family, flow.Node and dataflow.Rule.
 //   - Package-level rooms: presence.Of and presence.By. Their value is a struct that does not contain itself.
 //   - Package-level stores of files: files.Of and files.By.
-//   - Package-level sagas and signals: txn.Saga and txn.Signal. The lock file keeps the steps of each version.
+//   - Package-level sagas and signals: txn.Saga and txn.Signal. See Sagas below.
 //   - Exported errors of a package with grain interfaces or sagas: variables Err… of type error, and structs that
 //     are errors, by value or by pointer.
 //
@@ -76,6 +76,23 @@
 //
 // The name of a kind is package.Interface. In a command, the last element of its path takes the place of the package.
 // If you rename either, keep the kind with //grain:kind.
+//
+// # Sagas
+//
+// The lock file keeps the steps and loops of each version of a saga, so adding, removing or retargeting a BackTo requires a
+// new Version, as any other change of the steps does. A step of txn.Children has the name of its child saga, unless it is
+// Named. grainc cannot read a step that a function returns, or the name of a child saga in another module. Such a version
+// is not locked, but silos still compare it with that of each run. Silos also check the options of steps when they start.
+//
+// txn.Ref declares nothing, wherever it stands. Neither does a variable of type txn.SagaOf without an initializer, to which
+// an init function can assign a declared saga.
+//
+// Grains has one parameter for each type with which a package of sagas calls txn.Dependency. These parameters follow those
+// of constructors, are named after their types (client for *http.Client), and are sorted by name. A constructor's parameter
+// with the same name and type serves for both. Shared takes none. If a step from another package needs a dependency, name
+// its type in the package of the saga:
+//
+//	var _ = txn.Dependency[*http.Client]
 //
 // # Types
 //
@@ -369,7 +386,12 @@
 //	  of a set, or is called Key
 //	a stream's name that cannot be in a subject      letters, digits, hyphens and underscores
 //	other steps in a version of a saga than before   a new Version, with Finishes or Moves
+//	other loops in a version of a saga than before   the same
 //	a step that is a function literal                Named
+//	txn.Ref with another data type than its saga's   that type
+//	a saga that is made after its variable           an initializer, and txn.Ref in the steps
+//	txn.Dependency of a type parameter, or of a      a concrete type that is declared at package level
+//	  type that a function declares
 //	a version that is no number from 1 on, a time    one
 //	  that is none, or under a second
 //	//crdt:lattice above what is no struct, is       a struct of lattices
@@ -408,6 +430,8 @@
 //	  argument, or to anything else that it creates
 //	a variable in builds that lack its migration,    move the migration into the variable's file
 //	  as when that is in a //go:build !js file
+//	an Await with a Timeout after a pivot, which     Else or PauseOnFailure
+//	  waits without limit
 //	an exported constructor of an implementation     write the one that is called, newX
 //	  that has no other
 //	another kind for grains that store nothing       //grain:kind, if builds that run are to find them

@@ -735,6 +735,55 @@ var H = txn.Saga("h", txn.Call(pay, nil).Pivot(), txn.Step(ship, nil))`,
 			"saga c: version1 was (call pay) and is now (step pay)", "saga d: data was int and is now string",
 			"signal g: value was string and is now int", `if pay is the renamed charge, add .Named("charge") to it; else give the new steps .Version(2)`,
 		}},
+	{"sagaloops", `import "github.com/martinelli-go/martinelli/txn"
+func pay(context.Context, grains.Caller, *string) error { return nil }
+func ship(context.Context, grains.Caller, *string) error { return nil }
+func again(*string) bool { return false }
+var payStep = txn.Call(pay, nil)
+var A = txn.Saga("added", txn.Call(pay, nil).BackTo("pay", again))
+var B = txn.Saga("removed", txn.Call(pay, nil))
+var C = txn.Saga("retargeted", txn.Call(pay, nil), txn.Step(ship, nil).BackTo("ship", again))
+var D = txn.Saga("extended", payStep.BackTo("pay", again))
+var E = txn.Saga("reduced", payStep.Retry(1, 1))
+var F = txn.Saga("raised", payStep).Version(2).Finishes(1, payStep.BackTo("pay", again).RateLimit(1, 1).PauseOnFailure())`,
+		[]string{
+			"saga added: version1 was (call pay) and is now (call pay, back to pay), so what was sent or stored before could not be read: give the new steps .Version(2)",
+			"saga removed: version1 was (call pay, back to pay) and is now (call pay),",
+			"is now (call pay, step ship, back to ship), so what was sent or stored before could not be read: give the new steps .Version(2)",
+			"saga extended: version1 was (call pay) and is now (call pay, back to pay)", "saga reduced: version1 was (call pay, back to pay) and is now (call pay),",
+		}},
+	{"sagachildren", `import "github.com/martinelli-go/martinelli/txn"
+func next(*string, int) (string, bool) { return "", false }
+var A = txn.Saga("a", txn.Children(B, 1, next, nil))
+var B = txn.Saga("b", txn.Children(txn.Ref[string]("a"), 1, next, nil).Named("old"))`,
+		[]string{`saga a: version1 was (children old) and is now (children b), so what was sent or stored before could not be read: if b is the renamed old, add .Named("old") to it`}},
+	{"sagarefs", `import "github.com/martinelli-go/martinelli/txn"
+func pay(context.Context, grains.Caller, *string) error { return nil }
+var A = txn.Saga("a", txn.Step(pay, nil))
+var B, Elsewhere = txn.Ref[int]("a"), txn.Ref[int]("elsewhere")
+func inside() { _ = txn.Ref[bool]("a") }
+func generic[T any]() txn.SagaOf[T] { return txn.Ref[T]("a") }
+var C, D, E txn.SagaOf[string]
+func init() { C, D, E = A, txn.Ref[string]("a"), txn.Saga("e", txn.Step(pay, nil)) }`,
+		[]string{
+			`txn.Ref[int] names the saga a, whose data has the type string: write txn.Ref[string]("a")`, "txn.Ref[bool] names the saga a",
+			"E gets its saga from a call after it is declared, so no silo would host that saga: initialize it where it is declared",
+		}},
+	{"sagadependencies", `import "github.com/martinelli-go/martinelli/txn"
+type Box[T any] struct{}
+func get[D any](ctx context.Context) D { return txn.Dependency[D](ctx) }
+func deep[E any](ctx context.Context) { txn.Dependency[map[string]func(*Box[E])](ctx) }
+func pay(ctx context.Context, _ grains.Caller, _ *string) error {
+	type local struct{}
+	txn.Dependency[[]local](ctx)
+	txn.Dependency[Box[error]](ctx)
+	return nil
+}
+var A = txn.Saga("a", txn.Step(pay, nil))`,
+		[]string{
+			"depends on the type parameter D, so grainc cannot add a parameter for it to Grains: call txn.Dependency with a concrete type",
+			"depends on the type parameter E", "the type local of this txn.Dependency is declared inside a function",
+		}},
 	{"syntax", `
 //grain:version 2
 type X interface {

@@ -8,6 +8,22 @@ import (
 
 // warnings holds packages with what grainc takes for mistakes.
 var warnings = []refusal{
+	{name: "ignoredtimeouts", source: `import "github.com/martinelli-go/martinelli/txn"
+func pay(context.Context, grains.Caller, *string) error { return nil }
+func note(context.Context, grains.Caller, *string, int) error { return nil }
+var G = txn.Signal[int]("g")
+var payStep, wait = txn.Call(pay, nil), txn.Await(G, note, nil)
+var A = txn.Saga("a", txn.Call(pay, nil).Pivot(), txn.Await(G, note, nil).Timeout(1))
+var B = txn.Saga("b", payStep.Pivot(), wait.Timeout(2))
+var C = txn.Saga("c", payStep.Pivot(), wait.Timeout(3).Else(func(*string, error) {}))
+var D = txn.Saga("d", payStep.Pivot(), wait.PauseOnFailure().Timeout(4))
+var E = txn.Saga("e", payStep.Pivot(), wait.Timeout(5).Timeout(0))
+var F = txn.Saga("f", wait.Timeout(6), payStep.Pivot())
+var H = txn.Saga("h", wait.Timeout(7).Pivot(), payStep.Timeout(8))`,
+		want: []string{
+			"9:83: warning: this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure()",
+			"10:53: warning: this Timeout is ignored",
+		}},
 	{name: "contexts", source: `import "github.com/martinelli-go/martinelli/txn"
 type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type holder struct { ctx context.Context }
@@ -283,12 +299,15 @@ type X interface { grains.Keyed[string]; F(ctx context.Context, x X) error }`,
 
 // lockFiles are those of some of the packages.
 var lockFiles = map[string]string{
-	"renames":          "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B ()\n\nstruct S\n\t1 B int\n",
-	"jsonname":         "struct S\n\t1 A int\n",
-	"places":           "interface X\n\tkey string\n\t1 F (int, int) // json from to\n\t2 G (int, int) // json from to\n",
-	"placement":        "interface X\n\tkey string\n\t1 F ()\n",
-	"regroups":         "group x.X\n\t1 field 1\n",
-	"sagasteps":        "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsaga h\n\t1 data string\n\t2 version1 (call charge, step ship)\n\nsignal g\n\t1 value string\n",
+	"renames":   "errors\n\t1 ErrOld variable\n\ninterface X\n\t1 A ()\n\t2 B ()\n\ninterface Y\n\t1 A ()\n\ninterface V\n\t1 A ()\n\t2 B ()\n\nstruct S\n\t1 B int\n",
+	"jsonname":  "struct S\n\t1 A int\n",
+	"places":    "interface X\n\tkey string\n\t1 F (int, int) // json from to\n\t2 G (int, int) // json from to\n",
+	"placement": "interface X\n\tkey string\n\t1 F ()\n",
+	"regroups":  "group x.X\n\t1 field 1\n",
+	"sagasteps": "saga a\n\t1 data string\n\t2 version1 (call pay)\n\nsaga b\n\t1 data string\n\t2 version1 (call pay)\n\nsaga c\n\t1 data string\n\t2 version1 (call pay)\n\nsaga d\n\t1 data int\n\t2 version1 (call pay)\n\nsaga h\n\t1 data string\n\t2 version1 (call charge, step ship)\n\nsignal g\n\t1 value string\n",
+	"sagaloops": "saga added\n\t1 data string\n\t2 version1 (call pay)\nsaga removed\n\t1 data string\n\t2 version1 (call pay, back to pay)\nsaga retargeted\n\t1 data string\n\t2 version1 (call pay, step ship, back to pay)\n" +
+		"saga extended\n\t1 data string\n\t2 version1 (call pay)\nsaga reduced\n\t1 data string\n\t2 version1 (call pay, back to pay)\nsaga raised\n\t1 data string\n\t2 version1 (call pay, back to pay)\n",
+	"sagachildren":     "saga a\n\t1 data string\n\t2 version1 (children old)\nsaga b\n\t1 data string\n\t2 version1 (children old)\n",
 	"keys":             "interface X\n\tkey string\n\t1 F ()\n",
 	"renamedtypes":     "interface X\n\tkey string\n\t1 F (&Y, Old) One\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n\nstruct One\n\t1 A int\n\t2 B int\n\nstruct Other\n\t1 A int\n\t2 B int\n",
 	"renamedtype":      "interface X\n\tkey string\n\t1 F (&Y, *Old)\n\ninterface Y\n\t1 G ()\n\nstruct Old\n\t1 A int\n\t2 Next []Old\n",

@@ -31,6 +31,9 @@ type SagaVersion struct {
 	Number uint64
 	Steps  string
 	Pos    token.Pos
+	// OnlyCompared says that the version is compared with the lock file, and is not added to it. Earlier releases did not read
+	// a step such as payStep.Pivot(), and their lock files must stay as they are.
+	OnlyCompared bool
 }
 
 // Signal is a package-level txn.SignalOf.
@@ -123,49 +126,80 @@ func (c *checker) number(e ast.Expr) uint64 {
 // sagaVersion adds a version to s, whose steps are the arguments of call after the first. It adds nothing if the number or a
 // step cannot be read from the source. Silos check that case: they compare the steps with those of each run.
 func (c *checker) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
+	var steps []step
 	var labels []string
+	extended, loopsOrChildren := false, false
 	for _, arg := range call.Args[1:] {
-		labels = append(labels, c.stepLabel(arg))
-		if loop := c.stepOption(arg, "BackTo"); loop != nil {
+		one := c.step(arg)
+		steps, labels = append(steps, one), append(labels, c.stepLabel(one))
+		loop := one.options["BackTo"]
+		if loop != nil {
 			labels = append(labels, c.loopLabel(loop))
 		}
+		extended = extended || one.extends
+		loopsOrChildren = loopsOrChildren || loop != nil || one.sort == "Children"
 	}
+	c.warnOfIgnoredTimeouts(steps)
 	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
-		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos()})
+		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos(), extended && !loopsOrChildren})
 	}
 }
 
-// stepLabel returns the sort and the name of a step, such as "call pay"; "" if they cannot be read.
-func (c *checker) stepLabel(e ast.Expr) string {
-	call := c.callOf(e)
-	if call == nil {
-		return ""
-	}
-	first, methods := c.callChain(call)
-	sort, name := c.ofTxn(first), ""
-	if !slices.Contains([]string{"Step", "Call", "Await", "Children"}, sort) || len(first.Args) == 0 {
-		return ""
-	}
-	if sort == "Children" {
-		name = c.sagaName(c.p, first.Args[0], map[*types.Var]bool{})
-	} else if f := function(c.p.Info, first.Args[0]); f != nil {
-		name = f.Name()
-	} else if signal := c.callOf(first.Args[0]); signal != nil && c.ofTxn(signal) == "Signal" {
-		name = c.firstText(signal)
-	}
-	_, literal := ast.Unparen(first.Args[0]).(*ast.FuncLit)
-	for _, m := range methods {
-		if c.ofTxn(m) == "Named" {
-			name, literal = c.firstText(m), false
+// step is the declaration of a step, as far as it can be read.
+type step struct {
+	sort    string                   // "Step", "Call", "Await" or "Children"; "" if the step is made in another way
+	first   *ast.CallExpr            // the call of that function
+	options map[string]*ast.CallExpr // the last call of each method, by its name
+	extends bool                     // it adds options to a step in a package-level variable
+}
+
+// step reads the declaration of a step, and follows the package-level variables that it begins with.
+func (c *checker) step(e ast.Expr) step {
+	s := step{options: map[string]*ast.CallExpr{}}
+	seen := map[*ast.CallExpr]bool{} // an initialization cycle is reported later
+	for call := c.callOf(e); call != nil && !seen[call]; call = c.callOf(e) {
+		seen[call] = true
+		name := c.ofTxn(call)
+		if slices.Contains([]string{"Step", "Call", "Await", "Children"}, name) && len(call.Args) > 0 {
+			s.sort, s.first = name, call
+			break
+		}
+		method, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
+		if !ok || name == "" {
+			break
+		}
+		if s.options[name] == nil {
+			s.options[name] = call
+		}
+		e = ast.Unparen(method.X)
+		if _, variable := e.(*ast.Ident); variable {
+			s.extends = true
 		}
 	}
-	if literal {
-		c.report(first.Args[0].Pos(), "a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
+	return s
+}
+
+// stepLabel returns the sort and the name of a step, such as "call pay"; "" if they cannot be read.
+func (c *checker) stepLabel(s step) string {
+	if s.sort == "" {
+		return ""
+	}
+	name, subject := "", s.first.Args[0]
+	if named := s.options["Named"]; named != nil {
+		name = c.firstText(named)
+	} else if s.sort == "Children" {
+		name = c.sagaName(c.p, subject, map[*types.Var]bool{})
+	} else if f := function(c.p.Info, subject); f != nil {
+		name = f.Name()
+	} else if signal := c.callOf(subject); signal != nil && c.ofTxn(signal) == "Signal" {
+		name = c.firstText(signal)
+	} else if _, literal := ast.Unparen(subject).(*ast.FuncLit); literal {
+		c.report(subject.Pos(), "a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
 	}
 	if name == "" || !isStreamName(name) {
 		return ""
 	}
-	return strings.ToLower(sort) + " " + name
+	return strings.ToLower(s.sort) + " " + name
 }
 
 // loopLabel returns what follows the label of a step for its call of BackTo; "" if the target cannot be read.
@@ -176,19 +210,21 @@ func (c *checker) loopLabel(backTo *ast.CallExpr) string {
 	return ""
 }
 
-// stepOption returns the last call of the method with that name in the declaration of a step, or nil.
-func (c *checker) stepOption(step ast.Expr, name string) *ast.CallExpr {
-	call := c.callOf(step)
-	if call == nil {
-		return nil
+// warnOfIgnoredTimeouts warns of each Await after a pivot whose Timeout would fail the run, which is no longer possible there.
+func (c *checker) warnOfIgnoredTimeouts(steps []step) {
+	pivot := slices.IndexFunc(steps, func(s step) bool { return s.options["Pivot"] != nil })
+	if pivot < 0 {
+		return
 	}
-	_, methods := c.callChain(call)
-	for _, m := range slices.Backward(methods) {
-		if c.ofTxn(m) == name {
-			return m
+	for _, s := range steps[pivot+1:] {
+		timeout := s.options["Timeout"]
+		if s.sort != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
+			continue
+		}
+		if noLimit := c.p.Info.Types[timeout.Args[0]].Value != nil && c.number(timeout.Args[0]) == 0; !noLimit {
+			c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
 		}
 	}
-	return nil
 }
 
 // callOf returns the call that an expression is, or that a package-level variable was declared with.

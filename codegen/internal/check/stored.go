@@ -377,6 +377,8 @@ func (n *numberer) sagas() {
 			fix := fmt.Sprintf("give the new steps .Version(%d), and say with .Finishes(%d, …) or .Moves(%d, …) what becomes of unfinished runs", v.Number+1, v.Number, v.Number)
 			if locked := section.Entry(name); locked != nil {
 				fix = renamedSteps(locked.Shape, v.Steps) + fix
+			} else if v.OnlyCompared {
+				continue
 			}
 			all = append(all, numbered{pos: v.Pos, name: name, shape: v.Steps, fix: fix, misrenamed: lock.RenameWords(v.Steps, n.renamedTypes)})
 		}

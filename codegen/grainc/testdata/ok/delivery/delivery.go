@@ -11,6 +11,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+//go:generate go tool grainc .
+
 type Order struct {
 	Boxes, Sealed, Visits int
 	Carrier               string

@@ -8,6 +8,8 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+//go:generate go tool grainc .
+
 type Box struct{ Sealed bool }
 
 var Pack = txn.Saga("pack", txn.Step(seal, nil)).Version(2).Moves(1, nil)
