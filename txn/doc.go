@@ -157,6 +157,9 @@
 // that the run is still where the turn saw it. Start expects a new id, so the first attempt of its transaction loads
 // nothing. If the run exists, the ledger refuses that attempt.
 //
+// A run keeps no history. A loop resets its steps and counts their rounds. A parent keeps only the numbers of the children
+// that are running. A run that waits for a child, for a limit or for a repair has no reminder, and is woken by a call.
+//
 // The ledgers keep ordered lists of runs (saga_stored.go). Finished runs are listed by their end, with their status.
 // Unfinished ones are listed by their start, in one list for each class. A class is what decides whether a run is
 // stuck: its version, its call, its compensations, and whether five attempts have failed. List merges the classes of a
@@ -169,12 +172,18 @@ package txn
 // caller's wire.Engine, which runs, locks and commits it. Sagas are implemented here, on top of blocks and reminders:
 //
 //	saga.go          the declaration: Saga, Step, Call, Await and their options
+//	saga_options.go  the declaration of fallbacks, pauses, loops, children and limits
 //	saga_program.go  checks a declaration, and compiles it into a sagaProgram that works on encoded data
 //	saga_run.go      the caller's side: Run and its methods, which call the run's grain
 //	saga_grain.go    that grain, and the methods that callers reach
 //	saga_drive.go    the grain's reminder method, which makes the steps
 //	saga_record.go   the stored state of a run, and its transitions
 //	saga_wait.go     sleeps and timeouts in that state
+//	saga_pause.go    the transitions of Later, Else and PauseOnFailure
+//	saga_loop.go     those of loops, and the rounds of signals
+//	saga_children.go how a parent and its children call each other
+//	saga_limits.go   how a Call gets a permit, and the grain that gives it; internal/limiter has the rules
+//	saga_provide.go  how the values of Dependency reach the steps
 //	saga_list.go     List, and the summary of a run
 //	saga_stored.go   how silos list runs in the ledger, and answer List
 //	saga_stores.go   how migrations convert the data and signals of stored runs

@@ -32,7 +32,7 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	if stuck > 0 {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSaga, Name: p.name, What: "runs are stuck", Count: stuck,
-			Next:  "List them with siloctl sagas --stuck " + p.name + ". Mend what their steps need, or cancel or abandon them",
+			Next:  "List them with siloctl sagas --stuck " + p.name + ". Fix the cause and resume them, or cancel or abandon them",
 			Cause: fmt.Sprintf("run %s, at %s: %s", first.ID, nameOf(first.Step), cmp.Or(first.Problem, first.Error)),
 		})
 	}

@@ -188,6 +188,8 @@ func (d *sagaDriver) change(ctx context.Context, work func(context.Context) erro
 		idle = !r.due(now) || !slices.Equal(r.Rounds, d.seen.Rounds)
 		if at, ok := r.next(); ok && idle {
 			err = d.remind(ctx, later(at, now))
+		} else if r.Queued != "" { // Otherwise the silo would activate the grain again, only to clear the reminder.
+			err = wire.ClearReminder(ctx, d.sagaGrain, opAdvance.reminder())
 		}
 		return r, err
 	})

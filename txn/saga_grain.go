@@ -362,10 +362,13 @@ func (g *sagaGrain) repair(r *sagaRecord, q sagaRequest) (err error) {
 	case !r.Paused:
 		return fmt.Errorf("%w: it is %v. Only a step with PauseOnFailure pauses its run", ErrNotPaused, r.Phase)
 	case q.Name != "":
+		if signal, known := g.program.signals[q.Name]; known {
+			q.Data = completed(q.Data, signal.recode)
+		}
 		delete(r.Signals, q.Name)
 		return g.storeSignal(r, q)
 	}
-	r.Data, err = g.program.checkData(q.Data)
+	r.Data, err = g.program.checkData(completed(q.Data, g.program.recode))
 	return err
 }
 

@@ -56,3 +56,12 @@ func newer(sent, recoded []byte) []byte {
 	}
 	return sent
 }
+
+// completed returns a value of a repair as this build encodes it, unless it has a newer version or is invalid. siloctl knows only
+// the schema, so its values lack the copies for earlier versions of their type, which a rollback needs.
+func completed(sent []byte, recode func([]byte) ([]byte, error)) []byte {
+	if recoded, err := recode(sent); err == nil && wire.VersionOf(sent) <= wire.VersionOf(recoded) {
+		return recoded
+	}
+	return sent
+}

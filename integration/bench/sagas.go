@@ -38,12 +38,13 @@ var sagasBenchmark = report.Benchmark{
 	Name: "bench sagas", Results: "sagas.json",
 	About: "Measures sagas on three silo processes and on DBOS, and how soon silos follow a commit; two minutes.",
 	Parts: func(r *report.Run) []report.Part {
-		b := &sagaBench{bench: newBench(r), size: report.Plan(r, fullSagas, shortTxn)}
+		b := &sagaBench{bench: newBench(r), size: report.Plan(r, fullSagas, shortTxn), usualRuns: report.Plan(r, 500, 30)}
 		return []report.Part{
 			{Measure: b.open},
 			{Name: "lone", Measure: b.lone},
 			{Name: "following", Measure: b.following},
 			{Name: "rate", Measure: b.rate},
+			{Name: "growth", Measure: b.growth},
 		}
 	},
 }
@@ -51,6 +52,7 @@ var sagasBenchmark = report.Benchmark{
 type sagaBench struct {
 	*bench
 	size       txnPlan
+	usualRuns  int // of growth
 	store      *store
 	runs, paid atomic.Int64
 }

@@ -1,4 +1,4 @@
-// Package errands is what the benchmark of sagas runs: two sagas, and three things that follow a commit.
+// Package errands is what the benchmark of sagas runs: four sagas, and three things that follow a commit.
 package errands
 
 import (
@@ -29,6 +29,21 @@ var Counting = txn.Saga("counting", txn.Step(count, nil).Named("first"), txn.Ste
 
 // Paying has steps that each credit an account too.
 var Paying = txn.Saga("paying", txn.Step(pay, nil).Named("first"), txn.Step(pay, nil).Named("second"), txn.Step(pay, nil).Named("third"))
+
+// Brood is the data of a parent.
+type Brood struct{ Children, Completed int }
+
+// Spawning has runs of Counting as its children.
+var Spawning = txn.Saga("spawning", txn.Children(Counting, 32,
+	func(b *Brood, i int) (Errand, bool) { return Errand{}, i < b.Children },
+	func(b *Brood, _ int, _ Errand, err error) {
+		if err == nil {
+			b.Completed++
+		}
+	}))
+
+// Queueing has a call that few runs may make at once.
+var Queueing = txn.Saga("queueing", txn.Call(count, nil).ConcurrencyLimit(8))
 
 func count(_ context.Context, _ grains.Caller, e *Errand) error {
 	e.Made++

@@ -1,0 +1,135 @@
+package limiter_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt/decodetest"
+	"github.com/martinelli-go/martinelli/txn/internal/limiter"
+)
+
+func TestGoldenBytes(t *testing.T) {
+	t.Parallel()
+	decodetest.Golden(t, "State", func(b []byte, s limiter.State) []byte { return s.Append(b) }, limiter.Decode)
+}
+
+// host drives a limiter with runs that are slow, that miss their wake-up, and that never release their lease.
+type host struct {
+	*testing.T
+	rand   *rand.Rand
+	limits limiter.Limits
+	state  limiter.State
+	pages  map[uint64][]string
+	now    time.Time
+
+	asking  []string // the runs that are about to call Acquire
+	queued  map[string]bool
+	permits map[string]limiter.Permit // those that are not released
+	starts  []time.Time
+}
+
+func (h *host) spill() {
+	if page, runs := h.state.Spill(); runs != nil {
+		h.pages[page] = runs
+	}
+	require.LessOrEqual(h, len(h.state.Head)+len(h.state.Tail), 4*limiter.PageSize)
+}
+
+func (h *host) acquire() {
+	i := h.rand.IntN(len(h.asking))
+	run := h.asking[i]
+	h.asking = slices.Delete(h.asking, i, i+1)
+	permit := h.state.Acquire(h.limits, run, limiter.Request{Lease: 30 * time.Second}, h.now)
+	h.spill()
+	if permit.Start.IsZero() {
+		h.queued[run] = true
+		return
+	}
+	require.WithinRange(h, permit.Start, h.now, h.now.Add(2*time.Second))
+	if n := len(h.starts); n > 0 {
+		require.GreaterOrEqual(h, permit.Start.Sub(h.starts[n-1]), h.limits.Interval)
+	}
+	h.starts, h.permits[run] = append(h.starts, permit.Start), permit
+	held := 0
+	for _, p := range h.permits {
+		if p.Expires.After(h.now) {
+			held++
+		}
+	}
+	require.LessOrEqual(h, held, h.limits.Concurrency)
+}
+
+func (h *host) admit() {
+	if page, ok := h.state.Refill(); ok {
+		h.state.Head = h.pages[page]
+		delete(h.pages, page)
+	}
+	for _, run := range h.state.Admit(h.limits, h.now) {
+		switch {
+		case h.rand.IntN(20) == 0: // The call that wakes it is lost.
+		case h.queued[run]:
+			delete(h.queued, run)
+			h.asking = append(h.asking, run)
+		default:
+			h.state.Withdraw(run)
+		}
+	}
+	h.spill()
+}
+
+func TestTheLimitsHoldAndEveryRunGetsItsTurn(t *testing.T) {
+	t.Parallel()
+	const runs = 300
+	for seed := range uint64(60) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			h := &host{
+				T: t, rand: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(2e9, 0),
+				pages: map[uint64][]string{}, queued: map[string]bool{}, permits: map[string]limiter.Permit{},
+				limits: limiter.Limits{
+					Interval: []time.Duration{0, time.Millisecond, 200 * time.Millisecond, time.Hour}[seed%4], Concurrency: []int{0, 1, 100}[seed%3],
+				},
+			}
+			for i := range runs {
+				h.asking = append(h.asking, fmt.Sprint(i))
+			}
+			for steps := 0; ; steps++ {
+				require.Less(t, steps, 100*runs, "it makes no progress")
+				due, ok := h.state.Due(h.limits, h.now)
+				switch n := h.rand.IntN(100); {
+				case !ok && len(h.asking) == 0:
+					require.Len(t, h.starts, runs)
+					require.Empty(t, h.pages)
+					return
+				case n == 0: // an outage
+					h.now = h.now.Add(time.Minute)
+				case n < 30:
+					for _, run := range slices.Sorted(maps.Keys(h.permits)) {
+						h.state.Release(run, h.permits[run])
+						delete(h.permits, run)
+					}
+				case len(h.asking) > 0 && (n < 90 || !ok || due.After(h.now)):
+					h.acquire()
+				default:
+					h.now = due
+					h.admit()
+				}
+			}
+		})
+	}
+}
+
+func TestALateReleaseLeavesANewLeaseAlone(t *testing.T) {
+	t.Parallel()
+	var s limiter.State
+	limits, request, now := limiter.Limits{Concurrency: 1}, limiter.Request{Lease: time.Hour}, time.Unix(2e9, 0)
+	old := s.Acquire(limits, "a", request, now)
+	require.NotZero(t, s.Acquire(limits, "a", request, now.Add(time.Second)), "the run replaces its own lease")
+	s.Release("a", old)
+	require.Zero(t, s.Acquire(limits, "b", request, now.Add(time.Second)))
+}
