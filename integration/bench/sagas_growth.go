@@ -13,7 +13,7 @@ import (
 
 // growth runs each load at the usual size, and at ten times that.
 func (b *sagaBench) growth(ctx context.Context) error {
-	section := &report.Section{Title: "ten times the runs", Columns: []string{"", "runs", "a second", "silos' CPU for each"}}
+	section := &report.Section{Title: "ten times the runs", Columns: report.Row{"", "runs", "a second", "silos' CPU for each"}}
 	b.Sections = append(b.Sections, section)
 	for _, load := range []struct {
 		name string
@@ -28,7 +28,7 @@ func (b *sagaBench) growth(ctx context.Context) error {
 				return err
 			}
 			cpu = append(cpu, seconds)
-			section.Rows = append(section.Rows, []string{
+			section.Rows = append(section.Rows, report.Row{
 				load.name, fmt.Sprint(n), fmt.Sprintf("%.0f", float64(n)/time.Since(began).Seconds()), fmt.Sprintf("%.0f µs", 1e6*seconds/float64(n)),
 			})
 		}

@@ -166,6 +166,8 @@ func Shared() []grains.Kind {
 		},
 		txn.SagaKinds(Counting, codecErrand, nil),
 		txn.SagaKinds(Paying, codecErrand, nil),
+		txn.SagaKinds(Spawning, codecBrood, nil),
+		txn.SagaKinds(Queueing, codecErrand, nil),
 	)
 }
 
@@ -187,6 +189,8 @@ func GrainSchema() *wire.Schema {
 			{Name: "heights", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,FlagHeightRow]"}}}},
 			{Name: "saga:counting", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
 			{Name: "saga:paying", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
+			{Name: "saga:spawning", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Brood"}}}},
+			{Name: "saga:queueing", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
 			{Name: "errands.Flag", Is: "grain", Ref: "Flag", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Raise", Args: []wire.FieldSchema{{Number: 1, Name: "way", Type: "string"}}}}},
@@ -197,6 +201,10 @@ func GrainSchema() *wire.Schema {
 		},
 		Types: map[string]wire.TypeSchema{
 			"()": {Class: "arguments"},
+			"Brood": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Children", Type: "int64"},
+				{Number: 2, Name: "Completed", Type: "int64"},
+			}},
 			"Errand": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Accounts", Type: "[]int64"},
 				{Number: 2, Name: "Made", Type: "int64"},
@@ -285,6 +293,39 @@ func cloneErrand(v Errand) Errand {
 	return v
 }
 
+func _(v *Brood) { type runGoGenerate Brood; _ = runGoGenerate{v.Children, v.Completed} } // fails if there is a new field
+
+func appendBrood(b []byte, v *Brood) []byte {
+	if v.Children != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.Children))
+	}
+	if v.Completed != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Completed))
+	}
+	return b
+}
+
+var fieldsOfBrood = wire.Fields{
+	{0x08, "Brood.Children"},
+	{0x10, "Brood.Completed"},
+}
+
+func readBrood(b []byte, v *Brood) error {
+	r := wire.NewReader(b, fieldsOfBrood)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Brood.Children
+			v.Children = wire.ReadInt[int](&r)
+		case 0x10: // Brood.Completed
+			v.Completed = wire.ReadInt[int](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func encodeFlagHeightRow(b []byte, v FlagHeightRow) []byte {
 	if b != nil {
 		return appendFlagHeightRow(b, &v)
@@ -317,7 +358,24 @@ func decodeErrand(b []byte) (v Errand, err error) {
 	return v, nil
 }
 
+func encodeBrood(b []byte, v Brood) []byte {
+	if b != nil {
+		return appendBrood(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendBrood(s.Bytes(), &v))
+}
+
+func decodeBrood(b []byte) (v Brood, err error) {
+	if err := readBrood(b, &v); err != nil {
+		var none Brood // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
+	codecBrood                                   = wire.Codec[Brood]{Append: encodeBrood, Decode: decodeBrood}
 	codecElementFlowEntryOfInt64AndFlagHeightRow = flow.EntryCodec(codecInt64, codecFlagHeightRow)
 	codecErrand                                  = wire.Codec[Errand]{Append: encodeErrand, Decode: decodeErrand, Clone: cloneErrand}
 	codecFlagHeightRow                           = wire.Codec[FlagHeightRow]{Append: encodeFlagHeightRow, Decode: decodeFlagHeightRow}
