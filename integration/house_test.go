@@ -215,6 +215,7 @@ var house = []struct {
 	{path: "samples/comments"},
 	{path: "samples/comments/cmd/comments"},
 	{path: "samples/comments/cmd/demo"},
+	{path: "samples/workflows"},
 	{path: "samples/chat"},
 	{path: "samples/chat/cmd/chat"},
 	{path: "samples/board/internal/v1"},
