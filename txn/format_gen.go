@@ -21,6 +21,7 @@ func putSagaChildren(b []byte, v *sagaChildren) []byte {
 	}
 	b = wire.AppendBool(b, 5, v.Waiting)
 	b = wire.AppendBool(b, 6, v.Cancelled)
+	b = wire.AppendBool(b, 7, v.Check)
 	return b
 }
 
@@ -68,6 +69,12 @@ func takeSagaChildren(b []byte, v *sagaChildren) (err error) {
 				return bad
 			}
 			v.Cancelled = bool(raw)
+		case 7:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Check = bool(raw)
 		}
 	}
 	return err

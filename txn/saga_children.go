@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // This file runs a step of Children. The parent starts children and collects their results in its own transactions, so each is
@@ -22,9 +24,10 @@ type sagaChildren struct {
 	Saga      string   `pb:"1"` // of the children
 	Started   uint64   `pb:"2"` // the number of the next child
 	Running   []uint64 `pb:"3"` // the children that are started and not collected
-	Ended     []uint64 `pb:"4"` // those of them that may have finished
+	Ended     []uint64 `pb:"4"` // those of them that have finished
 	Waiting   bool     `pb:"5"` // there is nothing to do until one finishes
 	Cancelled bool     `pb:"6"` // all of Running were cancelled
+	Check     bool     `pb:"7"` // all of Running are to be asked, because one may be lost
 }
 
 // sagaParent is what a child knows of its parent, until that has collected it.
@@ -71,6 +74,14 @@ func (d *sagaDriver) child(number uint64) runRef {
 	return runRef{d.sagaGrain, d.seen.Children.Saga, d.seen.childID(d.GrainID().Key(), number)}
 }
 
+// runningChildren returns references to all of Running.
+func (d *sagaDriver) runningChildren() (all []runRef) {
+	for _, number := range d.seen.Children.Running {
+		all = append(all, d.child(number))
+	}
+	return all
+}
+
 // children does the next part of a step of Children, or of its compensation.
 func (d *sagaDriver) children(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
 	if was := d.seen.Children.Saga; was != s.child {
@@ -78,6 +89,9 @@ func (d *sagaDriver) children(ctx context.Context, plan *sagaPlan, s *sagaStep) 
 	}
 	if d.seen.Phase == Compensating && !d.seen.Children.Cancelled {
 		return d.cancelChildren(ctx, plan, s)
+	}
+	if d.seen.Children.Check {
+		return d.checkChildren(ctx)
 	}
 	var next sagaRecord
 	return d.transact(ctx, plan, s, func(ctx context.Context) (err error) {
@@ -155,11 +169,7 @@ func (d *sagaDriver) collectChild(ctx context.Context, s *sagaStep, program *sag
 
 // cancelChildren cancels all children that are running. One that has passed its pivot goes on.
 func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *sagaStep) error {
-	var children []runRef
-	for _, number := range d.seen.Children.Running {
-		children = append(children, d.child(number))
-	}
-	_, errs, ok := callOutsideTurn(ctx, children, opCancel, sagaRequest{})
+	_, errs, ok := callOutsideTurn(ctx, d.runningChildren(), opCancel, sagaRequest{})
 	if !ok {
 		return errLeaving
 	}
@@ -175,6 +185,24 @@ func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *saga
 	})
 }
 
+// checkChildren finds the children that have finished or are lost, as after the restore of a partial backup.
+func (d *sagaDriver) checkChildren(ctx context.Context) error {
+	children := d.runningChildren()
+	replies, errs, ok := callOutsideTurn(ctx, children, opStatus, sagaRequest{})
+	if !ok {
+		return errLeaving
+	}
+	return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
+		for i, number := range d.seen.Children.Running {
+			if errs[i] == nil && !replies[i].Run.unfinished() || errors.Is(errs[i], ErrNoRun) {
+				r.childEnded(d.GrainID().Key(), children[i].id, number)
+			}
+		}
+		r.Children.Check = false
+		return nil
+	})
+}
+
 // tellParent tells the parent of a finished run. If the parent no longer waits, the run is kept like any other.
 func (d *sagaDriver) tellParent(ctx context.Context) error {
 	parent := d.seen.Parent
@@ -183,7 +211,8 @@ func (d *sagaDriver) tellParent(ctx context.Context) error {
 	if !ok {
 		return errLeaving
 	}
-	if errs[0] != nil {
+	isDropped := errors.Is(errs[0], wire.ErrNoSuchKind) && time.Since(d.seen.Ended) > parentCheck // It is no mere deployment.
+	if errs[0] != nil && !isDropped {
 		return fmt.Errorf("telling the parent that the run has finished: %w", errs[0])
 	}
 	return d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {

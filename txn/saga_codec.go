@@ -22,11 +22,11 @@ func sagaRecordCodec() wire.Codec[sagaRecord] {
 // unreadableForOlder is the field Tries with a value that its decoder refuses.
 const unreadableForOlder = "\x78\x80\x80\x80\x80\x10"
 
-// appendStoredRun encodes a record for the ledger. A silo of release 0.4 would drop the rounds, the parent and the children of a run
-// when it stores a signal, for example. The run would then repeat idempotency keys, or wait for ever. So such a record begins with
-// bytes that make that release leave it untouched.
+// appendStoredRun encodes a record for the ledger. A silo of release 0.4 would drop the rounds, the pause, the parent and the children
+// of a run when it stores a signal, for example. The run would then repeat idempotency keys, be compensated, or wait for ever. So such a
+// record begins with bytes that make that release leave it untouched.
 func appendStoredRun(b []byte, r sagaRecord) []byte {
-	if r.Parent.Saga != "" || r.unfinished() && (len(r.Rounds) > 0 || r.Children.Saga != "") {
+	if r.Parent.Saga != "" || r.unfinished() && (r.Paused || len(r.Rounds) > 0 || r.Children.Saga != "") {
 		b = append(b, unreadableForOlder...)
 	}
 	return putSagaRecord(b, &r)

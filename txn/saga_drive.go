@@ -162,7 +162,7 @@ func (d *sagaDriver) next(ctx context.Context) error {
 			return nil
 		})
 	case s.sort == callStep:
-		return d.call(ctx, plan, s, time.Time{})
+		return d.call(ctx, plan, s, heldPermit{})
 	case s.sort == childrenStep:
 		return d.children(ctx, plan, s)
 	}
@@ -188,8 +188,8 @@ func (d *sagaDriver) change(ctx context.Context, work func(context.Context) erro
 		idle = !r.due(now) || !slices.Equal(r.Rounds, d.seen.Rounds)
 		if at, ok := r.next(); ok && idle {
 			err = d.remind(ctx, later(at, now))
-		} else if r.Queued != "" { // Otherwise the silo would activate the grain again, only to clear the reminder.
-			err = wire.ClearReminder(ctx, d.sagaGrain, opAdvance.reminder())
+		} else if !ok && r.Queued != "" {
+			err = d.remind(ctx, now.Add(queuedReminder))
 		}
 		return r, err
 	})
@@ -342,10 +342,10 @@ func isAnswer(err error) bool {
 const callGrace = time.Second
 
 // call tries a Call, or its compensation, and records the outcome in a block. The function runs on a goroutine of its own,
-// outside any block. While call waits for it, other turns of the grain run, such as Status and Cancel. start is the
-// start time of a permit, or zero. If the try cannot begin then, call returns errMissedPermit.
-func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, start time.Time) error {
-	seen, g, action := d.seen, d.sagaGrain, d.action(s)
+// outside any block. While call waits for it, other turns of the grain run, such as Status and Cancel. If the try
+// cannot begin at the start time of its permit, call returns errMissedPermit.
+func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, permit heldPermit) error {
+	seen, g, action, start := d.seen, d.sagaGrain, d.action(s), permit.start
 	began := later(time.Now(), start)
 	end := began.Add(s.timeout)
 	if limit := seen.limit(); !limit.IsZero() && limit.Before(end) {
@@ -364,6 +364,9 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, star
 		return r
 	})
 	g.calling = nil
+	if cancel(); permit.release != nil {
+		permit.release()
+	}
 	switch {
 	case !ok && (ctx.Err() != nil || wait.Err() == nil): // the wait has ended for another reason than its deadline
 		return errLeaving
@@ -454,6 +457,9 @@ func (d *sagaDriver) tryContext(ctx context.Context, s *sagaStep) context.Contex
 	key := t.Key
 	if d.seen.Phase == Compensating {
 		key += ".undo"
+	}
+	if d.seen.Rounds != nil {
+		ctx = context.WithValue(ctx, roundsKey{}, d.seen.Rounds)
 	}
 	if d.program.dependencies != nil {
 		ctx = context.WithValue(ctx, dependenciesKey{}, d.program.dependencies)

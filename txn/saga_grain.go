@@ -263,9 +263,10 @@ func (g *sagaGrain) storeAndWake(ctx context.Context, r sagaRecord, at time.Time
 	return g.remind(ctx, at)
 }
 
-// leaveMemory deactivates the grain after this turn, unless a Wait is under way: later calls would have to wait for that.
+// leaveMemory deactivates the grain after this turn, unless a Wait or a Call is under way. Later calls would have to wait for
+// that, also the one that cancels the Call.
 func (g *sagaGrain) leaveMemory() {
-	if g.end == nil {
+	if g.end == nil && g.calling == nil {
 		grains.Deactivate(g)
 	}
 }
@@ -283,7 +284,7 @@ func (g *sagaGrain) apply(ctx context.Context, op sagaOp, q sagaRequest, r *saga
 	case op == opDelete && r.unfinished():
 		return false, fmt.Errorf("%w: it is %v. Wait for it, or abandon it", ErrUnfinished, r.Phase)
 	case op == opDelete && r.isUncollected():
-		return false, fmt.Errorf("%w: its parent has yet to take its result. Try again, or abandon the parent", ErrUnfinished)
+		return false, fmt.Errorf("%w: its parent has yet to take its result. Try again, or abandon the parent and then resume this run", ErrUnfinished)
 	case op == opDelete: // also without a run: an empty record may be left of one
 		*r = sagaRecord{}
 		return true, g.run.Delete(ctx) // unlike store, it tells the caller if that cannot be done
@@ -362,6 +363,9 @@ func (g *sagaGrain) repair(r *sagaRecord, q sagaRequest) (err error) {
 	case !r.Paused:
 		return fmt.Errorf("%w: it is %v. Only a step with PauseOnFailure pauses its run", ErrNotPaused, r.Phase)
 	case q.Name != "":
+		if round := r.roundOf(q.Name).Number; q.Round != 0 && q.Round != round {
+			return fmt.Errorf("%w: the repair is for round %d, and the signal %s is in round %d", ErrRound, q.Round, q.Name, round)
+		}
 		if signal, known := g.program.signals[q.Name]; known {
 			q.Data = completed(q.Data, signal.recode)
 		}

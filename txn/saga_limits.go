@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -35,10 +36,20 @@ const (
 	leaseTolerance = 5 * time.Second
 	// longestLead bounds limiter.Request.Lead.
 	longestLead = 30 * time.Second
+	// queuedReminder is how far ahead a queued run keeps its reminder. It goes on then if the silos were rolled back to release
+	// 0.4, which has no limiters. Without a new reminder, the silo would also activate the run again, only to clear the old one.
+	queuedReminder = 24 * time.Hour
 )
 
 // errMissedPermit says that an attempt was not made, because the start time of its permit had passed.
 const errMissedPermit = sagaError("the start time of the permit has passed")
+
+// heldPermit is the permit for one attempt. It is zero for a Call without limits.
+type heldPermit struct {
+	start time.Time
+	// release comes before the result is stored. After a crash in between, the run repeats the attempt, and releases it then.
+	release func()
+}
 
 func (s *sagaStep) limits() limiter.Limits {
 	l := limiter.Limits{Concurrency: s.concurrency}
@@ -77,9 +88,12 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 			return nil
 		})
 	}
-	if !permit.Expires.IsZero() {
-		defer at.call(ctx, opRelease, sagaRequest{Name: id, Permit: permit}) // If that fails, the lease expires.
-	}
+	release := sync.OnceFunc(func() {
+		if !permit.Expires.IsZero() {
+			_, _ = at.call(ctx, opRelease, sagaRequest{Name: id, Permit: permit}) // If that fails, the lease expires.
+		}
+	})
+	defer release()
 	if !d.seen.Begun {
 		var begun sagaRecord
 		err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error {
@@ -91,7 +105,7 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 			return err
 		}
 	}
-	if err = d.call(ctx, plan, s, permit.Start); err != errMissedPermit {
+	if err = d.call(ctx, plan, s, heldPermit{permit.Start, release}); err != errMissedPermit {
 		d.lead = 0
 		return err
 	}

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -22,6 +23,16 @@ func (r *sagaRecord) roundOf(name string) sagaRound {
 		return r.Rounds[i]
 	}
 	return sagaRound{Step: name, Number: 1}
+}
+
+// roundsKey is the context key of the Rounds of an action's run.
+type roundsKey struct{}
+
+//go:noinline
+func signalRound(ctx context.Context, name string) int {
+	var r sagaRecord
+	r.Rounds, _ = ctx.Value(roundsKey{}).([]sagaRound)
+	return int(r.roundOf(name).Number)
 }
 
 // keyOf returns the idempotency key of the step with that name. It has no number in round 1, so a loop can be added to a step that

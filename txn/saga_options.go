@@ -74,7 +74,7 @@ func (s StepOf[T]) RateLimit(n int, period time.Duration) StepOf[T] {
 
 // ConcurrencyLimit lets at most n runs in the whole cluster attempt a [Call] or its compensation at once. n is at most 1,000.
 // An attempt counts until its function returns, or its context has ended for a second. If its silo is lost, it counts until the
-// run goes on at another one, or until the step's Timeout has passed.
+// run makes its next attempt, or until the step's Timeout has passed.
 func (s StepOf[T]) ConcurrencyLimit(n int) StepOf[T] {
 	s.concurrency, s.hasConcurrency, s.limited = n, true, true
 	return s
@@ -152,11 +152,15 @@ func otherDataType(saga string) error {
 func Ref[T any](name string) SagaOf[T] { return SagaOf[T]{sagaDeclaration{name: name}} }
 
 // InRound returns the signal for one round of a loop. An [Await] inside a loop takes no other, so a signal that is repeated never
-// counts for the next round. Take the number from [Try.Round] of the step that asks for the signal, or from [Status.Round].
+// counts for the next round. Take the number from [SignalOf.Round] in the step that asks for the signal, or from
+// [Status.Round] while the run awaits it.
 func (s SignalOf[V]) InRound(round int) SignalOf[V] {
 	s.round = round
 	return s
 }
+
+// Round returns the round for which the run of an [Action] takes the signal. Give it the context of that action.
+func (s SignalOf[V]) Round(ctx context.Context) int { return signalRound(ctx, s.name) }
 
 // Dependency returns a value that the steps of a saga need, such as an HTTP client. Give it the context of an [Action]. grainc adds a
 // parameter to the function Grains for each type with which the saga's package calls Dependency. If the silo has no value of the

@@ -80,7 +80,8 @@ func TestRelease04CannotReadARunThatItWouldDamage(t *testing.T) {
 		record   sagaRecord
 		readable bool
 	}{
-		{sagaRecord{Phase: Running, Tries: 3, Paused: true, Queued: "q"}, true},
+		{sagaRecord{Phase: Running, Tries: 3, Queued: "q"}, true},
+		{sagaRecord{Phase: Running, Paused: true}, false},
 		{sagaRecord{Phase: Completed, Rounds: []sagaRound{{Step: "a", Number: 2}}}, true},
 		{sagaRecord{Phase: Running, Rounds: []sagaRound{{Step: "a", Number: 2}}}, false},
 		{sagaRecord{Phase: Running, Tries: 3, Children: sagaChildren{Saga: "c"}}, false},

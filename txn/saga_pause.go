@@ -60,7 +60,7 @@ func (r *sagaRecord) timeOut(p *sagaPlan, s *sagaStep, now time.Time) {
 // resume ends all waits but those for a time or a signal. The run then finds out anew what it has to wait for.
 func (r *sagaRecord) resume(now time.Time) {
 	r.Again, r.Queued = time.Time{}, ""
-	r.Children.Ended, r.Children.Waiting = append([]uint64(nil), r.Children.Running...), false
+	r.Children.Check, r.Children.Waiting = len(r.Children.Running) > 0, false
 	if !r.Paused {
 		return
 	}

@@ -134,7 +134,8 @@ func (r *sagaRecord) firstUnpassed(p *sagaPlan) *sagaStep {
 
 // isUnderWay says that the run has begun a step which it cannot leave for another version's steps.
 func (r *sagaRecord) isUnderWay() bool {
-	return r.Phase == Running && r.Begun && sortOf(r.Step).actsAtOnce()
+	isPivot := r.Firm && !r.Past // A Step is that after a Later.
+	return r.Phase == Running && r.Begun && (sortOf(r.Step).actsAtOnce() || isPivot)
 }
 
 // goToNextStep goes to the first step of p that the run has not passed, and that its If does not leave out. It begins that

@@ -33,7 +33,7 @@ func think(ctx context.Context, _ grains.Caller, c *Chat) (err error) {
 
 func askUser(ctx context.Context, _ grains.Caller, _ *Chat) error {
 	try := txn.TryOf(ctx)
-	return servicesOf(ctx).AskUser(ctx, try.Key, try.Run, try.Round)
+	return servicesOf(ctx).AskUser(ctx, try.Key, try.Run, Allowed.Round(ctx))
 }
 
 func hearUser(_ context.Context, _ grains.Caller, c *Chat, allowed bool) error {

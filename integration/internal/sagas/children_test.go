@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -161,5 +162,20 @@ func TestEachRoundHasItsOwnChildren(t *testing.T) {
 	with(t, 1, sagas{parent, child}, func(t *testing.T, b *bench) {
 		b.completes(b.start(parent, "p", Trip{}), "0 completed", "1 completed", "0 completed", "1 completed")
 		require.Len(t, b.listed(child, txn.Finished), 4)
+	})
+}
+
+func TestResumeDoesNotDisturbAParentWhoseChildIsBusy(t *testing.T) {
+	slow := func(context.Context, grains.Caller, *Trip) error {
+		time.Sleep(5 * time.Minute)
+		return nil
+	}
+	child := txn.Saga("child", txn.Step(slow, nil).Named("slow").Timeout(time.Hour))
+	parent := txn.Saga("parent", brood(child, 1, 1))
+	with(t, 1, sagas{parent, child}, func(t *testing.T, b *bench) {
+		run := b.start(parent, "p", Trip{})
+		require.Equal(t, 1, b.status(run).Children)
+		require.NoError(t, run.Resume(t.Context()))
+		b.completes(run, "0 completed")
 	})
 }

@@ -3,6 +3,7 @@ package sagas
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -122,6 +123,7 @@ func TestRepair(t *testing.T) {
 		require.Equal(t, "signal", b.status(run).WaitsFor(), "the timeout has begun again")
 		require.NoError(t, Approved.Send(ctx, run, "nobody"))
 		require.Equal(t, "repair", b.status(run).WaitsFor())
+		require.ErrorIs(t, Approved.InRound(2).Repair(ctx, run, "ada"), txn.ErrRound)
 		require.NoError(t, errors.Join(Approved.Repair(ctx, run, "ada"), run.Resume(ctx)))
 
 		b.Advance(24 * time.Hour)
@@ -136,5 +138,33 @@ func TestRepair(t *testing.T) {
 		require.NoError(t, run.Resume(ctx))
 		b.completes(run, "seat", "approve", "room", "pay")
 		require.Equal(t, []string{"pay"}, b.of("r"), "the key stays")
+	})
+}
+
+func TestAPivotThatHasReturnedLaterStaysThePivot(t *testing.T) {
+	pivot := txn.Step(thrice(room), nil).Named("room").Pivot()
+	old := txn.Saga("s", seatStep, pivot)
+	with(t, 1, sagas{old}, func(t *testing.T, b *bench) {
+		run := b.start(old, "r", Trip{})
+		require.True(t, b.status(run).ReachedPivot)
+		b.upgrade(0, txn.Saga("s", seatStep, payStep, pivot).Version(2).Moves(1, nil))
+		b.Advance(3 * time.Hour)
+		b.completes(run, "seat", "room", "room", "room", "pay")
+	})
+}
+
+func TestReadingAnAbandonedRunDoesNotKeepItsCallAlive(t *testing.T) {
+	s := txn.Saga("s", payStep.Timeout(time.Hour))
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		g := b.gauge("pay", time.Hour)
+		for i := range 10 {
+			run := b.start(s, fmt.Sprint(i), Trip{})
+			b.status(run)
+			require.NoError(t, run.Abandon(t.Context()))
+			_, err := run.Status(t.Context())
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+		}
+		require.Equal(t, 1, g.most)
 	})
 }

@@ -2,6 +2,7 @@ package sagas
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -157,5 +158,19 @@ func TestFinishedAndQueuedRunsLeaveMemory(t *testing.T) {
 		activations := b.Silo(0).Stats().Activations
 		require.Equal(t, []int{0, 1}, []int{activations["saga:plain"], activations["saga:limited"]}, "only the limiter stays")
 		require.ErrorIs(t, limited.At(b, "martinelli.limit/nothing").Start(t.Context(), Trip{}), txn.ErrRunLimit)
+	})
+}
+
+func TestResumeAppliesARaisedLimitToTheQueue(t *testing.T) {
+	s := txn.Saga("s", payStep.RateLimit(1, 24*time.Hour))
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		runs := b.startMany(s, 5, "r")
+		last := b.start(s, "last", Trip{})
+		b.status(last)
+		b.upgrade(0, txn.Saga("s", payStep.RateLimit(1, time.Second)))
+		require.NoError(t, errors.Join(runs[0].Resume(t.Context()), last.Resume(t.Context())))
+		for _, run := range runs {
+			b.completes(run, "pay")
+		}
 	})
 }

@@ -94,3 +94,17 @@ func TestALoopIsAPartOfTheVersion(t *testing.T) {
 		require.Len(t, b.of("r"), 3)
 	})
 }
+
+func TestAStepKnowsTheRoundOfASignalInAnInnerLoop(t *testing.T) {
+	var rounds []int
+	ask := func(ctx context.Context, _ grains.Caller, _ *Trip) error {
+		rounds = append(rounds, Approved.Round(ctx))
+		return nil
+	}
+	awaitStep := okStep.Timeout(time.Second).Else(fallBack).BackTo("approved", func(t *Trip) bool { return len(t.Made)%3 != 2 })
+	s := txn.Saga("s", txn.Call(ask, nil).Named("ask"), awaitStep, seatStep.BackTo("ask", fewerThan(6)))
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		b.completes(b.start(s, "r", Trip{}), "else", "else", "seat", "else", "else", "seat")
+		require.Equal(t, []int{1, 3}, rounds)
+	})
+}

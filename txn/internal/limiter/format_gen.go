@@ -21,7 +21,7 @@ func Decode(b []byte) (none State, _ error) {
 }
 
 func putState(b []byte, v *State) []byte {
-	b = wire.AppendTime(b, 1, v.Next)
+	b = wire.AppendTime(b, 1, v.Last)
 	for i := range v.Leases {
 		b = append(b, 0x12, 0)
 		b = wire.Sealed(putLease(b, &v.Leases[i]), len(b))
@@ -54,7 +54,7 @@ func takeState(b []byte, v *State) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.Next = time.Time(raw)
+			v.Last = time.Time(raw)
 		case 2:
 			raw, bad := f.Bytes()
 			if bad != nil {

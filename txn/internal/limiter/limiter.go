@@ -35,7 +35,7 @@ type Limits struct {
 //
 //pb:options copy append=*Append decode=Decode
 type State struct {
-	Next         time.Time     `pb:"1"` // the earliest start time of the next permit
+	Last         time.Time     `pb:"1"` // the start time of the last permit
 	Leases       []Lease       `pb:"2"`
 	Reservations []Reservation `pb:"3"`
 
@@ -87,9 +87,12 @@ func hashOf(run string) uint64 {
 
 func (s *State) hasQueue() bool { return len(s.Head)+len(s.Tail) > 0 || s.FirstPage < s.EndPage }
 
+// earliest is the first start time that the rate limit allows.
+func (s *State) earliest(l Limits) time.Time { return s.Last.Add(l.Interval) }
+
 // nextStart is the start time that a run without a reservation can expect.
 func (s *State) nextStart(l Limits, now time.Time) time.Time {
-	return latest(s.Next, now).Add(time.Duration(len(s.Reservations)) * l.Interval)
+	return latest(s.earliest(l), now).Add(time.Duration(len(s.Reservations)) * l.Interval)
 }
 
 func (s *State) isFull(l Limits) bool {
@@ -123,7 +126,7 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 	earliest := now.Add(r.Lead)
 	permit := Permit{Start: earliest}
 	if l.Interval > 0 {
-		permit.Start = latest(earliest, s.Next)
+		permit.Start = latest(earliest, s.earliest(l))
 	}
 	switch {
 	case !hasTurn && (s.hasQueue() || !s.hasRoom(l, now)):
@@ -134,7 +137,7 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 		return Permit{}
 	}
 	if l.Interval > 0 {
-		s.Next = permit.Start.Add(l.Interval)
+		s.Last = permit.Start
 	}
 	if l.Concurrency > 0 {
 		permit.Expires = permit.Start.Add(r.Lease)
@@ -207,8 +210,8 @@ func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 		consider(now)
 	case s.hasQueue() && !s.isFull(l):
 		consider(s.nextStart(l, now).Add(-horizon / 2)) // Half of the horizon then has room, so several runs are woken at once.
-	case !ok && s.Next.After(now):
-		consider(s.Next)
+	case !ok && s.earliest(l).After(now):
+		consider(s.earliest(l))
 	}
 	return latest(at, now), ok
 }
