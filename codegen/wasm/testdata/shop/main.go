@@ -23,11 +23,22 @@ var (
 		txn.Call(billing.Charge, generic).If(func(s *string) bool { return strings.HasPrefix(*s, "SILO-if") }),
 		billing.Patient(reserve),
 		txn.Await(paid, func(context.Context, grains.Caller, *string, string) error { return errors.New("SILO-await") }, nil),
+		txn.Children(txn.Ref[string]("buy"), 2, nextPart, func(s *string, _ int, _ string, _ error) { *s = "SILO-ended" }),
+		txn.Children(billing.Invoice, 1, func(*string, int) (billing.Bill, bool) { return billing.Bill{To: "SILO-bill"}, false }, nil),
+		txn.Call(notify, nil).RateLimit(5, time.Second).LimitBy(func(s *string) string { return *s + "SILO-limit" }).
+			Else(func(s *string, _ error) { *s = "SILO-else" }).
+			BackTo("notify", func(s *string) bool { return strings.HasPrefix(*s, "SILO-again") }),
 		ship,
 	).Version(2).Moves(1, func(*string) error { return errors.New("SILO-moves") }).Finishes(1, txn.Step(fails("SILO-finishes"), nil).Named("old"))
 )
 
 func reserve(context.Context, grains.Caller, *string) error { return errors.New("SILO-helper") }
+
+func nextPart(*string, int) (string, bool) { return "SILO-next", false }
+
+func notify(ctx context.Context, _ grains.Caller, _ *string) error {
+	return txn.Dependency[func(string) error](ctx)("SILO-dependency")
+}
 
 func generic[T any](context.Context, grains.Caller, *T) error { return errors.New("SILO-generic") }
 

@@ -9,6 +9,12 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
+// Bill is the data of Invoice.
+type Bill struct{ To string }
+
+// Invoice is a child of the other package's saga.
+var Invoice = txn.Saga("invoice", txn.Step(func(context.Context, grains.Caller, *Bill) error { return errors.New("SILO-child") }, nil).Named("send"))
+
 // Charge is the function of a step.
 func Charge(context.Context, grains.Caller, *string) error { return errors.New("SILO-other-package") }
 
