@@ -82,7 +82,8 @@
 // The lock file keeps the steps and loops of each version of a saga, so adding, removing or retargeting a BackTo requires a
 // new Version, as any other change of the steps does. A step of txn.Children has the name of its child saga, unless it is
 // Named. grainc cannot read a step that a function returns, or the name of a child saga in another module. Such a version
-// is not locked, but silos still compare it with that of each run. Silos also check the options of steps when they start.
+// is not locked, but silos still compare it with that of each run. A version with a step that adds options to a variable, such
+// as payStep.Pivot(), enters the lock file only if it has a loop or children. Silos check the options of steps when they start.
 //
 // txn.Ref declares nothing, wherever it stands. Neither does a variable of type txn.SagaOf without an initializer, to which
 // an init function can assign a declared saga.
