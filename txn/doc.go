@@ -183,6 +183,7 @@ package txn
 //	saga_loop.go     those of loops, and the rounds of signals
 //	saga_children.go how a parent and its children call each other
 //	saga_limits.go   how a Call gets a permit, and the grain that gives it; internal/limiter has the rules
+//	saga_peers.go    the calls between those grains
 //	saga_provide.go  how the values of Dependency reach the steps
 //	saga_list.go     List, and the summary of a run
 //	saga_stored.go   how silos list runs in the ledger, and answer List

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -42,8 +41,6 @@ const (
 	childBatch = 32
 	// parentCheck is how often a child that is not collected asks whether its parent still waits for it.
 	parentCheck = 24 * time.Hour
-	// peerTimeout bounds the calls that a run makes outside of its turn.
-	peerTimeout = 10 * time.Second
 )
 
 // childID returns the id of a child of the present step. The hash keeps others from starting a run with that id first.
@@ -227,26 +224,6 @@ func (d *sagaDriver) tellParent(ctx context.Context) error {
 func (r *sagaRecord) leaveParent() {
 	r.Change++
 	r.Parent, r.Again = sagaParent{}, time.Time{}
-}
-
-// callOutsideTurn calls some runs at once, and lets other turns of the caller's grain run meanwhile. ok is false if that grain
-// leaves its silo.
-func callOutsideTurn(ctx context.Context, runs []runRef, op sagaOp, q sagaRequest) (_ []sagaReply, _ []error, ok bool) {
-	replies, errs := make([]sagaReply, len(runs)), make([]error, len(runs))
-	_, ok, _ = awaitCall(ctx, func() callResult {
-		ctx, cancel := context.WithTimeout(context.Background(), peerTimeout)
-		defer cancel()
-		var calls sync.WaitGroup
-		for i, run := range runs {
-			calls.Go(func() { replies[i], errs[i] = run.call(ctx, op, q) })
-		}
-		calls.Wait()
-		return callResult{}
-	})
-	if !ok {
-		return nil, nil, false
-	}
-	return replies, errs, true
 }
 
 // serveChildEnded is the parent's side of tellParent.

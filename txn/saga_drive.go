@@ -107,6 +107,7 @@ type sagaDriver struct {
 	// triedMove says that this turn has tried to move the run.
 	triedMove bool
 	lead      time.Duration // for the next limiter.Request
+	refusals  int           // how often an overloaded limiter has refused this turn
 	// For the silo's log: the first panic, and the last try of a run that is stuck.
 	panicked, stuck error
 }

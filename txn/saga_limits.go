@@ -78,6 +78,13 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	at := runRef{d.sagaGrain, d.program.name, fmt.Sprintf("%s%s/%x", limiterPrefix, s.name, hash[:16])}
 	lease := s.tolerance() + min(s.timeout, math.MaxInt64/2) + 2*callGrace
 	reply, err := at.call(ctx, opAcquire, sagaRequest{Name: id, Limit: limiter.Request{Lead: d.lead, Lease: lease}})
+	if errors.Is(err, wire.ErrOverloaded) { // Cancel and Status may run during the pause, so the record is read again.
+		d.refusals++
+		if _, ok := grains.Receive(ctx, time.After(refusalPause(d.refusals))); !ok {
+			return errLeaving
+		}
+		return d.change(ctx, nil, nil)
+	}
 	if err != nil {
 		return fmt.Errorf("asking for a permit: %w", err)
 	}
@@ -90,7 +97,7 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	}
 	release := sync.OnceFunc(func() {
 		if !permit.Expires.IsZero() {
-			_, _ = at.call(ctx, opRelease, sagaRequest{Name: id, Permit: permit}) // If that fails, the lease expires.
+			d.release(ctx, at, sagaRequest{Name: id, Permit: permit})
 		}
 	})
 	defer release()
@@ -112,6 +119,15 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	// The limiter or the ledger is slow, or the clocks differ. So the next start time must be further ahead.
 	d.lead = min(2*(d.lead+max(time.Since(permit.Start), 0)), longestLead)
 	return d.change(ctx, nil, nil)
+}
+
+// release ends a lease. Under a burst, the limiter may refuse that for long. If it fails in the end, the lease expires.
+func (d *sagaDriver) release(ctx context.Context, at runRef, q sagaRequest) {
+	for ctx.Err() == nil && time.Now().Before(q.Permit.Expires) {
+		if _, err := at.callPatiently(ctx, opRelease, q); !errors.Is(err, wire.ErrOverloaded) {
+			return
+		}
+	}
 }
 
 // serveWake ends the wait of a run in the queue of a limiter. It stores the record in any case, so that a transaction in doubt

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -172,5 +174,22 @@ func TestResumeAppliesARaisedLimitToTheQueue(t *testing.T) {
 		for _, run := range runs {
 			b.completes(run, "pay")
 		}
+	})
+}
+
+func TestABurstThatOverloadsTheLimiterKeepsTheLimitBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opens := time.Now().Add(time.Minute)
+		s := txn.Saga("s", payStep.At(func(*Trip) time.Time { return opens }).RateLimit(10, time.Second).ConcurrencyLimit(5))
+		b := &bench{world: newWorld(), t: t}
+		b.Cluster = graintest.StartWith(t, graintest.Config{Silos: 3, Grains: b.build(s), Queue: 2})
+		for i := range 3 {
+			b.Delay(i, (i+1)%3, time.Millisecond)
+			b.Delay((i+1)%3, i, time.Millisecond)
+		}
+		for _, run := range b.startMany(s, 100, "r") {
+			b.completes(run, "pay")
+		}
+		require.Less(t, time.Since(opens), 15*time.Second)
 	})
 }
