@@ -150,6 +150,7 @@ func (f *Feed) Next(ctx context.Context) (b Batch, err error) {
 		}
 		b.Changes, room = append(b.Changes, c), room-w.Size()
 	}
+	b.Changes = slices.DeleteFunc(b.Changes, func(c Change) bool { return IsInternalToSaga(c.Kind, c.Place) })
 	// The reader gets a position only when it has exactly the states of a cut: nothing waits, and no page has followed the
 	// cut.
 	if len(f.writes)+len(f.pages) == 0 && !f.asOf.IsZero() {

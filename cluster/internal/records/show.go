@@ -19,8 +19,13 @@ import (
 // a journal, reminders and durable calls, or the run of a saga. Readers, feeds and backups all use Catalog.Show. A value
 // that cannot be shown becomes a Record with a Problem and the stored bytes.
 
-// RunState is the number of the state in which a saga keeps a run.
-const RunState = 1
+// The numbers of the states of a saga's grains. A grain has either a run, or the queue of a rate or concurrency limit.
+const RunState, LimiterState = 1, 2
+
+// IsInternalToSaga says whether a record is a saga's limiter or reminder. Lists and feeds leave those out.
+func IsInternalToSaga(kind string, number uint32) bool {
+	return strings.HasPrefix(kind, txn.SagaPrefix) && number != RunState
+}
 
 // Show returns what a record of the ledger holds. That may be nothing, or several events or reminders.
 func (c *Catalog) Show(key commit.StateKey, stored []byte) []Record {
@@ -195,6 +200,44 @@ type runJSON struct {
 	Due     time.Time                  `json:"due,omitzero"`
 	Data    json.RawMessage            `json:"data"`
 	Signals map[string]json.RawMessage `json:"signals,omitempty"`
+	// Rounds has the round of each step that a loop has repeated.
+	Rounds   map[string]uint64 `json:"rounds,omitempty"`
+	Paused   bool              `json:"paused,omitempty"`
+	Queued   bool              `json:"queued,omitempty"`
+	Parent   parentJSON        `json:"parent,omitzero"`
+	Children childrenJSON      `json:"children,omitzero"`
+}
+
+// parentJSON is the run that has yet to collect the result of a child.
+type parentJSON struct {
+	Saga string    `json:"saga"`
+	Run  exactText `json:"run"`
+}
+
+// childrenJSON is the children of the present step. Running has the numbers of those that are not collected yet.
+type childrenJSON struct {
+	Saga    string   `json:"saga"`
+	Started uint64   `json:"started"`
+	Running []uint64 `json:"running,omitempty"`
+}
+
+// namedValue is the first two fields of the messages SagaRequest, SagaRound and SagaParent. The second is a number or bytes.
+type namedValue struct {
+	name   string
+	number uint64
+	bytes  []byte
+}
+
+func readNamedValue(message []byte) (v namedValue, err error) {
+	err = wire.EachField(message, func(f wire.Field) error {
+		if n, b := f.Raw(); f.Number == 1 {
+			v.name = string(b)
+		} else if f.Number == 2 {
+			v.number, v.bytes = n, b
+		}
+		return nil
+	})
+	return v, err
 }
 
 // showRun reads the message SagaRecord of package txn.
@@ -228,13 +271,25 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 			run.Failed = step(b)
 		case 27:
 			run.Why = string(b)
+		case 33:
+			err = run.readRound(b)
+		case 34:
+			run.Paused = n != 0
+		case 35:
+			run.Queued = len(b) > 0
+		case 36:
+			var parent namedValue
+			parent, err = readNamedValue(b)
+			run.Parent = parentJSON{parent.name, exactText(parent.bytes)}
+		case 37:
+			err = run.Children.read(b)
 		}
 		return err
 	})
 	if err == nil && run.Phase == 0 { // it is forgotten
 		return nil
 	}
-	part := k.part(func(p *Part) bool { return p.Is == wire.IsData })
+	part := k.part(isData)
 	if r.Is, r.Version = IsRun, wire.VersionOf(part.asRead(data)); err == nil {
 		run.Data, err = part.toJSON(data)
 	}
@@ -247,22 +302,45 @@ func (k *Kind) showRun(r Record, stored []byte) []Record {
 }
 
 // showSignal reads the message SagaRequest. A finished run keeps only the names of its signals.
-func (k *Kind) showSignal(run *runJSON, signal []byte) error {
-	var name string
-	var value []byte
-	err := wire.EachField(signal, func(f wire.Field) error {
-		if _, b := f.Raw(); f.Number == 1 {
-			name = string(b)
-		} else if f.Number == 2 {
-			value = b
-		}
-		return nil
-	})
+func (k *Kind) showSignal(run *runJSON, message []byte) error {
+	signal, err := readNamedValue(message)
 	if run.Signals == nil {
 		run.Signals = map[string]json.RawMessage{}
 	}
-	if run.Signals[name] = nil; err == nil && run.Phase < txn.Completed {
-		run.Signals[name], err = k.part(func(p *Part) bool { return p.Is == wire.IsSignal && p.Name == name }).toJSON(value)
+	if run.Signals[signal.name] = nil; err == nil && run.Phase < txn.Completed {
+		run.Signals[signal.name], err = k.signal(signal.name).toJSON(signal.bytes)
 	}
 	return err
+}
+
+// signal returns nil if the saga has no signal with that name.
+func (k *Kind) signal(name string) *Part {
+	return k.part(func(p *Part) bool { return p.Is == wire.IsSignal && p.Name == name })
+}
+
+func isData(p *Part) bool { return p.Is == wire.IsData }
+
+// readRound reads the message SagaRound.
+func (run *runJSON) readRound(message []byte) error {
+	round, err := readNamedValue(message)
+	if run.Rounds == nil {
+		run.Rounds = map[string]uint64{}
+	}
+	run.Rounds[round.name] = round.number
+	return err
+}
+
+// read reads the message SagaChildren.
+func (c *childrenJSON) read(message []byte) error {
+	return wire.EachField(message, func(f wire.Field) error {
+		switch n, b := f.Raw(); f.Number {
+		case 1:
+			c.Saga = string(b)
+		case 2:
+			c.Started = n
+		case 3:
+			c.Running = append(c.Running, n)
+		}
+		return nil
+	})
 }

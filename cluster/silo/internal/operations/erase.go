@@ -125,7 +125,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 	// numbers collects the states that deleteTransactional deletes.
 	numbers := []uint32{wire.ReminderState}
 	if k.Schema.Is == wire.IsSaga {
-		numbers = []uint32{records.RunState, wire.ReminderState}
+		numbers = []uint32{records.RunState, records.LimiterState, wire.ReminderState}
 	}
 	if onlyCheck {
 		return e.checkSettled(ctx, k, id, numbers)
@@ -291,7 +291,9 @@ func (e *erasing) read(ctx context.Context, k *records.Kind, id wire.ID, numbers
 		case err != nil:
 			return nil, err
 		case k.Schema.Is == wire.IsSaga && number == records.RunState && records.IsUnfinished(value):
-			return nil, refusal{errors.New("the run is unfinished, and may have steps to undo. Wait for it, or cancel or abandon it with siloctl sagas")}
+			return nil, refusal{errors.New("the run is unfinished, or its parent has yet to collect its result. Wait for it, or cancel or abandon it or its parent with siloctl sagas")}
+		case k.Schema.Is == wire.IsSaga && number == records.LimiterState && len(value) > 0:
+			return nil, refusal{errors.New("that is not a run, but the queue of a limit, in which runs may be waiting. It is deleted automatically when it is idle")}
 		case number == wire.ReminderState && !e.order.DropCalls && e.owes(k, id, value):
 			return nil, refusal{errors.New("it keeps durable calls, which may be owed to others. Wait until siloctl get shows none, or give them up with --drop-calls")}
 		case !version.IsZero():

@@ -253,7 +253,8 @@ func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	r.From, r.Sorted = max(string(p.From), string(p.Prefix)), true
 	return ledger.Scan(r, func(w commit.Write) bool {
 		// An empty record is a zero value in a txn.State, and no value in other states.
-		if len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State) {
+		hasValue := len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State)
+		if hasValue && !records.IsInternalToSaga(p.Kind, w.Key.State) {
 			p.add(w.Key.Grain.Key())
 		}
 		return !p.full && strings.HasPrefix(w.Key.Grain.Key(), string(p.Prefix))
