@@ -97,6 +97,13 @@ func (d *Data) Get(ctx context.Context, kind, key string) iter.Seq2[Record, erro
 	return d.reader().Get(ctx, kind, key)
 }
 
+// EncodeRepair converts JSON to the encoding of a run's data, or of a signal's value if signal is not "". It stores nothing:
+// siloctl sagas repair passes the result to the run. The JSON must be complete, and have the version in which [Data.Get] shows the
+// value that it replaces. A program that has the saga's types calls Repair of txn.Run instead.
+func (d *Data) EncodeRepair(ctx context.Context, saga, id, signal string, value json.RawMessage) ([]byte, error) {
+	return d.reader().EncodeRepair(ctx, saga, id, signal, value)
+}
+
 // Query answers a query of a set, a map or a view, which are named as for [Data.Get]. The query and its page have the JSON form of
 // docs/queries.md, and the limits of that page hold. Fields with json:"-" can be used, and are shown. A value that the silo cannot
 // migrate is left out: Get says why.

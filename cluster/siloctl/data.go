@@ -124,6 +124,11 @@ func (p program) data(ctx context.Context, c dataCommand, args []string) int {
 	if err = c.run(ctx, r); r.admin != nil {
 		defer r.admin.Close()
 	}
+	return p.exitCodeOf(err)
+}
+
+// exitCodeOf prints the error of a dataInvocation, if there is one, and returns the exit code.
+func (p program) exitCodeOf(err error) int {
 	switch wrong, misused := errors.AsType[misuse](err); {
 	case err == nil:
 		return exitHealthy

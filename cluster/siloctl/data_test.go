@@ -47,6 +47,10 @@ func siloWith(t *testing.T, config silo.Config) (*silo.Silo, func(code int, args
 			operate: func(ctx context.Context, c cluster.Config, secret string) (admin, error) {
 				c.Listen, c.Network = "operator:1", config.Network.Messages
 				return cluster.Operate(ctx, c, secret)
+			},
+			connect: func(ctx context.Context, c cluster.Config) (*cluster.Client, func() error, error) {
+				c.Listen, c.Network = "operator:1", config.Network.Messages
+				return connect(ctx, c)
 			}}
 		require.Equal(t, code, p.run(t.Context(), append([]string{args[0], "--silos", s.Addr()}, args[1:]...)), out.String())
 		require.NotContains(t, out.String(), "\x1b")

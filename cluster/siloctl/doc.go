@@ -51,7 +51,7 @@
 //
 // One is about sagas, and acts as a client of the cluster:
 //
-//	siloctl sagas [SAGA]         the unfinished runs; with show, resume, cancel or abandon SAGA ID, one of them
+//	siloctl sagas [SAGA]         the unfinished runs; with show, resume, repair, cancel or abandon SAGA ID, one of them
 //
 // One is about background work that has run out of attempts, and is for administrators:
 //
@@ -125,7 +125,7 @@ package main
 //	localCommands           backup.go       no connection
 //	dead-letters            deadletters.go  cluster.Operator
 //	migrations              migrations.go   cluster.Operator
-//	sagas                   sagas.go        cluster.Client
+//	sagas                   sagas.go        cluster.Client; sagas_repair.go also uses cluster.Data
 //
 // # Terms
 //

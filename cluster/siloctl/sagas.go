@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,16 +23,23 @@ import (
 // sagas), SAGA (list one), or VERB SAGA ID.
 
 const (
-	sagasAbout = "list the runs of sagas; show, resume, cancel or abandon one"
-	sagasHelp  = `  siloctl sagas [SAGA]           the unfinished runs of one saga or of all, oldest first
-  siloctl sagas show SAGA ID     one run
-  siloctl sagas resume SAGA ID   try its step again now, without waiting for the end of the pause
-  siloctl sagas cancel SAGA ID   fail it, so that its steps are compensated
-  siloctl sagas abandon SAGA ID  finish it without its remaining compensations; requires --yes
+	sagasAbout = "list the runs of sagas, or show, resume, repair, cancel or abandon a run"
+	sagasHelp  = `  siloctl sagas [SAGA]           list the unfinished runs of one saga or of all sagas, oldest first
+  siloctl sagas show SAGA ID     show the status of one run
+  siloctl sagas resume SAGA ID   retry the current step now, also if the run is paused
+  siloctl sagas repair SAGA ID   replace the data or signals of a paused run, and then resume it
+  siloctl sagas cancel SAGA ID   fail the run, so that its steps are compensated
+  siloctl sagas abandon SAGA ID  finish the run without its remaining compensations; requires --yes
 
-A run is stuck if five tries in a row have failed, or if its silo's build lacks the run's version. The exit code of a
-list is 1 if a run is stuck. The command is a client of the cluster: it needs a majority of the silos, and their
-Config.Authorize is asked. Put -- before an id that begins with a hyphen.
+A run is stuck if it is paused, if five consecutive attempts have failed, or if its silo's build lacks the run's
+version. Listing exits with code 1 if any run is stuck. A run waits for a repair, a retry, a signal, its children,
+a limit or a time.
+
+To repair a run, read its data and signals with siloctl get saga:SAGA ID. Pass the complete corrected JSON to --data
+or --signal. Repairing reads the cluster's schemas, so you must be an administrator.
+
+The command connects as a client, so it requires a majority of the silos, and their rules and Config.Authorize apply.
+Write -- before an ID that begins with a hyphen.
 `
 )
 
@@ -41,21 +49,35 @@ type sagaRun = txn.Run[struct{}]
 var sagaVerbs = map[string]func(sagaRun, context.Context) error{
 	"show":   func(sagaRun, context.Context) error { return nil },
 	"resume": sagaRun.Resume, "cancel": sagaRun.Cancel, "abandon": sagaRun.Abandon,
+	"repair": sagaRun.Resume, // after the corrections: see ask
 }
 
 type sagaOptions struct {
-	options
-	words                []string
-	stuck, finished, yes bool
-	limit                int
+	orderOptions
+	words           []string
+	stuck, finished bool
+	limit           int
+	corrections     []correction
 }
 
 // sagaList is what is printed of one saga.
 type sagaList struct {
-	Saga  string       `json:"saga"`
-	Total int          `json:"total"` // of the selection, which may be more than Runs
-	Stuck int          `json:"stuck"`
-	Runs  []txn.Status `json:"runs"`
+	Saga  string      `json:"saga"`
+	Total int         `json:"total"` // of the selection, which may be more than Runs
+	Stuck int         `json:"stuck"`
+	Runs  []runStatus `json:"runs"`
+}
+
+// runStatus is what is printed of one run.
+type runStatus struct {
+	txn.Status
+	Waits string `json:"waits_for,omitempty"`
+}
+
+func (l *sagaList) add(runs ...txn.Status) {
+	for _, s := range runs {
+		l.Runs = append(l.Runs, runStatus{s, s.WaitsFor()})
+	}
 }
 
 func (o *sagaOptions) flags() *flag.FlagSet {
@@ -65,6 +87,7 @@ func (o *sagaOptions) flags() *flag.FlagSet {
 	f.BoolVar(&o.finished, "finished", false, "list the finished runs that are still kept, latest first")
 	f.IntVar(&o.limit, "limit", 50, "list at most this `number` of runs of each saga")
 	f.BoolVar(&o.yes, "yes", false, "confirm abandon")
+	o.repairFlags(f)
 	return f
 }
 
@@ -87,9 +110,11 @@ func (o *sagaOptions) parse(f *flag.FlagSet, args []string) (err error) {
 	}
 	switch {
 	case len(o.words) > 1 && (len(o.words) != 3 || sagaVerbs[o.words[0]] == nil):
-		return errors.New("sagas takes the name of a saga, or one of show, resume, cancel and abandon with SAGA ID")
+		return errors.New("sagas takes the name of a saga, or one of show, resume, repair, cancel and abandon with SAGA ID")
 	case len(o.words) == 3 && o.words[0] == "abandon" && !o.yes:
 		return errors.New("abandon leaves the run's compensations undone for good: give --yes")
+	case (len(o.words) == 3 && o.words[0] == "repair") != (len(o.corrections) > 0):
+		return errors.New("repair requires --data or --signal, and only repair takes them. To retry a paused run unchanged, use resume")
 	case o.stuck && o.finished:
 		return errors.New("no finished run is stuck: give --stuck or --finished")
 	case o.limit < 1:
@@ -115,6 +140,9 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
+	if err := p.encodeCorrections(ctx, &o); err != nil {
+		return p.exitCodeOf(err)
+	}
 	c, disconnect, err := p.connect(ctx, cluster.Config{Silos: o.silos, Listen: o.listen, TLS: o.tls, TrustNetwork: o.trust, Logger: slog.New(slog.DiscardHandler)})
 	if wrong := new(*cluster.ConfigError); errors.As(err, wrong) {
 		return p.misused("%s: %s", flagsOf[(*wrong).Field], (*wrong).Reason)
@@ -138,8 +166,11 @@ func (p program) sagas(ctx context.Context, args []string) int {
 	code := exitHealthy
 	for _, l := range lists {
 		if l.Stuck > 0 && len(o.words) < 3 {
-			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Mend the cause and resume them. Or cancel them, or abandon those that have reached their pivot\n", printable(l.Saga), l.Stuck)
+			fmt.Fprintf(p.stderr, "siloctl: saga %s has stuck runs: %d. Fix the cause and resume them, or cancel them. Those that have reached their pivot can only be resumed or abandoned\n", printable(l.Saga), l.Stuck)
 			code = exitUnhealthy
+		}
+		if slices.ContainsFunc(l.Runs, func(s runStatus) bool { return s.Paused }) && !o.json {
+			fmt.Fprintf(p.stderr, repairAdvice, printable(l.Saga))
 		}
 	}
 	return code
@@ -181,12 +212,16 @@ func (o sagaOptions) ask(ctx context.Context, c *cluster.Client) ([]sagaList, er
 		names = []string{name}
 	}
 	if len(o.words) == 3 {
+		if err := repair(ctx, c, names[0], o.words[2], o.corrections); err != nil {
+			return nil, err
+		}
 		run := txn.Saga[struct{}](names[0]).At(c, o.words[2])
 		if err := sagaVerbs[o.words[0]](run, ctx); err != nil {
 			return nil, err
 		}
 		s, err := run.Status(ctx)
-		l := sagaList{Saga: names[0], Total: 1, Runs: []txn.Status{s}}
+		l := sagaList{Saga: names[0], Total: 1}
+		l.add(s)
 		if s.Stuck {
 			l.Stuck = 1
 		}
@@ -212,10 +247,11 @@ func (o sagaOptions) list(ctx context.Context, c *cluster.Client, name string) (
 		which = txn.Finished
 	}
 	page, err := saga.List(ctx, c, txn.Stuck, "", 1)
-	l := sagaList{Saga: name, Stuck: page.Total, Runs: []txn.Status{}}
+	l := sagaList{Saga: name, Stuck: page.Total, Runs: []runStatus{}}
 	for after := ""; err == nil && len(l.Runs) < o.limit; {
 		page, err = saga.List(ctx, c, which, after, min(o.limit-len(l.Runs), 500))
-		l.Total, l.Runs = page.Total, append(l.Runs, page.Runs...)
+		l.Total = page.Total
+		l.add(page.Runs...)
 		if after = page.Next; after == "" {
 			break
 		}
@@ -233,16 +269,16 @@ func (p program) printSagas(o sagaOptions, lists []sagaList) error {
 	}
 	for _, l := range lists {
 		fmt.Fprintf(&out, "saga %s: %d of %d shown, %d stuck\n", printable(l.Saga), len(l.Runs), l.Total, l.Stuck)
-		t := newTable("run", "version", "phase", "step", "tries", "started (UTC)", "wakes (UTC)", "remarks")
+		t := newTable("run", "version", "phase", "step", "waits for", "tries", "started (UTC)", "wakes (UTC)", "remarks")
 		for _, s := range l.Runs {
 			phase, step := s.Phase.String(), printable(s.Step)
 			if s.Stuck {
 				phase += ", stuck"
 			}
-			if s.Awaits {
-				step = "awaits " + step
+			if s.Round > 0 {
+				step += fmt.Sprint(", round ", s.Round)
 			}
-			t.AppendRow(table.Row{printable(s.ID), s.Version, phase, step, s.Tries, moment(s.Started), moment(s.Wakes), runRemarks(s)})
+			t.AppendRow(table.Row{printable(s.ID), s.Version, phase, step, cmp.Or(s.Waits, none), s.Tries, moment(s.Started), moment(s.Wakes), runRemarks(s.Status)})
 		}
 		if len(l.Runs) > 0 {
 			render(&out, t)
@@ -261,6 +297,9 @@ func moment(t time.Time) string {
 
 func runRemarks(s txn.Status) string {
 	var lines []string
+	if s.Children > 0 {
+		lines = append(lines, fmt.Sprint("running children: ", s.Children))
+	}
 	if s.ReachedPivot {
 		lines = append(lines, "has reached its pivot: it cannot be cancelled")
 	}
