@@ -58,7 +58,8 @@
 //     reminder of a method, clearing it by its generated Clear function, and storing a durable call all use the name of
 //     that method.
 //   - For a stream: Publish, PublishLater (in a transaction), and Events.
-//   - For a saga: Start, Wait, Status, Data, Signal, Cancel, Resume, Abandon, Delete and List.
+//   - For a saga: Start, Wait, Status, Data, Signal, Cancel, Resume, Repair, Abandon, Delete and List. Clients can never call the
+//     methods by which runs, their children and their limiters call each other.
 //
 // AuthorizeRead is asked about the events of a stream only with Config.AuthorizeEvents. Without that, a silo with hooks
 // logs a warning about the streams that rules do not guard. AuthorizeRead sees a read of a range as a request to list
