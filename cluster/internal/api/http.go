@@ -147,10 +147,11 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	switch {
 	case to.Op == "watch" || to.Op == "events" || to.iterates:
 		return c.stream(w, r, to)
-	case to.Op == "saga" && to.Method == "result":
+	case to.Op == "saga" && (to.Method == "result" || to.Method == startAndWait):
 		ctx, done = c.longLivedContext(r)
 		defer done()
-	case to.Once != "":
+	}
+	if to.Once != "" {
 		ctx = gateway.Keeping{Time: h.KeepKeys, Replayed: func() {
 			h.Metrics.replays.Add(1)
 			w.Header().Set("Idempotent-Replayed", "true")

@@ -36,6 +36,7 @@ var refusals = []struct {
 	{stream.ErrExpired, front.Class{Name: "Expired", Status: http.StatusGone}},
 	{txn.ErrNoRun, front.Class{Name: "NoRun", Status: http.StatusNotFound}},
 	{txn.ErrTooLate, front.Class{Name: "TooLate", Status: http.StatusConflict}},
+	{txn.ErrRound, front.Class{Name: "WrongRound", Status: http.StatusConflict}},
 	{txn.ErrNoSignal, front.NotFound},
 	{txn.ErrRunLimit, front.BadRequest},
 	{seam.ErrNotFound, front.Class{Name: "NoFile", Status: http.StatusNotFound}},

@@ -47,7 +47,7 @@ func noRoute(root string) error {
 		"grains":    "{kind}/{key}/{Method}" + slash,
 		"variables": "{name}/{key}" + slash,
 		"streams":   "{name}/{key}" + slash,
-		"sagas":     "{name}/{id}, which /data, /result, /signals/{signal}, /cancel, /resume or /abandon may follow" + slash,
+		"sagas":     "{name}/{id}, which /data, /result, /signals/{signal}, /signals/{signal}/{round}, /cancel, /resume or /abandon may follow" + slash,
 		"views":     "{name}?group=… or /views/{name}/page?group=…",
 		"queries":   "{variable}/{key} or /queries/{view}?group=…" + slash,
 		"outcomes":  "{id}",
@@ -232,7 +232,16 @@ func routeSaga(to *route, rest []string) error {
 		to.Method = "status"
 	case len(rest) == 2 && rest[0] == "signals":
 		to.Method, to.Signal, to.allow = "signal", rest[1], onlyPost
-	case to.Method == "data" || to.Method == "result":
+	case len(rest) == 3 && rest[0] == "signals":
+		to.Method, to.Signal, to.allow = "signal", rest[1], onlyPost
+		var err error
+		if to.Round, err = strconv.ParseInt(rest[2], 10, 64); err != nil || to.Round < 1 {
+			return errWrongRound
+		}
+	case to.Method == "result" && to.posts:
+		to.Method = startAndWait
+	case to.Method == "result": // takes GET and POST
+	case to.Method == "data":
 		to.allow = onlyGet
 	case to.Method == "cancel" || to.Method == "resume" || to.Method == "abandon":
 		to.allow = onlyPost

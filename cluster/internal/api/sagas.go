@@ -16,9 +16,14 @@ import (
 // This file serves the requests about one run of a saga. It uses the ordinary txn.Run through the visitor, with the saga's
 // data as encoded bytes.
 
+// startAndWait is the method of a request that is a start, and then a request for the result.
+const startAndWait = "startAndWait"
+
+var errWrongRound = front.Wrong("round", "rounds count from 1. Give a positive number")
+
 // sagaMethods are the methods of a run's grain, by their names in requests.
 var sagaMethods = map[string]string{
-	"start": "Start", "status": "Status", "data": "Data", "result": "Wait",
+	"start": "Start", "status": "Status", "data": "Data", "result": "Wait", startAndWait: "Start",
 	"signal": "Signal", "cancel": "Cancel", "resume": "Resume", "abandon": "Abandon",
 }
 
@@ -34,6 +39,8 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	run := txn.Saga[wire.Encoded](name).At(wire.NewCaller(c.visitor), r.Key)
 	var data wire.Encoded
 	switch r.Method {
+	case startAndWait:
+		return c.startAndWait(ctx, *r)
 	case "status":
 		status, err := run.Status(ctx)
 		if err != nil {
@@ -58,6 +65,38 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	return resultJSON(k.Value, data)
 }
 
+// startAndWait starts no run whose result is not served, or is denied by the rules. Hooks are asked only about real calls, so they
+// can still refuse the wait after the start.
+func (c *caller) startAndWait(ctx context.Context, start front.Request) ([]byte, error) {
+	start.Method = "start"
+	wait := front.Request{Op: start.Op, Name: start.Name, Key: start.Key, Method: "result"}
+	if _, err := c.kind(txn.SagaPrefix+strings.TrimPrefix(wait.Name, txn.SagaPrefix), wire.IsSaga, "Wait"); err != nil {
+		return nil, err
+	}
+	if err := c.mayBegin(ctx, &wait); err != nil {
+		return nil, err
+	}
+	if _, err := c.saga(ctx, &start); err != nil {
+		return nil, err
+	}
+	result, err := c.saga(ctx, &wait)
+	if err == nil {
+		return result, nil
+	}
+	p := explain(err)
+	if p.Fate != front.Run && ctx.Err() != nil {
+		p = whyEnded(ctx)
+	}
+	// The run is stored, so the fate cannot be "not-run". Clients repeat a request after an unknown fate, so a permanent refusal
+	// must not have that either.
+	if p.Fate == front.NotRun && p.Retry {
+		p.Fate = front.Unknown
+	} else if p.Fate == front.NotRun {
+		p.Fate = front.Run
+	}
+	return nil, p
+}
+
 // controlSaga starts, signals, cancels, resumes or abandons a run.
 func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode.Kind, run txn.Run[wire.Encoded]) (err error) {
 	var body wire.Encoded
@@ -66,6 +105,8 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 	case r.Method == "start":
 		body, err = c.encode(k.Value, r.Body)
 		own = c.sagaProgram(k).Codec("")
+	case r.Round < 0 || int64(int(r.Round)) != r.Round:
+		err = errWrongRound
 	case r.Method == "signal" && signal == nil:
 		err = front.Refuse(front.NotFound, "%s awaits no signal %.100q. Check the name", k.Name, r.Signal)
 	case r.Method == "signal":
@@ -75,7 +116,11 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.bound(ctx, r.Once, r.Signal, body)
+	part := r.Signal
+	if r.Round != 0 {
+		part += fmt.Sprint("/", r.Round)
+	}
+	ctx, cancel := c.bound(ctx, r.Once, part, body)
 	defer cancel()
 	if own != nil {
 		if body, err = c.stored(codecOf(own), body); err != nil {
@@ -86,7 +131,7 @@ func (c *caller) controlSaga(ctx context.Context, r *front.Request, k *transcode
 	case "start":
 		return run.Start(ctx, body)
 	case "signal":
-		return txn.Signal[wire.Encoded](r.Signal).Send(ctx, run, body)
+		return txn.Signal[wire.Encoded](r.Signal).InRound(int(r.Round)).Send(ctx, run, body)
 	case "cancel":
 		return run.Cancel(ctx)
 	case "resume":

@@ -64,7 +64,8 @@
 //   - keys: name.
 //   - events: name, key, after.
 //   - outcome: the id as key.
-//   - saga: name, key, body, signal, once. method is start, status, data, result, signal, cancel, resume or abandon.
+//   - saga: name, key, body, signal, round, once. method is start, startAndWait, status, data, result, signal, cancel, resume
+//     or abandon.
 //   - observe: the interface as name. The first update has ref, which calls on this socket can pass. The others have method and
 //     args.
 //   - stop: the id of a request.

@@ -18,6 +18,8 @@ type Request struct {
 	// Body and Group are JSON, or nil.
 	Body, Group           []byte
 	Size, Window, Version int64
+	// Round is the round of a saga's loop that Signal is for, or 0.
+	Round int64
 	// Local asks a device to compute a view from what it holds. Silos ignore it.
 	Local bool
 	// Admitted says that a rule has been asked who may, before the body was read.
@@ -46,6 +48,8 @@ func (r *Request) set(name string, value []byte) (err error) {
 		r.Size, err = transcode.Integer(value)
 	case "window":
 		r.Window, err = transcode.Integer(value)
+	case "round":
+		r.Round, err = transcode.Integer(value)
 	case "version":
 		r.Version, err = transcode.Integer(value)
 	case "op":

@@ -97,7 +97,8 @@ test("every operation takes and answers what the document says", async () => {
   for (const [path, operations] of Object.entries(paths)) {
     // Writes come before reads.
     for (const [method, { operationId, requestBody, responses }] of Object.entries(operations).reverse()) {
-      const url = silo.url + path.replace("{key}", "7").replace("{id}", "1.999999") + (path.includes("by-owner") ? "?group=7" : "");
+      const filled = path.replace("{key}", "7").replace("{id}", "1.999999").replace("{round}", "1");
+      const url = silo.url + filled + (path.includes("by-owner") ? "?group=7" : "");
       const body = requestBody ? JSON.stringify(example(requestBody.content?.["application/json"]?.schema)) : null;
       const response = await fetch(url, { method, body, headers: { Authorization: "Bearer 7" } });
       const type = response.headers.get("Content-Type");

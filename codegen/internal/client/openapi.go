@@ -250,11 +250,19 @@ func (r resource) saga(s *check.Saga, signals []*check.Signal) {
 	r.get("", "Status", operation{result: component("schemas", "SagaStatus")})
 	r.get("/data", "Data", operation{result: r.schema(s.Data)})
 	r.get("/result", "Result", operation{doc: "Waits until the run has finished.", result: r.schema(s.Data)})
+	r.post("/result", "StartAndWait", operation{doc: "Starts the run, and waits until it has finished.", body: r.schema(s.Data), result: r.schema(s.Data)})
 	for _, verb := range []string{"cancel", "resume", "abandon"} {
 		r.post("/"+verb, load.Upper(verb), operation{})
 	}
 	for _, signal := range signals {
 		r.post("/signals/"+url.PathEscape(signal.DeclaredName), "Signal"+load.Upper(signal.Name), operation{doc: r.app.docs[signal.Pos], body: r.schema(signal.Value)})
+	}
+	// A round has its own route, because a further parameter would change the signatures in generated clients.
+	round := object{"name": "round", "in": "path", "required": true, "schema": object{"type": "integer", "minimum": 1}}
+	for _, signal := range signals {
+		r.post("/signals/"+url.PathEscape(signal.DeclaredName)+"/{round}", "Signal"+load.Upper(signal.Name)+"InRound", operation{
+			doc: "Sends the signal for one round of a loop.", params: []object{round}, body: r.schema(signal.Value),
+		})
 	}
 }
 
