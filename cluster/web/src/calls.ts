@@ -21,10 +21,18 @@ export type SagaStatus = {
   step?: string;
   /** The step waits for its signal. */
   awaits?: boolean;
+  /** The round of the step, from 1, if it is inside a loop. */
+  round?: number;
+  /** The step has failed, and the run waits to be repaired or resumed. */
+  paused?: boolean;
+  /** The run waits for its turn at a rate or concurrency limit. */
+  queued?: boolean;
+  /** The number of child runs that are running. */
+  children?: number;
   /** How often the step has failed, and its last error. */
   tries?: number;
   problem?: string;
-  /** Five tries or more have failed, or the silo's build cannot go on with the run. */
+  /** Five tries or more have failed, the run is paused, or the silo's build cannot go on with the run. */
   stuck: boolean;
   /** The run can no longer be cancelled. */
   reached_pivot?: boolean;
@@ -41,15 +49,19 @@ export type SagaStatus = {
 export interface SagaRun<D, S> {
   /** Stores the run. If the id is taken, it succeeds and ignores the data. */
   start(data: D): Promise<void>;
+  /** Starts the run with the data `start` and waits for it, in one request. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- with one signature, `wait` would no longer fit an event handler
+  wait(options: { start: D }): Promise<D>;
   /** Returns the data when the run has completed. If it has failed, the error has a `step` and a `reason`. There is no default timeout. */
   wait(): Promise<D>;
   status(): Promise<SagaStatus>;
   /** Returns the data after the last step. */
   data(): Promise<D>;
-  signal<N extends keyof S & string>(name: N, value: S[N]): Promise<void>;
+  /** A signal that is awaited inside a loop must name its `round`, or fails with "WrongRound". */
+  signal<N extends keyof S & string>(name: N, value: S[N], options?: { round?: number | undefined }): Promise<void>;
   /** Fails the run, so that it is compensated. */
   cancel(): Promise<void>;
-  /** Tries a failed step again now. */
+  /** Tries a failed step again now, also if the run is paused. */
   resume(): Promise<void>;
   /** Finishes the run at once, without its compensations. */
   abandon(): Promise<void>;
@@ -160,19 +172,29 @@ export function callsOver(settings: HttpOptions, socket?: Link, store?: Store): 
         await send(writeOf(ref.target, body), { ...writePolicy(body, options), turn });
       }),
 
-    saga({ target, data, signals }, options) {
+    saga<D, S>({ target, data, signals }: SagaRef<D, S>, options?: CallOptions): SagaRun<D, S> {
       const policy = { ...options, repeatable: true };
       const ask = (method: string, timeout = policy.timeout) => send({ ...target, op: "saga", method }, { ...policy, timeout });
-      const tell = async (method: string, encode?: () => Json, signal?: string) => {
-        await send({ ...target, op: "saga", method, signal, body: encode && encoded(encode) }, policy);
+      const post = async (method: string, encode?: () => Json, signal?: string, round?: number) =>
+        send({ ...target, op: "saga", method, signal, round, body: encode && encoded(encode) }, policy);
+      const tell = async (...args: Parameters<typeof post>) => {
+        await post(...args);
       };
+      const result = () => ask("result", policy.timeout ?? Infinity);
+      // The start is repeated only within the client's timeout. Much later the run may be forgotten, and would start again.
+      const startAndWait = (value: D) =>
+        post("startAndWait", () => data.encode(value)).catch((error: unknown) => {
+          const { code, fate } = typed(error);
+          if (code === "Timeout" && fate === "unknown" && policy.timeout === undefined) return result();
+          throw error;
+        });
       const decode = (json: Json) => data.decode(json);
       return {
         start: (value) => tell("start", () => data.encode(value)),
-        wait: () => decoded(ask("result", policy.timeout ?? Infinity), decode),
+        wait: (first?: { start: D }) => decoded(first?.start === undefined ? result() : startAndWait(first.start), decode),
         status: () => ask("status") as Promise<SagaStatus>,
         data: () => decoded(ask("data"), decode),
-        signal: (name, value) => tell("signal", () => signals[name].encode(value), name),
+        signal: (name, value, loop) => tell("signal", () => signals[name].encode(value), name, loop?.round),
         cancel: () => tell("cancel"),
         resume: () => tell("resume"),
         abandon: () => tell("abandon"),

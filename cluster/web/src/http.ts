@@ -61,7 +61,8 @@ function route(request: Request): { method: string; path: string } {
   // none: they are a POST and a GET of the saga's own path. A query has none either, and is a POST because it has a
   // body.
   if (size) segments.push("page");
-  else if (request.signal) segments.push("signals", request.signal);
+  else if (request.signal) segments.push("signals", request.signal, request.round ? String(request.round) : undefined);
+  else if (op === "saga" && method === "startAndWait") segments.push("result");
   else if (!isQuery && !["", "start", "status"].includes(method)) segments.push(method);
 
   const query = new URLSearchParams();

@@ -19,6 +19,8 @@ export interface Request {
   after?: string | undefined;
   /** The name of a saga's signal. */
   signal?: string | undefined;
+  /** The round of a saga's loop that the signal is for. */
+  round?: number | undefined;
   /** How many results of an iterator the silo may send ahead. */
   window?: number;
   /** Chooses the route of a read over HTTP. It is never sent. */

@@ -174,7 +174,8 @@ class Tries {
   async failed(thrown: unknown, hasResults = false): Promise<void> {
     const error = typed(thrown);
     this.#last = error;
-    if (fateOfTry(error) === "unknown" || hasResults) {
+    // Without a key, an unknown fate is always about this try. A saga's run may have started before the wait for it failed.
+    if ((this.#policy.idempotencyKey ? fateOfTry(error) : error.fate) === "unknown" || hasResults) {
       this.#doubt ??= { began: this.#began, id: error.id };
       // The tries name different atomic blocks. The outcome of one block says nothing about the others, so the error gets no id.
       if (this.#doubt.id !== error.id) this.#doubt.id = undefined;

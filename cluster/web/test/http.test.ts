@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 
 import { createHttpClient } from "../src/index.js";
-import { Account, Items, Room } from "./app.js";
+import { Account, Checkout, Items, Room } from "./app.js";
 import { problem, simulateTime } from "./scripted.js";
 
 /** Returns a client that gets these answers, and takes them out of the array. */
@@ -37,6 +37,33 @@ test("a retry waits as long as the server asks", async (t) => {
   assert.equal(answers.length, 1);
   await pass(250);
   assert.equal(await call, 1n);
+});
+
+const order = { account: "a", item: "tea", price: 1n, approvedBy: "" };
+
+test("a wait repeats its start only within the client's timeout", async (t) => {
+  const pass = simulateTime(t);
+  const sent: string[] = [];
+  const fetch = (url: string, { method = "", signal }: RequestInit) =>
+    new Promise<Response>((resolve, reject) => {
+      sent.push(`${method} ${new URL(url).pathname}`);
+      signal?.addEventListener("abort", () => reject(new Error("aborted")));
+      if (method === "GET") resolve(Response.json({ ...order, price: 1 }));
+    });
+  const result = createHttpClient({ url: "http://127.0.0.1/api", fetch }).saga(Checkout("1")).wait({ start: order });
+  await pass(31_000);
+  assert.deepEqual(await result, order);
+  assert.deepEqual(sent, ["POST /api/sagas/checkout/1/result", "GET /api/sagas/checkout/1/result"]);
+});
+
+test("a run that has started is not reported as not run when its wait is cut off", async (t) => {
+  const pass = simulateTime(t);
+  const refusal = (status: number, fields: object) =>
+    new Response(JSON.stringify({ status, detail: "", ...fields }), { status, headers: { "Content-Type": "application/problem+json" } });
+  const answers = [refusal(503, { name: "Unavailable", fate: "unknown", retry: true }), refusal(403, { name: "Denied", fate: "not-run" })];
+  const refused = assert.rejects(answering(answers).saga(Checkout("1")).wait({ start: order }), { code: "Denied", fate: "unknown" });
+  await pass(1000);
+  await refused;
 });
 
 test("an iterator whose response breaks off does not look complete", async () => {

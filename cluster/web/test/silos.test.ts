@@ -154,6 +154,18 @@ for (const by of ["http", "socket"]) {
     }
   });
 
+  test(`${by}: one call starts a run and waits for it, and a signal names its round`, async (t) => {
+    const client = open(t);
+    const order = { account: `saga ${by}`, item: "tea", price: 0n, approvedBy: "" };
+    const run = (id: string) => client.saga(app.Checkout(`${id}/${by}`));
+    const result = run("both").wait({ start: order });
+    await eventually(async () => assert.equal((await run("both").status()).step, "approved"));
+    await assert.rejects(run("both").signal("approved", "eve", { round: 2 }), { code: "WrongRound", fate: "not-run" });
+    await run("both").signal("approved", "bob", { round: 1 });
+    assert.deepEqual(await result, { ...order, approvedBy: "bob" });
+    await assert.rejects(run("both bad").wait({ start: { ...order, item: "unicorn" } }), { code: app.ErrSoldOut.code, step: "pay" });
+  });
+
   test(`${by}: each type of variable is written, read, and watched at another silo`, async (t) => {
     const [client, other] = [open(t), connect(t, { url: second.url })];
     async function check<T>(ref: LiveRef<T>, write: () => Promise<void>, expected: NoInfer<T>) {
