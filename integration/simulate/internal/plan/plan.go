@@ -57,6 +57,9 @@ var Settings = map[string][]int{
 	"views":           {0, 1},
 	"processes":       {0, 1}, // Bind, ForEach, a trigger and an invariant
 
+	// The workload workflows begins with so many runs that a limiter stores its queue in pages.
+	"long-queue": {0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
+
 	// What the workload regions does besides writing comments and cards.
 	"forms":           {0, 1},    // concurrent transactions that set the same registers and map keys
 	"logins":          {0, 1},    // logins, and their erasure
@@ -76,6 +79,7 @@ var Settings = map[string][]int{
 var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
+	"workflows",
 }
 
 // Faults are the names of all kinds of fault.

@@ -14,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/tally"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/workflows"
 )
 
 const dataDir = "data"
@@ -79,6 +80,9 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 	all = slices.Concat(all, register.Grains(journal), tally.Grains())
 	if w.inRegions("logins") {
 		all = append(all, login.Grains()...)
+	}
+	if w.plan.On("workflows") {
+		all = append(all, workflows.Grains(&service{w})...)
 	}
 	if catalog != nil {
 		all = append(all, catalog.kinds()...)

@@ -35,6 +35,7 @@ var workloads = map[string]func(*world) workload{
 	"journals":     startJournals,
 	"expiry":       startExpiry,
 	"sagas":        startSagas,
+	"workflows":    startWorkflows,
 	"background":   startBackground,
 	"messages":     startMessages,
 	"devices":      startDevices,

@@ -36,9 +36,10 @@ type world struct {
 	alive  context.Context // ends before the silos shut down
 	work   sync.WaitGroup  // the goroutines that end with faulty
 
-	bucket  *bucket
-	turns   list[register.Turn]
-	backups list[backup] // the complete ones
+	bucket   *bucket
+	turns    list[register.Turn]
+	attempts list[*callAttempt] // of the Calls of the workload workflows
+	backups  list[backup]       // the complete ones
 	// diskLostAt is the tick at which a disk was lost for good, or 0. At most one is lost.
 	diskLostAt  atomic.Int64
 	diskAtRisk  atomic.Bool // a fault has chosen that disk
