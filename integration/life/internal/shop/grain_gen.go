@@ -2254,8 +2254,12 @@ func Shared() []grains.Kind {
 			wire.NewNode(Memorised, codecInt64, 0x61916068a9fa2c44).WithCode(0xe6da073b29efa271),
 			wire.NewNode(Lined, codecElementFlowEntryOfStringAndInt64, 0xa90dc80cd8f37ca4).WithCode(0x9971d363d0225581),
 		},
-		txn.SagaKinds(Tidy, codecChore, errorTable, Approved.Codec(codecBool)),
-		txn.SagaKinds(Buy, codecPurchase, errorTable, Approved.Codec(codecBool)),
+		txn.SagaKinds(Tidy, codecChore, errorTable, Approved.Codec(codecBool), Renewed.Codec(codecInt64)),
+		txn.SagaKinds(Buy, codecPurchase, errorTable, Approved.Codec(codecBool), Renewed.Codec(codecInt64)),
+		txn.SagaKinds(Renew, codecPurchase, errorTable, Approved.Codec(codecBool), Renewed.Codec(codecInt64)),
+		txn.SagaKinds(MakeTour, codecTour, errorTable, Approved.Codec(codecBool), Renewed.Codec(codecInt64)),
+		txn.SagaKinds(MakeVisit, codecVisit, errorTable, Approved.Codec(codecBool), Renewed.Codec(codecInt64)),
+		txn.SagaKinds(Ration, codecPurchase, errorTable, Approved.Codec(codecBool), Renewed.Codec(codecInt64)),
 	))
 }
 
@@ -2456,10 +2460,32 @@ func GrainSchema() *wire.Schema {
 			{Name: "saga:tidy", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Chore"}},
 				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+				{Is: "signal", Name: "renewed", Types: []string{"int64"}},
 			}},
 			{Name: "saga:buy", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Purchase"}},
 				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+				{Is: "signal", Name: "renewed", Types: []string{"int64"}},
+			}},
+			{Name: "saga:renew", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Purchase"}},
+				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+				{Is: "signal", Name: "renewed", Types: []string{"int64"}},
+			}},
+			{Name: "saga:tour", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Tour"}},
+				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+				{Is: "signal", Name: "renewed", Types: []string{"int64"}},
+			}},
+			{Name: "saga:visit", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Visit"}},
+				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+				{Is: "signal", Name: "renewed", Types: []string{"int64"}},
+			}},
+			{Name: "saga:ration", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Purchase"}},
+				{Is: "signal", Name: "approved", Types: []string{"bool"}},
+				{Is: "signal", Name: "renewed", Types: []string{"int64"}},
 			}},
 			{Name: "files:scans", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
@@ -2650,6 +2676,14 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Rounds", Type: "[]int64"},
 				{Number: 3, Name: "Last", Type: "int64"},
 			}},
+			"Tour": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Key", Type: "string"},
+				{Number: 2, Name: "Round", Type: "int64"},
+				{Number: 3, Name: "Started", Type: "int64"},
+				{Number: 4, Name: "Completed", Type: "int64"},
+				{Number: 5, Name: "Cancelled", Type: "int64"},
+			}},
+			"Visit":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Waits", Type: "bool"}}},
 			"[]Line": {Class: "slice", Of: []string{"Line"}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]"}},
 			"[]int64":                            {Class: "slice", Of: []string{"int64"}},
@@ -3468,6 +3502,87 @@ func clonePurchase(v Purchase) Purchase {
 	return v
 }
 
+func _(v *Tour) {
+	type runGoGenerate Tour
+	_ = runGoGenerate{v.Key, v.Round, v.Started, v.Completed, v.Cancelled}
+} // fails if there is a new field
+
+func appendTour(b []byte, v *Tour) []byte {
+	if len(v.Key) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Key)
+	}
+	if v.Round != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Round))
+	}
+	if v.Started != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Started))
+	}
+	if v.Completed != 0 {
+		b = wire.AppendVarint(append(b, 0x20), wire.ZigZag(v.Completed))
+	}
+	if v.Cancelled != 0 {
+		b = wire.AppendVarint(append(b, 0x28), wire.ZigZag(v.Cancelled))
+	}
+	return b
+}
+
+var fieldsOfTour = wire.Fields{
+	{0x0a, "Tour.Key"},
+	{0x10, "Tour.Round"},
+	{0x18, "Tour.Started"},
+	{0x20, "Tour.Completed"},
+	{0x28, "Tour.Cancelled"},
+}
+
+func readTour(b []byte, v *Tour) error {
+	r := wire.NewReader(b, fieldsOfTour)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Tour.Key
+			v.Key = r.Text()
+		case 0x10: // Tour.Round
+			v.Round = wire.ReadInt[int64](&r)
+		case 0x18: // Tour.Started
+			v.Started = wire.ReadInt[int](&r)
+		case 0x20: // Tour.Completed
+			v.Completed = wire.ReadInt[int](&r)
+		case 0x28: // Tour.Cancelled
+			v.Cancelled = wire.ReadInt[int](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Visit) { type runGoGenerate Visit; _ = runGoGenerate{v.Waits} } // fails if there is a new field
+
+func appendVisit(b []byte, v *Visit) []byte {
+	if v.Waits {
+		b = append(b, 0x08, 1)
+	}
+	return b
+}
+
+var fieldsOfVisit = wire.Fields{
+	{0x08, "Visit.Waits"},
+}
+
+func readVisit(b []byte, v *Visit) error {
+	r := wire.NewReader(b, fieldsOfVisit)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Visit.Waits
+			v.Waits = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *Line) { type runGoGenerate Line; _ = runGoGenerate{v.Round, v.Key} } // fails if there is a new field
 
 func appendLine(b []byte, v *Line) []byte {
@@ -3913,6 +4028,38 @@ func decodeSliceOfTimeTime(b []byte) (v []time.Time, err error) {
 	return v, nil
 }
 
+func encodeTour(b []byte, v Tour) []byte {
+	if b != nil {
+		return appendTour(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendTour(s.Bytes(), &v))
+}
+
+func decodeTour(b []byte) (v Tour, err error) {
+	if err := readTour(b, &v); err != nil {
+		var none Tour // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeVisit(b []byte, v Visit) []byte {
+	if b != nil {
+		return appendVisit(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendVisit(s.Bytes(), &v))
+}
+
+func decodeVisit(b []byte) (v Visit, err error) {
+	if err := readVisit(b, &v); err != nil {
+		var none Visit // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
 	codecBool                                      = wire.BoolCodec[bool]()
 	codecChore                                     = wire.Codec[Chore]{Append: encodeChore, Decode: decodeChore}
@@ -3943,7 +4090,9 @@ var (
 	codecTally                                     = wire.Codec[Tally]{Append: encodeTally, Decode: decodeTally}
 	codecTicket                                    = wire.Codec[Ticket]{Append: encodeTicket, Decode: decodeTicket, Clone: cloneTicket}
 	codecTimeTime                                  = wire.TimeCodec()
+	codecTour                                      = wire.Codec[Tour]{Append: encodeTour, Decode: decodeTour}
 	codecUint64                                    = wire.UintCodec[uint64]()
+	codecVisit                                     = wire.Codec[Visit]{Append: encodeVisit, Decode: decodeVisit}
 	codecWireTick                                  = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
 )
 
