@@ -81,7 +81,7 @@ func (r *sagaRecord) beginRound(name string) {
 func (r *sagaRecord) checkRound(name string, sentFor uint64, inLoop bool) (repeated bool, err error) {
 	switch round := r.roundOf(name); {
 	case sentFor == 0 && inLoop:
-		return false, fmt.Errorf("%w: the signal %s is awaited in a loop, which is in round %d. Name the round that it is for", ErrRound, name, round.Number)
+		return false, fmt.Errorf("%w: the signal %s is awaited in a loop, which is in round %d. Name the round that it is for, in Go with InRound", ErrRound, name, round.Number)
 	case sentFor == 0 || sentFor == round.Number:
 		return false, nil
 	case sentFor > round.Number:
@@ -98,7 +98,11 @@ func (p *sagaPlan) closeLoop() error {
 	last := p.steps[len(p.steps)-1]
 	first := slices.IndexFunc(p.steps, func(s *sagaStep) bool { return s.name == last.backTo })
 	if first < 0 {
-		return fmt.Errorf("BackTo(%q) names neither this step nor an earlier one", last.backTo)
+		var names []string
+		for _, s := range p.steps {
+			names = append(names, s.name)
+		}
+		return fmt.Errorf("BackTo(%q) names neither this step nor an earlier one: choose among %q", last.backTo, names)
 	}
 	last.loop = slices.Clone(p.steps[first:])
 	for _, s := range last.loop {

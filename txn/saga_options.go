@@ -74,7 +74,7 @@ func (s StepOf[T]) RateLimit(n int, period time.Duration) StepOf[T] {
 
 // ConcurrencyLimit lets at most n runs in the whole cluster attempt a [Call] or its compensation at once. n is at most 1,000.
 // An attempt counts until its function returns, or its context has ended for a second. If its silo is lost, it counts until the
-// run makes its next attempt, or until the step's Timeout has passed.
+// run asks for its next permit, or until the step's Timeout has passed.
 func (s StepOf[T]) ConcurrencyLimit(n int) StepOf[T] {
 	s.concurrency, s.hasConcurrency, s.limited = n, true, true
 	return s
@@ -97,7 +97,7 @@ type childrenDeclaration struct {
 }
 
 // Children is a step that starts runs of another saga, up to atOnce at a time, and sleeps until they have finished. atOnce is at
-// most 1,000. The step has the name of that saga.
+// most 1,000. The step has the name of that saga. It takes no Else, PauseOnFailure, Pivot or limit.
 //
 // Whenever there is room, next is asked for the data of the child with the number i, from 0 on. ended is called for each child that
 // has finished, with the results of its [Run.Wait], and may be nil. The step ends when next returns false and no child is running.

@@ -304,7 +304,7 @@ func (d *stepDeclaration) checkOptions() error {
 	case d.sort == childrenStep && (d.atOnce < 1 || d.atOnce > maxAtOnce):
 		return fmt.Errorf("it has %d children at once: allow 1 to %d", d.atOnce, maxAtOnce)
 	case d.limited && d.sort != callStep:
-		return errors.New("only a Call can have a RateLimit, a ConcurrencyLimit or LimitBy")
+		return errors.New("only a Call can have a RateLimit, a ConcurrencyLimit or LimitBy: for Children, put it on the Call of the child saga")
 	case d.hasRate && (d.rate < 1 || d.period <= 0 || d.period > longestPeriod):
 		return fmt.Errorf("RateLimit(%d, %v) requires a positive number and a period of up to a year, such as RateLimit(5, time.Second)", d.rate, d.period)
 	case d.hasConcurrency && (d.concurrency < 1 || d.concurrency > maxAtOnce):
