@@ -80,7 +80,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.replicas()
 	c.constructors()
 	c.dependencies()
-	c.sagaReferences()
+	sagaReader{c}.sagaReferences()
 	c.m.Types.finish()
 	c.fingerprints()
 	c.m.checker = c
@@ -187,7 +187,7 @@ func (c *checker) readInits() {
 // name it.
 func (c *checker) blank(name *ast.Ident, value ast.Expr) {
 	t := c.p.Info.TypeOf(value)
-	if t != nil && (load.IsShared(t) || load.IsRule(t) || load.IsFileStore(t)) && !c.isSagaRef(value) {
+	if t != nil && (load.IsShared(t) || load.IsRule(t) || load.IsFileStore(t)) && !(sagaReader{c}).isSagaRef(value) {
 		c.report(name.Pos(), "a variable, node or process that is assigned to _ cannot be hosted: give it a name")
 	}
 }

@@ -49,7 +49,7 @@ func (c *checker) variables() {
 		case isNode(t):
 			called = c.node(v, call)
 		case load.IsSaga(t), load.IsSignal(t):
-			called = c.saga(v, call)
+			called = sagaReader{c}.saga(v, call)
 		case load.IsFileStore(t):
 			called = c.fileStore(v, call)
 		case load.IsRoom(t):
@@ -78,7 +78,7 @@ func isNode(t types.Type) bool {
 // declared elsewhere.
 func (c *checker) declaration(v *types.Var) *ast.CallExpr {
 	init := c.inits[v]
-	if load.IsSaga(v.Type()) && (init == nil || c.isSagaRef(init)) {
+	if load.IsSaga(v.Type()) && (init == nil || (sagaReader{c}).isSagaRef(init)) {
 		return nil // sagaReferences checks these
 	}
 	if init == nil {

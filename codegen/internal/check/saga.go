@@ -45,10 +45,13 @@ type Signal struct {
 	History      History
 }
 
+// sagaReader is the part of a checker that reads sagas.
+type sagaReader struct{ c *checker }
+
 // callChain splits x().A().B() into its first call and the calls of methods that follow, in order.
-func (c *checker) callChain(call *ast.CallExpr) (first *ast.CallExpr, methods []*ast.CallExpr) {
+func (sr sagaReader) callChain(call *ast.CallExpr) (first *ast.CallExpr, methods []*ast.CallExpr) {
 	for {
-		f := callee(c.p.Info, call)
+		f := callee(sr.c.p.Info, call)
 		sel, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
 		if !ok || f == nil || f.Signature().Recv() == nil {
 			break
@@ -64,58 +67,58 @@ func (c *checker) callChain(call *ast.CallExpr) (first *ast.CallExpr, methods []
 }
 
 // ofTxn returns the name of the function or method of package txn that is called, "" for anything else.
-func (c *checker) ofTxn(call *ast.CallExpr) string {
-	if f := callee(c.p.Info, call); f != nil && f.Pkg() != nil && f.Pkg().Path() == txnPath {
+func (sr sagaReader) ofTxn(call *ast.CallExpr) string {
+	if f := callee(sr.c.p.Info, call); f != nil && f.Pkg() != nil && f.Pkg().Path() == txnPath {
 		return f.Name()
 	}
 	return ""
 }
 
 // saga reads a txn.SagaOf or a txn.SignalOf, and returns a name that is unique in the cluster.
-func (c *checker) saga(v *types.Var, call *ast.CallExpr) string {
-	first, methods := c.callChain(call)
-	what := c.ofTxn(first)
+func (sr sagaReader) saga(v *types.Var, call *ast.CallExpr) string {
+	first, methods := sr.callChain(call)
+	what := sr.ofTxn(first)
 	if what != "Saga" && what != "Signal" {
-		c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
+		sr.c.report(call.Pos(), "%s must be declared in one go, txn.Saga(\"name\", …), so that its name can be read", v.Name())
 		return ""
 	}
-	called := c.declaredName(v, first)
+	called := sr.c.declaredName(v, first)
 	if called == "" {
 		return ""
 	}
 	if !isStreamName(called) {
-		c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), called)
+		sr.c.report(first.Args[0].Pos(), "the name of %s is %q: give it one of up to 64 letters, digits, hyphens and underscores", v.Name(), called)
 	}
 	if args, ok := load.Is(v.Type(), txnPath, "SignalOf"); ok {
-		if value := c.storedType(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
-			c.m.Signals = append(c.m.Signals, &Signal{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value})
+		if value := sr.c.storedType(v.Pos(), "the value of "+v.Name(), args[0]); value != nil {
+			sr.c.m.Signals = append(sr.c.m.Signals, &Signal{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Value: value})
 		}
 		return "signal:" + called
 	}
 	args, _ := load.Is(v.Type(), txnPath, "SagaOf")
-	s := &Saga{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Data: c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
+	s := &Saga{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Data: sr.c.storedType(v.Pos(), "the data of "+v.Name(), args[0])}
 	// .Version(n) numbers the steps of the declaration itself. .Finishes(n, steps…) gives those of an earlier version, for
 	// its unfinished runs.
 	present := uint64(1)
 	for _, m := range methods {
-		switch name := c.ofTxn(m); {
+		switch name := sr.ofTxn(m); {
 		case len(m.Args) == 0:
 		case name == "Version":
-			present = c.number(m.Args[0])
+			present = sr.number(m.Args[0])
 		case name == "Finishes":
-			c.sagaVersion(s, c.number(m.Args[0]), m)
+			sr.sagaVersion(s, sr.number(m.Args[0]), m)
 		}
 	}
-	c.sagaVersion(s, present, first)
+	sr.sagaVersion(s, present, first)
 	if s.Data != nil {
-		c.m.Sagas = append(c.m.Sagas, s)
+		sr.c.m.Sagas = append(sr.c.m.Sagas, s)
 	}
 	return "saga:" + called
 }
 
 // number returns the value of an integer constant, 0 for anything else.
-func (c *checker) number(e ast.Expr) uint64 {
-	value := c.p.Info.Types[e].Value
+func (sr sagaReader) number(e ast.Expr) uint64 {
+	value := sr.c.p.Info.Types[e].Value
 	if value == nil {
 		return 0
 	}
@@ -125,21 +128,21 @@ func (c *checker) number(e ast.Expr) uint64 {
 
 // sagaVersion adds a version to s, whose steps are the arguments of call after the first. It adds nothing if the number or a
 // step cannot be read from the source. Silos check that case: they compare the steps with those of each run.
-func (c *checker) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
+func (sr sagaReader) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 	var steps []step
 	var labels []string
 	extended, loopsOrChildren := false, false
 	for _, arg := range call.Args[1:] {
-		one := c.step(arg)
-		steps, labels = append(steps, one), append(labels, c.stepLabel(one))
+		one := sr.step(arg)
+		steps, labels = append(steps, one), append(labels, sr.stepLabel(one))
 		loop := one.options["BackTo"]
 		if loop != nil {
-			labels = append(labels, c.loopLabel(loop))
+			labels = append(labels, sr.loopLabel(loop))
 		}
 		extended = extended || one.extends
 		loopsOrChildren = loopsOrChildren || loop != nil || one.sort == "Children"
 	}
-	c.warnOfIgnoredTimeouts(steps)
+	sr.warnOfIgnoredTimeouts(steps)
 	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
 		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos(), extended && !loopsOrChildren})
 	}
@@ -154,12 +157,12 @@ type step struct {
 }
 
 // step reads the declaration of a step, and follows the package-level variables that it begins with.
-func (c *checker) step(e ast.Expr) step {
+func (sr sagaReader) step(e ast.Expr) step {
 	s := step{options: map[string]*ast.CallExpr{}}
 	seen := map[*ast.CallExpr]bool{} // an initialization cycle is reported later
-	for call := c.callOf(e); call != nil && !seen[call]; call = c.callOf(e) {
+	for call := sr.callOf(e); call != nil && !seen[call]; call = sr.callOf(e) {
 		seen[call] = true
-		name := c.ofTxn(call)
+		name := sr.ofTxn(call)
 		if slices.Contains([]string{"Step", "Call", "Await", "Children"}, name) && len(call.Args) > 0 {
 			s.sort, s.first = name, call
 			break
@@ -180,21 +183,21 @@ func (c *checker) step(e ast.Expr) step {
 }
 
 // stepLabel returns the sort and the name of a step, such as "call pay"; "" if they cannot be read.
-func (c *checker) stepLabel(s step) string {
+func (sr sagaReader) stepLabel(s step) string {
 	if s.sort == "" {
 		return ""
 	}
 	name, subject := "", s.first.Args[0]
 	if named := s.options["Named"]; named != nil {
-		name = c.firstText(named)
+		name = sr.firstText(named)
 	} else if s.sort == "Children" {
-		name = c.sagaName(c.p, subject, map[*types.Var]bool{})
-	} else if f := function(c.p.Info, subject); f != nil {
+		name = sr.sagaName(sr.c.p, subject, map[*types.Var]bool{})
+	} else if f := function(sr.c.p.Info, subject); f != nil {
 		name = f.Name()
-	} else if signal := c.callOf(subject); signal != nil && c.ofTxn(signal) == "Signal" {
-		name = c.firstText(signal)
+	} else if signal := sr.callOf(subject); signal != nil && sr.ofTxn(signal) == "Signal" {
+		name = sr.firstText(signal)
 	} else if _, literal := ast.Unparen(subject).(*ast.FuncLit); literal {
-		c.report(subject.Pos(), "a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
+		sr.c.report(subject.Pos(), "a function literal has no name by which runs could find their step: add .Named(\"name\") to the step, or declare the function")
 	}
 	if name == "" || !isStreamName(name) {
 		return ""
@@ -203,15 +206,15 @@ func (c *checker) stepLabel(s step) string {
 }
 
 // loopLabel returns what follows the label of a step for its call of BackTo; "" if the target cannot be read.
-func (c *checker) loopLabel(backTo *ast.CallExpr) string {
-	if target := c.firstText(backTo); target != "" && isStreamName(target) {
+func (sr sagaReader) loopLabel(backTo *ast.CallExpr) string {
+	if target := sr.firstText(backTo); target != "" && isStreamName(target) {
 		return "back to " + target
 	}
 	return ""
 }
 
 // warnOfIgnoredTimeouts warns of each Await after a pivot whose Timeout would fail the run, which is no longer possible there.
-func (c *checker) warnOfIgnoredTimeouts(steps []step) {
+func (sr sagaReader) warnOfIgnoredTimeouts(steps []step) {
 	pivot := slices.IndexFunc(steps, func(s step) bool { return s.options["Pivot"] != nil })
 	if pivot < 0 {
 		return
@@ -221,25 +224,25 @@ func (c *checker) warnOfIgnoredTimeouts(steps []step) {
 		if s.sort != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
 			continue
 		}
-		if noLimit := c.p.Info.Types[timeout.Args[0]].Value != nil && c.number(timeout.Args[0]) == 0; !noLimit {
-			c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
+		if noLimit := sr.c.p.Info.Types[timeout.Args[0]].Value != nil && sr.number(timeout.Args[0]) == 0; !noLimit {
+			sr.c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
 		}
 	}
 }
 
 // callOf returns the call that an expression is, or that a package-level variable was declared with.
-func (c *checker) callOf(e ast.Expr) *ast.CallExpr {
+func (sr sagaReader) callOf(e ast.Expr) *ast.CallExpr {
 	if id, ok := ast.Unparen(e).(*ast.Ident); ok {
-		e = c.inits[c.p.Info.Uses[id]]
+		e = sr.c.inits[sr.c.p.Info.Uses[id]]
 	}
 	call, _ := ast.Unparen(e).(*ast.CallExpr)
 	return call
 }
 
 // firstText returns the first argument of a call if that is a constant string, and else "".
-func (c *checker) firstText(call *ast.CallExpr) string {
+func (sr sagaReader) firstText(call *ast.CallExpr) string {
 	if len(call.Args) > 0 {
-		if value := c.p.Info.Types[call.Args[0]].Value; value != nil && value.Kind() == constant.String {
+		if value := sr.c.p.Info.Types[call.Args[0]].Value; value != nil && value.Kind() == constant.String {
 			return constant.StringVal(value)
 		}
 	}

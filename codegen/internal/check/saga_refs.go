@@ -13,21 +13,21 @@ import (
 // first argument of txn.Children. Steps use the first two to avoid an initialization cycle.
 
 // isSagaRef says whether e is a call of txn.Ref.
-func (c *checker) isSagaRef(e ast.Expr) bool {
+func (sr sagaReader) isSagaRef(e ast.Expr) bool {
 	call, ok := ast.Unparen(e).(*ast.CallExpr)
-	return ok && c.ofTxn(call) == "Ref"
+	return ok && sr.ofTxn(call) == "Ref"
 }
 
 // sagaName returns the declared name of the saga that an expression of the package p stands for; "" if it cannot be read.
-func (c *checker) sagaName(p *load.Package, e ast.Expr, seen map[*types.Var]bool) string {
+func (sr sagaReader) sagaName(p *load.Package, e ast.Expr, seen map[*types.Var]bool) string {
 	switch x := ast.Unparen(e).(type) {
 	case *ast.SelectorExpr:
-		return c.sagaName(p, x.Sel, seen)
+		return sr.sagaName(p, x.Sel, seen)
 	case *ast.Ident:
 		if v, ok := p.Info.Uses[x].(*types.Var); ok && v.Pkg() != nil && !seen[v] {
 			seen[v] = true
-			if home, init := initOf(c.program, p, v); init != nil {
-				return c.sagaName(home, init, seen)
+			if home, init := initOf(sr.c.program, p, v); init != nil {
+				return sr.sagaName(home, init, seen)
 			}
 		}
 	case *ast.CallExpr:
@@ -36,7 +36,7 @@ func (c *checker) sagaName(p *load.Package, e ast.Expr, seen map[*types.Var]bool
 			return ""
 		}
 		if option, ok := ast.Unparen(x.Fun).(*ast.SelectorExpr); ok && f.Signature().Recv() != nil {
-			return c.sagaName(p, option.X, seen)
+			return sr.sagaName(p, option.X, seen)
 		}
 		if name := p.Info.Types[x.Args[0]].Value; name != nil && name.Kind() == constant.String {
 			return constant.StringVal(name)
@@ -46,17 +46,17 @@ func (c *checker) sagaName(p *load.Package, e ast.Expr, seen map[*types.Var]bool
 }
 
 // sagaReferences checks the calls of txn.Ref and the assignments to variables of sagas, anywhere in the package.
-func (c *checker) sagaReferences() {
-	for _, f := range c.p.Files {
+func (sr sagaReader) sagaReferences() {
+	for _, f := range sr.c.p.Files {
 		for n := range ast.Preorder(f) {
 			switch n := n.(type) {
 			case *ast.CallExpr:
-				if c.isSagaRef(n) {
-					c.sagaRef(n)
+				if sr.isSagaRef(n) {
+					sr.sagaRef(n)
 				}
 			case *ast.AssignStmt:
 				for i, to := range n.Lhs {
-					c.sagaAssignment(to, n.Rhs[min(i, len(n.Rhs)-1)])
+					sr.sagaAssignment(to, n.Rhs[min(i, len(n.Rhs)-1)])
 				}
 			}
 		}
@@ -64,25 +64,25 @@ func (c *checker) sagaReferences() {
 }
 
 // sagaRef refuses a txn.Ref that names a saga of this package, and has another type of data.
-func (c *checker) sagaRef(call *ast.CallExpr) {
-	args, ok := load.Is(c.p.Info.TypeOf(call), txnPath, "SagaOf")
-	i := slices.IndexFunc(c.m.Sagas, func(s *Saga) bool { return s.DeclaredName == c.firstText(call) })
+func (sr sagaReader) sagaRef(call *ast.CallExpr) {
+	args, ok := load.Is(sr.c.p.Info.TypeOf(call), txnPath, "SagaOf")
+	i := slices.IndexFunc(sr.c.m.Sagas, func(s *Saga) bool { return s.DeclaredName == sr.firstText(call) })
 	if !ok || i < 0 || isTypeParameter(localPart(args[0])) {
 		return
 	}
-	if s := c.m.Sagas[i]; !types.Identical(args[0], s.Data.Go) {
-		c.report(call.Pos(), "txn.Ref[%s] names the saga %s, whose data has the type %s: write txn.Ref[%[3]s](%[2]q)", c.show(args[0]), s.DeclaredName, c.show(s.Data.Go))
+	if s := sr.c.m.Sagas[i]; !types.Identical(args[0], s.Data.Go) {
+		sr.c.report(call.Pos(), "txn.Ref[%s] names the saga %s, whose data has the type %s: write txn.Ref[%[3]s](%[2]q)", sr.c.show(args[0]), s.DeclaredName, sr.c.show(s.Data.Go))
 	}
 }
 
 // sagaAssignment refuses a new saga in a package-level variable that has no initializer. No silo would host it.
-func (c *checker) sagaAssignment(to, value ast.Expr) {
+func (sr sagaReader) sagaAssignment(to, value ast.Expr) {
 	id, _ := ast.Unparen(to).(*ast.Ident)
-	v, ok := c.p.Info.Uses[id].(*types.Var)
-	if !ok || v.Parent() != c.p.Types.Scope() || !load.IsSaga(v.Type()) || c.inits[v] != nil {
+	v, ok := sr.c.p.Info.Uses[id].(*types.Var)
+	if !ok || v.Parent() != sr.c.p.Types.Scope() || !load.IsSaga(v.Type()) || sr.c.inits[v] != nil {
 		return
 	}
-	if call, ok := ast.Unparen(value).(*ast.CallExpr); ok && !c.isSagaRef(call) {
-		c.report(to.Pos(), "%s gets its saga from a call after it is declared, so no silo would host that saga: initialize it where it is declared, and use txn.Ref in steps that need it", v.Name())
+	if call, ok := ast.Unparen(value).(*ast.CallExpr); ok && !sr.isSagaRef(call) {
+		sr.c.report(to.Pos(), "%s gets its saga from a call after it is declared, so no silo would host that saga: initialize it where it is declared, and use txn.Ref in steps that need it", v.Name())
 	}
 }
