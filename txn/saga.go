@@ -228,7 +228,8 @@ func (s stepSort) actsAtOnce() bool { return s == callStep || s == childrenStep 
 // or not authorized, are tried without limit, and the run is listed as stuck.
 //
 // A Step keeps the run's turn until it ends. Status and Cancel wait for it until their deadline, and Wait goes on
-// waiting. A Step can start a run of another saga as a part of its block.
+// waiting. Like any call, one from the run's own silo that has begun must get the turn back before it returns.
+// A Step can start a run of another saga as a part of its block.
 func Step[T any](do, undo Action[T]) StepOf[T] {
 	return newStep(stepRules{sort: blockStep, tries: 1, pause: time.Second, timeout: 30 * time.Second}, do, undo)
 }

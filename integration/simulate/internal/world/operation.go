@@ -36,6 +36,8 @@ type operation struct {
 	// needsTurn says that the method gives up its turn, and cannot return without it. A caller at a silo may then wait beyond
 	// its deadline for the turn that is running.
 	needsTurn bool
+	// longestTurn bounds that turn, if the silo runs it without a caller's deadline. Zero stands for longestTimeout.
+	longestTurn time.Duration
 }
 
 type answer struct {
@@ -147,7 +149,7 @@ func (w *world) attempt(at *place, o *operation, r request) error {
 	err := w.within(o.String(), timeout, func(ctx context.Context) error { return r(ctx, at.Caller) })
 	allowed := lateBy
 	if o.needsTurn && at.Caller != grains.Caller(w.main.client) {
-		allowed += longestTimeout
+		allowed += max(longestTimeout, o.longestTurn)
 	}
 	switch late := time.Since(deadline); {
 	case at.dead.Load():

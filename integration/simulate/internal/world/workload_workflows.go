@@ -104,13 +104,21 @@ func (r *workflowRun[T]) launch(data T) {
 	r.w.do(r.start, func(ctx context.Context, c grains.Caller) error { return r.at(c).Start(ctx, data) })
 	r.w.work.Go(func() {
 		if oneIn(6) && r.w.hold(upTo(2*time.Second)) {
-			r.w.do(r.w.begin("resume-run %s", r.id()), func(ctx context.Context, c grains.Caller) error { return r.at(c).Resume(ctx) })
+			r.w.do(r.w.beginAtRun("resume-run %s", r.id()), func(ctx context.Context, c grains.Caller) error { return r.at(c).Resume(ctx) })
 		}
 		if oneIn(4) && r.w.hold(upTo(2*time.Second)) {
-			r.cancel = r.w.begin("cancel-run %s", r.id())
+			r.cancel = r.w.beginAtRun("cancel-run %s", r.id())
 			r.w.do(r.cancel, func(ctx context.Context, c grains.Caller) error { return r.at(c).Cancel(ctx) })
 		}
 	})
+}
+
+// beginAtRun is begin for a call of a run. Its transaction may give up the turn to the run's driver, whose own transactions
+// have 30 seconds each. During an outage the driver's turn ends after two: that of a step, and the one that notes its failure.
+func (w *world) beginAtRun(format string, args ...any) *operation {
+	o := w.begin(format, args...)
+	o.needsTurn, o.longestTurn = true, time.Minute
+	return o
 }
 
 // follow reads the run's status after random pauses, and calls f with it, until the run has finished or the faults end.
@@ -118,7 +126,7 @@ func (r *workflowRun[T]) follow(longestPause time.Duration, f func(txn.Status)) 
 	for r.w.hold(upTo(r.w.stretched(longestPause))) {
 		var status txn.Status
 		var err error
-		answered := r.w.do(r.w.begin("read-run %s", r.id()), func(ctx context.Context, c grains.Caller) error {
+		answered := r.w.do(r.w.beginAtRun("read-run %s", r.id()), func(ctx context.Context, c grains.Caller) error {
 			status, err = r.at(c).Status(ctx)
 			return err
 		})
@@ -145,7 +153,7 @@ func (w *world) subscribe(runs *list[workflow]) {
 	r.follow(time.Second, func(status txn.Status) {
 		for range 1 + rand.IntN(2) {
 			round := max(1, status.Round+pick(0, 0, 0, -1, 1))
-			o := w.begin("signal-round %d of %s", round, r.id())
+			o := w.beginAtRun("signal-round %d of %s", round, r.id())
 			signals.add(roundSignal{o, round})
 			w.do(o, func(ctx context.Context, c grains.Caller) error {
 				return workflows.Answer.InRound(round).Send(ctx, r.at(c), o.id)
@@ -190,7 +198,7 @@ func (w *world) deliver(runs *list[workflow], host string) {
 	if broken {
 		r.follow(3*time.Second, func(status txn.Status) {
 			if status.Paused {
-				w.do(w.begin("repair-run %s", r.id()), r.repair)
+				w.do(w.beginAtRun("repair-run %s", r.id()), r.repair)
 			}
 		})
 	}
