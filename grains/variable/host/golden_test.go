@@ -21,6 +21,11 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "History", func() []byte {
 		return newHistory().with(view.Frozen(1, nil, member("a", "x"), member("b", "y"), member("c", "z"))).append(nil)
 	}, decodeHistory)
+	decodetest.Golden(t, "History/upgraded", func() []byte {
+		h := newHistory()
+		h.upgradedAt = 7
+		return h.append(nil)
+	}, decodeHistory)
 	decodetest.Golden(t, "NoRights", putNoRights, decodeNoRights)
 	decodetest.Golden(t, "NotCounted", putNotCounted, decodeNotCounted)
 	decodetest.Golden(t, "NotEverywhere", putNotEverywhere, decodeNotEverywhere)
