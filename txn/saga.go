@@ -200,9 +200,6 @@ type stepRules struct {
 	atOnce                  int
 }
 
-// catches says that a failure of the step does not fail the run.
-func (s *stepRules) catches() bool { return s.hasElse || s.pauses }
-
 // stepSort says whether a step is a Step, a Call, an Await or Children. Records store these texts, as a part of labels.
 type stepSort string
 

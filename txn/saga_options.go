@@ -18,6 +18,8 @@ import (
 // Else also works after a pivot, but not on the pivot itself. It does not apply to Cancel or to the saga's Timeout. A [Call] that
 // has failed is still compensated if the run fails later. A signal that comes after its Await was passed gets [ErrTooLate]. If f
 // panics, the run pauses as with [StepOf.PauseOnFailure].
+//
+//go:noinline
 func (s StepOf[T]) Else(f func(data *T, cause error)) StepOf[T] {
 	s.otherwise, s.hasElse = nil, true
 	if f != nil {

@@ -84,6 +84,9 @@ type sagaStep struct {
 	again  func(data []byte) (bool, error)
 }
 
+// catches says that a failure of the step does not fail the run.
+func (s *sagaStep) catches() bool { return s.hasElse || s.pauses }
+
 // compensates says that the step has something to do when the run fails.
 func (s *sagaStep) compensates() bool { return s.undo != nil || s.sort == childrenStep }
 
@@ -256,7 +259,7 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	case s.timeout < 0 || s.timeout == 0 && s.sort != awaitStep:
 		return nil, fmt.Errorf("Timeout(%v) is not positive", s.timeout)
 	}
-	if err := d.checkOptions(); err != nil {
+	if err := checkOptions(d); err != nil {
 		return nil, err
 	}
 	s.label = string(s.sort) + " " + s.name
@@ -286,8 +289,9 @@ func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []S
 	return nil, fmt.Errorf("no signal %s is known: declare it at package level beside the saga, do not rename its step, and run go generate", s.name)
 }
 
-// checkOptions checks the options of saga_options.go. closeLoop checks the rest of a loop.
-func (d *stepDeclaration) checkOptions() error {
+// checkOptions checks the options of saga_options.go. closeLoop checks the rest of a loop. As a method, it would be
+// compiled again for each type of data.
+func checkOptions(d stepDeclaration) error {
 	switch {
 	case d.hasElse && d.otherwise == nil:
 		return errors.New("the function of its Else is nil")
@@ -297,7 +301,7 @@ func (d *stepDeclaration) checkOptions() error {
 		return errors.New("it has both Else and PauseOnFailure: remove one")
 	case d.hasElse && d.pivot:
 		return errors.New("a pivot cannot have an Else, because nobody would know whether the run can still be compensated: use PauseOnFailure")
-	case d.sort == childrenStep && (d.catches() || d.pivot):
+	case d.sort == childrenStep && (d.hasElse || d.pauses || d.pivot):
 		return errors.New("Children takes no Else, PauseOnFailure or Pivot: note failures in the data, and handle them in the next step")
 	case d.sort == childrenStep && !isSagaName(d.child):
 		return errors.New("the saga of its children has no valid name: if its variable is assigned later, use txn.Ref")

@@ -267,6 +267,8 @@ func (r Run[T]) codec() (*sagaProgram, wire.Codec[T], error) {
 
 // codecAs returns codec as a wire.Codec[T], and false if it is for another type. If T is wire.Encoded, the caller passes
 // encoded values, and gets a codec that uses recode.
+//
+//go:noinline
 func codecAs[T any](codec any, recode func([]byte) ([]byte, error)) (wire.Codec[T], bool) {
 	if _, encoded := any((*T)(nil)).(*wire.Encoded); encoded {
 		codec = wire.EncodedCodec(recode)

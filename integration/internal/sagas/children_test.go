@@ -146,7 +146,9 @@ func TestAChildIsKeptUntilItsParentTakesItOrEnds(t *testing.T) {
 
 func TestASagaCanBeItsOwnChild(t *testing.T) {
 	split := txn.Children(txn.Ref[Trip]("tree"), 2,
-		func(t *Trip, i int) (Trip, bool) { return Trip{Note: t.Note + strconv.Itoa(i)}, i < 2 && len(t.Note) < 3 },
+		func(t *Trip, i int) (Trip, bool) {
+			return Trip{Note: t.Note + strconv.Itoa(i)}, i < 2 && len(t.Note) < 3
+		},
 		func(t *Trip, _ int, child Trip, _ error) { t.Made = append(append(t.Made, child.Made...), child.Note) })
 	tree := txn.Saga("tree", split)
 	with(t, 3, sagas{tree}, func(t *testing.T, b *bench) {
