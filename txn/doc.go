@@ -158,7 +158,7 @@
 // nothing. If the run exists, the ledger refuses that attempt.
 //
 // A run keeps no history. A loop resets its steps and counts their rounds. A parent keeps only the numbers of the children
-// that are running. A run that waits for a child, for a limit or for a repair has no reminder, and is woken by a call.
+// that are running. A run that waits for a child, for a limit or for a repair does not poll, but is woken by a call.
 //
 // The ledgers keep ordered lists of runs (saga_stored.go). Finished runs are listed by their end, with their status.
 // Unfinished ones are listed by their start, in one list for each class. A class is what decides whether a run is

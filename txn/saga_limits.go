@@ -30,7 +30,7 @@ const limiterPrefix = "martinelli.limit/"
 const limiterState = 2
 
 const (
-	// leastTolerance is how long after its start time a permit can be used. docs/sagas.md has the guarantee that follows.
+	// leastTolerance is how long after its start time a permit can be used. docs/workflows.md has the guarantee that follows.
 	leastTolerance = 200 * time.Millisecond
 	// leaseTolerance takes its place without a rate limit, where only the lease has to cover it.
 	leaseTolerance = 5 * time.Second
