@@ -58,6 +58,8 @@ type Engine struct {
 	Deleter wire.VariableDeleter
 	// Revoker ends sessions, nil on clients.
 	Revoker wire.Revoker
+	// Accounts deletes accounts, nil on clients.
+	Accounts wire.AccountDeleter
 	// Files serves the stores of files, nil on clients and without stores.
 	Files seam.Host
 	// MaxMessage is that of the node's Config.

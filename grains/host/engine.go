@@ -151,6 +151,14 @@ func (a *activation) Revoke(ctx context.Context, principal string) error {
 	return a.afterWait(ctx, wire.Revoke(ctx, a.host.Engine, principal))
 }
 
+// DeleteAccount implements wire.AccountDeleter.
+func (a *activation) DeleteAccount(ctx context.Context, principal string) error {
+	if err := a.mayAct(ctx); err != nil {
+		return fmt.Errorf("delete an account: %w", err)
+	}
+	return a.afterWait(ctx, wire.DeleteAccount(ctx, a.host.Engine, principal))
+}
+
 // mayAct says why ctx's turn must not begin something that no block undoes.
 func (a *activation) mayAct(ctx context.Context) error {
 	if _, _, err := a.branchIn(ctx, nil); err != nil {

@@ -83,6 +83,8 @@ var AllStored = []Stored{
 	{Name: "the marker of files", Kind: "martinelli.files", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 	{Name: "bytes without a file", Kind: "martinelli.file-notes", Number: 1, Backup: true, Erasure: Impersonal},
 	{Name: "quotas of files", Kind: "martinelli.file-quotas", Number: 1, Backup: true, Erasure: Impersonal},
+	{Name: "accounts that await their erasure", Kind: "martinelli.deleted-accounts", Number: wire.PlaceState, Backup: true, Erasure: WithKey},
+	{Name: "the time of the last erasure of accounts", Kind: "martinelli.account-batches", Number: wire.PlaceState, Backup: true, Erasure: Impersonal},
 
 	{Name: "position, clients and devices", Records: []int{recHead, recClient, recTimes, recDevice}, Backup: true, Erasure: Impersonal},
 	{Name: Replies, Records: []int{recKept}, Backup: true, Erasure: Swept},

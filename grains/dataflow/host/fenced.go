@@ -128,6 +128,14 @@ func (f fenced) Revoke(ctx context.Context, principal string) error {
 	return wire.Revoke(ctx, f.engine, principal)
 }
 
+// DeleteAccount implements wire.AccountDeleter.
+func (f fenced) DeleteAccount(ctx context.Context, principal string) error {
+	if err := f.turn.may(); err != nil {
+		return err
+	}
+	return wire.DeleteAccount(ctx, f.engine, principal)
+}
+
 // MaxChange is for wire.MaxChangeOf.
 func (f fenced) MaxChange() int { return wire.MaxChangeOf(f.engine) }
 

@@ -1,0 +1,23 @@
+package wire
+
+import (
+	"context"
+	"fmt"
+)
+
+// AccountDeleter is implemented by the engines of silos, grains and actions.
+type AccountDeleter interface {
+	DeleteAccount(ctx context.Context, principal string) error
+}
+
+// DeleteAccount is grains.DeleteAccount. It is refused unless e is an AccountDeleter, and inside a transaction. e may be nil.
+func DeleteAccount(ctx context.Context, e Engine, principal string) error {
+	d, may := e.(AccountDeleter)
+	switch {
+	case !may:
+		return fmt.Errorf("only silos, grains and actions can delete an account. Call a grain that does: %w", ErrDenied)
+	case BlockOf(ctx) != nil:
+		return fmt.Errorf("a transaction cannot delete an account, because it could not undo that. Call a durable method that deletes it: %w", ErrUnsupported)
+	}
+	return d.DeleteAccount(ctx, principal)
+}
