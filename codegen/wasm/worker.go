@@ -9,6 +9,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +22,10 @@ import (
 // findApplication reads the generated code of its packages, to learn which have a function Shared and which types of
 // variables those use. buildWorker fills the template workerMain with that, and builds it through an overlay. Unused types
 // are not linked.
+
+// Auto stands for the packages of the current module that declare variables or views, except those named main. Give it to
+// BuildWorker as the only package.
+const Auto = "auto"
 
 // BuildWorker is Build for the offline node of the TypeScript client. It generates the main, which hosts Shared() of some
 // packages. They are named as for go build, and those for which grainc has generated nothing are left out. The build tag
@@ -83,9 +88,22 @@ type application struct {
 	Types    []string // of their variables
 	Friends  bool
 	home     string // a directory of the main module
+	auto     bool   // the packages were not named: see Auto
 }
 
 func findApplication(ctx context.Context, patterns, tags []string) (*application, error) {
+	app := &application{auto: slices.Equal(patterns, []string{Auto})}
+	if app.auto {
+		goMod, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
+		if err != nil {
+			return nil, fmt.Errorf("go env GOMOD: %w", err)
+		}
+		root, name := filepath.Split(strings.TrimSpace(string(goMod)))
+		if name != "go.mod" {
+			return nil, errors.New("there is no go.mod here or above: name the packages that declare variables")
+		}
+		app.home, patterns = filepath.Clean(root), []string{root + "..."}
+	}
 	var said bytes.Buffer
 	list := goCommand(ctx, "list", tags, append([]string{"-find", "-json=Name,ImportPath,Dir,Module"}, patterns...))
 	list.Stderr = &said
@@ -93,7 +111,6 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 	if err != nil {
 		return nil, fmt.Errorf("find %s: %w\n%s", strings.Join(patterns, " "), err, bytes.TrimSpace(said.Bytes()))
 	}
-	app := new(application)
 	for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); {
 		var p listed
 		if err := packages.Decode(&p); err != nil {
@@ -103,7 +120,7 @@ func findApplication(ctx context.Context, patterns, tags []string) (*application
 			return nil, fmt.Errorf("%s: %w", p.ImportPath, err)
 		}
 	}
-	if len(app.Packages) == 0 {
+	if len(app.Packages) == 0 && !app.auto {
 		return nil, fmt.Errorf("%s has no generated Shared(): name the packages that declare variables, and run go generate", strings.Join(patterns, " "))
 	}
 	app.home, err = filepath.Abs(app.home)
@@ -124,13 +141,13 @@ func (app *application) add(p listed) error {
 	} else if err != nil {
 		return err
 	}
-	shared := declared(file, "Shared")
+	shared, schema := declared(file, "Shared"), declared(file, "GrainSchema")
 	switch {
-	case shared == nil:
+	case shared == nil, app.auto && (p.Name == "main" || schema != nil && !hasOfflineData(schema)):
 		return nil
 	case p.Name == "main":
 		return errors.New("a worker cannot import a package main: move the variables and views into a package of their own")
-	case declared(file, "GrainSchema") == nil:
+	case schema == nil:
 		return errors.New("its generated code is of an earlier release: run go generate")
 	}
 	app.Packages = append(app.Packages, p.ImportPath)
@@ -146,6 +163,18 @@ func (app *application) add(p listed) error {
 		}
 	}
 	return nil
+}
+
+// hasOfflineData says whether a generated GrainSchema lists a variable or a view. The client asks silos for everything else.
+func hasOfflineData(schema *ast.FuncDecl) bool {
+	for node := range ast.Preorder(schema) {
+		if field, ok := node.(*ast.KeyValueExpr); ok && types.ExprString(field.Key) == "Is" {
+			if sort := types.ExprString(field.Value); sort == `"variable"` || sort == `"view"` {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func declared(file *ast.File, name string) *ast.FuncDecl {

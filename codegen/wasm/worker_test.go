@@ -26,3 +26,32 @@ func TestPackagesThatMakeNoWorker(t *testing.T) {
 		require.ErrorContains(t, new(application).add(listed{Name: name, Dir: dir}), advice)
 	}
 }
+
+func TestAutoFindsThePackagesWithVariablesOrViews(t *testing.T) {
+	root := t.TempDir()
+	write := func(name, text string) {
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))
+	}
+	generate := func(dir, name, sort string) {
+		write(dir+"/grain_gen.go", "package "+name+"\nfunc Shared() {}\nfunc GrainSchema() { _ = Kind{Is: \""+sort+"\"} }")
+	}
+	found := func() []string {
+		app, err := findApplication(t.Context(), []string{Auto}, nil)
+		require.NoError(t, err)
+		return app.Packages
+	}
+	write("web/index.html", "")
+	t.Chdir(filepath.Join(root, "web"))
+	_, err := findApplication(t.Context(), []string{Auto}, nil)
+	require.ErrorContains(t, err, "there is no go.mod")
+
+	write("go.mod", "module example.com/shop\ngo 1.26.0\n")
+	generate(".", "main", "variable")
+	generate("billing", "billing", "grain")
+	generate("orders", "orders", "saga")
+	require.Empty(t, found())
+	generate("list", "list", "variable")
+	generate("internal/totals", "totals", "view")
+	require.Equal(t, []string{"example.com/shop/internal/totals", "example.com/shop/list"}, found())
+}

@@ -32,6 +32,7 @@ export class Follower {
   #nodeProblem = "";
   /** One compilation at a time. */
   #work = Promise.resolve();
+  #stopped = false;
   #hasNode: (() => void) | undefined;
   readonly #firstNode = new Promise<void>((resolve) => (this.#hasNode = resolve));
 
@@ -49,7 +50,10 @@ export class Follower {
     const read = () => void this.update(JSON.parse(readFileSync(file, "utf8")) as Status);
     const watcher = watch(path.dirname(file), (_, name) => name === path.basename(file) && read());
     read();
-    return () => watcher.close();
+    return () => {
+      this.#stopped = true;
+      watcher.close();
+    };
   }
 
   /** Resolves when the pages know of that status. */
@@ -75,6 +79,7 @@ export class Follower {
   }
 
   async #reload(): Promise<void> {
+    if (this.#stopped) return;
     const { shared } = this.#status;
     this.#nodeProblem = "";
     if (shared !== this.#node?.shared) {

@@ -5,6 +5,7 @@
 
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
 import { readdir, readFile, stat, writeFile } from "node:fs/promises";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -17,8 +18,11 @@ import { Follower } from "./dev.js";
 /** Where the node comes from. Paths are relative to Vite's root. */
 export type NodeSource =
   | {
-      /** The directories of the Go packages that declare the variables and views. The plugin runs `go tool wasmc` in the first. */
-      go: string | readonly string[];
+      /**
+       * The directories of the Go packages that declare the variables and views. The plugin runs `go tool wasmc` in the first. By default
+       * it takes all such packages of the Go module that contains Vite's root, except a package main.
+       */
+      go?: string | readonly string[];
       /** The quality of brotli, from 0 to 11. The default is 11, which takes half a minute. */
       quality?: number;
     }
@@ -53,19 +57,36 @@ function sibling(name: string): string {
   return normalizePath(path.resolve(own, "..", name + path.extname(own)));
 }
 
+/** Returns the directories of the option `go`, or without it the root of the Go module. */
+function goDirectories(go: string | readonly string[] | undefined, root: string): string[] {
+  if (go !== undefined) return [go].flat().map((dir) => path.resolve(root, dir));
+  for (let dir = path.resolve(root); ; dir = path.dirname(dir)) {
+    if (existsSync(path.join(dir, "go.mod"))) return [dir];
+    if (dir === path.dirname(dir)) throw new Error(`There is no go.mod in ${root} or above. Set the option "go" of martinelli()`);
+  }
+}
+
+/** The latest run of wasmc. When its configuration changes, Vite makes a second plugin, which writes the same directories. */
+let lastRun: Promise<unknown> = Promise.resolve();
+
 /** Returns the directory that has the node. */
 async function compile(source: PluginOptions, config: ResolvedConfig, slot = 0): Promise<string> {
   if ("prebuilt" in source) return path.resolve(config.root, source.prebuilt);
-  const packages = [source.go].flat().map((dir) => path.resolve(config.root, dir));
+  const directories = goDirectories(source.go, config.root);
+  const packages = source.go === undefined ? ["auto"] : directories;
   const out = path.join(config.cacheDir, "martinelli", `${config.command}-${slot}`);
   const quality = config.command === "serve" ? 0 : (source.quality ?? 11);
   config.logger.info("building the offline node...");
   try {
     const args = ["tool", "wasmc", "-worker", ...(source.friends ? ["-friends"] : []), "-o", out, "-quality", String(quality), ...packages];
-    const { stdout } = await promisify(execFile)("go", args, { cwd: packages[0] });
-    config.logger.info(stdout.trim());
+    const run = lastRun.then(() => promisify(execFile)("go", args, { cwd: directories[0] }));
+    lastRun = run.catch(() => undefined);
+    config.logger.info((await run).stdout.trim());
   } catch (cause) {
-    const needs = 'The offline node needs Go, the directories of the option "go", and the tool wasmc in their go.mod';
+    const needs =
+      source.go === undefined
+        ? 'The offline node needs Go, and the tool wasmc in go.mod. To leave out a package that is only for servers, set the option "go"'
+        : 'The offline node needs Go, the directories of the option "go", and the tool wasmc in their go.mod';
     throw new Error(`${needs}. ${(cause as Error).message}`, { cause });
   }
   return out;
@@ -93,6 +114,9 @@ async function listFiles(out: string, names: string[]): Promise<void> {
   await writeFile(file, `const martinelliBuild = ${JSON.stringify(build)};\n${await readFile(file, "utf8")}`);
 }
 
+/** Stops the follower of the server before a restart of Vite, which closes that server only after it has made the next. */
+let stopFollowing: (() => void) | undefined;
+
 /** Follows the builds of `martinelli dev`, which describes them in a file. Vite's overlay shows their problems, as text. */
 function followDev(file: string, options: PluginOptions, server: ViteDevServer): Follower {
   const follower = new Follower((slot) => compile(options, server.config, slot), {
@@ -107,12 +131,14 @@ function followDev(file: string, options: PluginOptions, server: ViteDevServer):
     log: (line) => console.log(`martinelli: ${line}`),
   });
   server.ws.on("connection", () => follower.showProblem());
-  server.httpServer?.once("close", follower.follow(file));
+  stopFollowing?.();
+  stopFollowing = follower.follow(file);
+  server.httpServer?.once("close", stopFollowing);
   return follower;
 }
 
 /** Builds the offline node with the application, and a service worker that keeps both in the browser. */
-export function martinelli(options: PluginOptions): Plugin {
+export function martinelli(options: PluginOptions = {}): Plugin {
   const filesModule = sibling("../offline/files");
   let config: ResolvedConfig;
   let compiled: Promise<string> | undefined;
@@ -132,12 +158,12 @@ export function martinelli(options: PluginOptions): Plugin {
     },
     configureServer(server) {
       if (process.env.MARTINELLI_DEV) follower = followDev(process.env.MARTINELLI_DEV, options, server);
-      if (follower || !("go" in options)) return;
-      server.watcher.add([options.go].flat().map((dir) => path.resolve(config.root, dir)));
-      server.watcher.on("change", (file) => {
+      if (follower || "prebuilt" in options) return;
+      server.watcher.add(goDirectories(options.go, config.root));
+      server.watcher.on("all", (_, file) => {
         if (!file.endsWith(".go")) return;
-        // One at a time, since they write the same directory. The page shows an error when it loads the module.
-        compiled = compiled?.catch(() => "").then(() => compile(options, config));
+        // The page shows an error when it loads the module.
+        compiled &&= compile(options, config);
         compiled?.catch(() => undefined);
         server.moduleGraph.invalidateAll();
         server.ws.send({ type: "full-reload" });
