@@ -106,6 +106,11 @@ export class ThinStore implements Store {
     this.#socket = socket;
   }
 
+  /** The offline store needs it for files, which do not go through a Store. */
+  get socket(): Socket {
+    return this.#socket;
+  }
+
   read({ target }: Source, options?: CallOptions): Promise<Json> {
     return perform(this.#socket, requestFor("read", target), { ...options, repeatable: true });
   }

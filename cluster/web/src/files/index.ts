@@ -1,13 +1,18 @@
 // The entry point `@martinelli/client/files`: upload, download and removal of the files that silos store. They go by HTTP, also with a
 // client that has a socket. request.ts sends and repeats them. An error's "fate" says whether the request took effect: see errors.ts.
+// `save` leaves the upload to the device (device.ts), so it also works offline.
 import type { HttpClient } from "../calls.js";
+import type { Client } from "../client.js";
 import { badResponse } from "../errors.js";
-import { parse } from "../http.js";
 import type { FileRef } from "../schema.js";
+import { closed } from "../socket.js";
+import { type FileAddress, signAddress } from "./address.js";
+import { fileId } from "./database.js";
+import { deviceOf, fileChanged, noStorage } from "./device.js";
 import type { Progress } from "./progress.js";
-import { request, wholeFile } from "./request.js";
+import { request, storedInfo, wholeFile } from "./request.js";
 
-export type { FileRef, Progress };
+export type { FileAddress, FileRef, Progress };
 
 /** A file as the silos have stored it. */
 export interface FileInfo {
@@ -39,16 +44,7 @@ export interface UploadOptions extends ChangeOptions {
  * The upload is not repeated after that, because it could undo a later change. A client sends six files at a time, and the others wait.
  */
 export async function upload(client: HttpClient, ref: FileRef, content: Blob, options: UploadOptions = {}): Promise<FileInfo> {
-  const info = await request(client, ref, { ...options, method: "PUT", content }, async (response) => {
-    const answer = parse(await response.text(), response);
-    try {
-      const { size, type, time, tag } = answer as Omit<FileInfo, "time"> & { time: string };
-      if (size !== content.size || !tag) throw new Error("it does not describe the file");
-      return { size, type, time: new Date(time), tag };
-    } catch (cause) {
-      throw badResponse("unknown", cause);
-    }
-  });
+  const info = await request(client, ref, { ...options, method: "PUT", content }, (response) => storedInfo(response, content));
   options.onProgress?.({ sent: content.size, total: content.size });
   return info;
 }
@@ -61,9 +57,48 @@ export function download(client: HttpClient, ref: FileRef, options: FileOptions 
   return request(client, ref, { signal: options.signal, method: "GET" }, wholeFile);
 }
 
-/** Deletes the file of a key, if there is one. */
-export function remove(client: HttpClient, ref: FileRef, options: ChangeOptions = {}): Promise<void> {
-  return request(client, ref, { ...options, method: "DELETE" }, ({ status }) => {
+/**
+ * Deletes the file of a key, if there is one. It needs a connection.
+ * Without the option `if`, it first cancels the uploads of that key that `save` has left waiting, also if it then fails.
+ */
+export async function remove(client: HttpClient, ref: FileRef, options: ChangeOptions = {}): Promise<void> {
+  const device = deviceOf(client);
+  const file = fileId(ref.target);
+  const cancels = options.if === undefined && device?.waiting.some((upload) => upload.file === file);
+  if (cancels) await device?.cancel(file);
+  await request(client, ref, { ...options, method: "DELETE", user: cancels ? device?.user : undefined }, ({ status }) => {
     if (status !== 204) throw badResponse("unknown", `status ${status}`);
   });
+  await device?.database.forget(file).catch(() => undefined); // The copy also goes when a silo says that the key has no file.
+  if (device) await device.changed(file);
+  else fileChanged(file);
+}
+
+/**
+ * Stores a file on the device, and resolves when it is durable there. `useFile` shows it at once. One of the user's tabs uploads it when
+ * it can, once, in place of the key's file, and after the changes that were made before it. Until then it counts in the offline status's
+ * `pending`. If the silos refuse it, `useRefusedUploads` has it.
+ *
+ * A client without the option `offline` uploads the file before it resolves, and fails as {@link upload} does. So does a device that
+ * cannot store the file, unless it is offline: the error is "NoStorage" then.
+ */
+export async function save(client: HttpClient, ref: FileRef, content: Blob): Promise<void> {
+  if (!(content instanceof Blob)) throw new TypeError("Pass a File or a Blob to save");
+  const device = deviceOf(client);
+  try {
+    if (device) return await device.save(ref, content);
+  } catch (cause) {
+    if (device?.life.aborted) throw closed();
+    if ((client as Client).connection.status === "offline") throw noStorage(cause);
+  }
+  await request(client, ref, { method: "PUT", content, user: device?.user }, (response) => storedInfo(response, content));
+  fileChanged(fileId(ref.target));
+}
+
+/**
+ * Returns a signed address of a file, for `<img src>`, `<video src>` or a link. It needs no login, supports ranges, and lasts for
+ * `APIConfig.AddressTime`. The rules are asked at each request, for the present user. The error's code is "NoFile" if the key has none.
+ */
+export function fileAddress(client: HttpClient, ref: FileRef, options: FileOptions = {}): Promise<FileAddress> {
+  return signAddress(client, ref, { signal: options.signal });
 }

@@ -1,14 +1,20 @@
-// The entry point `@martinelli/client/files/react`. A download needs the client's token, which `<img src>` cannot send. So the hook
-// downloads the file, and returns the address of a blob.
+// The entry point `@martinelli/client/files/react`. A download needs the client's token, which `<img src>` cannot send. So `useFile`
+// and `useFileUrl` download the file, and return the address of a blob. `useFileAddress` returns a signed address of the silos.
 
 "use client";
 
-import { useEffect, useState } from "react";
+import { useEffect, useState, useSyncExternalStore } from "react";
 
-import { useClient, useStable } from "../context.js";
+import type { Client } from "../client.js";
+import { useClient, useLogin, useStable } from "../context.js";
 import { type MartinelliError, typed } from "../errors.js";
+import { watchAddress } from "./address.js";
+import { deviceOf, type RefusedUpload } from "./device.js";
 import type { FileRef } from "./index.js";
 import { request, wholeFile } from "./request.js";
+import { type FileState, watchFile } from "./watch.js";
+
+export type { FileState, RefusedUpload };
 
 /** The address of a file's bytes. Both fields are undefined while they load. */
 export interface FileUrl {
@@ -49,4 +55,62 @@ export function useFileUrl(ref: FileRef | null, version?: string | number): File
     };
   }, [client, stable, version]);
   return result && result.of === stable ? result.shown : loading;
+}
+
+type Watch<T> = (client: Client, ref: FileRef, report: (value: T) => void, signal: AbortSignal) => Promise<void>;
+
+/** Returns what a watch has last reported for the present reference and login. */
+function useWatch<T>(ref: FileRef | null, watch: Watch<T>): T | undefined {
+  const client = useClient();
+  const stable = useStable(ref);
+  const [result, setResult] = useState<{ of: FileRef; value: T }>();
+  useEffect(() => {
+    if (!stable) return;
+    const ended = new AbortController();
+    void watch(client, stable, (value) => setResult({ of: stable, value }), ended.signal);
+    return () => {
+      ended.abort();
+      setResult(undefined);
+    };
+  }, [client, stable, watch]);
+  return result?.of === stable ? result.value : undefined;
+}
+
+const loadingFile: FileState = { state: "loading" };
+
+/**
+ * Returns the state of a file, with an address for `<img src>` or `<a href>`. The address ends with the component, and when the user may
+ * have changed. While the key has no file, the hook looks again, at least every 30 seconds.
+ *
+ * With the client's option `offline`, it shows a file from `save` at once, and keeps what it has shown on the device, within `maxFiles`.
+ * It asks a silo about that copy when it mounts and when the client connects, and deletes it if the file or the right to read it is gone.
+ */
+export function useFile(ref: FileRef | null): FileState {
+  return useWatch(ref, watchFile) ?? loadingFile;
+}
+
+/**
+ * Returns a signed address for `<video src>`, `<audio src>`, `<img src>` or `<a href>`. The browser loads only the ranges that it needs,
+ * and nothing is kept for offline use. An upload that waits on this device has the address of a blob.
+ *
+ * The hook renews the address. If an element of the document uses it, that happens only when the element needs it, and a player goes on
+ * from where it was. So give a link its own hook. A player in a shadow root is not found, and starts again.
+ */
+export function useFileAddress(ref: FileRef | null): FileUrl {
+  return useWatch<FileUrl>(ref, watchAddress) ?? loading;
+}
+
+const noUploads: readonly RefusedUpload[] = [];
+const never = () => () => undefined;
+
+/** Returns the files from `save` that the silos have refused, oldest first. All tabs of the user share them, and they survive a reload. */
+export function useRefusedUploads(): readonly RefusedUpload[] {
+  const device = deviceOf(useClient());
+  const isHidden = useLogin() === undefined;
+  const refused = useSyncExternalStore(
+    device?.listen ?? never,
+    () => device?.refused ?? noUploads,
+    () => noUploads,
+  );
+  return isHidden ? noUploads : refused;
 }

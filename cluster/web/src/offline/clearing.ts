@@ -26,8 +26,12 @@ export class Clearing {
     this.#status = status.storage?.name === cleared ? status : undefined;
     if (!last || this.#status) return;
     this.#recoveries++; // A node never gets its database back, so this status is from a new node.
-    if (last.pending === 0) return;
-    this.#lost += last.pending;
+    if (last.pending > 0) this.lose(last.pending);
+  }
+
+  /** Counts changes or uploads that have gone with a database. */
+  lose(changes: number): void {
+    this.#lost += changes;
     const message = `The browser has deleted the database, and the silos have not confirmed ${this.#lost} of its changes. Make again what is missing`;
     this.loss = new MartinelliError({ code: "Lost", message, fate: "unknown", data: { changes: this.#lost } });
   }
@@ -42,7 +46,7 @@ export class Clearing {
   };
 
   /** Waits for a flush. It then throws the loss, unless an earlier flush had reported that loss before this one began. */
-  async check(flush: Promise<void>): Promise<void> {
+  async check(flush: Promise<unknown>): Promise<void> {
     const reported = this.#reported;
     await flush;
     if (!this.loss || this.loss === reported) return;

@@ -5,8 +5,13 @@
 // serves all tabs over a BroadcastChannel (host.ts, messages.ts). In each tab a Tab (tab.ts) is the client's Store. It falls back on
 // the thin store (../thin.ts), which asks the silos, while the node loads or if the node cannot run.
 
-import type { Offline } from "../client.js";
+import { settingsKey } from "../calls.js";
+import { type Offline, socketKey } from "../client.js";
+import { filesOf } from "../files/database.js";
+import { DeviceFiles } from "../files/device.js";
+import { Uploader } from "../files/uploader.js";
 import { addressesOf, tokenOf } from "../http.js";
+import type { ThinStore } from "../thin.js";
 import { built, type NodeFiles } from "./files.js";
 import { BrowserLine, type Connect } from "./line.js";
 import { lockName } from "./locks.js";
@@ -33,11 +38,15 @@ export interface OfflineOptions extends StoreName {
   keep?: number | undefined;
   /** How many bytes of changes may wait for the silos. The default is 64 MiB. */
   maxPending?: number | undefined;
+  /** How many bytes of shown files stay on the device, each counted as at least 64 KiB. The default is 256 MiB. Uploads do not count. */
+  maxFiles?: number | undefined;
   /** STUN and TURN servers, by which friends in different networks connect. The default is none. */
   iceServers?: RTCIceServer[] | undefined;
   /** The default is what the Vite plugin has built. */
   node?: NodeFiles | undefined;
 }
+
+const defaultKeep = 30 * 24 * 3600_000;
 
 /** The name of the database and of the channel. It begins the names of locks. */
 function storeOf({ user, app = "" }: StoreName): string {
@@ -48,7 +57,7 @@ function storeOf({ user, app = "" }: StoreName): string {
 
 /** The option `offline` of `createClient`: variables and views then live in the browser, and all tabs of the user share them. */
 export function offline(options: OfflineOptions): Offline<OfflineStore> {
-  const { user, keep = 0, maxPending = 0, iceServers = [], node = built } = options;
+  const { user, keep = 0, maxPending = 0, maxFiles = 256 << 20, iceServers = [], node = built } = options;
   const store = storeOf(options);
   if (!node) throw new TypeError("There is no node. Add martinelli() of @martinelli/client/vite to Vite's plugins, or set the option node");
   return (thin, client) => {
@@ -70,7 +79,11 @@ export function offline(options: OfflineOptions): Offline<OfflineStore> {
     };
     const { relay } = node;
     const connect: Connect | undefined = relay && ((port, life) => relay(port, iceServers, life));
-    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install, connect), client.timeout, user);
+    const { socket } = thin as Partial<ThinStore>;
+    const hasStorage = "indexedDB" in globalThis && typeof document !== "undefined" && "locks" in navigator;
+    const files = socket && hasStorage ? new DeviceFiles(store, user, { bytes: maxFiles, time: keep || defaultKeep }) : undefined;
+    const tab = new Tab(thin, new BrowserLine(settings, () => tokenOf(client), install, connect), client.timeout, user, files);
+    if (socket && files) new Uploader(files, { [settingsKey]: client, [socketKey]: socket }, socket, tab);
     protectUnsentChanges(tab);
     return tab;
   };
@@ -96,7 +109,7 @@ function protectUnsentChanges(tab: Tab): void {
   });
 }
 
-/** Deletes a user's store, with the changes that wait. It closes the store in all tabs first. */
+/** Deletes a user's store, with its files and the changes that wait. It closes the store in all tabs first. */
 export async function erase(name: StoreName): Promise<void> {
   const store = storeOf(name);
   const channel = new BroadcastChannel(store);
@@ -106,16 +119,20 @@ export async function erase(name: StoreName): Promise<void> {
   tell();
   try {
     await navigator.locks.request(lockName(store, "office"), async () => {
-      await new Promise((resolve, reject) => {
-        const request = indexedDB.deleteDatabase(store);
-        request.onsuccess = resolve;
-        request.onerror = () => reject(request.error ?? new Error(`The browser has not deleted the database ${store}`));
-      });
+      await Promise.all([store, filesOf(store)].map(deleteDatabase));
       await eraseJournal(store);
     });
   } finally {
     channel.close();
   }
+}
+
+function deleteDatabase(name: string): Promise<unknown> {
+  return new Promise((resolve, reject) => {
+    const request = indexedDB.deleteDatabase(name);
+    request.onsuccess = resolve;
+    request.onerror = () => reject(request.error ?? new Error(`The browser has not deleted the database ${name}`));
+  });
 }
 
 /** Deletes the write-ahead file of package cluster/edge/store. Its worker may take a moment to end. */

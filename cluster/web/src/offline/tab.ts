@@ -22,6 +22,7 @@
 
 import type { Json } from "../codec.js";
 import { fromProblem, MartinelliError, notify } from "../errors.js";
+import type { DeviceFiles } from "../files/device.js";
 import { sourceOf, type Target } from "../protocol.js";
 import { type CallOptions, sleep } from "../retry.js";
 import { type Change, counts, type Source, type Store } from "../store.js";
@@ -86,9 +87,14 @@ export class Tab implements OfflineStore {
   #failure: MartinelliError | undefined;
   status = loading;
   readonly user: string | undefined;
+  /** The user's saved files and copies of files. They count in the status, but the node knows nothing of them. */
+  readonly files: DeviceFiles | undefined;
 
-  constructor(thin: Store, line: Line, timeout?: number, user?: string) {
+  constructor(thin: Store, line: Line, timeout?: number, user?: string, files?: DeviceFiles) {
     this.user = user;
+    this.files = files;
+    files?.listen(() => this.#filesChanged());
+    if (files) files.onLost = (uploads) => this.#clearing.lose(uploads);
     this.#thin = thin;
     this.#timeout = timeout;
     this.requests = new Requests(line);
@@ -171,7 +177,32 @@ export class Tab implements OfflineStore {
   }
 
   flush(options?: CallOptions): Promise<void> {
-    return this.#clearing.check(this.#flush(options));
+    return this.#clearing.check(Promise.all([this.#flush(options), this.#flushFiles(options)]));
+  }
+
+  async #flushFiles(options?: CallOptions): Promise<void> {
+    const { files } = this;
+    if (!files) return;
+    await files.refresh(); // Another tab may have just saved a file.
+    const saved = new Set(files.waiting.map(({ version }) => version));
+    if (saved.size === 0) return;
+    await bounded(this.#limits(options), (resolve, reject) => {
+      const stop = files.listen(() => {
+        if (files.waiting.some(({ version }) => saved.has(version))) return;
+        stop();
+        if (files.life.aborted) reject(closedError());
+        else resolve(null);
+      });
+      return () => {
+        stop();
+        return "not-run";
+      };
+    });
+  }
+
+  /** A client that has no uploads gets no statuses from its files. */
+  #filesChanged(): void {
+    if (this.files?.waiting.length || this.status.pending !== (this.#node?.pending ?? 0)) this.#tellStatus();
   }
 
   async #flush(options?: CallOptions): Promise<void> {
@@ -199,8 +230,10 @@ export class Tab implements OfflineStore {
     return this.#command({ op: "handBack" });
   }
 
-  startOver(): Promise<void> {
-    return this.#command({ op: "startOver" });
+  async startOver(): Promise<void> {
+    // First, because uploads go out as soon as the node is online.
+    if (["WentBack", "OtherCluster"].includes(this.status.error?.code ?? "")) await this.files?.startOver();
+    await this.#command({ op: "startOver" });
   }
 
   close(): void {
@@ -210,6 +243,7 @@ export class Tab implements OfflineStore {
   /** Watchers get the error, if there is one. */
   #close(error?: MartinelliError): void {
     this.#life.abort();
+    this.files?.close();
     for (const topic of this.#topics.values()) {
       topic.failReaders(closedError());
       topic.end(error);
@@ -472,9 +506,9 @@ export class Tab implements OfflineStore {
       state: this.#state(),
       error,
       storageError: storage ? fromProblem(storage) : this.#clearing.loss,
-      waits: waits || undefined,
+      waits: waits || this.files?.waits,
       unsaved,
-      pending,
+      pending: pending + (this.files?.waiting.length ?? 0),
       refused,
     };
     for (const listener of this.#listeners) notify(() => listener(this.status));

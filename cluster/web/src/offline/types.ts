@@ -25,11 +25,11 @@ export interface OfflineStatus {
    * Otherwise it is "Lost" once changes have gone with a deleted database, until the client closes. `data.changes` counts them.
    */
   readonly storageError?: MartinelliError | undefined;
-  /** Why a change is not handed in, a variable is not shared, or what a friend has sent does not show. */
+  /** Why a change or a saved file is not handed in, a variable is not shared, or what a friend has sent does not show. */
   readonly waits?: string | undefined;
   /** How many writes of this tab are not in the database yet. They may be lost if the tab closes. */
   readonly unsaved: number;
-  /** How many changes of all tabs wait in the database for the silos. */
+  /** How many changes and saved files of all tabs wait on the device for the silos. */
   readonly pending: number;
   /** How many changes are in {@link Refusals}. */
   readonly refused: number;
@@ -89,7 +89,10 @@ export interface OfflineStore extends Store {
   release(...refs: Source[]): Promise<void>;
   /** Makes changes that are stored, authorized and applied all or none. The function must not be async. */
   group(make: (group: Group) => undefined, options?: CallOptions): Promise<void>;
-  /** Waits until the silos have applied or refused all changes so far. It fails once with "Lost" if some went with a deleted database. */
+  /**
+   * Waits until the silos have applied or refused all changes and saved files so far. It fails once with "Lost" if some went with a
+   * deleted database.
+   */
   flush(options?: CallOptions): Promise<void>;
   /** Makes refused changes again. It skips those that are no longer in {@link Refusals}. */
   redo(...refusals: Refusal[]): Promise<void>;
@@ -97,7 +100,7 @@ export interface OfflineStore extends Store {
   dismiss(...refusals: Refusal[]): Promise<void>;
   /** After the error "WentBack", gives the silos the changes of this database that they lack. */
   handBack(): Promise<void>;
-  /** After "WentBack" or "OtherCluster", takes the silos' state as it is. Pending changes become refusals. */
+  /** After "WentBack" or "OtherCluster", takes the silos' state as it is. Pending changes and saved files become refusals. */
   startOver(): Promise<void>;
 }
 

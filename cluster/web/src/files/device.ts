@@ -1,0 +1,172 @@
+// The files of an offline store, as one tab sees them. `offline()` (../offline/index.ts) makes a DeviceFiles for each client. All tabs of
+// a user share the database (database.ts), and tell each other on a BroadcastChannel which file's uploads have changed. uploader.ts
+// sends the uploads, and watch.ts shows them. The WebAssembly node knows nothing of files.
+import type { HttpClient } from "../calls.js";
+import type { Client } from "../client.js";
+import { fromProblem, MartinelliError, notify, type Problem } from "../errors.js";
+import { onAbort } from "../retry.js";
+import type { FileRef } from "../schema.js";
+import { type CopyLimits, FileDatabase, fileId, filesOf, type Upload } from "./database.js";
+
+/** A saved file that the silos have not stored. It stays on the device until `retry` or `dismiss`. */
+export interface RefusedUpload {
+  /** Identifies it, for example as the `key` of a list item. */
+  readonly id: string;
+  readonly file: FileRef;
+  /** Its code is "Denied", "TooLarge", "FileQuota" or "FileChanged", among others. */
+  readonly error: MartinelliError;
+  /** The contents, as they were saved. */
+  readonly blob: Blob;
+  /** Makes it a waiting upload again. */
+  retry(): Promise<void>;
+  /** Deletes it from the device. */
+  dismiss(): Promise<void>;
+}
+
+/** The listeners of all clients. One that is called for another client's file only looks at its own again. */
+const fileListeners = /* @__PURE__ */ new Map<string, Set<() => void>>();
+
+/** Calls the listener when this device has changed a file, until the signal aborts. */
+export function onFileChange(file: string, listener: () => void, signal: AbortSignal): void {
+  const listeners = fileListeners.get(file) ?? new Set();
+  fileListeners.set(file, listeners.add(listener));
+  onAbort(signal, () => listeners.delete(listener) && listeners.size === 0 && fileListeners.delete(file));
+}
+
+export function fileChanged(file: string): void {
+  for (const listener of [...(fileListeners.get(file) ?? [])]) listener();
+}
+
+/** Returns the files of a client's offline store. There are none without that option, or where the platform has no IndexedDB. */
+export function deviceOf(client: HttpClient): DeviceFiles | undefined {
+  return (client as Partial<Client<{ files?: DeviceFiles }>>).offline?.files;
+}
+
+export class DeviceFiles {
+  readonly user: string;
+  readonly database: FileDatabase;
+  /** The uploads of all tabs that wait for the silos, oldest first. */
+  waiting: readonly Upload[] = [];
+  refused: readonly RefusedUpload[] = [];
+  /** Why an upload of this tab has failed, and will be repeated. */
+  waits: string | undefined;
+  /** Is told how many waiting uploads were in a database that the browser has deleted. */
+  onLost: ((uploads: number) => void) | undefined;
+
+  readonly #name: string;
+  readonly #channel: BroadcastChannel;
+  readonly #life = new AbortController();
+  readonly #listeners = new Set<() => void>();
+  #refreshing: Promise<void> = Promise.resolve();
+  /** It aborts when the client is closed, or the store is erased. */
+  readonly life = this.#life.signal;
+
+  constructor(store: string, user: string, limits: CopyLimits) {
+    this.user = user;
+    this.#name = filesOf(store);
+    this.database = new FileDatabase(this.#name, limits, () => this.#deleted());
+    this.#channel = new BroadcastChannel(this.#name);
+    this.#channel.onmessage = ({ data }: MessageEvent<string>) => void this.refresh().then(() => fileChanged(data));
+    void this.refresh();
+    this.database.evict().catch(() => undefined); // The next copy that is kept evicts too.
+  }
+
+  /** Calls the listener after each change of `waiting`, `refused` or `waits`. */
+  readonly listen = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  };
+
+  close(): void {
+    this.#life.abort();
+    this.#channel.close();
+    this.database.close();
+    this.#set([], []);
+  }
+
+  async save({ target }: FileRef, blob: Blob): Promise<void> {
+    const file = fileId(target);
+    await this.database.add({ version: crypto.randomUUID(), file, target }, blob);
+    await this.changed(file);
+  }
+
+  /** Deletes the waiting uploads of a file, and waits until no tab sends one. */
+  async cancel(file: string): Promise<void> {
+    for (const upload of this.waiting) if (upload.file === file) await this.database.delete(upload);
+    await this.changed(file);
+    await navigator.locks.request(this.lockOf(file), () => undefined);
+  }
+
+  /** Refuses the waiting uploads, and deletes the copies. They belong to a cluster that the silos no longer are. */
+  async startOver(): Promise<void> {
+    const problem: Problem = {
+      name: "StartedOver",
+      detail: "The device has started over. Retry the upload if it is still needed",
+      fate: "unknown",
+    };
+    await this.database.evict(0);
+    for (const upload of this.waiting) {
+      await this.database.update(upload, { problem });
+      await this.changed(upload.file);
+    }
+  }
+
+  /** Names the Web Lock of the tab that sends a file. */
+  lockOf(file: string): string {
+    return `${this.#name} ${file}`;
+  }
+
+  /** Tells all tabs that the database has changed for a file. */
+  async changed(file: string): Promise<void> {
+    if (!this.life.aborted) this.#channel.postMessage(file);
+    await this.refresh();
+    fileChanged(file);
+  }
+
+  /** Reads the uploads again. If the database fails, the lists stay as they are. */
+  refresh(): Promise<void> {
+    this.#refreshing = this.#refreshing.then(() => this.#read()).catch(() => undefined);
+    return this.#refreshing;
+  }
+
+  async #read(): Promise<void> {
+    const uploads = await this.database.uploads();
+    const refused = await Promise.all(uploads.map((upload) => this.#refusalOf(upload)));
+    if (this.life.aborted) return;
+    this.#set(
+      uploads.filter(({ problem }) => !problem),
+      refused.filter((one) => one !== undefined),
+    );
+  }
+
+  async #refusalOf(upload: Upload): Promise<RefusedUpload | undefined> {
+    const { version: id, file, target, problem } = upload;
+    if (!problem) return undefined;
+    const known = this.refused.find((one) => one.id === id && one.error.message === problem.detail);
+    if (known) return known;
+    const stored = await this.database.reread(upload);
+    const retry = () => this.database.update(upload, { problem: undefined, replaces: undefined }).then(() => this.changed(file));
+    const dismiss = () => this.database.delete(upload).then(() => this.changed(file));
+    return stored && { id, file: { target }, error: fromProblem(problem), blob: stored.blob, retry, dismiss };
+  }
+
+  #set(waiting: readonly Upload[], refused: readonly RefusedUpload[]): void {
+    this.waiting = waiting;
+    if (waiting.length === 0) this.waits = undefined;
+    if (refused.length !== this.refused.length || refused.some((one, i) => one !== this.refused[i])) this.refused = refused;
+    for (const listener of [...this.#listeners]) notify(listener);
+  }
+
+  #deleted(): void {
+    const lost = this.waiting;
+    if (lost.length > 0) this.onLost?.(lost.length);
+    const files = [...lost.map(({ file }) => file), ...this.refused.map(({ file }) => fileId(file.target))];
+    this.#set([], []);
+    files.forEach(fileChanged);
+  }
+}
+
+export function noStorage(cause: unknown): MartinelliError {
+  const message = `The device cannot store the file (${String(cause)}). Free some space, or save it again when the device is online`;
+  return new MartinelliError({ code: "NoStorage", message, fate: "not-run", cause });
+}
