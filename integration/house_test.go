@@ -173,6 +173,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/hosts"},
 	{path: "cluster/silo/internal/requests"},
 	{path: "cluster/silo/internal/edges"},
+	{path: "cluster/silo/internal/deletions"},
 	{path: "cluster/silo/internal/operations"},
 	{path: "cluster/silo/internal/reports"},
 	// Roots.

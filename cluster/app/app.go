@@ -20,12 +20,12 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
-// Config is what an application consists of. Only Silo.Grains is required.
+// Config is what an application consists of. Only its grains are required, in Packages or in Silo.Grains.
 type Config struct {
 	// Silo has the grains and the rules. A page, an API and a login require rules. A variable of the environment that is set
 	// replaces its field.
 	Silo silo.Config
-	// Serve names what the API serves, as silo.APIConfig.Serve does. Default: there is no API.
+	// Serve names what the API serves, as silo.APIConfig.Serve does. Default: only what Packages serve.
 	Serve []string
 	// Page is what vite build has written, with index.html at its root. It requires OIDC_ISSUER, and must not change while the
 	// server runs. Default: there is no page.
@@ -36,6 +36,8 @@ type Config struct {
 	// Routes adds handlers of your own, when the silo serves. No rule guards them or the calls that they make. Who checks the
 	// login of a request, and returns the principal as rules see it. Without a login it refuses everybody. Default: none.
 	Routes func(s *silo.Silo, mux *http.ServeMux, who func(*http.Request) (principal string, err error))
+	// Packages names each Go package of the application once. They add to Silo.Grains, Silo.Rules and Serve.
+	Packages []Package
 }
 
 // Main runs the command that os.Args names, and ends the process. The exit code is 0 after success or an orderly stop, 2 for an
@@ -69,6 +71,7 @@ func exitCode(err error) int {
 // run is Main without the process: it carries out the command that args names. help and verify need no settings.
 func run(ctx context.Context, c Config, args []string, getenv func(string) string, out io.Writer) error {
 	var command func(*settings) error
+	withoutYes := slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == "--yes" })
 	switch {
 	case len(args) == 0:
 		command = func(s *settings) error { return s.serve(ctx) }
@@ -76,6 +79,10 @@ func run(ctx context.Context, c Config, args []string, getenv func(string) strin
 		command = func(s *settings) error { return s.backUp(ctx, out) }
 	case len(args) == 2 && args[0] == "restore":
 		command = func(s *settings) error { return s.restore(args[1], out) }
+	case args[0] == "status" && (len(args) == 1 || len(args) == 2 && args[1] == "--json"):
+		command = func(s *settings) error { return s.status(ctx, len(args) == 2, out) }
+	case args[0] == "erase" && len(withoutYes) == 2:
+		command = func(s *settings) error { return s.erase(ctx, withoutYes[1], len(withoutYes) < len(args), out) }
 	case len(args) == 2 && args[0] == "verify":
 		return verify(args[1], out)
 	case slices.Contains([]string{"help", "-h", "-help", "--help"}, args[0]):
@@ -93,10 +100,13 @@ func run(ctx context.Context, c Config, args []string, getenv func(string) strin
 
 func usage() string {
 	text := fmt.Sprintf(`Usage:
-  %[1]s              run the server
-  %[1]s backup       back up the running server into BACKUPS
-  %[1]s verify DIR   check the integrity of a backup
-  %[1]s restore DIR  create DATA from a backup
+  %[1]s                        run the server
+  %[1]s status [--json]        show the health of the running server; fails unless everything works
+  %[1]s erase PRINCIPAL|EMAIL  show whose account that is
+  %[1]s erase PRINCIPAL --yes  delete that account, and erase its data now
+  %[1]s backup                 back up the running server into BACKUPS
+  %[1]s verify DIR             check the integrity of a backup
+  %[1]s restore DIR            create DATA from a backup
 
 Environment variables:`, filepath.Base(os.Args[0]))
 	for _, v := range envVars {

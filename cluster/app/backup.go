@@ -1,18 +1,13 @@
 package app
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
-	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
@@ -28,14 +23,8 @@ import (
 // backup and the schedule connect to the running silo over its own port, as an administrator. Package backups manages the
 // directory.
 
-// operate connects to the silo of these settings, as siloctl would.
-func (s *settings) operate(ctx context.Context) (backups.Operator, error) {
-	c := s.Silo
-	return cluster.Operate(ctx, cluster.Config{
-		Silos: cmp.Or(c.Advertise, c.Listen), TLS: c.TLS, TrustNetwork: c.TrustNetwork, MaxMessage: c.MaxMessage, HeapFloor: -1,
-		Logger: slog.New(slog.DiscardHandler),
-	}, c.Secret)
-}
+// operate connects the schedule to the silo.
+func (s *settings) operate(ctx context.Context) (backups.Operator, error) { return s.connect(ctx) }
 
 func (s *settings) directory() backups.Directory {
 	return backups.Directory{Path: s.backups, Space: backups.DiskSpace}
@@ -60,24 +49,14 @@ func (s *settings) backUp(ctx context.Context, out io.Writer) error {
 	if s.backups == "" {
 		return settingError("BACKUPS", "it is not set, and says where the backup goes")
 	}
-	if s.keepsSecret() {
-		if err := s.readSecret(); err != nil {
-			return settingError("DATA", "%w. Run the command with the settings and the account of the server", err)
+	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
+		path, err := s.directory().TakeManual(ctx, admin) // After a signal, it removes what it has written.
+		if path == "" {
+			return err
 		}
-	}
-	ctx, release := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM) // so that it removes what it has written
-	defer release()
-	admin, err := s.operate(ctx)
-	if err != nil {
-		return err
-	}
-	defer admin.Close()
-	path, err := s.directory().TakeManual(ctx, admin)
-	if path == "" {
-		return err
-	}
-	_, unprinted := fmt.Fprintln(out, path)
-	return errors.Join(err, unprinted)
+		_, unprinted := fmt.Fprintln(out, path)
+		return errors.Join(err, unprinted)
+	})
 }
 
 // verify is the command verify.

@@ -4,15 +4,18 @@
 //
 // The program has these commands:
 //
-//	app              serves until SIGINT or SIGTERM
-//	app backup       backs up the running server into BACKUPS, and prints the new directory
-//	app verify DIR   reads a whole backup
-//	app restore DIR  restores DATA from a backup, if it is missing or empty
-//	app help         lists the settings
+//	app                        serves until SIGINT or SIGTERM
+//	app status [--json]        shows the health of the running server, and exits with 1 unless everything works
+//	app erase PRINCIPAL|EMAIL  shows whose account that is
+//	app erase PRINCIPAL --yes  deletes that account, and waits for its erasure: see silo.Accounts
+//	app backup                 backs up the running server into BACKUPS, and prints the new directory
+//	app verify DIR             reads a whole backup
+//	app restore DIR            restores DATA from a backup, if it is missing or empty
+//	app help                   lists the settings
 //
 // It serves these paths at the address in the setting HTTP:
 //
-//	/api/    silo.Silo.API, if Config.Serve names something
+//	/api/    silo.Silo.API, if Config.Serve or Config.Packages names something
 //	/edge    silo.Silo.Edges, with OIDC_ISSUER. Devices cannot begin transactions
 //	/login/  the page's requests to package login, with OIDC_ISSUER
 //	/        Config.Page

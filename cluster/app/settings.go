@@ -40,6 +40,7 @@ var envVars = []struct{ name, example, field, about string }{
 	{"BACKUPS", "/var/backups/app", "", "the directory for backups; by default, none are taken"},
 	{"BACKUP_EVERY", "24h", "", "the interval between backups; this is the default"},
 	{"BACKUP_KEEP", "7", "", "how many backups are kept; this is the default"},
+	{"ERASE_EVERY", "1h", "Accounts.Every", "the least time between two erasures of deleted accounts; this is the default"},
 	{"LIVE_VALUES", "true", "", "shows stored values on the live page"},
 	{"PAGE_ELSEWHERE", "true", "", "responds with HTTP 421 instead of the page, so that martinelli dev forwards the request to Vite"},
 	{"LISTEN", "10.0.0.1:7000", "Listen", "the address at which other silos and siloctl reach this silo; default 127.0.0.1:7000"},
@@ -167,6 +168,7 @@ func (e *environment) secret(name string) string {
 // readSettings reports all variables that are wrong at once. It changes nothing on disk.
 func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	e := &environment{get: getenv}
+	c = c.withPackages()
 	c.Silo = e.silo(c.Silo)
 	s := &settings{
 		Config: c, http: e.address("HTTP", "127.0.0.1:8080"), monitor: e.address("MONITOR", "127.0.0.1:9090"),
@@ -209,6 +211,9 @@ func (e *environment) silo(c silo.Config) silo.Config {
 		c.DistantZones = e.flag("DISTANT_ZONES")
 	}
 	c.Secret = cmp.Or(e.secret("MARTINELLI_SECRET"), c.Secret)
+	if e.get("ERASE_EVERY") != "" {
+		c.Accounts.Every = e.period("ERASE_EVERY", "1h")
+	}
 	c.Region = e.region(c.Region)
 	c.Rejoin = c.Rejoin || c.Join != ""
 	if dir := e.get("CERTS"); dir != "" {

@@ -163,6 +163,9 @@ type Config struct {
 	// end. Default: none.
 	Services []Service
 
+	// Accounts says what grains.DeleteAccount erases. Default: that call is refused.
+	Accounts Accounts
+
 	// MaxMessage is the largest size in bytes of a call's arguments, of its result, and of one change of a variable,
 	// all encoded. It must be the same on all nodes. Each connection holds more memory if it is larger. Default 1
 	// MiB.

@@ -66,6 +66,7 @@ func (s *run) host(context.Context) (err error) {
 		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
 		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
+		Accounts: accountDeleter{s.silo},
 	}); err != nil {
 		return err
 	}
@@ -105,7 +106,9 @@ func (s *run) host(context.Context) (err error) {
 		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
 		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease, Directory: directory,
+		Accounts: s.silo.accounts,
 	}))
+	s.health.Watch(s.admin.Load().Deleter.Examine)
 	balancer := balance.Start(balance.Config{
 		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, Grains: s.hosts.Grains, Every: s.config.BalanceEvery,
 		Rest: s.hosts.Rest,
@@ -245,6 +248,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.life.Go(s.hosts.FinishDeletions)
 	s.life.Go(s.admin.Load().FollowErasures)
 	s.life.Go(s.admin.Load().ShareLogins)
+	s.life.Go(s.admin.Load().Deleter.Run)
 	s.hosts.StartIndexes()
 	s.hosts.StartBackfill()
 	s.hosts.Files.Start()

@@ -67,6 +67,9 @@ func (s *run) asMember() view.Member {
 	if files.StoreIn(s.silo.kinds) != nil {
 		m.Versions = append(m.Versions, files.Version)
 	}
+	if !s.silo.accounts.IsZero() {
+		m.Versions = append(m.Versions, s.silo.accounts.Version())
+	}
 	if s.config.BalanceEvery > 0 {
 		m.Versions = append(m.Versions, view.BalanceVersion())
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/findings"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/deletions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/rules"
@@ -56,6 +57,7 @@ type server struct {
 	log      *slog.Logger
 	kinds    map[string]wire.Kind
 	rules    *rules.Book // nil without Config.Rules
+	accounts deletions.Plan
 	build    builds.Build
 	warned   sync.Once // of how the build differs from earlier ones
 	prefixes sync.Map  // the EdgeConfig.Prefix of each handler, as keys
@@ -133,12 +135,17 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	if err != nil {
 		return nil, err
 	}
+	accounts, err := c.Accounts.plan(kinds)
+	if err != nil {
+		return nil, err
+	}
 	if c.DataDir == "" && c.Network == nil {
 		c.Logger.Warn("this silo has no DataDir: nothing that it keeps survives it", "silo", c.Advertise)
 	}
 	s := &server{
 		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), gone: make(chan struct{}),
+		accounts: accounts,
 	}
 	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))

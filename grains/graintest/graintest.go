@@ -105,6 +105,7 @@ type Config struct {
 	States                              state.Provider
 	Files                               seam.Provider
 	Services                            []silo.Service
+	Accounts                            silo.Accounts
 	Quota                               silo.Quota
 	QuotaOf                             func(principal string) silo.Quota
 }
@@ -164,7 +165,7 @@ func (c *Cluster) configure(i int, config Config) {
 		IdleAfter: config.IdleAfter, ReaderPause: config.ReaderPause, Authorize: config.Authorize, Streams: config.Streams,
 		AuthorizeRead: config.AuthorizeRead, AuthorizeEvents: config.AuthorizeEvents, AuthorizeRanges: config.AuthorizeRanges,
 		Rules: config.Rules, Friends: config.Friends,
-		States: config.States, Files: config.Files, Services: config.Services,
+		States: config.States, Files: config.Files, Services: config.Services, Accounts: config.Accounts,
 		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
 		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery,
 	}

@@ -3,6 +3,7 @@ package rules
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -72,6 +73,16 @@ type Rule struct {
 	admit func(ctx context.Context, key string) (allows, error)
 	// parts returns what the request gives and what it takes away. It is nil if the rule decides about whole requests.
 	parts func(ctx context.Context) (given, taken []any, err error)
+}
+
+// Kinds returns the names of the kinds that some rules are about, in their order. [Admin] and [Others] name none.
+func Kinds(all []Rule) (names []string) {
+	for _, r := range all {
+		if r.kind != "" && !slices.Contains(names, r.kind) {
+			names = append(names, r.kind)
+		}
+	}
+	return names
 }
 
 // allows decides about one part of a request.

@@ -25,6 +25,10 @@ type Erase struct {
 	Ledger int `json:"ledger,omitempty"`
 	// Found is what those steps have found of the one grain of a StepDelete.
 	Found []Found `json:"found,omitempty"`
+	// Principal is that of a StepAliases or a StepEndLogin.
+	Principal string `json:"principal,omitempty"`
+	// Stores are kinds of files of which a StepPurge purges all deleted records.
+	Stores []string `json:"stores,omitempty"`
 }
 
 // Found is a record of a grain in a ledger.
@@ -54,6 +58,12 @@ const (
 	StepLogins  EraseStep = "logins"  // each silo of another region drops the erased logins; release 0.4 makes a survey instead
 )
 
+// The steps with which the deletion of an account begins.
+const (
+	StepAliases  EraseStep = "aliases"   // any silo lists the principals that the person has in linked regions
+	StepEndLogin EraseStep = "end-login" // a silo that hosts logins ends the login and the sessions
+)
+
 // Erased answers an Erase.
 type Erased struct {
 	// Of a survey: the silo's own store, and the addresses of all that belong to the cluster, by store.
@@ -69,6 +79,8 @@ type Erased struct {
 	Remains []string `json:"remains,omitempty"`
 	// Regions answers a sweep and a StepRegions. It is nil unless the cluster is linked with others, or was.
 	Regions *OtherRegions `json:"regions,omitempty"`
+	// Aliases answers a StepAliases.
+	Aliases []string `json:"aliases,omitempty"`
 }
 
 // OtherRegions is cluster.RegionErasure, which describes the fields.

@@ -25,6 +25,10 @@ type Request struct {
 	Region *RegionOrder `json:"region,omitempty"`
 	// ForRegion is a step by which a silo carries out the erasure of another region. It has no keys.
 	ForRegion EraseStep `json:"forRegion,omitempty"`
+
+	Accounts *AccountsOrder `json:"accounts,omitempty"`
+	// ForAccounts is a step by which a silo deletes accounts.
+	ForAccounts *Erase `json:"forAccounts,omitempty"`
 }
 
 // RegionOrder changes what a region is linked with, or shares.
@@ -105,9 +109,10 @@ type Reply struct {
 	Ledgers int             `json:"ledgers,omitempty"` // beside ledger 0
 	Keys    [][]byte        `json:"keys,omitempty"`    // sorted
 	// Values are those of a Load, as the ledger would store them. A record that was never written is nil.
-	Values [][]byte `json:"values,omitempty"`
-	Puts   []Done   `json:"puts,omitempty"`
-	Erased *Erased  `json:"erased,omitempty"`
+	Values   [][]byte         `json:"values,omitempty"`
+	Puts     []Done           `json:"puts,omitempty"`
+	Erased   *Erased          `json:"erased,omitempty"`
+	Accounts *DeletedAccounts `json:"accounts,omitempty"`
 
 	// Ordered says that a RegionOrder is carried out. An older silo answers as if it had been asked for the schemas.
 	Ordered bool `json:"ordered,omitempty"`

@@ -48,6 +48,7 @@ type Config struct {
 	Variables  *variables.Host
 	Policy     *access.Policy
 	Revoker    wire.Revoker
+	Accounts   wire.AccountDeleter
 	Invalid    func(field, reason string) error // makes a *silo.ConfigError
 	Streams    streams.Config
 	Limits     grainhost.Config // the limits and interceptors of grains; Open adds the rest
@@ -115,7 +116,7 @@ func Open(c Config) (*Hosts, error) {
 	s.Engine = engine.Engine{
 		Route: s.Grains.Call, Variables: s.Variables, Flows: views{s}, Blocks: s.Blocks, Kinds: s.Kinds, Outgoing: s.Limits.Outgoing, Observers: &s.Observers,
 		Log:     events.Serve(s.Deletions),
-		Deleter: s, Revoker: s.Revoker, MaxMessage: s.MaxMessage,
+		Deleter: s, Revoker: s.Revoker, Accounts: s.Accounts, MaxMessage: s.MaxMessage,
 	}
 	s.openLetters()
 	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})

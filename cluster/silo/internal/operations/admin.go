@@ -15,6 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/deletions"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/feeds"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/hosts"
@@ -54,19 +55,25 @@ type Config struct {
 	SetAside       func() []string   // lists the directories that Config.Rejoin has left
 
 	// As in silo.Config.
-	Lease time.Duration
+	Lease    time.Duration
+	Accounts deletions.Plan
 }
 
 // Admin carries out the orders that require a member of a cluster.
 type Admin struct {
 	Config
+	// Deleter deletes accounts.
+	Deleter *deletions.Deleter
+
 	purging chan struct{} // one: a lock, held while files are replaced
 	swept   commit.Vector // the erasures of other regions for which FollowErasures has dropped the kept replies
 }
 
 // New returns the Admin of an incarnation. It starts nothing.
 func New(c Config) *Admin {
-	return &Admin{Config: c, purging: make(chan struct{}, 1)}
+	s := &Admin{Config: c, purging: make(chan struct{}, 1)}
+	s.Deleter = deletions.New(c.Accounts, c.Hosts, s)
+	return s
 }
 
 // IsRetired says that nobody needs to wait for the variables of a dead member: it has handed them over, or was removed.

@@ -18,6 +18,8 @@
 //	purge     replaces this silo's files that may still have the bytes (erase_purge.go)
 //	regions   says which other regions have yet to confirm (erase_regions.go)
 //
+// A silo drives the same steps for other regions and for deleted accounts (erase_steps.go, erase_accounts.go).
+//
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:

@@ -41,10 +41,12 @@ type erasing struct {
 	grains []wire.ID
 	// families are the global ones in which another region may have erased a variable. It does not tell the keys.
 	families []string
+	// ofAccounts says that a silo has sent the step for deleted accounts, and no administrator.
+	ofAccounts bool
 }
 
-func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase) (_ records.Erased, err error) {
-	e := &erasing{Admin: s, order: order}
+func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase, ofAccounts bool) (_ records.Erased, err error) {
+	e := &erasing{Admin: s, order: order, ofAccounts: ofAccounts}
 	var kinds []string
 	for _, g := range order.Grains {
 		id := wire.NewID(g.Kind, string(g.Key))
@@ -57,10 +59,11 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		e.grains, kinds = append(e.grains, id), append(kinds, g.Kind)
 	}
 	switch {
-	case len(e.grains) > records.MostErased:
+	case len(e.grains) > records.MostErased && !ofAccounts:
 		return e.Erased, refusal{fmt.Errorf("an erasure may have %d keys", records.MostErased)}
 	case !s.Hosts.Blocks.Deletes():
 		return e.Erased, refusal{errors.New("a silo has a release that cannot erase. Finish the upgrade, or remove that silo")}
+	case ofAccounts: // The silo that has sent the step logs the whole batch.
 	case order.Step != records.StepSurvey && order.Step != records.StepCheck && order.Step != records.StepFind && order.Step != records.StepRegions:
 		slices.Sort(kinds)
 		s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator erases", "step", string(order.Step), "kinds", slices.Compact(kinds), "keys", len(e.grains),
@@ -86,7 +89,12 @@ func (s *Admin) erase(ctx context.Context, from actor.Peer, order records.Erase)
 		}
 	case records.StepRegions:
 		err = e.describeRegions(ctx)
+	case records.StepAliases:
+		err = e.findAliases(ctx)
+	case records.StepEndLogin:
+		err = e.endLogin(ctx)
 	case records.StepPurge:
+		e.Store = string(s.Self.ID)
 		err = e.purge(ctx)
 		s.Feeds.Erase(e.grains) // the replicas have caught up
 	default:
@@ -134,7 +142,7 @@ func (e *erasing) delete(ctx context.Context, id wire.ID, onlyCheck bool) error 
 		return err
 	}
 	if len(outside) > 0 {
-		e.Remains = append(e.Remains, fmt.Sprintf("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind()))
+		e.remainsOutside("the states of %s are deleted at their provider, whose own files and logs may still have them: clean those with its tools", id.Kind())
 	}
 	return e.Hosts.Grains.Erase(ctx, id, func(by state.Owner) error {
 		if err := e.checkSettled(ctx, k, id, numbers); err != nil { // the grain may have run since the check

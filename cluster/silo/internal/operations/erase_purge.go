@@ -108,7 +108,7 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.Hosts.Pages.Settle(ctx); err != nil {
 		return err
 	}
-	if err := e.Ledgers.Stores.Purge(ctx, e.grains, e.lookups()...); err != nil {
+	if err := e.Ledgers.Stores.Purge(ctx, e.grains, append(e.lookups(), e.order.Stores...)...); err != nil {
 		return err
 	}
 	for _, r := range all {

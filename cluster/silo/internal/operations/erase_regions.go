@@ -1,22 +1,17 @@
 package operations
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
-	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -157,7 +152,7 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 	// The command that asked for an erasure here replaces this region's files itself, and reports on them.
 	foreign := slices.DeleteFunc(slices.Clone(due), func(one commit.Serial) bool { return one.Origin == r.ID.Origin() })
 	if began = !r.Purged.Covers(foreign); began {
-		if _, err := s.stepAtAll(ctx, records.StepSurvey); err != nil { // while a silo is down, the work of the others is in vain
+		if _, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey}); err != nil { // while a silo is down, the work of the others is in vain
 			return false, err
 		}
 		if err := s.purgeAll(ctx, foreign); err != nil {
@@ -172,7 +167,7 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
 	if !s.swept.Covers(erasures) { // callers notice each sweep, so a repetition makes none
 		if s.Ledgers.Ledger.HasDeleted(builtin.Logins) {
-			if _, err := s.stepAtAll(ctx, records.StepLogins); err != nil {
+			if _, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepLogins}); err != nil {
 				return err
 			}
 		}
@@ -181,54 +176,13 @@ func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
 		}
 		s.swept = erasures
 	}
-	purged, err := s.stepAtAll(ctx, records.StepPurge)
+	purged, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepPurge})
 	if err != nil {
 		return err
 	}
-	now, err := s.stepAtAll(ctx, records.StepSurvey)
+	now, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
 	if err == nil && !maps.Equal(purged, now) {
 		err = errors.New("silos have started or fetched a ledger meanwhile")
 	}
 	return err
-}
-
-// stepAtAll has one silo after the other make a step, and returns the stamp of each store.
-func (s *Admin) stepAtAll(ctx context.Context, step records.EraseStep) (stamps map[string]string, _ error) {
-	stamps = map[string]string{}
-	for store, addr := range (&erasing{Admin: s}).stores() {
-		done, err := s.stepAt(ctx, addr, step)
-		switch {
-		case err != nil:
-			return nil, fmt.Errorf("silo %s: %w", addr, err)
-		case done.Store != store:
-			return nil, fmt.Errorf("silo %s: its former store %s is still a member", addr, store)
-		case len(done.Remains) > 0:
-			return nil, errors.New(strings.Join(done.Remains, "; "))
-		}
-		stamps[store] = done.Stamp
-	}
-	return stamps, nil
-}
-
-// stepAt has the silo at an address make one step of another region's erasure.
-func (s *Admin) stepAt(ctx context.Context, addr string, step records.EraseStep) (records.Erased, error) {
-	limit := link.DefaultTimeout
-	if step != records.StepSurvey {
-		limit = purgeTime
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if addr == s.Self.Addr {
-		return s.eraseForRegion(ctx, step)
-	}
-	request, _ := json.Marshal(records.Request{ForRegion: step}) // a text
-	var reply records.Reply
-	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceRecords, request)
-	if err == nil {
-		err = json.Unmarshal(b, &reply)
-	}
-	if err != nil || reply.Erased == nil {
-		return records.Erased{}, cmp.Or(err, errors.New(cmp.Or(reply.Refusal, reply.Detail, "its release has no regions")))
-	}
-	return *reply.Erased, nil
 }

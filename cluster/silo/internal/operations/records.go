@@ -41,11 +41,13 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 			return nil, err
 		}
 	}
-	// Any silo may send Events and ForRegion. The request is then cut down to that field, so it can order nothing else.
+	// Any silo may send Events, ForRegion and ForAccounts. The request is then cut down to that field, so it can order nothing else.
 	if r.Events != nil { // applications delete events, also in a cluster that has no administrators
 		r = records.Request{Events: r.Events}
 	} else if r.ForRegion != "" && from.Silo {
 		r = records.Request{ForRegion: r.ForRegion}
+	} else if r.ForAccounts != nil && from.Silo {
+		r = records.Request{ForAccounts: r.ForAccounts}
 	} else if !isAdmin {
 		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
@@ -94,7 +96,12 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Puts, err = putting{s, r.Check.Rule, from, true}.putAll(ctx, r.Check.Records)
 	case r.Erase != nil:
 		reply.Erased = new(records.Erased)
-		*reply.Erased, err = s.erase(ctx, from, *r.Erase)
+		*reply.Erased, err = s.erase(ctx, from, *r.Erase, false)
+	case r.ForAccounts != nil:
+		reply.Erased = new(records.Erased)
+		*reply.Erased, err = s.erase(ctx, from, *r.ForAccounts, true)
+	case r.Accounts != nil:
+		reply.Accounts, err = s.orderAccounts(ctx, from, *r.Accounts)
 	case r.ForRegion != "":
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.eraseForRegion(ctx, r.ForRegion)

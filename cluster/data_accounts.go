@@ -1,0 +1,56 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+)
+
+// DeletedAccounts lists the accounts that grains.DeleteAccount has deleted, and that are not erased yet.
+//
+//	Count    int              // of all such accounts
+//	Accounts []DeletedAccount // the oldest 100
+type DeletedAccounts = records.DeletedAccounts
+
+// DeletedAccount is an account that awaits its erasure.
+//
+//	Principal string
+//	Deleted   time.Time
+//	Due       time.Time // the earliest time of its batch
+//	Urgent    bool      // Data.DeleteAccount waits for it
+//	Obstacle  string    // why the last attempt has failed; empty if it only waits for its batch
+type DeletedAccount = records.DeletedAccount
+
+// DeletedAccounts says which accounts await their erasure, and what each waits for.
+func (d *Data) DeletedAccounts(ctx context.Context) (DeletedAccounts, error) {
+	return d.orderAccounts(ctx, "list", records.AccountsOrder{})
+}
+
+// DeleteAccount is grains.DeleteAccount for an administrator. It has the erasure begin without delay, and returns nil when
+// all silos have finished it. If that attempt fails, the error wraps [ErrNotErased] and says why. The cluster then keeps
+// retrying, as it does if ctx ends.
+func (d *Data) DeleteAccount(ctx context.Context, principal string) error {
+	list, err := d.orderAccounts(ctx, "delete", records.AccountsOrder{Principal: principal, Delete: true})
+	for err == nil && list.Count > 0 {
+		if a := list.Accounts[0]; !a.Urgent {
+			return fmt.Errorf("cluster: %w: %s. The login has ended, and the cluster keeps retrying", ErrNotErased, a.Obstacle)
+		}
+		if !backoff.Sleep(ctx, orderEvery) {
+			return fmt.Errorf("cluster: the login has ended, and the erasure continues: %w", context.Cause(ctx))
+		}
+		list, err = d.orderAccounts(ctx, "await", records.AccountsOrder{Principal: principal})
+	}
+	return err
+}
+
+func (d *Data) orderAccounts(ctx context.Context, order string, o records.AccountsOrder) (DeletedAccounts, error) {
+	reply, err := d.ask(ctx, order, cmp.Or(fmt.Sprintf("%.100s", o.Principal), "the deleted accounts"), "", records.Request{Accounts: &o})
+	if err != nil || reply.Accounts == nil {
+		return DeletedAccounts{}, cmp.Or(err, errors.New("cluster: a silo has a release that cannot delete accounts. Finish the upgrade"))
+	}
+	return *reply.Accounts, nil
+}

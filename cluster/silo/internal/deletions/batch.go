@@ -1,0 +1,260 @@
+package deletions
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+const (
+	// pollEvery is how often the silo in charge reads the queue. Retries use exponential backoff from there to longestBackoff.
+	pollEvery, longestBackoff = time.Second, time.Minute
+	// settleTime is how long an account waits at least, so that its user's last calls have ended. They could store data again.
+	settleTime = time.Minute
+	// takeOverTime is how long the silo that stored a request has to end the login itself.
+	takeOverTime = 2 * time.Second
+	// longestObstacle bounds the text of a stored error, in characters.
+	longestObstacle = 300
+)
+
+// Run finishes the deletions in the queue, until the incarnation ends.
+func (d *Deleter) Run() {
+	if d.plan.IsZero() {
+		return
+	}
+	life, pause := d.hosts.Life, pollEvery
+	var retryAt time.Time
+	life.Repeat(pollEvery, func() {
+		if !d.isInCharge() {
+			return
+		}
+		all, last, err := d.queue.read()
+		if err != nil || len(all) == 0 { // Examine reports the error.
+			return
+		}
+		if time.Now().Before(retryAt) && !slices.ContainsFunc(all, func(a account) bool { return a.Urgent }) {
+			return
+		}
+		if d.attempt(life.Context(), all, last) {
+			pause = pollEvery
+		} else {
+			retryAt, pause = time.Now().Add(pause), backoff.Next(pause, min(longestBackoff, max(d.plan.Every, pollEvery)))
+		}
+	})
+}
+
+// dueOf returns the earliest time of an account's batch. A time that a wrong clock has put far into the future does not count.
+func (d *Deleter) dueOf(a account, last batch) time.Time {
+	due := a.Deleted
+	if a.Urgent {
+		return due
+	}
+	for _, at := range []time.Time{a.Deleted.Add(min(settleTime, d.plan.Every)), last.Began.Add(d.plan.Every)} {
+		if at.After(due) && time.Until(at) <= 2*d.plan.Every {
+			due = at
+		}
+	}
+	return due
+}
+
+// attempt ends the logins that are left, and erases the accounts that are due. It says whether all of that has succeeded.
+func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
+	e := &erasure{Deleter: d, last: last}
+	var due []account
+	for _, a := range all {
+		switch at := d.dueOf(a, last); {
+		case !a.LoginEnded && time.Since(a.Deleted).Abs() > takeOverTime:
+			soon, cancel := link.Bounded(ctx)
+			e.passes(ctx, a, d.endLogin(soon, a.Principal, false))
+			cancel()
+		case a.LoginEnded && (at.Equal(a.Deleted) || !at.After(time.Now())):
+			due = append(due, a)
+		}
+	}
+	if len(due) == 0 {
+		return !e.failed
+	}
+	err := e.erase(ctx, due)
+	if errors.Is(err, errOvertaken) || ctx.Err() != nil {
+		return false
+	}
+	// If one of these writes fails, the next attempt repeats it.
+	if obstacle := textOf(err); obstacle != e.last.Obstacle {
+		_ = d.queue.updateBatch(ctx, e.last.Began, func(b *batch) { b.Obstacle = obstacle })
+	}
+	for _, a := range due {
+		if a.Urgent && err != nil {
+			_ = d.queue.update(ctx, a.Principal, func(a *account) { a.Urgent = false })
+		}
+	}
+	return err == nil && !e.failed
+}
+
+func textOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return strings.ToValidUTF8(fmt.Sprintf("%.*s", longestObstacle, err.Error()), "?")
+}
+
+// erasure is one attempt at a batch.
+type erasure struct {
+	*Deleter
+	last   batch
+	failed bool // an account was left out
+}
+
+// passes says whether err is nil. Otherwise it stores err as the obstacle of that account, which holds up no other.
+func (e *erasure) passes(ctx context.Context, a account, err error) bool {
+	if err == nil {
+		return true
+	}
+	if e.failed = true; a.Urgent || a.Obstacle != textOf(err) { // If this write fails, the next attempt repeats it.
+		_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Urgent, a.Obstacle = false, textOf(err) })
+	}
+	return false
+}
+
+// erase erases the accounts that can be erased. Its error concerns all of them.
+func (e *erasure) erase(ctx context.Context, due []account) error {
+	if err := e.checkBuilds(); err != nil {
+		return err
+	}
+	if _, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil {
+		return fmt.Errorf("an erasure needs every silo: %w", err)
+	}
+	due = slices.DeleteFunc(slices.Clone(due), func(a account) bool { return !e.passes(ctx, a, e.check(ctx, a)) })
+	due, err := e.deleteFiles(ctx, due)
+	if err != nil {
+		return err
+	}
+	// All silos get the keys of one round in a single message.
+	perRound := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*longestPrincipal))/(1+len(e.plan.Keyed)))
+	for round := range slices.Chunk(due, perRound) {
+		deleted, err := e.deleteKeys(ctx, round)
+		if err == nil && len(deleted) > 0 {
+			err = e.purge(ctx, deleted)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keysOf returns the keys of some accounts, apart from those of their files.
+func (e *erasure) keysOf(accounts ...account) (keys []records.Grain) {
+	hasLogins := slices.ContainsFunc(e.hosts.Self.Views.Current().Living(), func(m view.Member) bool { return m.Hosts(logins.UserKind) })
+	for _, a := range accounts {
+		for _, kind := range e.plan.Keyed {
+			keys = append(keys, records.Grain{Kind: kind, Key: []byte(a.Principal)})
+		}
+		if hasLogins && logins.IsPrincipal(a.Principal) && !slices.Contains(e.plan.Keyed, logins.UserKind) {
+			keys = append(keys, records.Grain{Kind: logins.UserKind, Key: []byte(a.Principal)})
+		}
+	}
+	return keys
+}
+
+// check says why an account cannot be erased now, such as a durable call that one of its grains has yet to make.
+func (e *erasure) check(ctx context.Context, a account) error {
+	for _, key := range e.keysOf(a) {
+		if _, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepCheck, Grains: []records.Grain{key}}); err != nil {
+			return fmt.Errorf("%s: %w", key.Kind, err)
+		}
+	}
+	return nil
+}
+
+// deleteFiles deletes the files of some accounts, and returns those of which no bytes are left.
+func (e *erasure) deleteFiles(ctx context.Context, accounts []account) ([]account, error) {
+	for _, store := range e.plan.Stores {
+		var owners []string
+		for _, a := range accounts {
+			owners = append(owners, a.Principal)
+		}
+		left, err := e.hosts.Files.DeleteOwned(ctx, store, owners)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", store, err)
+		}
+		accounts = slices.DeleteFunc(accounts, func(a account) bool { return !e.passes(ctx, a, left[a.Principal]) })
+	}
+	return accounts, nil
+}
+
+// deleteKeys deletes the grains and variables of some accounts, and returns those for which that has succeeded.
+func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted []account, _ error) {
+	keys, found := e.keysOf(accounts...), map[[2]string][]records.Found{}
+	nameOf := func(key records.Grain) [2]string { return [2]string{key.Kind, string(key.Key)} }
+	for ledger := range 1 + e.hosts.Ledgers.Layout.Count {
+		done, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepFind, Ledger: ledger, Grains: keys})
+		if err != nil {
+			return nil, err
+		}
+		for i, some := range done.Found {
+			found[nameOf(keys[i])] = append(found[nameOf(keys[i])], some...)
+		}
+	}
+	for _, a := range accounts {
+		var failure error
+		for _, key := range e.keysOf(a) {
+			if _, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepDelete, Grains: []records.Grain{key}, Found: found[nameOf(key)]}); err != nil {
+				failure = cmp.Or(failure, fmt.Errorf("%s: %w", key.Kind, err))
+			}
+		}
+		if !e.passes(ctx, a, failure) {
+			continue
+		}
+		if deleted = append(deleted, a); a.Obstacle != "" {
+			_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Obstacle = "" }) // It would only hide a later obstacle.
+		}
+	}
+	return deleted, nil
+}
+
+// purge removes the bytes of deleted accounts from all silos, and then takes the accounts out of the queue. Other users notice
+// these steps, so it first records the time from which the next batch waits.
+func (e *erasure) purge(ctx context.Context, accounts []account) error {
+	now := time.Now().UTC()
+	if err := e.queue.updateBatch(ctx, e.last.Began, func(b *batch) { *b = batch{Began: now} }); err != nil {
+		return err
+	}
+	e.last = batch{Began: now}
+	keys := e.keysOf(accounts...)
+	swept, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepSweep, Grains: keys, AwaitsRegions: true})
+	if err != nil {
+		return err
+	}
+	purged, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepPurge, Grains: keys, Stores: e.plan.Stores})
+	if err != nil {
+		return err
+	}
+	// A silo that has replaced its files may have received old ones from a silo that had not.
+	if stamps, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !maps.Equal(purged, stamps) {
+		return cmp.Or(err, errors.New("a silo has started or fetched a ledger during the last batch"))
+	}
+	for _, a := range accounts {
+		if err := e.queue.remove(ctx, a); err != nil {
+			return err
+		}
+	}
+	log := e.hosts.Self.Log
+	log.InfoContext(sparse.Always(ctx), "deleted accounts are erased", "accounts", len(accounts))
+	if swept.Regions != nil && len(swept.Regions.Linked) > 0 {
+		log.Warn("linked regions erase only the logins and global variables of these accounts. If they have other data there, delete the accounts there too",
+			"regions", swept.Regions.Linked)
+	}
+	return nil
+}

@@ -1,0 +1,149 @@
+package deletions
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// The queue is spread over a fixed number of records, because the ledger never deletes a record of the silos. If the
+// principal were the key, it would stay permanently.
+const shards, mostPerShard = 64, 500
+
+// account is a deleted account that awaits its erasure.
+type account struct {
+	Principal string    `json:"principal"`
+	Deleted   time.Time `json:"deleted"`
+	// LoginEnded says that the first part of the deletion is done.
+	LoginEnded bool `json:"loginEnded,omitempty"`
+	// Urgent says that an administrator waits for the next attempt, which then begins without delay.
+	Urgent bool `json:"urgent,omitempty"`
+	// Obstacle is why the last attempt has left this account out.
+	Obstacle string `json:"obstacle,omitempty"`
+}
+
+// batch describes the latest batch.
+type batch struct {
+	// Began is when a batch last reached the steps that other users notice.
+	Began time.Time `json:"began,omitzero"`
+	// Obstacle is why the last attempt has failed for all accounts.
+	Obstacle string `json:"obstacle,omitempty"`
+}
+
+var batchKey = commit.StateKey{Grain: wire.NewID("martinelli.account-batches", ""), State: wire.PlaceState}
+
+func shardKey(n uint64) commit.StateKey {
+	return commit.StateKey{Grain: wire.NewID("martinelli.deleted-accounts", strconv.FormatUint(n, 10)), State: wire.PlaceState}
+}
+
+// queue reads this silo's replica of ledger 0, and writes through the leader.
+type queue struct {
+	ledger *commit.Ledger
+	blocks *blocks.Coordinator
+}
+
+func decodeShard(value []byte) (all []account, err error) {
+	if len(value) > 0 {
+		err = json.Unmarshal(value, &all)
+	}
+	return all, err
+}
+
+func decodeBatch(value []byte) (b batch, err error) {
+	if len(value) > 0 {
+		err = json.Unmarshal(value, &b)
+	}
+	return b, err
+}
+
+// read returns the accounts, oldest first, and the latest batch.
+func (q queue) read() (all []account, _ batch, _ error) {
+	for n := range uint64(shards) {
+		_, value, _ := q.ledger.Get(shardKey(n))
+		some, err := decodeShard(value)
+		if err != nil {
+			return nil, batch{}, err
+		}
+		all = append(all, some...)
+	}
+	slices.SortStableFunc(all, func(a, b account) int { return a.Deleted.Compare(b.Deleted) })
+	_, value, _ := q.ledger.Get(batchKey)
+	last, err := decodeBatch(value)
+	return all, last, err
+}
+
+// swap changes the shard of a principal. at is the index of its account, or -1.
+func (q queue) swap(ctx context.Context, principal string, change func(all []account, at int) ([]account, error)) error {
+	return q.blocks.Swap(ctx, shardKey(xxh3.HashString(principal)%shards), func(stored []byte) ([]byte, error) {
+		all, err := decodeShard(stored)
+		if err == nil {
+			all, err = change(all, slices.IndexFunc(all, func(a account) bool { return a.Principal == principal }))
+		}
+		if err != nil || len(all) == 0 {
+			return nil, err
+		}
+		return json.Marshal(all)
+	})
+}
+
+var errFull = fmt.Errorf("too many accounts await their erasure. Check siloctl status, and try again after the next batch: %w", wire.ErrNotExecuted)
+
+// add adds an account, unless the queue has it.
+func (q queue) add(ctx context.Context, principal string) error {
+	return q.swap(ctx, principal, func(all []account, at int) ([]account, error) {
+		switch {
+		case at >= 0:
+			return all, nil
+		case len(all) >= mostPerShard:
+			return nil, errFull
+		}
+		return append(all, account{Principal: principal, Deleted: time.Now().UTC()}), nil
+	})
+}
+
+// update changes an account, if the queue has it.
+func (q queue) update(ctx context.Context, principal string, change func(*account)) error {
+	return q.swap(ctx, principal, func(all []account, at int) ([]account, error) {
+		if at >= 0 {
+			change(&all[at])
+		}
+		return all, nil
+	})
+}
+
+// remove removes an account, unless it has been erased and deleted again since it was read.
+func (q queue) remove(ctx context.Context, a account) error {
+	return q.swap(ctx, a.Principal, func(all []account, at int) ([]account, error) {
+		if at >= 0 && all[at].Deleted.Equal(a.Deleted) {
+			all = slices.Delete(all, at, at+1)
+		}
+		return all, nil
+	})
+}
+
+var errOvertaken = errors.New("another silo has begun a batch")
+
+// updateBatch changes the record of the latest batch. It fails with errOvertaken unless that still began at began.
+func (q queue) updateBatch(ctx context.Context, began time.Time, change func(*batch)) error {
+	return q.blocks.Swap(ctx, batchKey, func(stored []byte) ([]byte, error) {
+		b, err := decodeBatch(stored)
+		if err != nil {
+			return nil, err
+		}
+		if !b.Began.Equal(began) {
+			return nil, errOvertaken
+		}
+		change(&b)
+		return json.Marshal(b)
+	})
+}

@@ -1,0 +1,75 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+)
+
+// This file sends the steps of the erasures that a silo drives itself: those of other regions, and those of deleted accounts.
+// A request has either ForRegion or ForAccounts.
+
+// stepAtAll has one silo after the other make a step, and returns the stamp of each store.
+func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (stamps map[string]string, _ error) {
+	stamps = map[string]string{}
+	for store, addr := range (&erasing{Admin: s}).stores() {
+		done, err := s.stepAt(ctx, addr, r)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("silo %s: %w", addr, err)
+		case done.Store != store:
+			return nil, fmt.Errorf("silo %s: its former store %s is still a member", addr, store)
+		case len(done.Remains) > 0:
+			return nil, errors.New(strings.Join(done.Remains, "; "))
+		}
+		stamps[store] = done.Stamp
+	}
+	return stamps, nil
+}
+
+// stepAt has the silo at an address make one step. The error may be a refusal, or name another silo (elsewhere).
+func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (records.Erased, error) {
+	step, limit := r.ForRegion, link.DefaultTimeout
+	if r.ForAccounts != nil {
+		step = r.ForAccounts.Step
+	}
+	if step == records.StepPurge || step == records.StepLogins || step == records.StepSweep {
+		limit = purgeTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if addr == s.Self.Addr {
+		reply, err := s.answerRecords(ctx, actor.Peer{Addr: addr, Silo: true}, r)
+		if err != nil {
+			return records.Erased{}, err
+		}
+		return *reply.Erased, nil
+	}
+	request, _ := json.Marshal(r) // texts and bytes
+	var reply records.Reply
+	b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceRecords, request)
+	if err == nil {
+		err = json.Unmarshal(b, &reply)
+	}
+	switch {
+	case err != nil:
+		return records.Erased{}, err
+	case reply.Elsewhere != "":
+		return records.Erased{}, elsewhere(reply.Elsewhere)
+	case reply.Refusal != "":
+		return records.Erased{}, refusal{errors.New(reply.Refusal)}
+	case reply.Status == link.AdminDenied || reply.Erased == nil:
+		if reply.Status == link.AdminDenied { // An older silo takes the request for an administrator's.
+			reply.Detail = ""
+		}
+		return records.Erased{}, errors.New(cmp.Or(reply.Detail, "its release cannot make this erasure. Finish the upgrade"))
+	}
+	return *reply.Erased, nil
+}
