@@ -139,6 +139,9 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 // rebuild builds and restarts the server, or reports why it cannot. An error ends the session.
 func (s *session) rebuild(ctx context.Context) error {
 	began := time.Now()
+	if err := s.vite.showEdit(); err != nil {
+		return err
+	}
 	problem := s.update(ctx)
 	s.dataConflict, _ = errors.AsType[*dataConflict](problem)
 	switch {
@@ -147,7 +150,7 @@ func (s *session) rebuild(ctx context.Context) error {
 	case problem != nil:
 		return s.report(problem)
 	}
-	if err := s.vite.showBuild(s.generated.shared.hash()); err != nil {
+	if err := s.vite.showBuild(s.generated.nodeHash()); err != nil {
 		return err
 	}
 	s.say("ready after %.1f s", time.Since(began).Seconds())

@@ -28,6 +28,8 @@ type status struct {
 	Build int `json:"build"`
 	// Shared changes when the offline node must be built again.
 	Shared string `json:"shared"`
+	// Edited says that the files have changed since that build. A node that was compiled meanwhile may not fit Shared.
+	Edited bool `json:"edited"`
 	// Problem is why the latest change does not run, or "".
 	Problem string `json:"problem"`
 }
@@ -67,6 +69,14 @@ func (v *vite) showBuild(shared []byte) error {
 		return nil
 	}
 	v.status = status{Build: v.status.Build + 1, Shared: hex.EncodeToString(shared)}
+	return v.write()
+}
+
+func (v *vite) showEdit() error {
+	if v == nil {
+		return nil
+	}
+	v.status.Edited = true
 	return v.write()
 }
 

@@ -27,10 +27,7 @@ import (
 // saveTime is how long the steps of one save may take: many editors move the old file away, and then write the new one.
 const saveTime = 40 * time.Millisecond
 
-const (
-	lockFile      = "grain_gen.lock"
-	generatedFile = "grain_gen.go"
-)
+const lockFile = "grain_gen.lock"
 
 // watcher signals when the sources or the lock files of a module have changed.
 type watcher struct {
@@ -105,14 +102,14 @@ func (w *watcher) read() (inputs, error) {
 
 // inputs is what a module is built from.
 type inputs struct {
-	sources files // what people write
-	locks   files
-	shared  files // what the offline node depends on
+	sources   files // what people write
+	locks     files
+	generated files
 }
 
 // readInputs reads a module, and calls enter for each directory. It leaves out what cannot be read: the compiler reports that.
 func readInputs(root string, enter func(dir string)) inputs {
-	in := inputs{sources: files{}, locks: files{}, shared: files{}}
+	in := inputs{sources: files{}, locks: files{}, generated: files{}}
 	module := os.DirFS(root)
 	_ = fs.WalkDir(module, ".", func(dir string, entry fs.DirEntry, err error) error {
 		switch {
@@ -124,7 +121,7 @@ func readInputs(root string, enter func(dir string)) inputs {
 		enter(filepath.Join(root, dir))
 		pkg, _ := build.ImportDir(filepath.Join(root, dir), 0) // it skips tests, and the swap files of editors
 		for _, name := range slices.Concat(pkg.GoFiles, pkg.CgoFiles, pkg.IgnoredGoFiles, pkg.InvalidGoFiles) {
-			in.addGo(module, path.Join(dir, name), slices.Contains(pkg.GoFiles, generatedFile))
+			in.addGo(module, path.Join(dir, name))
 		}
 		for _, pattern := range pkg.EmbedPatterns {
 			in.addEmbedded(module, path.Join(dir, strings.TrimPrefix(pattern, "all:")), func(dir string) { enter(filepath.Join(root, dir)) })
@@ -137,7 +134,6 @@ func readInputs(root string, enter func(dir string)) inputs {
 	for _, name := range []string{"go.mod", "go.sum"} {
 		in.sources[name], _ = fs.ReadFile(module, name)
 	}
-	in.shared["go.mod"] = in.sources["go.mod"]
 	return in
 }
 
@@ -146,26 +142,16 @@ func isIgnored(dir string) bool {
 	return name[0] == '.' || name[0] == '_' || name == "node_modules" || name == "testdata" || dir == "vendor" || dir == "web"
 }
 
-// addGo adds a Go file: a generated one to shared, and any other to sources. If its package has generated code (hasGrains),
-// the package-level variables and constants of the file go to shared too.
-func (in inputs) addGo(module fs.FS, name string, hasGrains bool) {
+// addGo adds a Go file to generated or to sources.
+func (in inputs) addGo(module fs.FS, name string) {
 	text, err := fs.ReadFile(module, name)
 	if err != nil || strings.HasSuffix(name, "_test.go") {
 		return
 	}
-	file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.ParseComments|parser.SkipObjectResolution)
-	if ast.IsGenerated(file) {
-		in.shared[name] = text
-		return
-	}
-	in.sources[name] = text
-	if err != nil || !hasGrains {
-		return
-	}
-	for _, d := range file.Decls { // generated code lacks the options of variables
-		if d, ok := d.(*ast.GenDecl); ok && (d.Tok == token.VAR || d.Tok == token.CONST) {
-			in.shared[name] = append(in.shared[name], text[d.Pos()-file.FileStart:d.End()-file.FileStart]...)
-		}
+	if head, _ := parser.ParseFile(token.NewFileSet(), name, text, parser.ParseComments|parser.PackageClauseOnly); ast.IsGenerated(head) {
+		in.generated[name] = text
+	} else {
+		in.sources[name] = text
 	}
 }
 

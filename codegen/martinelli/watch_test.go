@@ -27,10 +27,10 @@ func TestWhatAnEditChanges(t *testing.T) {
 		{file: "list/list.go", text: list + "func (g *grain) Other() {}", sources: true},
 		{file: "list/list.go", text: string(bytes.Replace([]byte(list), []byte("return 1"), []byte("return 2"), 1)), sources: true},
 		{file: "list/list.go", text: string(bytes.Replace([]byte(list), []byte("Set(1)"), []byte("Set(2)"), 1)), sources: true, shared: true},
-		{file: "list/list.go", text: list + "const top = 3", sources: true, shared: true},
-		{file: "list/grain_gen.go", text: generated + "var x int", shared: true},
+		{file: "list/list.go", text: list + "var top = 3", sources: true, shared: true},
+		{file: "list/grain_gen.go", text: generated + "func Shared() {}", shared: true},
 		{file: "go.mod", text: "module shop2\n", sources: true, shared: true},
-		{file: "go.sum", text: "x", sources: true},
+		{file: "go.sum", text: "x", sources: true, shared: true},
 		{file: "new/deep/empty.go", sources: true},
 		{file: "mail/hello.txt", text: "x", sources: true},
 		{file: "mail/.hello.txt.swp"},
@@ -51,7 +51,7 @@ func TestWhatAnEditChanges(t *testing.T) {
 		require.NoError(t, files{c.file: []byte(c.text)}.write(dir))
 		after := readInputs(dir, func(string) {})
 		require.Equal(t, c.sources, !bytes.Equal(before.sources.hash(), after.sources.hash()), "sources: %+v", c)
-		require.Equal(t, c.shared, !bytes.Equal(before.shared.hash(), after.shared.hash()), "shared: %+v", c)
+		require.Equal(t, c.shared, !bytes.Equal(before.nodeHash(), after.nodeHash()), "shared: %+v", c)
 	}
 }
 

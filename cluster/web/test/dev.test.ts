@@ -61,6 +61,24 @@ test("a node that does not compile leaves the last good one, and is tried again"
   assert.equal(await follower.node(), "slot 1");
 });
 
+test("a node that was compiled during an edit is built again, also if the edit is undone", async () => {
+  const { follower, update } = begin();
+  void follower.update({ build: 1, shared: "a", problem: "" });
+  await follower.update({ build: 1, shared: "a", edited: true, problem: "" });
+  assert.deepEqual(await update(2, "a"), ["compile 0", "reload", "compile 1", "reload"]);
+  await follower.update({ build: 2, shared: "a", edited: true, problem: "" });
+  assert.deepEqual(await update(3, "a"), ["reload"]);
+});
+
+test("a follower that Vite has replaced compiles nothing more", async (t) => {
+  const { follower, update } = begin();
+  const file = path.join(mkdtempSync(path.join(tmpdir(), "martinelli-")), "status.json");
+  t.after(() => rmSync(path.dirname(file), { recursive: true }));
+  writeFileSync(file, JSON.stringify({ build: 1, shared: "a", problem: "" }));
+  follower.follow(file)();
+  assert.deepEqual(await update(1, "a"), []);
+});
+
 test("it follows a file that is replaced", async (t) => {
   const { world, follower } = begin();
   const file = path.join(mkdtempSync(path.join(tmpdir(), "martinelli-")), "status.json");

@@ -11,6 +11,8 @@ export interface Status {
   build: number;
   /** Changes when the node must be built again. */
   shared: string;
+  /** Whether the files have changed since that build. */
+  edited?: boolean;
   /** Why the latest change does not run, or "". */
   problem: string;
 }
@@ -28,7 +30,7 @@ export class Follower {
   readonly #viewers: Viewers;
   #status: Status = { build: 0, shared: "", problem: "" };
   /** The last good node. */
-  #node: { shared: string; slot: number; dir: string } | undefined;
+  #node: { shared: string | undefined; slot: number; dir: string } | undefined;
   #nodeProblem = "";
   /** One compilation at a time. */
   #work = Promise.resolve();
@@ -80,13 +82,16 @@ export class Follower {
 
   async #reload(): Promise<void> {
     if (this.#stopped) return;
-    const { shared } = this.#status;
+    const { build, shared } = this.#status;
     this.#nodeProblem = "";
     if (shared !== this.#node?.shared) {
       const slot = this.#node?.slot === 0 ? 1 : 0;
       this.#viewers.log("building the offline node. The page waits for it");
       try {
-        this.#node = { shared, slot, dir: await this.#compile(slot) };
+        const dir = await this.#compile(slot);
+        // The compiler may have read a later edit, which the user can still undo.
+        const isCertain = build === this.#status.build && !this.#status.edited;
+        this.#node = { shared: isCertain ? shared : undefined, slot, dir };
         this.#hasNode?.();
         this.#viewers.log("the offline node is ready");
       } catch (error) {
