@@ -378,7 +378,7 @@ var soleImporters = map[string][]string{
 	"gonum.org/v1/plot":                 {"samples/adcounter/cmd/adcounter", "samples/comments/cmd/demo", "integration/experiments", "integration/internal/chart"},
 	"github.com/coder/websocket":        {"cluster/session", "cluster/internal/api"},
 	"github.com/coreos/go-oidc":         {"cluster/login"},
-	"github.com/andybalholm/brotli":     {"codegen/wasm"},
+	"github.com/andybalholm/brotli":     {"codegen/wasm", "codegen/wasmc"},
 	"go.etcd.io/bbolt":                  {"cluster/edge/store"},
 	"github.com/robfig/cron":            {},
 	"time/tzdata":                       {"cluster/internal/cron"},

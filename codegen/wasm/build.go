@@ -56,7 +56,8 @@ func compile(ctx context.Context, pkg, file string, tags []string, added map[str
 	if _, err := writeOverlay(scratch, files); err != nil {
 		return err
 	}
-	if said, err := goCommand(ctx, "build", tags, append(flags, "-ldflags=-s -w", "-o", file, pkg)).CombinedOutput(); err != nil {
+	// A build id is a hash of the sources, so it would change the program after an edit of code that only silos run.
+	if said, err := goCommand(ctx, "build", tags, append(flags, "-ldflags=-s -w -buildid=", "-o", file, pkg)).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, bytes.TrimSpace(said))
 	}
 	return nil

@@ -3,6 +3,10 @@
 // It writes main.wasm, Go's loader, and main.wasm.br. Plain go build works too, but gives a larger download that has the code
 // of silos.
 //
+// Compression at the higher qualities is slow, so wasmc keeps the latest 16 results in martinelli/brotli below the user's cache
+// directory (see os.UserCacheDir). It always compiles, and uses a result only for a program with exactly the same bytes. The
+// program has line numbers, so it also changes if an edit moves its code to other lines. You may delete the cache at any time.
+//
 // # What a page contains
 //
 // Anybody can download main.wasm, and read its code and constants. Of the application it has:
@@ -120,7 +124,7 @@ func build(ctx context.Context, compile func() error, dir string, quality int, s
 	}
 	fmt.Fprintln(progress, "compressing...")
 	done := make(chan []byte, 1)
-	go func() { done <- wasm.Compress(program, quality) }()
+	go func() { done <- compress(program, quality) }()
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
