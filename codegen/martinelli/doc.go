@@ -39,15 +39,33 @@
 //
 // Outside of Linux a restart takes three seconds longer, because the silo waits for the lease of the last one.
 //
-// The offline node is built again if generated code, a package-level variable beside it, or go.mod has changed. Generated code
-// has a hash of the functions of views, so it changes with those, but not with the body of a grain's method. The page of dev has
-// no service worker: it works offline while it is open, but does not load offline.
+// The offline node is built again only after a change of go.mod, go.sum, or code that the node can run. That is the package-level
+// variables and init functions of the packages with generated code and of those that they import, with all the types, functions
+// and constants that these refer to. So adding or changing a grain's method does not build it. The page of dev has no service
+// worker: it works offline while it is open, but does not load offline.
 //
 // A fresh start moves the data directory, and each grain_gen.lock that refuses your change, into .martinelli/old-TIME. A new lock
 // file may give fields other numbers. So if a deployed server has data, restore the old file and write a migration.
 //
 // The server gets your environment, but dev sets or clears the variables that could connect it with a deployed one: HTTP, MONITOR,
 // DATA, LISTEN, JOIN, EXPECT, ZONE, DISTANT_ZONES, CERTS, BACKUPS and those of the login.
+//
+// # vendor
+//
+// An application that was made from a clone names that clone by its path. vendor copies Martinelli to third_party/martinelli, and
+// points the replace lines of go.mod there, also those for Martinelli's other modules. Commit both. The repository then builds on
+// any machine, and with a plain docker build. Go and npm download all other dependencies as usual.
+//
+// The copy has every package, the client's sources, the manual and the samples, but no tests. So a colleague can import another
+// package of Martinelli, and run go get and go mod tidy. After go mod vendor, all of these would still need the clone.
+//
+// To upgrade, name a newer clone. This replaces the whole copy, including any edits that you have made in it:
+//
+//	go tool martinelli vendor ../martinelli
+//
+// A comment in go.mod records the clone's commit. Of a git clone, vendor copies what git does not ignore, with uncommitted changes.
+// It then runs go mod tidy, and go mod vendor if the application has a vendor directory. The next dev or build updates the client
+// and the generated code.
 //
 // # test
 //
@@ -63,9 +81,11 @@
 // or GOFLAGS has -race, test prints a warning, and runs without exact replay and slow disks.
 package main
 
-// For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go or dev.go. All three work on a
-// project (project.go), and install its page with client.go. dev is one loop (session.serve) that waits for changed files
+// For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go, dev.go or vendor.go. All work on a
+// project (project.go), and the first three install its page with client.go.
+// dev is one loop (session.serve) that waits for changed files
 // (watch.go), builds, replaces the server (server.go) and tells Vite (vite.go). Browsers reach both through proxy.go.
+// node.go decides when the offline node is built again.
 // The subcommand test is in test.go and search.go, and builds on cluster/machine/replay.
 //
 // # Terms

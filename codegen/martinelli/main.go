@@ -18,6 +18,8 @@ const usage = `usage: martinelli new [flags] DIRECTORY   create an application
        go tool martinelli build [flags]   build one executable, with the web page embedded
        go tool martinelli test [flags] [PACKAGES]
                                           run graintest.Explore with exact replay (default: ./...)
+       go tool martinelli vendor [CLONE]  copy Martinelli into the application, which then builds without the clone.
+                                          To upgrade the copy, name a newer clone
 
 flags of new:
   --module PATH     the path of the Go module (default: example.com/ followed by the directory's name)
@@ -100,6 +102,11 @@ func parse(args []string) (subcommand, error) {
 		flags.StringVar(&c.file, "o", "", "")
 		flags.Func("target", "", c.setTarget)
 		return c, onlyFlags(flags, args[1:])
+	case "vendor":
+		if err := flags.Parse(args[1:]); err != nil || flags.NArg() == 0 {
+			return new(vendorCommand), err
+		}
+		return &vendorCommand{clone: flags.Arg(0)}, onlyFlags(flags, flags.Args()[1:])
 	case "test":
 		c := new(testCommand)
 		return c, c.parse(flags, args[1:])

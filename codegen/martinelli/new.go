@@ -84,6 +84,9 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("%w. The files are in %s: mend the cause, and run go mod tidy and go tool martinelli dev there", err, c.dir)
 	}
+	if from.clone != "" {
+		fmt.Fprintln(out, "\ngo.mod names the clone by its path. Before others build the application, run go tool martinelli vendor in it.")
+	}
 	fmt.Fprintf(out, "\n%s is ready, and its README.md says how to change it. Go to %s, and run:\n\n  go tool martinelli dev\n", p.name, c.dir)
 	return nil
 }

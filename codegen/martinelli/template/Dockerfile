@@ -1,5 +1,6 @@
 # docker build -t APP_NAME .
-# Until Martinelli is published, add a clone of it: --build-context martinelli=../martinelli
+# If go.mod names a clone of Martinelli, first run: go tool martinelli vendor
+# Or give the clone to each build: --build-context martinelli=../martinelli
 FROM scratch AS martinelli
 
 FROM golang:1.26 AS go
