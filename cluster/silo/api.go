@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/files"
 )
 
@@ -20,6 +21,8 @@ import (
 //	MaxBody         int           // bounds the JSON of a request, in bytes. Default: Config.MaxMessage
 //	Timeout         time.Duration // bounds a call. Default 30 seconds
 //	KeepKeys        time.Duration // how long an Idempotency-Key counts; all silos keep the answers in memory. Default 24 hours
+//	AddressTime     time.Duration // how long the signed address of a file lasts. Default 10 minutes
+//	Public          []string      // stores of files that callers without a login may read, if rules allow the empty principal
 type APIConfig = api.Config
 
 // API returns a handler that serves grains, variables, views, sagas and streams as JSON: by plain requests, by server-sent
@@ -40,6 +43,14 @@ func (s *Silo) API(who func(*http.Request) (principal string, err error), config
 	_, inDirectory := srv.config.Files.(*files.Directory)
 	return api.New(who, config, api.Silo{
 		Kinds: srv.config.Grains, MaxMessage: srv.config.MaxMessage, Host: srv.edgeHost, Logger: srv.log, Metrics: &srv.api, Engine: &srv.door,
-		Region: srv.regionForAPI(), FilesOnDisk: inDirectory || srv.config.Files == nil,
+		Region: srv.regionForAPI(), Secrets: srv.secretsForAPI, FilesOnDisk: inDirectory || srv.config.Files == nil,
 	})
+}
+
+// secretsForAPI returns what the present incarnation signs the addresses of files with, or nil while the silo does not serve.
+func (s *server) secretsForAPI() api.Secrets {
+	if r := s.serving.Load(); r != nil {
+		return edges.Addresses{Edges: r.edges}
+	}
+	return nil
 }

@@ -22,8 +22,8 @@ import (
 // Revoke returns when all silos have done that. It waits until ctx ends, or for 30 seconds if ctx has no end. After an error
 // some may not have, and it can be repeated. A grain calls [grains.Revoke].
 //
-// It also ends the principal's observers and iterators, and its grants for friends. It takes a few round trips, and rules
-// then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
+// It also ends the principal's observers, iterators, signed addresses of files and grants for friends. It takes a few round
+// trips, and rules then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
 //
 // Linked regions do the same when their links deliver the revocation, which follows this region's earlier global writes.
 // Revoke does not wait for them, but requires a majority of this region's silos.

@@ -49,6 +49,12 @@ type Config struct {
 	Timeout time.Duration
 	// KeepKeys is how long an Idempotency-Key counts. Every silo has the keys and their answers in memory. Default 24 hours.
 	KeepKeys time.Duration
+
+	// AddressTime is how long the signed address of a file lasts. Default 10 minutes.
+	AddressTime time.Duration
+	// Public names the stores of files that callers without a login may read, although who refuses them. Rules see them as the
+	// empty principal, so allow that with rules.Anybody.
+	Public []string
 }
 
 // Silo is what a handler requires of its silo.
@@ -58,6 +64,7 @@ type Silo struct {
 	Host       func() *gateway.Host // nil while the silo does not serve
 	Engine     wire.Engine          // the silo's own, for files
 	Region     func() Region        // is nil without global variables, and returns nil while the silo does not serve
+	Secrets    func() Secrets       // returns nil while the silo does not serve
 	Logger     *slog.Logger
 	Metrics    *Metrics
 	// FilesOnDisk says that uploads are streamed to a directory, so that they take little memory.
@@ -67,14 +74,16 @@ type Silo struct {
 type handler struct {
 	Config
 	Silo
-	reception  *gateway.Reception
-	table      *transcode.Table
-	shapes     front.Shapes
-	served     map[servedName]bool
-	iterators  sync.Map     // *resumableIterator by iteratorKey
-	endedBytes atomic.Int64 // the bytes of the iterators that have ended and can still resume
-	shutdowns  sync.Map     // by *http.Server, a context that its Shutdown ends
-	broken     error        // what is wrong with the arguments of New
+	reception    *gateway.Reception
+	withoutLogin *gateway.Reception // of the requests with a signed address, and of those for a public store
+	table        *transcode.Table
+	shapes       front.Shapes
+	served       map[servedName]bool
+	public       map[string]bool // by the kind of a store
+	iterators    sync.Map        // *resumableIterator by iteratorKey
+	endedBytes   atomic.Int64    // the bytes of the iterators that have ended and can still resume
+	shutdowns    sync.Map        // by *http.Server, a context that its Shutdown ends
+	broken       error           // what is wrong with the arguments of New
 }
 
 // servedName is a method of a kind. With the empty method it stands for anything of the kind.
@@ -83,7 +92,9 @@ type servedName struct{ kind, method string }
 // New returns the handler. Who is as for Silo.API.
 func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler {
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
-	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}}
+	c.AddressTime = cmp.Or(c.AddressTime, defaultAddressTime)
+	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{}}
+	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // No argument can be wrong.
 	h.reception, h.broken = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
 		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,
 	})
@@ -107,7 +118,7 @@ func (s *Silo) sweepKeys() {
 }
 
 func (h *handler) configure() error {
-	if h.MaxBody < 0 || h.Timeout < 0 || h.KeepKeys < 0 {
+	if h.MaxBody < 0 || h.Timeout < 0 || h.KeepKeys < 0 || h.AddressTime < 0 {
 		return errors.New("a limit of APIConfig is negative. Leave it zero for the default")
 	}
 	if len(h.Serve) == 0 {
@@ -118,7 +129,7 @@ func (h *handler) configure() error {
 			return fmt.Errorf("%q in APIConfig.Serve names nothing that can be served. %s", pattern, h.advice(pattern))
 		}
 	}
-	return nil
+	return h.publish()
 }
 
 // advice says what to do about a pattern that names nothing. Often only its package is wrong: no kind begins with "main".

@@ -35,7 +35,8 @@
 // All silos ask the same replica of a variable while that is up, so a caller reads its own writes. An increment or a splice
 // with an idempotency key is an atomic block. A watch of a view combines the changes of up to 200 ms.
 //
-// Requests about files are routed and counted here, and served by the host of package grains/files.
+// Requests about files are routed and counted here, and served by the host of package grains/files. A signed address
+// stands in for the login of a download: see addresses.go.
 //
 // Revoke ends sockets and server-sent events with Unavailable. The client may connect again, unless the login or a rule now
 // refuses it. Recheck covers watches.

@@ -90,7 +90,7 @@ func shareWithOrigin(w http.ResponseWriter, r *http.Request) (answered bool) {
 		return false
 	}
 	header.Set("Access-Control-Allow-Methods", getAndPost)
-	if _, isFile := fileOf(r); isFile {
+	if _, _, isFile := fileOf(r); isFile {
 		header.Set("Access-Control-Allow-Methods", fileMethods)
 	}
 	header.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
@@ -113,7 +113,10 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
-	v, done, err := h.reception.Visit(r)
+	if isSigned(r) {
+		return h.fileByAddress(w, r, to)
+	}
+	v, done, err := h.visit(r)
 	if err != nil {
 		return err
 	}
@@ -122,8 +125,8 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	if inner != nil && inner.Refusal != nil {
 		return inner.Refusal
 	}
-	if rest, isFile := fileOf(r); isFile {
-		return c.file(w, r, rest, to)
+	if _, _, isFile := fileOf(r); isFile {
+		return c.file(w, r, to)
 	}
 	if err := c.route(r, to); err != nil {
 		return err

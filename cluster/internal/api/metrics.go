@@ -28,7 +28,7 @@ type requestLabels struct {
 func (m *Metrics) count(r *front.Request, p *front.Problem) {
 	e := requestLabels{"other", 200}
 	switch r.Op { // A client must not choose a label.
-	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello", "upload", "download", "remove":
+	case "call", "read", "watch", "keys", "write", "publish", "events", "saga", "outcome", "observe", "hello", "upload", "download", "remove", "address":
 		e.op = r.Op
 	}
 	if p != nil {

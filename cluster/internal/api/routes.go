@@ -37,7 +37,7 @@ const (
 	usualPage = "50"
 )
 
-var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas or /files. "+
+var errNoRoute = front.Refuse(front.NotFound, "there is no such route. Paths begin with /grains, /variables, /views, /queries, /streams, /sagas, /files or /addresses. "+
 	"If the handler is mounted below a prefix, use http.StripPrefix")
 
 // noRoute says what is wrong with a path that begins with root.
@@ -59,7 +59,7 @@ func noRoute(root string) error {
 }
 
 // checkQuery refuses a parameter that would have no effect.
-func (c *caller) checkQuery(root string, to *route) error {
+func (h *handler) checkQuery(root string, to *route) error {
 	known := []string{"key"}
 	switch {
 	case root == "views" && to.Size != 0:
@@ -75,7 +75,7 @@ func (c *caller) checkQuery(root string, to *route) error {
 	}
 	for name, values := range to.query {
 		switch {
-		case slices.Contains(c.Query, name):
+		case slices.Contains(h.Query, name):
 		case !slices.Contains(known, name):
 			return front.Wrong(name, "this route has no such parameter, only %s. If your own code reads it, add it to APIConfig.Query", strings.Join(known, ", "))
 		case name == "key" && !to.keyInQuery && values[0] != to.Key:

@@ -56,7 +56,8 @@ type Config struct {
 // Edges holds the sessions of an incarnation.
 type Edges struct {
 	Config
-	tally friend.Tally
+	tally     friend.Tally
+	transfers transfers
 
 	revoked atomic.Bool // revocations of other regions may have arrived since endForeignTickets has last run
 	joining bool        // the ledger joins the states of another region; only applying uses it

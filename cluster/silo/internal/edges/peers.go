@@ -94,10 +94,10 @@ func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, erro
 }
 
 // EndTickets gives a principal other tickets, and tells its devices. The devices of a principal share their secrets, so the
-// ticket of one cannot end alone. Its certificates and grants for friends end too.
+// ticket of one cannot end alone. Its certificates and grants for friends end too, and so do its addresses of files.
 func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	_, key, err := s.Hosts.Blocks.Load(ctx, ledgers.PeerKeyRecord)
-	if err == nil && len(key) == 0 { // nobody has ever had a ticket
+	if err == nil && len(key) == 0 { // nobody has ever had a ticket or an address
 		return nil
 	}
 	if err == nil {

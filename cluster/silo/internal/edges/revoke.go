@@ -88,6 +88,9 @@ func (s *Edges) ServeRevoke(ctx context.Context, b []byte) ([]byte, error) {
 	if err == nil && r.Order == orderRelayed {
 		return nil, s.takeRelayed(r.About)
 	}
+	if err == nil && r.Order == orderRenewTickets && r.About.Key() != "" {
+		s.transfers.end(map[uint64]bool{gateway.HashOf(r.About.Key()): true})
+	}
 	host := s.hostForOrder()
 	if err != nil || host == nil {
 		return nil, err
@@ -110,6 +113,7 @@ func (s *Edges) endHashed(principals map[uint64]bool) {
 	}
 	is := func(principal string) bool { return principals[gateway.HashOf(principal)] }
 	s.Hosts.Grains.EndStreamsWhere(is) // Also without sessions here: one on another silo may read this silo's iterators.
+	s.transfers.end(principals)
 	for _, source := range s.Logins.Sources() {
 		source.(logins.Cache).ForgetWhere(is)
 	}

@@ -10,13 +10,22 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/stream"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/internal/albums"
 	"github.com/martinelli-go/martinelli/integration/internal/trips"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
 	"github.com/martinelli-go/martinelli/integration/internal/web/site"
 )
+
+func unlessBanned(ctx context.Context, r rules.Request[string]) (bool, error) {
+	banned, err := web.Banned.On(r).Contains(variable.WithLevel(ctx, variable.Majority), r.Principal)
+	return !banned, err
+}
 
 func main() {
 	config := silo.Config{Grains: web.Grains(), Rules: web.Rules(), Secret: "known to all who run these tests"}
@@ -25,12 +34,18 @@ func main() {
 	static := flag.String("static", "", "a directory of files to serve")
 	stdin := flag.Bool("stdin", false, "end when the standard input closes")
 	isTrips := flag.Bool("trips", false, "run the application of package trips")
+	files := flag.String("files", "", "a directory that all silos share; it adds the stores of package albums")
 	flag.StringVar(&config.DataDir, "data", "", "the data directory")
 	flag.StringVar(&config.Listen, "listen", "", "the address of the silo, if it is not alone")
 	flag.StringVar(&config.Join, "join", "", "the addresses of other silos")
 	flag.Parse()
 	if *isTrips {
 		config.Grains, config.Rules = trips.Grains(), trips.Rules()
+	}
+	if *files != "" {
+		config.Files = silo.FilesIn(*files)
+		config.Grains = slices.Concat(config.Grains, albums.Grains())
+		config.Rules = append(config.Rules, rules.Read(albums.Photos, unlessBanned), rules.Write(albums.Photos, unlessBanned))
 	}
 	if *stdin {
 		go func() {

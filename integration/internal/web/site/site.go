@@ -5,9 +5,13 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
+
+// addressTime is so short that a test can play a video for longer.
+const addressTime = 8 * time.Second
 
 // Who believes the bearer token, or else the cookie "user". It refuses "bad".
 func Who(r *http.Request) (string, error) {
@@ -24,8 +28,9 @@ func Who(r *http.Request) (string, error) {
 // Handler serves /api/ and /edge to pages of this machine, and the files of a directory unless that is "".
 func Handler(s *silo.Silo, static string) http.Handler {
 	origins := []string{"http://127.0.0.1:*", "http://localhost:*"}
+	config := silo.APIConfig{Serve: []string{"*"}, Origins: origins, AddressTime: addressTime}
 	mux := http.NewServeMux()
-	mux.Handle("/api/", http.StripPrefix("/api", s.API(Who, silo.APIConfig{Serve: []string{"*"}, Origins: origins})))
+	mux.Handle("/api/", http.StripPrefix("/api", s.API(Who, config)))
 	mux.Handle("/edge", s.Edges(Who, silo.EdgeConfig{Origins: origins}))
 	if static != "" {
 		mux.Handle("/", http.FileServer(http.Dir(static)))

@@ -1,0 +1,54 @@
+package edges
+
+import (
+	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/cluster/gateway"
+)
+
+// The signed addresses of files (package api) rest on the same records as the tickets of peers: the cluster's key, and the epoch
+// of each principal. So whatever ends a principal's tickets ends its addresses, also on a silo of release 0.4 or in a linked region.
+
+// Addresses implements api.Secrets.
+type Addresses struct{ *Edges }
+
+// Key returns the key of addresses. A restored cluster has another id, and so another key: its epochs may be older than a revocation.
+func (a Addresses) Key(ctx context.Context) ([]byte, error) {
+	key, err := a.PeerKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return hkdf.Key(sha256.New, key, nil, "martinelli-addresses/"+a.Self.Store.Cluster(), sha256.Size)
+}
+
+// Epoch returns the present epoch of a principal.
+func (a Addresses) Epoch(ctx context.Context, principal string) ([]byte, error) {
+	return a.ticketEpoch(ctx, principal)
+}
+
+// OnRevoke calls end when the sessions or the epoch of a principal end, until stop is called.
+func (a Addresses) OnRevoke(principal string, end func()) (stop func()) {
+	t := &transfer{gateway.HashOf(principal), end}
+	a.transfers.running.Store(t, nil)
+	return func() { a.transfers.running.Delete(t) }
+}
+
+// transfers are the running downloads by address. Revoke ends sessions before it changes the epoch, so a download that begins
+// between these steps has a new session and a valid address. The order that follows the change ends it.
+type transfers struct{ running sync.Map }
+
+type transfer struct {
+	principal uint64 // its gateway.HashOf
+	end       func()
+}
+
+func (all *transfers) end(principals map[uint64]bool) {
+	for key := range all.running.Range {
+		if t := key.(*transfer); principals[t.principal] {
+			t.end()
+		}
+	}
+}
