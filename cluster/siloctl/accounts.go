@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	deleteAccountHelp = `Ends the principal's login and sessions, and erases what silo.Config.Accounts names, as grains.DeleteAccount does.
-The erasure begins without delay. The application's own code does not run, so it removes no memberships.
+	deleteAccountHelp = `WHO is a principal. The command ends its login and sessions, and erases what silo.Config.Accounts names,
+as grains.DeleteAccount does. The erasure begins without delay. No code of the application runs, so it does not
+remove the user from teams, for example.
 
 The exit code is 0 only if all silos have finished. Otherwise the command says why, and the cluster keeps retrying.
 

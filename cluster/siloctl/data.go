@@ -39,7 +39,7 @@ var dataCommands = []dataCommand{
 	{"export", "FILE", "write a point-in-time snapshot of the stored values as JSON Lines or CSV", exportHelp, 1, 1, backupTimeout, exportFlags, export},
 	{"import", "FILE", "load states, sets, maps and registers from a JSON Lines or CSV file", importHelp, 1, 1, backupTimeout, importFlags, importFile},
 	{"erase", "KIND KEY…", "delete grains, runs and variables, and purge their data from the disks of all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
-	{"delete-account", "PRINCIPAL", "end a user's login, and erase the user's data now", deleteAccountHelp, 1, 1, backupTimeout, deleteAccountFlags, deleteAccount},
+	{"delete-account", "WHO", "end the login of a principal, and erase its data now", deleteAccountHelp, 1, 1, backupTimeout, deleteAccountFlags, deleteAccount},
 	{"deleted-accounts", "", "list the deleted accounts that await their erasure", deletedAccountsHelp, 0, 0, orderTimeout, func(*flag.FlagSet, *dataOptions) {}, deletedAccounts},
 }
 

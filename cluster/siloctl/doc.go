@@ -48,6 +48,8 @@
 //	siloctl export FILE          writes JSON Lines or CSV, from the cluster or from a backup; --entries: a map or a set as a table
 //	siloctl import FILE          loads such a file
 //	siloctl erase KIND KEY…      deletes grains, runs and variables, and purges their data from the disks of all silos
+//	siloctl delete-account WHO   ends the login of a principal, and erases its data now
+//	siloctl deleted-accounts     lists the deleted accounts that await their erasure
 //
 // One is about sagas, and acts as a client of the cluster:
 //
@@ -121,7 +123,7 @@ package main
 //
 //	commands                main.go         one cluster.Inspect, printed by table.go, flow.go, schema.go and turns.go
 //	orders                  orders.go       one call of a cluster.Operator; also backup.go and regions.go
-//	dataCommands            data.go         cluster.Data; also export.go, import.go and erase.go
+//	dataCommands            data.go         cluster.Data; also export.go, import.go, erase.go and accounts.go
 //	localCommands           backup.go       no connection
 //	dead-letters            deadletters.go  cluster.Operator
 //	migrations              migrations.go   cluster.Operator
