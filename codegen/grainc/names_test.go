@@ -79,3 +79,42 @@ func TestExportedNamesKeepTheirMeaning(t *testing.T) {
 	requireNames("admin", "Admin")
 	require.NotContains(t, read(t, dir, "api.ts"), "export const Items")
 }
+
+func TestStringConstantsBecomeAUnion(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	write(t, `package team
+import "context"
+import "github.com/martinelli-go/martinelli/grains"
+
+// Role says what a member may do.
+type Role string
+type Name string
+type Level string
+const (
+	Viewer Role = "a \"viewer\""
+	Admin Role = "admin"
+	Boss = Admin
+	secret Role = "unexported"
+	Untyped = "untyped"
+	High Level = "high"
+)
+type Member struct { Name Name; Role Role; Earlier []Role; Next *Role; Counts map[Role]bool; Level Level }
+type Team interface { grains.Keyed[string]; Add(ctx context.Context, m Member, as Role) error }
+`, dir, "team", "x.go")
+	write(t, "package zoo\n"+importVariable+"\nvar Level = variable.Set[string](\"level\")\n", dir, "zoo", "x.go")
+	code, _, errs := command(t, dir, "-ts", "api.ts", "./...")
+	require.Zero(t, code, errs)
+	for _, want := range []string{
+		"/** Role says what a member may do. */\n" + `export type Role = "a \"viewer\"" | "admin";`,
+		"  name: string;\n  role: Role | string;\n  earlier: (Role | string)[];\n  next: Role | string | null;\n",
+		"  counts: Record<string, boolean>;\n",
+		"add(m: Member, as: Role | (string & {}))",
+		"export const Level =", // the name that earlier releases gave it
+		`export type TeamLevel = "high";`,
+	} {
+		require.Contains(t, read(t, dir, "api.ts"), want)
+	}
+	code, _, errs = command(t, dir, "-check", "-ts", "api.ts", "./...")
+	require.Zero(t, code, errs)
+}

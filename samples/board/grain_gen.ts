@@ -3,6 +3,9 @@
 
 import * as $ from "@martinelli/client/schema";
 
+/** Role says what a member may do. */
+export type Role = "editor" | "owner" | "viewer";
+
 /** Card has the properties of a card. */
 export interface Card {
   title: string;
@@ -37,7 +40,7 @@ export interface BoardExport {
   id: string;
   name: string;
   /** empty if the user has left */
-  role: string;
+  role: Role | string;
   /** those that are assigned to the user */
   cards: Record<string, Card>;
   comments: Comment[];
@@ -81,6 +84,9 @@ const $Export: $.Codec<Export> = /* @__PURE__ */ $.struct<Export>(() => ({
   notices: $.array($Notice),
   offers: $.record($.string),
 }));
+
+/** Plan says whether a board is paid for. */
+export type Plan = "free" | "paid" | "paying";
 
 /** Attachment describes a file on a card. It is zero after Detach. */
 export interface Attachment {
@@ -216,19 +222,19 @@ export interface Board {
   /** Found makes the caller the owner of a new board with three columns. */
   found(name: string): Promise<void>;
   /** Offer asks a user to become a member. An open offer counts towards the plan's limit, and gives no rights. */
-  offer(user: string, role: string): Promise<void>;
+  offer(user: string, role: Role | (string & {})): Promise<void>;
   /** Accept makes the caller a member, with the role that was offered. */
   accept(): Promise<void>;
   /** Withdraw ends the offer to a user, if there is one. That user calls it to decline. */
   withdraw(user: string): Promise<void>;
   /** SetRole gives a member another role. */
-  setRole(user: string, role: string): Promise<void>;
+  setRole(user: string, role: Role | (string & {})): Promise<void>;
   /** Remove takes the board away from a member. */
   remove(user: string): Promise<void>;
   /** Forget is Remove and Withdraw for a user who is erased. The first member by name succeeds the last owner. */
   forget(user: string): Promise<boolean>;
   /** ChangePlan is for the steps of a purchase. It fails with ErrBought unless the board has the plan from. */
-  changePlan(from: string, to: string): Promise<void>;
+  changePlan(from: Plan | (string & {}), to: Plan | (string & {})): Promise<void>;
   /** Detach deletes the file of an entry of Attachments. */
   detach(key: string): Promise<void>;
 }
@@ -402,8 +408,10 @@ export const ErrLastOwner = /* @__PURE__ */ $.error("board.ErrLastOwner");
 //   Offers is samples/board.Offers
 //   OpenCards is samples/board.OpenCards
 //   Order is samples/board.Order
+//   Plan is samples/board.Plan
 //   Plans is samples/board.Plans
 //   Purchase is samples/board.Purchase
+//   Role is samples/board.Role
 //   Roles is samples/board.Roles
 //   Task is samples/board.Task
 //   Till is samples/board.Till

@@ -19,14 +19,15 @@ import (
 // App is what clients see of some packages.
 type App struct {
 	packages []*check.Model
-	docs     map[token.Pos]string // doc comments, by the positions of their names
-	module   string               // the path of the application's module
+	docs     map[token.Pos]string     // doc comments, by the positions of their names
+	source   map[string]*load.Package // the application's own packages, by path
+	module   string                   // the path of the application's module
 }
 
 // New describes the packages of models, which must have their numbers. serve has patterns as in silo.APIConfig.Serve.
 // Without patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
-	a, f := &App{docs: comments(program), module: program.Module}, filter{serve, make([]bool, len(serve))}
+	a, f := &App{docs: comments(program), source: program.Source, module: program.Module}, filter{serve, make([]bool, len(serve))}
 	for _, m := range models {
 		for _, i := range m.Impls {
 			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()

@@ -34,6 +34,7 @@ type tsFile struct {
 	taken      names
 	interfaces map[types.Type]string // the names of grain and observer interfaces
 	declared   map[string]string     // the names of types, by their identity
+	hasUnions  bool
 	// The types come first in the file, because references use their codecs at once.
 	types, references strings.Builder
 }
@@ -59,11 +60,18 @@ func (a *App) TypeScript(previous string) []byte {
 	return []byte(emit.Header + "/* eslint-disable */\n\nimport * as $ from \"@martinelli/client/schema\";\n" + s.types.String() + s.references.String() + list)
 }
 
-// tsFile writes the declarations of all packages.
+// tsFile writes the declarations of all packages. A first pass without unions gives out all other names. So a union never takes
+// a name that an earlier release has given to something else, even if the previous module is missing.
 func (a *App) tsFile(kept exports) *tsFile {
+	first := a.tsPass(kept, false).exporter
+	maps.Copy(first.given, first.kept)
+	return a.tsPass(first.given, true)
+}
+
+func (a *App) tsPass(kept exports, hasUnions bool) *tsFile {
 	e := a.newExporter(kept)
 	taken := e.scope("AsyncIterable", "Date", "Map", "Promise", "Record", "Uint8Array")
-	s := &tsFile{App: a, exporter: e, taken: taken, interfaces: map[types.Type]string{}, declared: map[string]string{}}
+	s := &tsFile{App: a, exporter: e, taken: taken, interfaces: map[types.Type]string{}, declared: map[string]string{}, hasUnions: hasUnions}
 	for _, m := range a.packages {
 		for _, i := range slices.Concat(m.Interfaces, m.Observers) {
 			s.interfaces[i.Type] = s.exporter.exportIn(s.taken, m, i.Name)
@@ -99,6 +107,9 @@ func (s *tsFile) methods(i *check.Interface) string {
 		var params, codecs []string
 		for n, p := range m.Params {
 			f, param := s.form(p.Type), m.JSON[n]
+			if union := s.union(p.Type); union != "" && i.Key != nil {
+				f.typ = union + " | (string & {})"
+			}
 			if slices.Contains(keywords, param) || !token.IsIdentifier(param) {
 				param = notInName.ReplaceAllString(param, "_") + "$"
 			}

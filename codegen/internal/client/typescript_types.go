@@ -12,7 +12,8 @@ import (
 
 // This file maps Go types to TypeScript. For each it gives a form: the TypeScript type, and an expression for the runtime's
 // codec that converts it from and to JSON. typescript.go calls tsFile.form. A struct or a recursive type X is declared on
-// first use, with its codec in the constant $X. All other types are written out where they are used.
+// first use, with its codec in the constant $X. typescript_unions.go declares string types with constants. All other types are
+// written out where they are used.
 
 // form is a Go type in TypeScript: its type there, and the expression for its codec.
 type form struct{ typ, codec string }
@@ -28,6 +29,9 @@ var basicForms = map[check.Class]form{
 
 // form returns the form of t, and declares t first if it needs a declaration.
 func (s *tsFile) form(t *check.Type) form {
+	if union := s.union(t); union != "" {
+		return form{union + " | string", "$.string"}
+	}
 	if _, ok := declared(t); !ok {
 		return s.unfolded(t)
 	}
@@ -84,7 +88,7 @@ func (s *tsFile) unfolded(t *check.Type) form {
 		return f.orNull()
 	case check.Slice, check.Array:
 		f := s.form(t.Elem)
-		if isNullable(t.Elem) {
+		if isNullable(t.Elem) || s.union(t.Elem) != "" {
 			f.typ = "(" + f.typ + ")"
 		}
 		return form{f.typ + "[]", call("array", f.codec)}
