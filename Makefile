@@ -140,12 +140,14 @@ test-wasm-builds: ## run the tests that build programs for WebAssembly, which ma
 TEMPLATE := codegen/martinelli/template
 NPM_BIN := cluster/web/node_modules/.bin
 TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx \
+	$(filter-out %/grain_gen.ts,$(wildcard samples/rental/web/*.ts samples/rental/web/*.tsx)) \
 	$(filter-out %/grain_gen.ts,$(wildcard $(TEMPLATE)/web/*.ts $(TEMPLATE)/web/*.tsx))
 
 .PHONY: web-tools
 web-tools: cluster/web/node_modules/.installed ## install the tools of the npm package in cluster/web
 	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
 	@ln -sfn ../../../cluster/web/node_modules samples/board/web/node_modules
+	@ln -sfn ../../../cluster/web/node_modules samples/rental/web/node_modules
 	@ln -sfn ../../../../cluster/web/node_modules $(TEMPLATE)/web/node_modules
 
 # The directory itself does not say that npm has finished: an interrupted install leaves it too.
@@ -211,6 +213,21 @@ demo-board: board-page ## serve a task board that works offline at http://127.0.
 test-board: board-page ## test the task board in two profiles of Chromium (SCREENSHOTS=/some/directory saves pictures)
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -timeout 20m ./samples/board/cmd/board
+
+.PHONY: rental-server
+rental-server: web-tools ## build the server of samples/rental, with its page, as bin/rental
+	cd samples/rental/web && node_modules/.bin/vite build
+	mkdir -p bin && $(GO) build -o bin/rental ./samples/rental
+
+.PHONY: demo-rental
+demo-rental: rental-server ## serve an equipment rental for several organisations at http://127.0.0.1:8080 (it keeps its data in bin/rental-data)
+	$(GO) build -o bin/rental-demo ./samples/rental/cmd/demo
+	@bin/rental-demo $(ARGS)
+
+.PHONY: test-rental
+test-rental: rental-server ## test the equipment rental in two profiles of Chromium (SCREENSHOTS=/some/directory saves pictures)
+	@.ci/chromium
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -timeout 20m ./samples/rental/cmd/demo
 
 .PHONY: test-browser
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
@@ -320,6 +337,7 @@ lint: ## check formatting, vet, staticcheck, and that generated code is fresh
 	$(GO) tool grainc -check ./samples/... ./integration/...
 	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
 	cd integration/internal/trips && $(GO) tool grainc -check -ts grain_gen.ts
+	cd samples/rental && $(GO) tool grainc -check -ts web/grain_gen.ts ./...
 	cd $(TEMPLATE) && $(GO) tool grainc -check -ts web/grain_gen.ts -openapi ../service/openapi.json ./...
 
 # These have files for browsers only.
@@ -344,7 +362,7 @@ lint-apart: ## check the two modules that import nothing of Martinelli, but Kube
 # The parts of make check-release. Each compiles something that the gate does not: for WebAssembly, with the race detector,
 # without the tag faults, an earlier release, or large dependencies of its own. The gate, .ci/run, adds one of them, which may take 15 minutes on two cores.
 # A long part has slices. SLICE is any number, and chooses one. The other parts ignore it.
-PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board plain modules releases first-hour server
+PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board rental plain modules releases first-hour server
 
 .PHONY: check-release
 check-release: ## run all that the gate .ci/run leaves out (PART=wasm: one of those that make parts lists; SLICE=2: a slice of a long one)
@@ -366,6 +384,7 @@ part-browser: test-browser
 part-demo: demo-edge demo-regions
 part-offline: test-offline
 part-board: test-board
+part-rental: test-rental
 # Applications are built without the tag faults.
 part-plain:
 	export GOFLAGS="$$GOFLAGS -tags="; mkdir -p bin && $(GO) build -o bin/wine-plain ./samples/wine/cmd/wine && bin/wine-plain
