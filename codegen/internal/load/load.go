@@ -105,13 +105,8 @@ type loader struct {
 // with them is in their Problems; the error is about the listing itself.
 func Load(ctx context.Context, dir string, patterns []string) (*Program, error) {
 	fset := token.NewFileSet()
-	cfg := &packages.Config{
-		Context: ctx, Dir: dir, Fset: fset,
-		Mode: packages.NeedName | packages.NeedFiles | packages.NeedCompiledGoFiles | packages.NeedImports |
-			packages.NeedDeps | packages.NeedModule,
-	}
 	// The root packages are those that match the patterns, and the one whose names the stubs use.
-	roots, err := packages.Load(cfg, append(slices.Clone(patterns), grainsPath)...)
+	roots, err := list(ctx, dir, append(slices.Clone(patterns), grainsPath))
 	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", strings.Join(patterns, " "), err)
 	}
