@@ -1,14 +1,17 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 )
 
@@ -72,8 +75,33 @@ func (p project) installPage(ctx context.Context) error {
 	return os.Remove(p.path("web", old[1]))
 }
 
+// npmInstall runs npm install, unless there is no package to add and nothing has changed since its last run.
 func (p project) npmInstall(ctx context.Context, packages ...string) error {
-	return p.run(ctx, "web", "npm", append([]string{"install", "--include=dev", "--no-audit", "--no-fund", "--loglevel=warn"}, packages...)...)
+	stamp := p.path("web", "node_modules", ".martinelli-installed")
+	if last, err := os.ReadFile(stamp); err == nil && len(packages) == 0 && bytes.Equal(last, p.npmState()) {
+		return nil
+	}
+	_ = os.Remove(stamp)
+	if err := p.run(ctx, "web", "npm", append([]string{"install", "--include=dev", "--no-audit", "--no-fund", "--loglevel=warn"}, packages...)...); err != nil {
+		return err
+	}
+	if exists(p.path("web", "package-lock.json")) { // Otherwise the page may belong to a workspace, whose files are elsewhere.
+		_ = os.WriteFile(stamp, p.npmState(), 0o644) // Without the stamp, npm only runs again.
+	}
+	return nil
+}
+
+// npmState is a hash of what the page asks for, and of what is installed. Some packages are for one system only.
+func (p project) npmState() []byte {
+	state := files{runtime.GOOS + "/" + runtime.GOARCH: nil}
+	for _, name := range []string{"package.json", "package-lock.json", ".npmrc", "node_modules/.package-lock.json"} {
+		state[name], _ = os.ReadFile(p.path("web", name)) // it may be missing
+	}
+	installed, _ := fs.Glob(os.DirFS(p.path("web")), "node_modules/[^.]*/*")
+	for _, name := range installed {
+		state[name] = nil
+	}
+	return state.hash()
 }
 
 // clientDependency returns where package.json takes the client from, or "".

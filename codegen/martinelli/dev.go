@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -167,7 +168,7 @@ func (s *session) update(ctx context.Context) error {
 		return err
 	}
 	program := s.spareProgram()
-	if _, err := s.runGo(ctx, "build", "-o", program, "."); err != nil {
+	if _, err := s.runGo(ctx, slices.Concat([]string{"build", "-o", program}, s.quickLink(ctx), []string{"."})...); err != nil {
 		return err
 	}
 	return s.replaceServer(ctx, program)

@@ -37,6 +37,8 @@
 // modules. It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
 // does not start, the last good build goes on, and the error shows in the terminal and in the page.
 //
+// The server is linked without debug information, unless GOFLAGS has -ldflags. To attach a debugger, set GOFLAGS=-ldflags=-w=0.
+//
 // Outside of Linux a restart takes three seconds longer, because the silo waits for the lease of the last one.
 //
 // The offline node is built again only after a change of go.mod, go.sum, or code that the node can run. That is the package-level

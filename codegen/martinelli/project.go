@@ -87,6 +87,15 @@ func (p project) ask(ctx context.Context, args ...string) (string, error) {
 	return strings.TrimSpace(string(answer)), nil
 }
 
+// quickLink returns the flags that make go build leave out symbols and debug information, which take most of the linker's time.
+// Stack traces and profiles do not need them. It returns none if GOFLAGS has the user's own -ldflags.
+func (p project) quickLink(ctx context.Context) []string {
+	if flags, err := p.ask(ctx, "env", "GOFLAGS"); err != nil || strings.Contains(flags, "-ldflags") {
+		return nil
+	}
+	return []string{"-ldflags=-s -w"}
+}
+
 func exists(file string) bool {
 	_, err := os.Stat(file)
 	return !errors.Is(err, fs.ErrNotExist)
