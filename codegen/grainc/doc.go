@@ -147,6 +147,10 @@
 //
 //   - The arguments and results of a method change like those of a stored call. If the method is not stored, a field
 //     may go without a directive. A method that was once durable or a reminder counts as a stored call for good.
+//   - If a method is not stored, -accept shop.Cart.Add allows any other signature, once. The method gets a new number, so
+//     calls in Go between an old build and a new one fail with ErrNoSuchMethod. JSON finds a method by its name. Such a call
+//     is refused if its arguments no longer fit, and otherwise gets the new result. With -proto, -accept has no effect,
+//     because gRPC would misread the arguments.
 //   - A wider integer is safe while its values fit the old one. The integer of a MaxRegister or a MinRegister cannot be
 //     widened.
 //   - A subscribed method is renamed with //grain:was, and removed with //grain:dropped.
@@ -212,6 +216,7 @@
 // Name several packages to get one file for all. If two declare the same name, the newer declaration gets its package as a
 // prefix: ShopUser. Both files list the Go declaration of each name, and grainc keeps those names, so keep the files under
 // version control. Without the previous file, the packages get their names in the order of their paths.
+// A string type with exported constants becomes a union of their values. Its fields and parameters still accept any string.
 // With -serve, a saga or a stream is described whole. With -check, grainc fails if one of these files is stale. The TypeScript
 // has your doc comments.
 //

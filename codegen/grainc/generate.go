@@ -61,6 +61,8 @@ type result struct {
 	warnings []string
 	// proto is the path of the .proto file, "" for none.
 	proto string
+	// accepted are the methods whose changed signatures the user has accepted.
+	accepted []string
 	// described are the packages that have anything for clients.
 	described []*check.Model
 	// changes say what is different on the wire, or stored, from what the lock files have.
@@ -92,7 +94,7 @@ func generate(ctx context.Context, dir string, patterns []string, extra outputs)
 	if len(program.Targets) == 0 {
 		return nil, fmt.Errorf("no packages match %s", strings.Join(patterns, " "))
 	}
-	r := &result{}
+	r := &result{accepted: extra.accepted}
 	if extra.proto != "" {
 		if len(program.Targets) != 1 {
 			return nil, fmt.Errorf("-proto describes one package, and %s are %d: name one", strings.Join(patterns, " "), len(program.Targets))
@@ -111,10 +113,10 @@ func generate(ctx context.Context, dir string, patterns []string, extra outputs)
 }
 
 // outputs are the paths of the files for other languages that the flags ask for; "" for none. serve has the patterns of
-// -serve.
+// -serve, and accepted the methods of -accept.
 type outputs struct {
 	proto, ts, openAPI string
-	serve              []string
+	serve, accepted    []string
 }
 
 func (o outputs) forClients() bool { return o.ts != "" || o.openAPI != "" }
@@ -183,13 +185,14 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 	if err != nil {
 		return err
 	}
+	m.Accepted, m.HasProto = r.accepted, r.proto != ""
 	problems = m.Number(numbers, whole)
 	for _, line := range numbers.Diff() {
 		r.changes = append(r.changes, relative(dir, name)+": "+line)
 	}
 	if !r.report(dir, problems) {
-		if !numbers.IsNew() { // martinelli dev looks for this line
-			r.changes = append(r.changes, relative(dir, name)+": refuses this change")
+		if !numbers.IsNew() {
+			r.addVerdict(relative(dir, name), problems)
 		}
 		return nil
 	}
@@ -216,6 +219,24 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		r.files = append(r.files, file{name, []byte(numbers.String())})
 	}
 	return nil
+}
+
+// addVerdict says why a lock file refuses a change, and what the user can accept. martinelli dev looks for these lines.
+func (r *result) addVerdict(lockFile string, problems []load.Problem) {
+	worst := load.BreaksNothing
+	for _, p := range problems {
+		if p.Accept != "" {
+			r.changes = append(r.changes, lockFile+": needs -accept "+p.Accept)
+		} else {
+			worst = max(worst, p.Breaks)
+		}
+	}
+	switch worst {
+	case load.BreaksData:
+		r.changes = append(r.changes, lockFile+": refuses this change")
+	case load.BreaksBuilds:
+		r.changes = append(r.changes, lockFile+": refuses this change, because of earlier builds")
+	}
 }
 
 // code returns the Go files of a package: one, or one for each way in which the build constraints of its declarations can hold.

@@ -337,7 +337,7 @@ func TestLockRefusesChangesThatBreakTheWire(t *testing.T) {
 	cases := map[string]change{
 		"field": {"Units int64", "Units string", "field Amount.Units was int and is now string, so what was sent or stored before could not be read: leave it as it was and add a field under another name, say Units2, or write a //grain:migrate function for the whole stored value: copy each old struct from there down to this one under a new name, with //grain:was above it (or, if nothing ever was, delete its line in grain_gen.lock)"},
 		"argument": {"Deposit(ctx context.Context, a Amount)", "Deposit(ctx context.Context, a Amount, memo string)",
-			"method Account.Deposit was (Amount) and is now (Amount, string), so what was sent or stored before could not be read: leave it as it was and add a method under another name, say Deposit2"},
+			"method Account.Deposit was (Amount) and is now (Amount, string), which breaks its callers of other builds"},
 		"result":  {"Close(ctx context.Context) error", "Close(ctx context.Context) (n int, err error)", "method Account.Close was () and is now () int"},
 		"state":   {"txn.State[bool]", "txn.State[string]", "state account.open was bool and is now string"},
 		"durable": {"txn.State[bool]", "grains.State[bool]", "state account.open was bool and is now saved bool"},

@@ -31,6 +31,8 @@ flags:
   -ts FILE      also write the types and references of the packages in TypeScript
   -openapi FILE also describe their HTTP API in OpenAPI 3.1, as JSON
   -serve LIST   limit -ts and -openapi to what the API serves: comma-separated patterns, as in silo.APIConfig
+  -accept LIST  accept the changed signatures of these methods, whose calls are not stored: shop.Cart.Add,shop.Cart.Pay.
+                The default is the environment variable GRAINC_ACCEPT, which also works through go generate
   -strict       treat warnings as errors
 
 Changes to an existing lock file (added, removed, renamed, refused) are printed, one per line.
@@ -74,6 +76,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		extra.serve = append(extra.serve, strings.Split(list, ",")...)
 		return nil
 	})
+	accept := flags.String("accept", os.Getenv("GRAINC_ACCEPT"), "")
 	strict := flags.Bool("strict", false, "")
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
@@ -87,6 +90,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		fmt.Fprintln(stderr, "grainc: -serve limits what -ts and -openapi write: add one of them")
 		return 2
 	}
+	extra.accepted = strings.Split(*accept, ",")
 	patterns := flags.Args()
 	for _, p := range patterns {
 		if strings.HasPrefix(p, "-") {

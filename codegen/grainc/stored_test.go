@@ -26,6 +26,8 @@ var storedChanges = []refusal{
 	{"storeschanged", `import "github.com/martinelli-go/martinelli/grains/files"
 //grain:dropped files old
 var Scans = files.By[int64](files.Of("scans", files.Limits{}))`, []string{"files photos is gone, so its files would not be read", "files scans had keys of type string"}},
+	{"signatures", `type X interface { grains.Keyed[string]; Ask(ctx context.Context, s string) error; Tell(ctx context.Context, n int8) error }
+type L interface { grains.Observer; On(ctx context.Context, s string) }`, []string{"-accept x.X.Ask ./...", "-accept x.X.Tell ./...", "-accept x.L.On ./..."}},
 	{"droppedwhat", `//grain:dropped everything`, []string{"//grain:dropped everything: write what is dropped"}},
 	{"partsgone", `type X interface { grains.Keyed[string] }
 type P struct { B int }
@@ -136,7 +138,8 @@ var otherFiles = map[string]map[string]string{
 	"storeschanged": locked("files old\n\tkey string\n\t1 file bytes\nfiles photos\n\tkey string\n\t1 file bytes\nfiles scans\n\tkey string\n\t1 file bytes\n"),
 	"allgone": locked("variable v\n\t1 value Counter\nstream s\n\t1 event int\nprocess p\nsaga a\n\t1 data int\nsignal g\n\t1 value int\nview w\n\t1 element int\n" +
 		"state x.X\n\t1 p int\nplace x.X\n\t1 slot chosen\ninterface Y\n\tkind x.Y\n\t1 Pay (int) // durable\ninterface Z\n\tkind x.Z\n\t1 Ask ()\nvariable old\n\tdropped\n\t1 value Counter\n"),
-	"partsgone": locked("interface X\n\tkind x.X\n\t1 Refund (int) // durable\n\t2 Ask ()\nstate x.X\n\t1 p saved P\n\t2 q int\nstruct P\n\t1 A int\n\t2 B int\nsubscriptions x.X\n\t1 OnSale s\n"),
+	"signatures": locked("interface X\n\tkind x.X\n\t1 Ask ()\n\t2 Tell (int)\nobserver L\n\t1 On (int)\n"),
+	"partsgone":  locked("interface X\n\tkind x.X\n\t1 Refund (int) // durable\n\t2 Ask ()\nstate x.X\n\t1 p saved P\n\t2 q int\nstruct P\n\t1 A int\n\t2 B int\nsubscriptions x.X\n\t1 OnSale s\n"),
 	"kinds": locked("interface X\n\tkind shop.X\n\t1 Pay (string, string) // durable; takes from to\ninterface Old\n\tkind x.Old\n\t1 Ring () // durable\n" +
 		"interface Y\n\tkind x.Y\n\tkey (string string) // Tenant User\n"),
 	"retyped": locked("variable a\n\t1 value Register[int]\nvariable b\n\t1 value Set[int]\nvariable c\n\t1 value Counter\nvariable d\n\t1 value Set[string]\n" +

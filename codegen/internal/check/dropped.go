@@ -45,7 +45,7 @@ func (n *numberer) isDropped(what string) bool {
 // refuseStaleDrop reports a //grain:dropped of something that is still declared. It would hide a later removal.
 func (n *numberer) refuseStaleDrop(what string) {
 	if pos, dropped := n.m.Drops[what]; dropped {
-		n.report(pos, "//grain:dropped %s, but the package still declares it: remove the declaration, or this comment", what)
+		n.mistake(pos, "//grain:dropped %s, but the package still declares it: remove the declaration, or this comment", what)
 	}
 }
 
@@ -155,16 +155,20 @@ func (n *numberer) kind(s *lock.Section, i *Interface) {
 	}
 	changed := fmt.Sprintf("grains of %s were of the kind %s and are now of the kind %s", i.Name, was, i.Kind)
 	fix := fmt.Sprintf("write //grain:kind %s above the interface; if those grains are not needed any more, write //grain:dropped kind %[1]s", was)
-	hasStored := stores(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place ", "group "}, func(prefix string) bool {
-		of := n.f.Peek(prefix + was)
-		return of != nil && !of.Dropped && stores(of)
-	})
-	if !hasStored {
+	if !n.hasStored(s, was) {
 		n.warn(i.Pos, "%s, so builds that run would call other grains: %s", changed, fix)
 		return
 	}
 	n.lost = append(n.lost, was)
 	n.report(i.Pos, "%s, so what they have stored would not be found: %s", changed, fix)
+}
+
+// hasStored says whether the grains of a kind, whose interface has the section s, may have stored anything.
+func (n *numberer) hasStored(s *lock.Section, kind string) bool {
+	return stores(s) || slices.ContainsFunc([]string{"state ", "subscriptions ", "place ", "group "}, func(prefix string) bool {
+		of := n.f.Peek(prefix + kind)
+		return of != nil && !of.Dropped && stores(of)
+	})
 }
 
 // generatedInterface finds the kind of each interface in generated code.

@@ -153,7 +153,7 @@ func (n *numberer) migrate(s *lock.Section, one numbered) {
 	for ; count > 0; count-- {
 		at := slices.IndexFunc(earlier.Entries, func(e *lock.Entry) bool { return e.Number == count })
 		if at < 0 {
-			n.report(one.pos, "the section %q of %s lacks number %d: restore it from version control", title, lock.Name, count)
+			n.mistake(one.pos, "the section %q of %s lacks number %d: restore it from version control", title, lock.Name, count)
 			return
 		}
 		kept := earlier.Entries[at]
@@ -189,7 +189,7 @@ func (n *numberer) step(to *Type, fits func(*Type) bool) (found *Migration) {
 		}
 		if found != nil {
 			m.used = true
-			n.report(m.Func.Pos(), "%s and %s both migrate %s to %s, so grainc cannot choose: remove one, or give each its own new type", found.Func.Name(), m.Func.Name(), n.m.Types.Shape(m.From), n.m.Types.show(to.Go))
+			n.mistake(m.Func.Pos(), "%s and %s both migrate %s to %s, so grainc cannot choose: remove one, or give each its own new type", found.Func.Name(), m.Func.Name(), n.m.Types.Shape(m.From), n.m.Types.show(to.Go))
 			continue
 		}
 		found = m
@@ -228,7 +228,7 @@ func (n *numberer) reportUnusedMigrations() {
 		from, to := n.m.Types.show(m.From.Go), n.m.Types.show(m.To.Go)
 		switch {
 		case n.m.isUndetectable(m):
-			n.report(m.Func.Pos(), "%s would never run: %s and %s are stored alike, so nothing could tell them apart: make the new type a struct with another name", m.Func.Name(), from, to)
+			n.mistake(m.Func.Pos(), "%s would never run: %s and %s are stored alike, so nothing could tell them apart: make the new type a struct with another name", m.Func.Name(), from, to)
 		case m.used:
 		case n.f.IsNew():
 			n.warn(m.Func.Pos(), "%s would never run, since there is no %s that knows of an earlier version: restore that file, or remove the function", m.Func.Name(), lock.Name)
@@ -237,7 +237,7 @@ func (n *numberer) reportUnusedMigrations() {
 			if m.From.Class == Struct && m.To.Class == Struct && m.From.Was == "" {
 				hint = fmt.Sprintf("; if %s is what was called %s, write //grain:was %[2]s directly above it", from, to)
 			}
-			n.report(m.Func.Pos(), "%s would never run: no state, journal, stream, saga or signal was stored as %s and has the type %s now, nor the value of a map, a register or a list%s. A migration converts such a value as a whole; any other variable is moved with dataflow.Move", m.Func.Name(), from, to, hint)
+			n.mistake(m.Func.Pos(), "%s would never run: no state, journal, stream, saga or signal was stored as %s and has the type %s now, nor the value of a map, a register or a list%s. A migration converts such a value as a whole; any other variable is moved with dataflow.Move", m.Func.Name(), from, to, hint)
 		}
 	}
 }

@@ -17,6 +17,11 @@ import (
 
 // Model is what grainc knows of one package.
 type Model struct {
+	// Accepted names the methods whose changed signatures the user has accepted, like "shop.Cart.Add". HasProto says that the
+	// package is described for gRPC, which rules that out. Set both before Number.
+	Accepted []string
+	HasProto bool
+
 	checker *checker // the one that has made the model
 
 	Package    *load.Package

@@ -105,6 +105,10 @@ type numbered struct {
 	// as Set or the name of a stream. Renaming replaces words blindly, so a locked shape that equals misrenamed has not
 	// changed, and is restored.
 	misrenamed string
+	// method is the name by which a changed signature is accepted, "" for what is no method.
+	method string
+	// onlySent says that values travel in calls, and are not stored.
+	onlySent bool
 	// derived says that no value outlives a build, so the shape may change.
 	derived bool
 	// versioned is set if migrations may change the shape.
@@ -116,8 +120,26 @@ func another(what, name string) string {
 	return fmt.Sprintf("leave it as it was and add a %s under another name, say %s2", what, name)
 }
 
+// report refuses a change for the sake of stored data.
 func (n *numberer) report(pos token.Pos, format string, args ...any) {
-	n.problems = append(n.problems, load.Problem{Pos: n.m.position(pos), Text: fmt.Sprintf(format, args...)})
+	n.refuse(load.BreaksData, pos, format, args...)
+}
+
+// mistake reports an error in a directive, a migration or the lock file.
+func (n *numberer) mistake(pos token.Pos, format string, args ...any) {
+	n.refuse(load.BreaksNothing, pos, format, args...)
+}
+
+func (n *numberer) refuse(breaks load.Breaks, pos token.Pos, format string, args ...any) {
+	n.problems = append(n.problems, load.Problem{Pos: n.m.position(pos), Text: fmt.Sprintf(format, args...), Breaks: breaks})
+}
+
+// breaks returns what an incompatible change breaks.
+func breaks(isStored bool) load.Breaks {
+	if isStored {
+		return load.BreaksData
+	}
+	return load.BreaksBuilds
 }
 
 func (n *numberer) warn(pos token.Pos, format string, args ...any) {
@@ -142,15 +164,11 @@ func (n *numberer) iface(i *Interface) {
 	n.kind(s, i)
 	key := keyForm(i.Key)
 	if s.Key != "" && s.Key != key {
-		n.report(i.Pos, "the key of %s was %s and is now %s, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of %s in %s)", i.Name, s.Key, key, i.Name, lock.Name)
+		n.refuse(breaks(n.hasStored(s, i.Kind)), i.Pos, "the key of %s was %s and is now %s, so neither callers nor what is stored would find its grains: keep the key, and declare another interface for grains with the new one (or, if there never were any, delete the section of %s in %s)", i.Name, s.Key, key, i.Name, lock.Name)
 	}
 	s.Key = key
 	n.keyFields(i.Pos, i.Name, s, i.Key)
-	var all []numbered
-	for _, method := range i.Methods {
-		all = append(all, n.method(method))
-	}
-	if !n.assignNumbers(s, "method "+i.Name+".", all) {
+	if !n.assignNumbers(s, "method "+i.Name+".", n.methods(i)) {
 		return
 	}
 	for _, method := range i.Methods {
@@ -165,10 +183,6 @@ func (n *numberer) iface(i *Interface) {
 	}
 	n.jsonParams(s, i.Methods)
 	n.reportRemoved(i.Pos, s, "method", i.Name+".", isStoredCall)
-}
-
-func (n *numberer) method(m *Method) numbered {
-	return numbered{pos: m.Pos, name: m.Name, was: m.Was, shape: n.m.signature(m), bits: bitsOf(m.types()...), fix: another("method", m.Name), number: &m.Number}
 }
 
 // arguments locks the order of the arguments of a stored call, by their names.
@@ -204,7 +218,7 @@ func reordered(before, after []string) bool {
 func (n *numberer) namedType(t *Type) {
 	title, derived := n.m.Types.Title(t), !n.stored[t] && !n.sent[t]
 	if t.Class != Struct && t.isNamedInLock() {
-		made := numbered{pos: t.Pos, name: "definition", shape: n.m.Types.unfolded(t), bits: bitsOf(t.Key, t.Elem), fix: another("type", title), otherFixes: n.otherFixes(t), derived: derived}
+		made := numbered{pos: t.Pos, name: "definition", shape: n.m.Types.unfolded(t), bits: bitsOf(t.Key, t.Elem), fix: another("type", title), otherFixes: n.otherFixes(t), derived: derived, onlySent: !n.stored[t]}
 		n.assignNumbers(n.f.Section("type "+title), "type "+title+": its ", []numbered{made})
 	}
 	if t.Class != Struct || len(t.Fields) == 0 && !n.f.Has("struct "+title) {
@@ -216,7 +230,7 @@ func (n *numberer) namedType(t *Type) {
 		fields = append(fields, jsonField{f.Pos, f.Name, &f.JSON})
 		all = append(all, numbered{
 			pos: f.Pos, name: f.Name, was: f.Was, shape: n.m.Types.Shape(f.Type), bits: bitsOf(f.Type), number: &f.Number, derived: derived,
-			fix: another("field", f.Name), otherFixes: n.otherFixes(t),
+			fix: another("field", f.Name), otherFixes: n.otherFixes(t), onlySent: !n.stored[t],
 		})
 	}
 	s := n.f.Section("struct " + title)
@@ -248,7 +262,7 @@ func (n *numberer) errors() {
 		if e.Type != nil {
 			shape = "struct"
 		}
-		all = append(all, numbered{pos: e.Pos, name: e.Name, was: e.Was, shape: shape, fix: "give the new error another name", number: &e.Number})
+		all = append(all, numbered{pos: e.Pos, name: e.Name, was: e.Was, shape: shape, fix: "give the new error another name", number: &e.Number, onlySent: true})
 	}
 	s := n.f.Section("errors")
 	n.assignNumbers(s, "error ", all)
@@ -319,6 +333,12 @@ func (n *numberer) assignNumber(s *lock.Section, what string, one numbered) {
 	locked := s.Entry(one.name)
 	switch {
 	case locked == nil: // a new name
+	case one.method != "" && !isStoredCall(locked) && n.f.Format == lock.Format: // older files do not say which calls were stored
+		// gRPC finds a method by its name, so a new number would not keep its old callers out.
+		if one.onlySent = true; !n.m.HasProto && !n.changeSignature(what, one, locked) {
+			_, _ = s.Take(one.name, one.shape) // so that it does not count as removed
+			return
+		}
 	case one.derived && one.number == nil: // no encoding has its number, so the entry is overwritten
 		locked.Shape, locked.Bits = one.shape, one.bits
 	case one.derived:
@@ -335,13 +355,13 @@ func (n *numberer) assignNumber(s *lock.Section, what string, one numbered) {
 	}
 	e := s.Entry(one.name)
 	if changed := (*lock.Changed)(nil); errors.As(err, &changed) {
-		n.report(one.pos, "%s%s was %s and is now %s, so what was sent or stored before could not be read: %s %s", what, one.name, changed.Locked, changed.Declared, n.changeAdvice(changed, one.fix+one.otherFixes), unlessUnused)
+		n.refuse(breaks(!one.onlySent), one.pos, "%s%s was %s and is now %s, so what was sent or stored before could not be read: %s %s", what, one.name, changed.Locked, changed.Declared, n.changeAdvice(changed, one.fix+one.otherFixes), unlessUnused)
 		return
 	}
 	if n.f.Format < lock.Format { // such a file has neither widths nor earlier names
 		e.Remember(one.was)
-	} else if was, now, narrows := e.Narrowed(one.bits); locked != nil && narrows {
-		n.report(one.pos, "%s%s had an integer of %d bits, which now has %d, so a larger value that was sent or stored before could not be read: keep the width%s %s", what, one.name, was, now, one.otherFixes, unlessUnused)
+	} else if was, now, narrows := e.Narrowed(one.bits); locked == e && narrows {
+		n.refuse(breaks(!one.onlySent), one.pos, "%s%s had an integer of %d bits, which now has %d, so a larger value that was sent or stored before could not be read: keep the width%s %s", what, one.name, was, now, one.otherFixes, unlessUnused)
 		return
 	} else if locked != nil && widensOrdered(e, one) {
 		n.report(one.pos, "%s%s has a wider integer in a MaxRegister or a MinRegister, which an old build could not compare: keep the width%s %s", what, one.name, one.otherFixes, unlessUnused)

@@ -75,12 +75,8 @@ func (c *checker) observerMethod(o *Interface, f *types.Func) *Method {
 
 // observer numbers the methods of an observer interface.
 func (n *numberer) observer(o *Interface) {
-	var all []numbered
-	for _, method := range o.Methods {
-		all = append(all, n.method(method))
-	}
 	s := n.f.Section("observer " + o.Name)
-	n.assignNumbers(s, "method "+o.Name+".", all)
+	n.assignNumbers(s, "method "+o.Name+".", n.methods(o))
 	n.jsonParams(s, o.Methods)
 	if s.Kind == "" { // Clients name the interface when they observe, so a rename keeps this.
 		var taken []string

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
 	"github.com/martinelli-go/martinelli/codegen/internal/lock"
 )
 
@@ -66,7 +67,7 @@ func (n *numberer) place(i *Impl) {
 	chooses, chose := i.PreferLocal || i.LeastLoadedOf > 0, n.f.Has(title)
 	if (chose || n.wasPlaced(i)) && chooses != chose {
 		how := map[bool]string{false: "by a hash", true: "by their first call"}
-		n.report(i.Pos, "grains of %s were placed %s and are now placed %s, so two builds would look for a grain on different silos: keep //grain:place as it was, and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, how[chose], how[chooses], lock.Name)
+		n.refuse(load.BreaksBuilds, i.Pos, "grains of %s were placed %s and are now placed %s, so two builds would look for a grain on different silos: keep //grain:place as it was, and declare another interface for the new placement (or, if no cluster has had these grains, delete their sections in %s)", i.Kind, how[chose], how[chooses], lock.Name)
 	}
 	if chooses {
 		n.assignNumbers(n.f.Section(title), "placement ", []numbered{{pos: i.Pos, name: "slot", shape: "chosen", fix: "restore it"}})

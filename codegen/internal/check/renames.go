@@ -106,20 +106,20 @@ func (n *numberer) reportRenameError(pos token.Pos, what, name string, err error
 	switch {
 	case errors.As(err, &unknown):
 		was := bare(unknown.Was)
-		n.report(pos, "%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead", what, name, was, lock.Name, was)
+		n.mistake(pos, "%s%s: //grain:was %s, but %s has no %s there: correct the old name, or remove the comment; if that file was lost, restore it instead", what, name, was, lock.Name, was)
 	case errors.As(err, &kept):
 		was := bare(kept.Was)
-		n.report(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, if this %s is something new, leave it out, run grainc, and add it then", what, name, was, was, was)
+		n.mistake(pos, "%s%s: //grain:was %s, but %s is still there, and a number has one name: remove the comment; or, if this %s is something new, leave it out, run grainc, and add it then", what, name, was, was, was)
 	case errors.As(err, &twice):
-		n.report(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them", what, name, bare(twice.Was), bare(twice.Other))
+		n.mistake(pos, "%s%s: //grain:was %s, as above %s, and a number has one name: remove the comment from one of them", what, name, bare(twice.Was), bare(twice.Other))
 	case errors.As(err, &both):
-		n.report(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, and the old %s is gone, remove that first, without renaming, run grainc, and rename then", what, name, both.Was, lock.Name, both.Was, both.Name)
+		n.mistake(pos, "%s%s: //grain:was %s, but %s has both: if the comment is done with, remove it; if this is %s, and the old %s is gone, remove that first, without renaming, run grainc, and rename then", what, name, both.Was, lock.Name, both.Was, both.Name)
 	case errors.As(err, &swapped):
 		var names []string
 		for _, one := range swapped.Names {
 			names = append(names, bare(one))
 		}
-		n.report(pos, "%s%s: the //grain:was of %s go round in a ring, which reads the same before and after: give one of them a third name, run grainc, and rename it once more", what, name, strings.Join(names, " and "))
+		n.mistake(pos, "%s%s: the //grain:was of %s go round in a ring, which reads the same before and after: give one of them a third name, run grainc, and rename it once more", what, name, strings.Join(names, " and "))
 	}
 }
 

@@ -45,7 +45,23 @@ type Problem struct {
 	Text string
 	// Warning says that code can be generated nonetheless.
 	Warning bool
+	// Breaks says what a lock file protects by refusing a change.
+	Breaks Breaks
+	// Accept is the name by which the user can accept the change, if there is one.
+	Accept string
 }
+
+// Breaks is what a refused change would break.
+type Breaks int
+
+const (
+	// BreaksNothing is for a mistake in the source or in the lock file.
+	BreaksNothing Breaks = iota
+	// BreaksBuilds means that earlier builds could not work with this one, although stored data would be safe.
+	BreaksBuilds
+	// BreaksData means that stored data would be misread or lost.
+	BreaksData
+)
 
 func (p Problem) String() string {
 	text := p.Text
