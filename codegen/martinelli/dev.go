@@ -22,7 +22,6 @@ import (
 const (
 	// devDir has all that dev stores.
 	devDir    = ".martinelli"
-	dataDir   = devDir + "/data"
 	builtPage = "web/dist"
 )
 
@@ -37,15 +36,27 @@ type session struct {
 	project
 	group  *process.Group // has Vite, the server and the go commands, so that none outlives dev
 	proxy  *proxy
-	vite   *vite    // nil without a page
-	env    []string // is added to the server's environment
-	server *server  // the last good build; nil while none runs
+	vite   *vite   // nil without a page
+	server *server // the last good build; nil while none runs
 	// generated is the module as the latest go generate has left it.
 	generated inputs
-	// dataConflict is why stored data forbids the latest change, if it does.
-	dataConflict *dataConflict
-	terminal     *terminal
-	greeted      bool
+	// data is the data directory of the last good build. emptied is the one that a fresh start has moved aside, until a server
+	// starts there.
+	data, emptied string
+	// lostLock says that grainc has replaced a deleted lock file since the last good build.
+	lostLock bool
+	// failed says that the page shows a problem of the server or its build.
+	failed bool
+	// conflict is why a lock file or the server refuses the latest change, if one does.
+	conflict *conflict
+	// accepted are the methods whose changed signatures the next go generate accepts.
+	accepted []string
+	// typeChecks has the errors of the page's latest check, and typeProblem is what dev has made of them (typecheck.go).
+	typeChecks     chan string
+	typeCheckEnded <-chan struct{}
+	typeProblem    string
+	terminal       *terminal
+	greeted        bool
 }
 
 func (c *devCommand) run(ctx context.Context, out io.Writer) error {
@@ -92,9 +103,11 @@ func (p project) lock() (io.Closer, error) {
 // serve builds the application, and builds it again at each change, until ctx ends or dev cannot go on. With fresh it begins
 // with a fresh start.
 func (s *session) serve(ctx context.Context, fresh bool) error {
-	s.env = s.proxy.serverSettings(s.path(dataDir))
 	if s.hasPage() {
 		if err := s.startVite(ctx); err != nil {
+			return err
+		}
+		if err := s.startTypeCheck(ctx); err != nil {
 			return err
 		}
 	}
@@ -105,7 +118,7 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 	defer w.close()
 	s.say("building. The first time, this takes some minutes")
 	if fresh {
-		s.dataConflict, _ = errors.AsType[*dataConflict](s.generate(ctx))
+		s.conflict, _ = errors.AsType[*conflict](s.generate(ctx))
 		err = s.startFresh(ctx)
 	} else {
 		err = s.rebuild(ctx)
@@ -128,10 +141,15 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 			if !bytes.Equal(s.read().locks.hash(), s.generated.locks.hash()) { // otherwise grainc has written them
 				err = s.rebuild(ctx)
 			}
-		case line := <-s.terminal.lines:
-			if line == "fresh" && s.dataConflict != nil {
-				err = s.startFresh(ctx)
+		case errors := <-s.typeChecks:
+			err = s.showTypeCheck(errors)
+		case <-s.typeCheckEnded:
+			s.typeCheckEnded = nil
+			if err = s.showTypeCheck(""); ctx.Err() == nil {
+				s.say("the TypeScript compiler has ended. Start dev again to see the page's type errors")
 			}
+		case line := <-s.terminal.lines:
+			err = s.answer(ctx, line)
 		}
 	}
 	return err
@@ -144,14 +162,14 @@ func (s *session) rebuild(ctx context.Context) error {
 		return err
 	}
 	problem := s.update(ctx)
-	s.dataConflict, _ = errors.AsType[*dataConflict](problem)
+	s.conflict, _ = errors.AsType[*conflict](problem)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case problem != nil:
 		return s.report(problem)
 	}
-	if err := s.vite.showBuild(s.generated.nodeHash()); err != nil {
+	if err := s.showGoodBuild(); err != nil {
 		return err
 	}
 	s.say("ready after %.1f s", time.Since(began).Seconds())
@@ -160,6 +178,15 @@ func (s *session) rebuild(ctx context.Context) error {
 		s.greet()
 	}
 	return nil
+}
+
+// showGoodBuild reloads the page, which then shows no problem other than its type errors.
+func (s *session) showGoodBuild() error {
+	s.failed = false
+	if err := s.vite.showBuild(s.generated.nodeHash()); err != nil || s.typeProblem == "" {
+		return err
+	}
+	return s.vite.showProblem(s.typeProblem)
 }
 
 // update replaces the server by a build of the present files.
@@ -174,13 +201,14 @@ func (s *session) update(ctx context.Context) error {
 	return s.replaceServer(ctx, program)
 }
 
-// generate runs go generate. The error is a *dataConflict if a lock file refuses the change.
+// generate runs go generate. The error is a *conflict if a lock file refuses the change.
 func (s *session) generate(ctx context.Context) error {
 	said, err := s.runGo(ctx, "generate", "./...")
-	s.generated = s.read()
+	s.generated, s.accepted = s.read(), nil
 	if err != nil {
 		return lockConflict(err)
 	}
+	s.lostLock = s.lostLock || deletedLock.MatchString(said)
 	fmt.Fprint(s.out, said)
 	return nil
 }
@@ -191,6 +219,7 @@ func (s *session) read() inputs { return readInputs(s.dir, func(string) {}) }
 func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 	var said bytes.Buffer
 	cmd := s.command(ctx, ".", "go", args...)
+	cmd.Env = append(cmd.Env, "GRAINC_ACCEPT="+strings.Join(s.accepted, ","))
 	cmd.Stdout, cmd.Stderr = &said, &said
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	p, err := s.group.Start(cmd)
@@ -205,9 +234,10 @@ func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 
 // report shows a problem in the terminal and in the page.
 func (s *session) report(problem error) error {
+	s.failed = true
 	text := problem.Error() + "\n\n"
-	if s.dataConflict != nil {
-		text += s.dataConflict.advice(s.terminal.ask()) + "\n\n"
+	if s.conflict != nil {
+		text += s.conflict.advice(s.terminal.ask()) + "\n\n"
 	}
 	if s.server != nil {
 		text += "The last good build goes on."

@@ -126,22 +126,27 @@ func TestAnEditOfARefusingLockStartsABuild(t *testing.T) {
 	require.Equal(t, "refused after [one;]", dev.get("/api/word"))
 }
 
-func TestATerminalIsOfferedAFreshDirectory(t *testing.T) {
-	t.Parallel()
+// devInTerminal starts dev with a terminal, and returns its keyboard too.
+func (w *world) devInTerminal() (*running, *os.File) {
+	t := w.t
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	require.NoError(t, err)
-	defer keyboard.Close()
+	t.Cleanup(func() { _ = keyboard.Close() })
 	require.NoError(t, unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
 	number, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPTN)
 	require.NoError(t, err)
 	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
 	require.NoError(t, err)
 	defer tty.Close()
-
-	w := newWorld(t)
 	cmd := w.command("dev", "--http", "127.0.0.1:0")
 	cmd.Stdin = tty
-	dev := w.start(cmd)
+	return w.start(cmd), keyboard
+}
+
+func TestATerminalIsOfferedAFreshDirectory(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	dev, keyboard := w.devInTerminal()
 	w.save("misfit")
 	require.Contains(t, dev.says("The last good build goes on"), `type "fresh"`)
 	fmt.Fprint(keyboard, "\nyes\nfresh\n")

@@ -15,51 +15,93 @@ import (
 	"golang.org/x/term"
 )
 
-// This file handles a change of the application that does not fit its stored data. dev learns of that from the output of go
-// generate (a lock file refuses the change) or from the server's exit code. It prints advice, and offers a fresh start.
-// session.serve calls startFresh for --fresh, and when the user types "fresh".
+// This file handles a change of the application that does not fit its stored data or its earlier builds. dev learns of that from
+// the output of go generate (a lock file refuses the change) or from the server's exit code. It prints advice for the cause. The
+// user can then accept changed signatures, or make a fresh start, which --fresh does too.
 
-// dataConflict is the error of a change that stored data forbids. It has no locks if the server has found that, and not
-// grainc.
-type dataConflict struct {
+// conflict is the error of a change that a lock file or the server refuses.
+type conflict struct {
 	error
-	locks []string // the lock files that refuse, as grainc names them
-	dir   string   // where grainc has run
+	hasData bool     // stored data is among the causes
+	locks   []string // the lock files that refuse, as grainc names them; none if the server has refused
+	methods []string // those whose changed signatures the user can accept
+	dir     string   // where grainc has run
 }
 
 var (
-	refusingLock = regexp.MustCompile(`(?m)^(.*` + regexp.QuoteMeta(lockFile) + `): refuses this change`)
+	// refusingLock has a second group if the cause is not stored data.
+	refusingLock  = regexp.MustCompile(`(?m)^(.*` + regexp.QuoteMeta(lockFile) + `): refuses this change(, because of earlier builds)?`)
+	changedMethod = regexp.MustCompile(`(?m)` + regexp.QuoteMeta(lockFile) + `: needs -accept (\S+)$`)
+	deletedLock   = regexp.MustCompile(regexp.QuoteMeta(lockFile) + `:1:1: warning: there is no such file`)
 	// failedGenerator is the last line of go generate, which stops at the first generator that fails.
 	failedGenerator = regexp.MustCompile(`(?m)^(.*\.go):\d+: running "`)
 )
 
-// lockConflict returns a failure of go generate as a *dataConflict if lock files have caused it, and otherwise as it is.
+// lockConflict returns a failure of go generate as a *conflict if lock files have caused it, and otherwise as it is.
 func lockConflict(failure error) error {
-	r := &dataConflict{error: failure}
+	c := &conflict{error: failure}
 	for _, match := range refusingLock.FindAllStringSubmatch(failure.Error(), -1) {
-		r.locks = append(r.locks, match[1])
+		c.locks, c.hasData = append(c.locks, match[1]), c.hasData || match[2] == ""
+	}
+	for _, match := range changedMethod.FindAllStringSubmatch(failure.Error(), -1) {
+		c.methods = append(c.methods, match[1])
 	}
 	generator := failedGenerator.FindStringSubmatch(failure.Error())
-	if r.locks == nil || generator == nil {
+	if c.locks == nil && c.methods == nil || generator == nil {
 		return failure
 	}
-	r.dir = filepath.Dir(generator[1])
-	return r
+	c.dir = filepath.Dir(generator[1])
+	return c
 }
 
-func (r *dataConflict) advice(hasTerminal bool) string {
+// advice names the cause, and the ways to go on. grainc writes nothing while it refuses anything, so signatures come last.
+func (c *conflict) advice(hasTerminal bool) string {
+	switch {
+	case c.hasData:
+		return c.dataAdvice(hasTerminal)
+	case c.locks != nil:
+		return `Servers and clients of earlier builds could not work with this change. Stored data is not affected.
+Undo it, or follow the advice above. If no such build is deployed, you can edit the lock file as it says.`
+	}
+	how := "run this in another terminal: go tool grainc -accept " + strings.Join(c.methods, ",") + " ./..."
+	if hasTerminal {
+		how = `type "accept" and Enter in the terminal of dev.`
+	}
+	return fmt.Sprintf(`The signature of %s has changed. Stored data is not affected, but callers of earlier builds are:
+- Go clients, and silos during a rolling upgrade, get ErrNoSuchMethod.
+- Pages that are still open, and other HTTP clients, get an error if their arguments no longer fit, and otherwise the new result.
+To keep them working, undo the change and add another method. To accept it, %s`, strings.Join(c.methods, ", "), how)
+}
+
+func (c *conflict) dataAdvice(hasTerminal bool) string {
 	how, moved := "start dev again with --fresh", "The old data moves"
 	if hasTerminal {
 		how = `type "fresh" and Enter in the terminal of dev`
 	}
-	if r.locks != nil {
-		moved = "The old data and " + strings.Join(r.locks, ", ") + " move"
+	keep := `Restore a deleted lock file from version control. Keep a migration until its backfill is done.`
+	if c.locks != nil {
+		moved = "The old data and " + strings.Join(c.locks, ", ") + " move"
+		keep = `Mark a renamed field with //grain:was, and a removed one with //grain:dropped. For another type, add a new
+  field, or write a migration.`
 	}
 	return fmt.Sprintf(`Stored data forbids this change. Undo it, or choose:
-- Keep the data. Mark a renamed field with //grain:was, and a removed one with //grain:dropped. For another type, add a new
-  field, or write a migration: see "Changing an application" (docs/changing.md) in Martinelli's manual.
+- Keep the data. %s
+  See "Changing an application" (docs/changing.md) in Martinelli's manual.
 - If no deployed server has such data, begin with a fresh directory: %s.
-  %s into %s/old-TIME. Nothing is deleted.`, how, moved, devDir)
+  %s into %s/old-TIME. Nothing is deleted.`, keep, how, moved, devDir)
+}
+
+// answer acts on a line from the terminal, if the advice has offered it.
+func (s *session) answer(ctx context.Context, line string) error {
+	switch c := s.conflict; {
+	case c == nil:
+	case line == "fresh" && c.hasData:
+		return s.startFresh(ctx)
+	case line == "accept" && !c.hasData && c.locks == nil:
+		s.accepted = c.methods
+		return s.rebuild(ctx)
+	}
+	return nil
 }
 
 // startFresh moves the data aside, with the lock files that refuse the latest change, and builds again.
@@ -72,7 +114,8 @@ func (s *session) startFresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Rename(s.path(dataDir), filepath.Join(old, "data")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	s.emptied = s.dataDirs()[0]
+	if err := os.Rename(s.path(s.emptied), filepath.Join(old, "data")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, lock := range s.refusingLocks() {
@@ -88,12 +131,12 @@ func (s *session) startFresh(ctx context.Context) error {
 // refusingLocks returns the lock files that refuse the latest change, relative to the module. It leaves out those outside
 // the module. grainc names them relative to the directory of its go:generate line.
 func (s *session) refusingLocks() (paths []string) {
-	if s.dataConflict == nil {
+	if s.conflict == nil {
 		return nil
 	}
-	for _, lock := range s.dataConflict.locks {
+	for _, lock := range s.conflict.locks {
 		if !filepath.IsAbs(lock) {
-			lock = s.path(s.dataConflict.dir, lock)
+			lock = s.path(s.conflict.dir, lock)
 		}
 		if path, err := filepath.Rel(s.dir, lock); err == nil && filepath.IsLocal(path) {
 			paths = append(paths, path)

@@ -28,6 +28,7 @@ const (
 type server struct {
 	*process.Process
 	program string
+	data    string // its data directory, relative to the module
 	log     tail
 }
 
@@ -40,13 +41,13 @@ func (s *server) ended() <-chan struct{} {
 	return s.Ended()
 }
 
-// failure returns an error with the end of the server's output. It is a *dataConflict if the server has refused its stored
+// failure returns an error with the end of the server's output. It is a *conflict if the server has refused its stored
 // data.
 func (s *server) failure(what string) error {
 	state := s.State()
 	err := fmt.Errorf("the server %s (%v):\n%s", what, state, strings.TrimSpace(string(s.log)))
 	if state.ExitCode() == exitWrongBuild {
-		return &dataConflict{error: err}
+		return &conflict{error: err, hasData: true}
 	}
 	return err
 }
@@ -66,20 +67,37 @@ func (s *session) replaceServer(ctx context.Context, program string) error {
 	defer s.proxy.pause()()
 	last := s.server
 	s.stopServer()
-	err := s.startServer(ctx, program)
-	if err == nil || last == nil || ctx.Err() != nil {
+	err := s.startWithData(ctx, program)
+	if err == nil {
+		return s.followData(ctx)
+	}
+	if last == nil || ctx.Err() != nil {
 		return err
 	}
-	if again := s.startServer(ctx, last.program); again != nil {
+	if again := s.startServer(ctx, last.program, last.data); again != nil {
 		return errors.Join(err, fmt.Errorf("\nWith the last good build, %w", again))
 	}
 	return err
 }
 
-func (s *session) startServer(ctx context.Context, program string) (err error) {
-	next := &server{program: program}
+// followData notes the data directory of a server that has just started. After a change of directory it restarts Vite, which
+// would otherwise serve the offline node of the other branch until the next one is built.
+func (s *session) followData(ctx context.Context) error {
+	changed := s.data != "" && s.data != s.server.data
+	s.data, s.emptied, s.lostLock = s.server.data, "", false
+	if changed && s.vite != nil {
+		s.vite.Stop(stopTime)
+		if err := s.startVite(ctx); err != nil {
+			return err
+		}
+	}
+	return s.recordUse(s.data)
+}
+
+func (s *session) startServer(ctx context.Context, program, data string) (err error) {
+	next := &server{program: program, data: data}
 	cmd := s.command(context.WithoutCancel(ctx), ".", program)
-	cmd.Env = append(cmd.Env, s.env...)
+	cmd.Env = append(cmd.Env, s.proxy.serverSettings(s.path(data))...)
 	cmd.Stdout = io.MultiWriter(&next.log, s.out)
 	cmd.Stderr = cmd.Stdout
 	if next.Process, err = s.group.Start(cmd); err != nil {
