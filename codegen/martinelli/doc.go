@@ -35,7 +35,17 @@
 //
 // It builds when a Go file, an embedded file, go.mod or go.sum changes. Tests and generated files do not count, nor do other
 // modules. It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
-// does not start, the last good build goes on, and the error shows in the terminal and in the page.
+// does not start, the last good build goes on, and the error shows in the terminal and in the page. So do the page's type errors,
+// which its own TypeScript compiler finds in the background. No reload waits for that.
+//
+// If the signature of a method changes, and its calls are not stored, dev says which callers that breaks. Type "accept" to go on.
+// Without a terminal, run the grainc command that dev prints.
+//
+// Branches whose lock files are incompatible get separate data directories: data, data-2 and so on. dev takes the one in which the
+// present lock files have last run. If that does not fit, it takes the latest one that does, or else a new, empty one. It says which.
+// A user has another principal in each directory, so the browser keeps a separate offline copy for each. Compatible branches share
+// a directory, as builds do in a rollback: one that writes a value erases the fields that it does not know. docs/changing.md says
+// how to merge branches. To delete a directory, stop dev first.
 //
 // The server is linked without debug information, unless GOFLAGS has -ldflags. To attach a debugger, set GOFLAGS=-ldflags=-w=0.
 //
@@ -46,8 +56,8 @@
 // and constants that these refer to. So adding or changing a grain's method does not build it. The page of dev has no service
 // worker: it works offline while it is open, but does not load offline.
 //
-// A fresh start moves the data directory, and each grain_gen.lock that refuses your change, into .martinelli/old-TIME. A new lock
-// file may give fields other numbers. So if a deployed server has data, restore the old file and write a migration.
+// A fresh start moves the present data directory, and each grain_gen.lock that refuses your change, into .martinelli/old-TIME. A new
+// lock file may give fields other numbers. So if a deployed server has data, restore the old file and write a migration.
 //
 // The server gets your environment, but dev sets or clears the variables that could connect it with a deployed one: HTTP, MONITOR,
 // DATA, LISTEN, JOIN, EXPECT, ZONE, DISTANT_ZONES, CERTS, BACKUPS and those of the login.
@@ -87,7 +97,7 @@ package main
 // project (project.go), and the first three install its page with client.go.
 // dev is one loop (session.serve) that waits for changed files
 // (watch.go), builds, replaces the server (server.go) and tells Vite (vite.go). Browsers reach both through proxy.go.
-// node.go decides when the offline node is built again.
+// node.go decides when the offline node is built again, data.go chooses the data directory, and typecheck.go runs tsc.
 // The subcommand test is in test.go and search.go, and builds on cluster/machine/replay.
 //
 // # Terms
