@@ -117,7 +117,7 @@
 //	history        past.go          cluster, principal and marks
 //	peerSet        peers.go         the peers, and what they are sent
 //	bases          bases.go         staging and settling
-//	holds          hold.go          which variables are held
+//	holds          hold.go          which variables are held; outdated.go asks again after a refusal
 //	peerInput      peers_input.go   what peers have sent
 //	handBack       handback.go      hand-backs
 //	handIns        handin.go        the hand-in that is under way, and the pace

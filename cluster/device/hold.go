@@ -39,9 +39,16 @@ func (h *holds) borrow(id wire.ID) error { return h.ask(id, byRead) }
 // ask has the device hold a variable, and asks the silo and the peers for it.
 func (h *holds) ask(id wire.ID, why reason) error {
 	v, err := h.vars.declared(id)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	if why == byHold {
+		v.heldAt = h.fetcher.last
+	}
+	if v.asked {
+		v.denied = "" // The caller waits for the fetch that follows an outdated refusal.
+	}
+	switch {
 	case v.asked && why == byHold && v.reason != byHold:
 		v.reason = byHold
 		h.vars.storeHeader(v)

@@ -1,8 +1,6 @@
 package device
 
 import (
-	"cmp"
-
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -143,7 +141,7 @@ func (m *Machine) fromSilo(message Message) {
 	}
 	for _, p := range message.Revoked {
 		if v := m.vars.byID[p.Variable]; v != nil && v.asked {
-			m.holds.drop(v, cmp.Or(p.Reason, "the silo has refused it"))
+			m.holds.refuse(v, p.Reason, 0)
 		}
 	}
 	if message.Confirmed {
@@ -182,12 +180,12 @@ func (m *Machine) fetched(f *Fetched) {
 		case p.Denied && p.Reason != wire.ErrDeleted.Error() && m.expectsRight(v, f.Number) && !m.config.faults.earlyDenial.On():
 			m.fetcher.awaitRight(v, f.Number)
 		case p.Denied:
-			m.holds.drop(v, cmp.Or(p.Reason, "the silo has refused it"))
+			m.holds.refuse(v, p.Reason, f.Number)
 		case failed:
 			v.stale = true
 			m.handIns.postpone(v, p.Reason)
 		default:
-			v.arrived, v.audit.differs, v.created = true, false, false
+			v.arrived, v.audit.differs, v.created, v.denied = true, false, false, ""
 			m.vars.setWaits(v, "")
 			if m.vars.confirm(v, m.clock.now()); hidden {
 				m.out.changed(v)

@@ -25,6 +25,10 @@ type variable struct {
 	denied  string // why a silo has refused it
 	barred  bool   // it was refused, and no silo has allowed it since: peers are not asked
 
+	// Whether a refusal is older than a request of the application. See outdated.go.
+	heldAt    uint64 // fetcher.last at the last Hold
+	refusedBy uint64 // the number of the fetch that was refused last; 0 if the silo has revoked it unasked
+
 	// The base. See bases.
 	base      wire.Copyable // nil: empty
 	complete  bool          // the base has arrived

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
@@ -29,8 +30,8 @@ type Holdable interface{ ID() grains.ID }
 // the store, so pass many variables to one call. If ctx ends during that sync, Hold returns its error, and the node holds them.
 //
 // The error is an ErrNotHeld if a copy is missing and the node is offline; it is fetched at the next contact. It is a
-// grains.ErrDenied if the silo's rules or hooks refuse it, and ErrDropped if the silos no longer declare a variable. A view
-// of [Node.Local] cannot be held: hold its variables.
+// grains.ErrDenied if the silo's rules or hooks refuse it now: an earlier refusal does not count. It is ErrDropped if the silos no
+// longer declare a variable. A view of [Node.Local] cannot be held: hold its variables.
 func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 	if err := n.hold(ctx, all); err != nil || !n.writer.needsSync() {
 		return err
@@ -45,7 +46,9 @@ func (n *Node) Hold(ctx context.Context, all ...Holdable) error {
 func (n *Node) hold(ctx context.Context, all []Holdable) error {
 	// Ask for all variables and ranges first, so that they are fetched together, or at the next contact. Then wait for each in turn.
 	var first error
+	var lastFetch uint64
 	n.step(func(m *device.Machine) {
+		lastFetch = m.LastFetch()
 		for _, h := range all {
 			r, ranges := h.(keyRange)
 			if ranges && !n.closed {
@@ -54,7 +57,7 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 			if ranges || n.closed || n.isView(h.ID()) {
 				continue
 			}
-			if _, err := m.Read(h.ID()); !withheld(err) { // those are asked for below, if the node is online
+			if _, err := m.Read(h.ID()); !gone(err) { // those are asked for below, if the node is online
 				_ = m.Hold(h.ID()) // its error comes again below
 			}
 		}
@@ -64,16 +67,16 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 		r, ranges := h.(keyRange)
 		switch id := h.ID(); {
 		case ranges:
-			err = r.hold(ctx, n, false)
+			err = r.hold(ctx, n, false, lastFetch)
 		case isLocal(h):
 			err = errHoldsLocal(h)
 		case n.isView(id):
 			_, err = (*engine)(n).Follow(ctx, id.Kind())
 		case !errors.Is(first, ErrOffline): // after that, do not wait for a silo again for each variable
-			err = named(id, n.whenHeld(ctx, id, func() error {
+			err = named(id, n.whenHeldAfter(ctx, id, lastFetch, func() error {
 				_, err := n.machine.Read(id)
 				if err == nil {
-					err = n.machine.Hold(id) // whenHeld has only borrowed a variable that was withheld
+					err = n.machine.Hold(id) // whenHeldAfter has only borrowed a variable that was gone
 					n.applyEffects()
 				}
 				return err
@@ -96,7 +99,7 @@ func (n *Node) hold(ctx context.Context, all []Holdable) error {
 func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 	for _, h := range all {
 		if r, ranges := h.(keyRange); ranges {
-			if err := r.hold(ctx, n, true); err != nil {
+			if err := r.hold(ctx, n, true, 0); err != nil {
 				return err
 			}
 			continue
@@ -114,9 +117,10 @@ func (n *Node) Create(ctx context.Context, all ...Holdable) error {
 func missing(err error) bool { return errors.Is(err, ErrNotHeld) || withheld(err) }
 
 // withheld says that a silo has refused to send a variable. An online node asks again at the next use.
-func withheld(err error) bool {
-	return errors.Is(err, wire.ErrDenied) || errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted)
-}
+func withheld(err error) bool { return errors.Is(err, wire.ErrDenied) || gone(err) }
+
+// gone says that the silos no longer have a variable.
+func gone(err error) bool { return errors.Is(err, ErrDropped) || errors.Is(err, wire.ErrDeleted) }
 
 // CatchUp waits until each variable that the node holds shows what its silo's replica had when the node connected, or newer.
 // Changes arrive by themselves, so only a program that reads once after Open requires it. It does not wait for views that a
@@ -231,16 +235,25 @@ func (n *Node) ifHeld(_ context.Context, id wire.ID, use func() error) error {
 
 // whenHeld calls use under mu. If that fails because a variable is not held, it fetches the variable and calls use again.
 func (n *Node) whenHeld(ctx context.Context, id wire.ID, use func() error) error {
+	return n.whenHeldAfter(ctx, id, math.MaxUint64, use)
+}
+
+// whenHeldAfter is whenHeld for a request that may have begun earlier, when the machine's LastFetch was lastFetch.
+func (n *Node) whenHeldAfter(ctx context.Context, id wire.ID, lastFetch uint64, use func() error) error {
 	err := n.ifHeld(ctx, id, use)
 	if !missing(err) {
 		return err
 	}
+	n.mu.Lock()
+	lastFetch = min(lastFetch, n.machine.LastFetch())
+	final := withheld(err) && !n.machine.Asked(id) // The machine asks again after a refusal that may be outdated.
+	n.mu.Unlock()
 	offline := n.contact(ctx)
-	if offline != nil && withheld(err) {
+	if offline != nil && final {
 		return err
 	}
 	defer n.keepWhileAwaited(id)()
-	if err := n.obtain(ctx, id, offline); err != nil {
+	if err := n.obtain(ctx, id, lastFetch, offline); err != nil {
 		if _, unfetched := err.(*notHeld); unfetched {
 			return fmt.Errorf("%w. If the variable is new, call Create first", err)
 		}
@@ -270,8 +283,8 @@ func (n *Node) inUse(id wire.ID) bool {
 
 // obtain asks for a variable, and waits while somebody may send it: without a limit while the silo is serving it, for
 // postponedTime if the silo has postponed it, and for peerTime if there are peers. offline is why the caller has reached no
-// silo, or nil.
-func (n *Node) obtain(ctx context.Context, id wire.ID, offline error) (err error) {
+// silo, or nil. A refusal counts only if it answers a fetch after lastFetch.
+func (n *Node) obtain(ctx context.Context, id wire.ID, lastFetch uint64, offline error) (err error) {
 	if n.step(func(m *device.Machine) { err = m.Borrow(id) }); err != nil {
 		return err
 	}
@@ -285,6 +298,9 @@ func (n *Node) obtain(ctx context.Context, id wire.ID, offline error) (err error
 			defer cancel()
 		}
 		_ = n.await(bounded, func(m *device.Machine) bool { // err says what is missing
+			if m.FetchAgain(id, lastFetch) {
+				n.applyEffects()
+			}
 			_, err = m.Read(id)
 			return !errors.Is(err, ErrNotHeld) || !m.Asked(id) || !hope(m)
 		})

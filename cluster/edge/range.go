@@ -62,7 +62,7 @@ func Under[K, F comparable, H any](n *Node, f variable.Family[K, H], first F) Ra
 // Keys returns the keys whose variables hold something on this node, in the order of their texts. The node must hold the range.
 // Keys waits while the silo sends the first list. The errors are those of [Node.Hold].
 func (r Range[K]) Keys(ctx context.Context) ([]K, error) {
-	texts, err := r.texts(ctx, r.node, false)
+	texts, err := r.texts(ctx, r.node, false, 0)
 	keys := make([]K, 0, len(texts))
 	for _, text := range texts {
 		if key, err := r.parse(text); err == nil { // skip a malformed key: no handle can name it, and it must not break the list
@@ -99,7 +99,7 @@ func (r Range[K]) Watch(ctx context.Context) iter.Seq2[[]K, error] {
 // keyRange is a Range. A page that has none does not link its methods.
 type keyRange interface {
 	ask(*device.Machine)
-	hold(ctx context.Context, n *Node, isNew bool) error
+	hold(ctx context.Context, n *Node, isNew bool, lastFetch uint64) error
 	release(*Node)
 }
 
@@ -128,8 +128,8 @@ func (p prefix) ask(m *device.Machine) {
 }
 
 // hold asks the machine for the range, and waits until each of its keys has a copy. With isNew the range counts as empty, so
-// no silo has to list it first. Only if something is lacking does hold try to connect.
-func (p prefix) hold(ctx context.Context, n *Node, isNew bool) (err error) {
+// no silo has to list it first. Only if something is lacking does hold try to connect. lastFetch is as in texts.
+func (p prefix) hold(ctx context.Context, n *Node, isNew bool, lastFetch uint64) (err error) {
 	if p.wrong != nil {
 		return p.wrong
 	}
@@ -144,7 +144,7 @@ func (p prefix) hold(ctx context.Context, n *Node, isNew bool) (err error) {
 		return p.named(err)
 	}
 	offline := n.contact(ctx)
-	if _, err = p.texts(ctx, n, true); offline != nil && errors.Is(err, ErrNotHeld) {
+	if _, err = p.texts(ctx, n, true, lastFetch); offline != nil && errors.Is(err, ErrNotHeld) {
 		return &notHeld{err, offline}
 	}
 	return err
@@ -158,12 +158,15 @@ func (p prefix) release(n *Node) {
 
 // texts returns the sorted keys that hold something. It waits while the silo is about to send the list of keys, or a copy
 // that is missing. With all, as for Hold, each listed key without a copy is an error. Otherwise such a key is left out,
-// unless that could hide a part of a group that shows.
-func (p prefix) texts(ctx context.Context, n *Node, all bool) (keys []string, err error) {
+// unless that could hide a part of a group that shows. A refusal counts only if it answers a list after lastFetch.
+func (p prefix) texts(ctx context.Context, n *Node, all bool, lastFetch uint64) (keys []string, err error) {
 	if p.wrong != nil {
 		return nil, p.wrong
 	}
 	ended := n.await(ctx, func(m *device.Machine) bool {
+		if m.ListAgain(p.id, lastFetch) {
+			n.applyEffects()
+		}
 		var coming bool
 		keys, coming, err = m.Keys(p.id, all)
 		return !coming && !n.closed

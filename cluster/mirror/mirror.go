@@ -181,9 +181,12 @@ func (c *Copies) Follow(ctx context.Context, node string) (wire.Followed, error)
 	node = wire.Following(ctx, node)
 	c.lock()
 	defer c.unlock()
+	earlier := c.views[node]
 	v, err := c.hold(node)
 	for err == nil {
 		switch {
+		case v == earlier && errors.Is(v.gone, wire.ErrDenied): // The permission may have come between that request and this call.
+			v, err = c.hold(node)
 		case v.gone != nil:
 			err = v.gone
 		case v.failure != nil:
