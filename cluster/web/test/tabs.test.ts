@@ -295,3 +295,15 @@ test("a write with a key of its own goes on when the node fails to load", async 
   line.listener.down(new MartinelliError({ code: "Unsupported", message: "no worker", fate: "not-run" }));
   await assert.doesNotReject(turn);
 });
+
+test("holds that fail with the download of the node are made when a later download succeeds", async () => {
+  const line = new Driven();
+  const early = line.store.hold(Likes("early"), Likes("released"));
+  line.listener.down(new MartinelliError({ code: "NodeFailed", message: "the server restarts", fate: "not-run" }));
+  await assert.rejects(early);
+  await assert.rejects(line.store.hold(Likes("late")));
+  await assert.rejects(line.store.release(Likes("released")));
+  line.connect();
+  const held = line.sent.flatMap((message) => (message.type === "ask" && message.ask.op === "hold" ? message.ask.targets : []));
+  assert.deepEqual(held, [Likes("early").target, Likes("late").target]);
+});

@@ -74,7 +74,7 @@ export class Tab implements OfflineStore {
   /** What this tab has asked the node to hold or share. A node with a new database is asked again, when it has reached a silo. */
   readonly #kept = { hold: new Map<string, Target>(), share: new Map<string, Target>() };
   readonly #clearing = new Clearing();
-  /** The database is new, and `#kept` has not been sent again yet. */
+  /** The database is new, or the node had failed, and `#kept` has not been sent again yet. */
   #lacksKept = false;
   #lastWrite = 0;
   #isCatchingUp = false;
@@ -261,7 +261,15 @@ export class Tab implements OfflineStore {
 
   /** Asks the node without a time limit: it may have to wait for downloads of any size, or for people. */
   async request(ask: Ask): Promise<Json> {
+    // A hold that fails because the node has not loaded is made when it has. So it is noted first, and its release likewise.
+    const isNotedFirst = ask.op === "hold" || ask.op === "release";
+    if (isNotedFirst) this.#keep(ask);
     const answer = await this.#ask(ask, { timeout: Infinity });
+    if (!isNotedFirst) this.#keep(ask);
+    return answer;
+  }
+
+  #keep(ask: Ask): void {
     const { hold, share } = this.#kept;
     for (const target of "targets" in ask ? ask.targets : []) {
       const id = idOf(target);
@@ -270,7 +278,6 @@ export class Tab implements OfflineStore {
       if (ask.op === "share") share.set(id, target);
       else if (ask.op === "release" || ask.op === "unshare") share.delete(id);
     }
-    return answer;
   }
 
   /** Sends `#kept` again. It asks for each target alone, because the silos may refuse one by now. A read of that target reports that. */
@@ -455,8 +462,8 @@ export class Tab implements OfflineStore {
     this.#clearing.note(message.status);
     if (message.type === "host") {
       this.#hasHost = true;
+      this.#lacksKept ||= message.status.fresh === true || this.#failure !== undefined;
       this.#failure = undefined;
-      this.#lacksKept ||= message.status.fresh === true;
     }
     if (this.#hasHost && this.#lacksKept && !message.status.offline) this.#keepAgain();
     this.#advance();
