@@ -79,7 +79,7 @@ var Settings = map[string][]int{
 var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
-	"workflows",
+	"workflows", "holds", "accounts",
 }
 
 // Faults are the names of all kinds of fault.

@@ -48,7 +48,7 @@ func (w *world) checkBackup(running []workload) {
 	w.verify("backups", err)
 	config := silo.Config{
 		Grains: w.kinds(nil, w.plan.On("upgrade"), w.clientBuild()), DataDir: "restored", Network: silo.NewNetwork(), MemoryLimit: -1,
-		Files: bucketClient{w, &place{}}, Streams: w.main.events, Logger: w.logger("restored"),
+		Files: bucketClient{w, &place{}}, Streams: w.main.events, Accounts: w.accounts(), Logger: w.logger("restored"),
 	}
 	var restored *silo.Silo
 	w.verify("backups", w.within("the restore", time.Minute, func(ctx context.Context) error {

@@ -33,6 +33,18 @@ func (b *bucket) get(name string) []byte {
 	return b.objects[name]
 }
 
+// has says whether any object contains a text.
+func (b *bucket) has(text string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, content := range b.objects {
+		if bytes.Contains(content, []byte(text)) {
+			return true
+		}
+	}
+	return false
+}
+
 // uploads counts the objects that are as large as an upload. The silos keep small ones of their own.
 func (b *bucket) uploads() (n int) {
 	b.mu.Lock()

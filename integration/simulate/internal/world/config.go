@@ -1,6 +1,8 @@
 package world
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -54,10 +56,18 @@ func (n *node) config(p *process) silo.Config {
 	if w.plan.On("regions") {
 		c.Region = s.region(p)
 	}
-	if w.inRegions("revocation") {
-		c.AuthorizeRead = onlyMembersReadMinutes
+	if s == w.main {
+		c.Accounts = w.accounts()
+	}
+	if w.inRegions("revocation") || w.plan.On("holds") {
+		c.AuthorizeRead = authorizeRead
 	}
 	return c
+}
+
+// authorizeRead combines the hooks of the workloads. Each allows what belongs to the others.
+func authorizeRead(ctx context.Context, r grains.Reading) error {
+	return cmp.Or(onlyMembersReadMinutes(ctx, r), onlyMembersRead(ctx, r))
 }
 
 // kinds returns one build of the application. It leaves out the views, processes and subscribers that the plan does not use,

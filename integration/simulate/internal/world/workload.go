@@ -39,8 +39,10 @@ var workloads = map[string]func(*world) workload{
 	"background":   startBackground,
 	"messages":     startMessages,
 	"devices":      startDevices,
+	"holds":        startHolds,
 	"files":        startFiles,
 	"erasure":      startErasure,
+	"accounts":     startAccounts,
 	"regions":      startRegions,
 }
 
