@@ -93,6 +93,7 @@ func allPages(t *testing.T) []page {
 	for _, path := range []string{
 		"CHANGELOG.md", "CONTRIBUTING.md", "samples/wine/README.md",
 		"integration/README.md", "integration/bench/README.md", "integration/experiments/README.md", "cluster/web/README.md",
+		"cluster/web/files.md",
 	} {
 		text, err := os.ReadFile("../../" + path)
 		require.NoError(t, err)

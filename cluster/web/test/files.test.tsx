@@ -1,13 +1,14 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 
 import { parseHTML } from "linkedom";
+import type { ReactNode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
-import { download, type Progress, remove, upload } from "../src/files/index.js";
-import { useFileUrl } from "../src/files/react.js";
-import { createHttpClient, type MartinelliError } from "../src/index.js";
+import { download, fileAddress, type Progress, remove, save, upload } from "../src/files/index.js";
+import { useFile, useFileAddress, useFileUrl } from "../src/files/react.js";
+import { type Client, createHttpClient, type MartinelliError } from "../src/index.js";
 import { MartinelliProvider } from "../src/react.js";
 import { by, file, string } from "../src/schema.js";
 import { problem, scripted, settle, simulateTime } from "./scripted.js";
@@ -189,4 +190,65 @@ test("without a socket, a waiting upload takes a renewed token, but not another 
     await Promise.all(uploads);
     assert.equal(/Bearer (\S+)/.exec(sent[6] ?? "")?.[1], want);
   }
+});
+
+/** Renders a component, and returns a function that returns its text. */
+function mount(t: TestContext, client: Client, component: ReactNode): () => Promise<string | null> {
+  const element = document.createElement("div");
+  const root = createRoot(element);
+  t.after(() => root.unmount());
+  flushSync(() => root.render(<MartinelliProvider client={client}>{component}</MartinelliProvider>));
+  return async () => {
+    for (let turn = 0; turn < 20; turn++) await settle();
+    return element.textContent;
+  };
+}
+
+const tagged = () => new Response(photo, { headers: { ETag: 'W/"t1-gzip"' } });
+const signed = (signature: string) => Response.json({ path: `/files/photos/k?martinelli-signature=${signature}`, expiresIn: 600 });
+
+test("useFile keeps looking for a file, and without the option offline, save uploads it", async (t) => {
+  const notModified = new Response(null, { status: 304 });
+  const { sent, fetch } = answering(new Error("lost"), refused(404, "NoFile"), stored(), tagged(), notModified);
+  const { client, silo, pass } = scripted(t, { fetch });
+  function Picture() {
+    const { state, url = "" } = useFile(Photos("k"));
+    return `${state} ${url.slice(0, 5)}`;
+  }
+  const text = mount(t, client, <Picture />);
+  assert.equal(await text(), "offline ");
+  await pass(500);
+  assert.equal(await text(), "missing ");
+  await save(client, Photos("k"), photo);
+  assert.equal(await text(), "ready blob:");
+  await silo.welcome();
+  assert.equal(await text(), "ready blob:");
+  assert.equal(sent.at(-1), 'GET http://127.0.0.1/api/files/photos/k if-none-match="t1"');
+  client.reconnect();
+  assert.equal(await text(), "loading ");
+});
+
+function Link() {
+  const { url, error } = useFileAddress(Photos("k"));
+  return url ?? error?.code ?? "loading";
+}
+
+test("an address that no element uses is renewed before it expires, and ends with the right to read", async (t) => {
+  const { fetch } = answering(signed("a"), refused(404, "NoFile"), signed("b"), signed("c"), refused(403, "Denied"));
+  const { client, pass } = scripted(t, { fetch });
+  const base = "http://127.0.0.1/api/files/photos/k?martinelli-signature=";
+  assert.deepEqual(await fileAddress(client, Photos("k")), { url: `${base}a`, expires: new Date(Date.now() + 600_000) });
+  const text = mount(t, client, <Link />);
+  assert.equal(await text(), "NoFile");
+  await pass(500);
+  assert.equal(await text(), `${base}b`);
+  await pass(480_000);
+  assert.equal(await text(), `${base}c`);
+  await pass(480_000);
+  assert.equal(await text(), "Denied");
+});
+
+test("useFileAddress downloads the file from a silo of release 0.4", async (t) => {
+  const { client } = scripted(t, answering(refused(404, "NotFound"), tagged()));
+  assert.match((await mount(t, client, <Link />)()) ?? "", /^blob:/);
 });

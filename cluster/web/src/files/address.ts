@@ -38,7 +38,7 @@ export function signAddress(client: HttpClient, ref: FileRef, what: Pick<Request
 function elementsWith(url: string): (HTMLImageElement | HTMLMediaElement)[] {
   if (typeof document === "undefined") return [];
   const all = document.querySelectorAll<HTMLImageElement | HTMLMediaElement>("img, video, audio");
-  return [...all].filter(({ src, currentSrc }) => src === url || currentSrc === url);
+  return [...all].filter(({ src }) => src === url);
 }
 
 /** Waits until an address must be replaced, and says whether that is because an element has failed. */
@@ -48,14 +48,14 @@ async function untilStale({ url, expires }: FileAddress, mayFail: boolean, signa
   const ended = AbortSignal.any([signal, stale.signal]);
   let hasFailed = false;
   const notice = ({ type, target }: Event) => {
-    const element = target instanceof HTMLSourceElement ? target.parentElement : target;
-    if (!elementsWith(url).some((one) => one === element)) return;
+    if (!elementsWith(url).some((one) => one === target)) return;
     hasFailed = type === "error";
     if ((hasFailed && mayFail) || Date.now() >= expires.getTime()) stale.abort();
   };
-  // These events do not bubble, but the document can capture them.
+  // These events do not bubble, but the document can capture them. Safari reports no error for a seek that is refused.
   if (typeof document !== "undefined")
-    for (const type of ["error", "waiting"]) document.addEventListener(type, notice, { capture: true, signal: ended });
+    for (const type of ["error", "waiting", "stalled", "seeking"])
+      document.addEventListener(type, notice, { capture: true, signal: ended });
   while (!ended.aborted && (Date.now() < due || elementsWith(url).length > 0)) {
     // Timers stand still while a device sleeps, and the clock does not.
     await sleep(Date.now() < due ? Math.min(due - Date.now(), settleTime) : settleTime, ended);
@@ -64,11 +64,19 @@ async function untilStale({ url, expires }: FileAddress, mayFail: boolean, signa
   return hasFailed;
 }
 
+/** The players that were playing when they failed. Chromium pauses those. */
+const interrupted = /* @__PURE__ */ new WeakSet<EventTarget>();
+
+function noteInterruption({ target }: Event): void {
+  if (target instanceof HTMLMediaElement && target.error) interrupted.add(target);
+}
+
 /** Has the players of an address go on from their present positions, once they have loaded the next address. */
 function carryOver(url: string, signal: AbortSignal): void {
   for (const player of elementsWith(url)) {
     if (!("play" in player) || player.readyState === 0) continue; // One that has loaded nothing keeps the last position noted.
-    const { currentTime, paused, playbackRate } = player;
+    const { currentTime, playbackRate } = player;
+    const paused = !interrupted.delete(player) && player.paused;
     const resume = () => {
       Object.assign(player, { currentTime, playbackRate });
       if (paused) player.pause();
@@ -97,17 +105,18 @@ export async function watchAddress(
     shown = address.url;
   }
 
-  /** Returns a Blob for an upload that the silos do not have yet, and from silos that are too old to sign addresses. */
+  /** Returns a Blob for an upload that the silos do not have yet, and if they cannot sign an address, as those of release 0.4. */
   async function obtain(): Promise<FileAddress | Blob> {
-    const found = await device?.database.find(file).catch(() => undefined);
+    const found = await device?.database.find(file);
     if (found?.upload) return found.blob;
     const what = { signal: life, user: device?.user, once: true };
     return signAddress(client, ref, what).catch((error: unknown) => {
-      if (typed(error).code !== "NotFound") throw error;
+      if (!["NotFound", "TooLarge"].includes(typed(error).code)) throw error;
       return request(client, ref, { ...what, method: "GET" }, wholeFile);
     });
   }
 
+  if (typeof document !== "undefined") document.addEventListener("pause", noteInterruption, { capture: true, signal: life });
   onFileChange(file, () => pause.abort(), life);
   const stopListening = client.onConnection(({ status }) => status === "online" && pause.abort());
   onAbort(life, () => pause.abort());

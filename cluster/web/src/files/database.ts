@@ -92,7 +92,12 @@ export class FileDatabase {
 
   close(): void {
     this.#isClosed = true;
-    void this.#opening.then((database) => database?.close());
+    this.disconnect();
+  }
+
+  /** Closes the connection until the next use. That of a frozen tab would keep `erase` waiting. */
+  disconnect(): void {
+    this.#opening = this.#opening.then((database) => void database?.close());
   }
 
   /** Returns all uploads, oldest first. */
@@ -110,7 +115,8 @@ export class FileDatabase {
     const add = async ({ uploads, blobs }: Stores) => blobs.add(blob, await resultOf<number>(uploads.add(upload)));
     try {
       await this.#transact("create", add);
-    } catch {
+    } catch (error) {
+      if ((error as DOMException).name !== "QuotaExceededError") throw error;
       await this.evict(0);
       await this.#transact("create", add);
     }
@@ -133,8 +139,24 @@ export class FileDatabase {
     });
   }
 
-  /** Returns what the device has for a key. A copy counts as used. */
-  find(file: string): Promise<Found | undefined> {
+  /**
+   * Returns what the device has for a key, unless the database fails: the silos may have the file. A copy counts as used.
+   * The Blob is a duplicate, because in Firefox one from the database cannot be read once its record is deleted.
+   */
+  async find(file: string, known?: Found): Promise<Found | undefined> {
+    try {
+      const found = await this.#find(file);
+      if (!found) return undefined;
+      if (known?.version === found.version) return { ...found, blob: known.blob };
+      const duplicate = await new Response(found.blob.stream()).blob();
+      return { ...found, blob: duplicate.slice(0, duplicate.size, found.blob.type) };
+    } catch {
+      await this.forget(file).catch(() => undefined); // A copy that cannot be read must make way for a new one.
+      return undefined;
+    }
+  }
+
+  #find(file: string): Promise<Found | undefined> {
     return this.#transact("readwrite", async ({ uploads, copies, blobs }) => {
       const upload = (await resultOf<Upload[]>(uploads.index("file").getAll(file))).at(-1);
       if (upload) return { upload, version: upload.version, blob: await resultOf<Blob>(blobs.get(upload.id)) };

@@ -15,7 +15,7 @@ export interface RefusedUpload {
   readonly file: FileRef;
   /** Its code is "Denied", "TooLarge", "FileQuota" or "FileChanged", among others. */
   readonly error: MartinelliError;
-  /** The contents, as they were saved. */
+  /** The contents, as they were saved. Read them before `retry` or `dismiss`, because Firefox cannot afterwards. */
   readonly blob: Blob;
   /** Makes it a waiting upload again. */
   retry(): Promise<void>;
@@ -169,4 +169,14 @@ export class DeviceFiles {
 export function noStorage(cause: unknown): MartinelliError {
   const message = `The device cannot store the file (${String(cause)}). Free some space, or save it again when the device is online`;
   return new MartinelliError({ code: "NoStorage", message, fate: "not-run", cause });
+}
+
+/** Fails if a Blob's bytes are gone, as when a chosen file was moved. To `fetch`, that would look like a failure of the network. */
+export async function checkReadable(blob: Blob): Promise<void> {
+  try {
+    await blob.slice(-1).arrayBuffer();
+  } catch (cause) {
+    const message = "The browser can no longer read the file. Choose it again";
+    throw new MartinelliError({ code: "Unreadable", message, fate: "not-run", cause });
+  }
 }

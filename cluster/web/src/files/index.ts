@@ -8,7 +8,7 @@ import type { FileRef } from "../schema.js";
 import { closed } from "../socket.js";
 import { type FileAddress, signAddress } from "./address.js";
 import { fileId } from "./database.js";
-import { deviceOf, fileChanged, noStorage } from "./device.js";
+import { checkReadable, deviceOf, fileChanged, noStorage } from "./device.js";
 import type { Progress } from "./progress.js";
 import { request, storedInfo, wholeFile } from "./request.js";
 
@@ -80,7 +80,7 @@ export async function remove(client: HttpClient, ref: FileRef, options: ChangeOp
  * `pending`. If the silos refuse it, `useRefusedUploads` has it.
  *
  * A client without the option `offline` uploads the file before it resolves, and fails as {@link upload} does. So does a device that
- * cannot store the file, unless it is offline: the error is "NoStorage" then.
+ * cannot store the file, unless it is offline: the error is "NoStorage" then. It is "Unreadable" if a chosen file has changed on disk.
  */
 export async function save(client: HttpClient, ref: FileRef, content: Blob): Promise<void> {
   if (!(content instanceof Blob)) throw new TypeError("Pass a File or a Blob to save");
@@ -88,6 +88,7 @@ export async function save(client: HttpClient, ref: FileRef, content: Blob): Pro
   try {
     if (device) return await device.save(ref, content);
   } catch (cause) {
+    await checkReadable(content);
     if (device?.life.aborted) throw closed();
     if ((client as Client).connection.status === "offline") throw noStorage(cause);
   }

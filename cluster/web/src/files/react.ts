@@ -94,7 +94,7 @@ export function useFile(ref: FileRef | null): FileState {
  * and nothing is kept for offline use. An upload that waits on this device has the address of a blob.
  *
  * The hook renews the address. If an element of the document uses it, that happens only when the element needs it, and a player goes on
- * from where it was. So give a link its own hook. A player in a shadow root is not found, and starts again.
+ * from where it was. So give a link its own hook. It does not find a `<source>`, or a player in a shadow root.
  */
 export function useFileAddress(ref: FileRef | null): FileUrl {
   return useWatch<FileUrl>(ref, watchAddress) ?? loading;

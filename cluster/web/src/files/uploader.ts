@@ -4,12 +4,12 @@
 // An upload is stored once, although answers get lost and tabs crash. Before its first attempt, the key's tag is noted in the database,
 // and each attempt replaces only the file with that tag. If the key has another file later, an earlier attempt has stored it, or somebody
 // else has. The silos keep nothing of a deleted file, so a new file that is deleted before its lost answer is noticed is stored again.
-import { isTransient, MartinelliError, type Problem } from "../errors.js";
+import { MartinelliError, type Problem } from "../errors.js";
 import type { OfflineStore } from "../offline/types.js";
 import { defaultTimeout, sleep } from "../retry.js";
 import type { Socket } from "../socket.js";
 import type { Upload } from "./database.js";
-import type { DeviceFiles } from "./device.js";
+import { checkReadable, type DeviceFiles } from "./device.js";
 import { pauseAfter, request, type Sender, sizeOf, storedInfo, tagOf } from "./request.js";
 
 const filesAtOnce = 3;
@@ -25,21 +25,12 @@ interface Job {
 /** Says whether repeating an upload will not help. A login that has expired, or a proxy without silos, is no reason to give up. */
 function isRefusal(error: MartinelliError): boolean {
   const { status = 0 } = error;
-  return error.code === "Lost" || (status >= 400 && status < 500 && status !== 401 && !isTransient(error));
+  return error.code === "Unreadable" || (status >= 400 && status < 500 && status !== 401 && status !== 408 && !error.retry);
 }
 
 function changedMeanwhile(): MartinelliError {
   const message = "The key has a file that may not be this upload. Retry the upload to replace it, or save it under a new key";
   return new MartinelliError({ code: "FileChanged", message, fate: "unknown", status: 412 });
-}
-
-/** Fails if the browser has lost a Blob's bytes. To `fetch`, that would look like a failure of the network, forever. */
-async function checkReadable(blob: Blob): Promise<void> {
-  try {
-    await blob.slice(-1).arrayBuffer();
-  } catch (cause) {
-    throw new MartinelliError({ code: "Lost", message: "The browser has lost the file's contents. Save it again", fate: "unknown", cause });
-  }
 }
 
 export class Uploader {
@@ -62,6 +53,8 @@ export class Uploader {
     const freeze = ({ type }: Event) => {
       this.#isFrozen = type === "freeze";
       this.#advance();
+      if (this.#isFrozen) device.database.disconnect();
+      else void device.refresh();
     };
     for (const type of ["freeze", "resume"]) document.addEventListener(type, freeze, { signal: device.life });
   }
@@ -97,7 +90,7 @@ export class Uploader {
     this.#jobs.set(file, job);
     try {
       await navigator.locks.request(this.#device.lockOf(file), { signal }, () => this.#settle(upload, job));
-      this.#failures.delete(file);
+      if (this.#failures.delete(file)) this.#device.waits = undefined;
       await this.#device.changed(file);
     } catch (error) {
       job.isSending = false;

@@ -54,7 +54,7 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
 
   /** Returns the error after which to look again. The device's failures are ignored: the silos have the file. */
   async function look(signal: AbortSignal): Promise<MartinelliError | undefined> {
-    let found = await device?.database.find(file).catch(() => undefined);
+    let found = await device?.database.find(file, shown);
     if (signal.aborted) return undefined;
     if (found?.upload) {
       const { problem } = found.upload;

@@ -66,6 +66,15 @@ function contentProcesses(browser: Browser): number[] {
   return all.filter(({ id, name }) => family.has(id) && name.join(" ") === "Web Content").map(({ id }) => id);
 }
 
+/** A request to the API that a silo has answered. */
+export interface Exchange {
+  method: string | undefined;
+  url: string;
+  status: number | undefined;
+  /** Breaks its connection, if the response is still under way. */
+  abort(): void;
+}
+
 /** A browser, three silos, and between them a web server whose network can be cut. The thin client and the node get different silos. */
 export class World {
   readonly #server = createServer((request, response) => void this.#serve(request, response));
@@ -80,6 +89,8 @@ export class World {
   #download: Promise<unknown> | undefined;
   /** What pages have thrown. */
   readonly errors: unknown[] = [];
+  /** Is called before the page gets an answer of the API. */
+  onAnswer: ((exchange: Exchange) => void) | undefined;
 
   readonly #page: string;
 
@@ -178,7 +189,11 @@ export class World {
     if (!url.startsWith("/") || this.#cut?.test(url)) return void response.destroy();
     if (url.startsWith("/api/")) {
       const far = forward(new URL(url, (this.#standIn ?? this.#silos[0])?.url), { method, headers });
-      far.on("response", (answer) => answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers)));
+      far.on("response", (answer) => {
+        response.on("close", () => answer.destroy());
+        this.onAnswer?.({ method, url, status: answer.statusCode, abort: () => response.writableEnded || response.destroy() });
+        answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));
+      });
       return void request.pipe(far).on("error", () => response.destroy());
     }
     const path = new URL(url, "http://127.0.0.1").pathname.replace(/^\/$/, "/index.html");

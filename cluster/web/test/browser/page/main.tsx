@@ -1,4 +1,5 @@
-// The application of the tests in browsers. The query names the user, and may name another login, build or maxPending.
+// The application of the tests in browsers. The query names the user, and may name another login, build, maxPending or maxFiles.
+// With "album" or "film" it shows files.
 import { createClient, from } from "@martinelli/client";
 import { erase, keysOf, offline, Pending, Refusals } from "@martinelli/client/offline";
 import { MartinelliProvider, useLive, useOfflineStatus } from "@martinelli/client/react";
@@ -6,6 +7,7 @@ import { createRoot } from "react-dom/client";
 
 import { built } from "../../../src/offline/files.js";
 import * as web from "../../app.js";
+import { Album, files, Film } from "./files.js";
 
 let host: string | undefined;
 let ignoredHost: string | undefined;
@@ -30,13 +32,14 @@ if (query.has("aged")) {
   await file.close();
 }
 const node = built && query.has("next") ? { ...built, wasm: `${built.wasm}?next` } : undefined;
-const store = offline({ user, node, maxPending: Number(query.get("maxPending")) });
-const client = createClient({ url: "/api", token: query.get("login") ?? user, timeout: 120_000, offline: store });
+const store = offline({ user, node, maxPending: Number(query.get("maxPending")), maxFiles: Number(query.get("maxFiles")) || undefined });
+const login = { token: query.get("login") ?? user };
+const client = createClient({ url: "/api", token: () => login.token, timeout: 120_000, offline: store });
 
 const root = createRoot(document.getElementById("root") as HTMLElement);
 
 const exposed = {
-  ...{ web, client, from, user, erase, keysOf, Pending, Refusals },
+  ...{ web, client, from, user, erase, keysOf, Pending, Refusals, files, login },
   /** All values of the counter that this tab has shown. */
   likes: [] as number[],
   writes: [] as Promise<void>[],
@@ -77,8 +80,7 @@ function Summary() {
   return `${state}, ${pending} pending, ${String(likes)} likes, ${String(items?.length)} items`;
 }
 
+const [album, film] = [query.get("album"), query.get("film")];
 root.render(
-  <MartinelliProvider client={client}>
-    <Summary />
-  </MartinelliProvider>,
+  <MartinelliProvider client={client}>{album ? <Album name={album} /> : film ? <Film name={film} /> : <Summary />}</MartinelliProvider>,
 );
