@@ -222,7 +222,8 @@ func TestRevokeAndErasureEndAddresses(t *testing.T) {
 func TestRevokeEndsADownloadThatBeginsWhileItRuns(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		c := openClub(t, 3)
-		path, principal := c.address(ada, "photos/a/b")
+		large := put(t, c.silos[0], "large", string(noise(1<<20)))
+		path, principal := c.address(ada, "photos/large")
 		handler, w := c.handler(0), httptest.NewRecorder()
 		begun, revoked := make(chan bool), make(chan bool)
 		wait := func(string) {
@@ -239,7 +240,7 @@ func TestRevokeEndsADownloadThatBeginsWhileItRuns(t *testing.T) {
 		handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		<-begun
 		<-revoked
-		require.NotContains(t, w.Body.String(), "0123456789")
+		require.Less(t, int64(w.Body.Len()), large.Size) // The read that was under way may finish.
 	})
 }
 

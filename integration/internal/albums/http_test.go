@@ -103,6 +103,27 @@ func (w *web) want(status int, line, body string, headers ...string) (http.Heade
 	return response.Header, string(answer)
 }
 
+func TestAnUploadCanBeCheckedWithoutItsBytes(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		w := serve(t, "photos")
+		check := func(status int, key, size string) string {
+			_, answer := w.want(status, "PUT /files/photos/"+key, "", "Martinelli-Check-Size", size, "If-Match", `"never"`)
+			return answer
+		}
+		check(204, "ada/k", "1048576")
+		w.want(404, "GET /files/photos/ada/k", "")
+		require.Zero(t, used(t, w.silo, "ada"))
+		require.Contains(t, check(413, "ada/k", "1048577"), "TooLarge")
+		check(403, "bob/k", "1")
+		check(400, "ada/k", "-1")
+		for _, key := range []string{"ada/1", "ada/2", "ada/3"} {
+			put(t, w.silo, key, string(noise(1<<20)))
+		}
+		require.Contains(t, check(413, "ada/k", "1"), "FileQuota")
+		check(204, "ada/1", "1048576")
+	})
+}
+
 func TestRangesAndConditions(t *testing.T) {
 	simulated(t, func(t *testing.T) {
 		w := serve(t, "photos")

@@ -97,7 +97,10 @@ export class FileDatabase {
 
   /** Closes the connection until the next use. That of a frozen tab would keep `erase` waiting. */
   disconnect(): void {
-    this.#opening = this.#opening.then((database) => void database?.close());
+    this.#opening = this.#opening.then((database) => {
+      database?.close();
+      return undefined;
+    });
   }
 
   /** Returns all uploads, oldest first. */

@@ -86,7 +86,8 @@ export async function save(client: HttpClient, ref: FileRef, content: Blob): Pro
   if (!(content instanceof Blob)) throw new TypeError("Pass a File or a Blob to save");
   const device = deviceOf(client);
   try {
-    if (device) return await device.save(ref, content);
+    await device?.save(ref, content);
+    if (device) return;
   } catch (cause) {
     await checkReadable(content);
     if (device?.life.aborted) throw closed();

@@ -26,6 +26,8 @@ export interface Request {
   once?: boolean;
   /** The tag of a file that the caller has. The response has the status 304 if that is still the key's file. */
   unless?: string | undefined;
+  /** A PUT without contents asks whether the silo would accept an upload of this size. */
+  checkSize?: number;
   /** The silo refuses the request if the login is not this principal's. Silos of release 0.4 do not check that. */
   user?: string | undefined;
 }
@@ -194,6 +196,7 @@ async function prepare(token: Token, address: string, { target }: FileRef, what:
     if (what.if === "none") headers.set("If-None-Match", "*");
     else if (what.if !== undefined) headers.set("If-Match", `"${what.if}"`);
     if (what.unless) headers.set("If-None-Match", `"${what.unless}"`);
+    if (what.checkSize) headers.set("Martinelli-Check-Size", String(what.checkSize));
     if (what.user) headers.set("Martinelli-Principal", encodeURIComponent(what.user));
     const key = encodeURIComponent(target.key ?? "");
     // URLs lose these segments, so such a key goes into the query.

@@ -13,6 +13,8 @@ import { checkReadable, type DeviceFiles } from "./device.js";
 import { pauseAfter, request, type Sender, sizeOf, storedInfo, tagOf } from "./request.js";
 
 const filesAtOnce = 3;
+/** A silo reads at most so many bytes of an upload that it refuses. */
+const mostDiscarded = 256 << 10;
 
 /** The work on one upload: the wait for its lock, one attempt, and the pause after a failure. */
 interface Job {
@@ -25,7 +27,8 @@ interface Job {
 /** Says whether repeating an upload will not help. A login that has expired, or a proxy without silos, is no reason to give up. */
 function isRefusal(error: MartinelliError): boolean {
   const { status = 0 } = error;
-  return error.code === "Unreadable" || (status >= 400 && status < 500 && status !== 401 && status !== 408 && !error.retry);
+  const cannotBeSent = error.code === "Unreadable" || error.cause instanceof URIError;
+  return cannotBeSent || (status >= 400 && status < 500 && status !== 401 && status !== 408 && !error.retry);
 }
 
 function changedMeanwhile(): MartinelliError {
@@ -134,6 +137,7 @@ export class Uploader {
     const replaces = upload.replaces ?? present?.tag ?? "none";
     if (!upload.replaces && !(await this.#device.database.update(upload, { replaces }))) throw new Error("It was cancelled");
     if (!present || present.tag === replaces) {
+      if (content.size >= mostDiscarded) await this.#check(upload, content, signal);
       // The silos abort an upload that is slower than 1 KiB per second. This ends one whose connection has fallen silent.
       const limited = AbortSignal.any([signal, AbortSignal.timeout(2 * defaultTimeout + content.size)]);
       const what = { method: "PUT", content, if: replaces, signal: limited, user: this.#device.user, once: true } as const;
@@ -147,6 +151,18 @@ export class Uploader {
     // Another file of the same size counts as a later upload, which has replaced this one.
     if (present?.size !== content.size) throw changedMeanwhile();
     return undefined;
+  }
+
+  /**
+   * Fails if the silos would refuse an upload. They close the connection when they refuse a large one, and browsers or proxies may report
+   * only that, so it would be sent again forever. A silo of release 0.4 asks only the rules, and the condition keeps it from storing.
+   */
+  async #check(upload: Upload, { size, type }: Blob, signal: AbortSignal): Promise<void> {
+    const limited = AbortSignal.any([signal, AbortSignal.timeout(defaultTimeout)]);
+    const what = { content: new Blob([], { type }), checkSize: size, if: "never", signal: limited, user: this.#device.user, once: true };
+    await request(this.#client, upload, { ...what, method: "PUT" }, () => undefined).catch((error: unknown) => {
+      if ((error as MartinelliError).code !== "FileChanged") throw error;
+    });
   }
 
   /** Returns the tag and the size of the key's file, or undefined if the user may not read it. */

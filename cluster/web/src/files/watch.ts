@@ -53,9 +53,10 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
   }
 
   /** Returns the error after which to look again. The device's failures are ignored: the silos have the file. */
-  async function look(signal: AbortSignal): Promise<MartinelliError | undefined> {
+  async function look(): Promise<MartinelliError | undefined> {
+    const { signal } = round;
     let found = await device?.database.find(file, shown);
-    if (signal.aborted) return undefined;
+    if (round.signal.aborted) return undefined;
     if (found?.upload) {
       const { problem } = found.upload;
       show(problem ? "refused" : "waiting", found, problem && fromProblem(problem));
@@ -92,7 +93,7 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
   onAbort(life, () => round.abort());
   for (let failures = 0; !life.aborted; round = new AbortController()) {
     isPaused = false;
-    const error = await look(round.signal);
+    const error = await look();
     isPaused = true;
     await sleep(error ? pauseAfter(failures++, error) : Infinity, round.signal);
     if (round.signal.aborted) failures = 0;

@@ -120,10 +120,10 @@ test("a refused upload keeps its bytes until it is retried or dismissed, and hol
   const banned = world.elsewhere("di").variable(Banned);
   const tab = await open("di");
   await tab.evaluate(async () => {
-    await app.files.take("di", "huge", new Blob([new Uint8Array((1 << 20) + 1)]));
+    await app.files.take("di", "huge", new Blob([new Uint8Array(50_000_000)]));
     await app.files.take("di", "small");
   });
-  await shows(tab, "online, 0 pending, huge refused, small ready, TooLarge 1048577 bytes");
+  await shows(tab, "online, 0 pending, huge refused, small ready, TooLarge 50000000 bytes");
   await tab.click("[value=Dismiss]");
   await shows(tab, "online, 0 pending, huge missing, small ready");
 
@@ -252,7 +252,7 @@ test("a video seeks before it has loaded, and plays on when its address expires"
     await app.files.save(app.client, app.files.Scans("film,1"), await app.files.webm(240));
     await app.client.offline.flush();
   });
-  assert.deepEqual(uploads(), [201]);
+  assert.deepEqual(uploads(), [204, 201]);
   await maker.close();
 
   const tab = await world.open("/?user=lee&film=film,1");

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,6 +26,9 @@ const stallTime = time.Minute
 func (h *Host) ServeFile(w http.ResponseWriter, r *http.Request, q seam.Request) error {
 	switch r.Method {
 	case http.MethodPut:
+		if r.Header[checkHeader] != nil {
+			return h.serveCheck(w, r, q)
+		}
 		return h.servePut(w, r, q)
 	case http.MethodDelete:
 		err := h.deleteIf(r.Context(), q.ID, conditionOf(r.Header))
@@ -57,6 +61,29 @@ func conditionOf(header http.Header) condition {
 		}
 		return matches && (tag == "" || !lists("If-None-Match", "*", etagOf(tag), "W/"+etagOf(tag)))
 	}
+}
+
+// checkHeader makes a PUT a question: would an upload of so many bytes be accepted? A server closes the connection when it refuses
+// a large body, and many clients then lose the answer.
+const checkHeader = "Martinelli-Check-Size"
+
+// serveCheck stores nothing, and ignores conditions. Clients send one that fails, because release 0.4 ignores the header.
+func (h *Host) serveCheck(w http.ResponseWriter, r *http.Request, q seam.Request) error {
+	size, err := strconv.ParseInt(r.Header.Get(checkHeader), 10, 64)
+	if err != nil || size < 0 {
+		return &wire.Invalid{What: "the header " + checkHeader, Value: "wrong", Reason: "it is no number of bytes", Example: "1048576"}
+	}
+	described := seam.Upload{Size: size, Type: r.Header.Get("Content-Type"), Owner: q.Principal, Counted: true}
+	u, err := h.newUpload(r.Context(), q.ID, described, onTag(nil))
+	if err != nil {
+		return err
+	}
+	u.isCheck = true
+	if _, err := u.reserve(r.Context(), 0); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 func (h *Host) servePut(w http.ResponseWriter, r *http.Request, q seam.Request) error {

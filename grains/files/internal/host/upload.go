@@ -46,6 +46,7 @@ type upload struct {
 	allows  condition
 	name    string
 	account string // empty unless it is Counted
+	isCheck bool   // reserve only says whether there is room
 }
 
 // Put implements seam.Host.
@@ -188,7 +189,9 @@ func (u *upload) reserve(ctx context.Context, received int64) (room int64, err e
 				room = min(room, left, max(firstRoom, 2*received))
 			}
 		}
-		v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(room))})
+		if !u.isCheck {
+			v.setNote(u.name, seam.Note{File: fileOf(u.id), Account: u.account, Reserved: uint64(chargeOf(room))})
+		}
 		return nil
 	})
 	if errors.Is(err, wire.ErrUnknown) { // at most a note was stored
