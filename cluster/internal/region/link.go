@@ -250,6 +250,9 @@ func (l *link) propose() {
 	taken := 0
 	for size := 0; taken < len(l.queue) && (size == 0 || size+l.queue[taken].size <= proposalBytes); taken++ {
 		f := l.queue[taken]
+		if !l.links.repair.Doubtful.Covers(l.doubtful(f.Import)) { // It waits until the record has them.
+			break
+		}
 		l.queued -= f.size
 		if batch := l.withoutKnown(f.Import); l.hasNews(batch) {
 			commands, size = append(commands, batch), size+f.size

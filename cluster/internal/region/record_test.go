@@ -446,3 +446,40 @@ func TestARepairBeginsWhenTheLastCopyMayBeGone(t *testing.T) {
 		require.Equal(t, step.losses, p.Losses, step.stores)
 	}
 }
+
+// A region that has lost data must send its states to the others, because they have yet to get its own writes. Its vector also
+// counts the writes of a third region, which the receiver would then never ask for.
+func TestWhatTheStatesOfASenderLackIsFetchedFromAThirdRegion(t *testing.T) {
+	w := calmWorld(t, 1500)
+	w.readEvery = 0
+	eu, us, asia := w.three()
+	w.RunFor(2 * time.Second)
+	w.Partition([]machine.NodeID{asia.node})
+	for range 40 {
+		us.write("a")
+		w.RunFor(500 * ms)
+	}
+	w.Partition([]machine.NodeID{eu.node}, []machine.NodeID{us.node}, []machine.NodeID{asia.node})
+	for range 40 {
+		eu.write("b")
+		w.RunFor(500 * ms)
+	}
+	eu.loseStore("a")
+	w.RunFor(time.Second)
+	w.Partition([]machine.NodeID{us.node})
+	w.RunFor(time.Minute)
+	require.Len(t, asia.look().Sets["b"], 40, "it has the states of eu")
+
+	w.Heal()
+	for range 3 * repairPause / time.Second { // The repairs end although the writes do not.
+		for _, c := range w.all {
+			c.write("b")
+		}
+		w.RunFor(time.Second)
+	}
+	for _, c := range w.all {
+		require.Len(t, c.look().Sets["a"], 40, c.name)
+		require.Empty(t, c.record().Repair.From, c.name)
+	}
+	w.requireRest()
+}

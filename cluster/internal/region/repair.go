@@ -13,6 +13,11 @@ import (
 //
 // Nobody can tell which variables were lost. So the record keeps a lower bound on the number of copies of each, and a repair
 // begins when that reaches zero.
+//
+// A loss can spread. A region that awaits a repair may have to send its states first, and its vector then hides from the
+// receiver what they lack. So each piece names the sender's Repair.Lost. A receiver that lacks any of those entries stores
+// them in its record before it takes the last piece, and then repairs itself too. It adopts that vector, and not its own, so
+// two regions cannot keep starting each other's repairs.
 
 // repairPause is how long a link carries entries again after a repair has made no progress.
 const repairPause = time.Minute
@@ -27,16 +32,41 @@ var missingEntry = commit.Serial{Number: 1}
 
 func isRepair(v commit.Vector) bool { return v.Of(missingEntry.Origin) > 0 }
 
+// A piece names lost entries at the end of Import.Purged, as the reports of ended.go do. The number of each entry is in the
+// era, above markBits bits that have markLost.
+const markLost, markBits = 3, 2
+
+// withLost returns the Purged of a piece whose states may lack the entries of a vector.
+func withLost(purged, lost commit.Vector) commit.Vector {
+	purged = slices.Clip(purged)
+	for _, s := range lost {
+		purged = append(purged, commit.Serial{Origin: s.Origin, Era: s.Number<<markBits | markLost})
+	}
+	return purged
+}
+
+// lostOf returns the entries that the states of a transfer may lack.
+func lostOf(batch commit.Import) (lost commit.Vector) {
+	for _, s := range batch.Purged {
+		if s.Number == 0 && s.Era&(1<<markBits-1) == markLost {
+			lost = append(lost, commit.Serial{Origin: s.Origin, Number: s.Era >> markBits})
+		}
+	}
+	return lost
+}
+
 // Repair is what a region knows of lost replicas.
 type Repair struct {
 	// Stores are those that kept variables at the last review. Each global variable is whole on at least Copies of them.
 	Stores []string `json:"stores,omitempty"`
 	Copies int      `json:"copies,omitempty"`
-	// Losses counts the times that the region may have lost data. Lost is its vector at the last of them.
+	// Losses counts the times that the region may have lost data. Lost has the entries that may be missing since.
 	Losses uint64        `json:"losses,omitempty"`
 	Lost   commit.Vector `json:"lost,omitempty"`
 	// From names the regions whose states have not been fetched since.
 	From []string `json:"from,omitempty"`
+	// Doubtful has the entries that the states of another region may lack. Once the ledger counts them, they are a loss.
+	Doubtful commit.Vector `json:"doubtful,omitempty"`
 	// Outage says that all replicas of a variable may be on silos that are down, while others have taken their place. The
 	// variable then reads as empty. Outages counts the times that this has begun.
 	Outage  bool   `json:"outage,omitempty"`
@@ -46,17 +76,17 @@ type Repair struct {
 // Restored returns the Repair of a cluster that was restored from a backup with this one. A partial backup is a loss.
 func (p Repair) Restored(r *commit.Region, partial bool) Repair {
 	if p.Stores, p.Copies = nil, 0; partial {
-		return p.lose(r)
+		return p.lose(r, r.Has())
 	}
 	return p
 }
 
-// lose notes that the region may lack any of its writes.
-func (p Repair) lose(r *commit.Region) Repair {
-	if len(r.Has()) == 0 {
+// lose notes that the region may lack any of the writes of a vector.
+func (p Repair) lose(r *commit.Region, lost commit.Vector) Repair {
+	if len(lost) == 0 {
 		return p
 	}
-	p.Losses, p.Lost, p.From = p.Losses+1, r.Has(), nil
+	p.Losses, p.Lost, p.From = p.Losses+1, lost, nil
 	for _, other := range linked(r) {
 		p.From = append(p.From, other.ID.Name)
 	}
@@ -71,13 +101,22 @@ func (p Repair) review(f *Facts) Repair {
 	if len(p.From) == 0 {
 		p.Lost = nil
 	}
+	if p.hasJoinedDoubtful(&f.Region) {
+		p = p.lose(&f.Region, p.Lost.With(p.Doubtful...))
+		p.Doubtful = nil
+	}
+	for _, link := range f.Links {
+		if len(link.Doubtful) > 0 && !f.Region.Has().Covers(link.Doubtful) {
+			p.Doubtful = link.Doubtful // Any earlier transfer has been given up.
+		}
+	}
 	for _, store := range p.Stores {
 		if !slices.Contains(f.Stores, store) && !f.HandedOver(store) {
 			p.Copies--
 		}
 	}
 	if p.Copies <= 0 && len(p.Stores) > 0 {
-		p = p.lose(&f.Region)
+		p = p.lose(&f.Region, f.Region.Has())
 	}
 	// The bound does not rise when stores are added, because nobody reports when they have all their variables.
 	if most := min(f.Replicas, len(f.Stores)); p.Copies <= 0 || p.Copies > most {
@@ -92,6 +131,18 @@ func (p Repair) review(f *Facts) Repair {
 	return p
 }
 
+func (p Repair) hasJoinedDoubtful(r *commit.Region) bool {
+	return len(p.Doubtful) > 0 && r.Has().Covers(p.Doubtful)
+}
+
+// lackedFor returns the entries that this region's states may lack, and that a region other than the receiver may have.
+func (p Repair) lackedFor(receiver string) commit.Vector {
+	if slices.ContainsFunc(p.From, func(name string) bool { return name != receiver }) {
+		return p.Lost
+	}
+	return nil
+}
+
 // ShowOutage says what Repair.Outage will be after the next review.
 func (f *Facts) ShowOutage() bool {
 	away := slices.DeleteFunc(slices.Clone(f.Stores), func(store string) bool { return slices.Contains(f.Keepers, store) || f.HandedOver(store) })
@@ -104,12 +155,18 @@ func (p Repair) incidents() uint64 { return p.Losses + p.Outages }
 // Overlooks says that the facts show a loss or an outage that the leader has yet to record. Variables may already read as empty.
 func (p Repair) Overlooks(f Facts) bool { return p.review(&f).incidents() != p.incidents() }
 
-// withholds returns the refusal of a region that must not send its states to another, which would never learn what they lack.
-// After a loss, that is only so while a third region can repair it without states from it, so no two regions wait for each
-// other. A region that asks for a repair fetches from that third one too.
+// withholds returns the refusal of a region that must not send its states to another. After a loss, it waits while a third
+// region can repair it without states from it, so no two regions wait for each other. That spares the receiver a repair, and
+// one of release 0.4 would never learn what the states lack.
 func (p Repair) withholds(r *commit.Region, to string, forRepair bool) error {
 	if p.Outage {
 		return commit.LinkUnreachable.Errorf("region %q sends no states while all replicas of a variable may be down. Start its silos that are down, or remove them", r.ID.Name)
+	}
+	if p.hasJoinedDoubtful(r) { // The next review records it.
+		return commit.LinkGap.Errorf("region %q has just received states that lack data", r.ID.Name)
+	}
+	if len(r.Purged)+len(p.lackedFor(to)) > commit.MaxOrigins {
+		return commit.LinkUnreachable.Errorf("region %q sends no states until it has fetched its lost data. See siloctl status there", r.ID.Name)
 	}
 	for _, other := range linked(r) {
 		if name := other.ID.Name; !forRepair && name != to && slices.Contains(p.From, name) && other.Has.Covers(r.Trimmed()) {
@@ -134,6 +191,17 @@ func (l *link) wantsRepair() bool {
 	m := l.links
 	return slices.Contains(m.repair.From, l.name) && l.repair.done != m.repair.Losses && m.now >= l.repair.at &&
 		l.heard && l.lag.newest.has.Covers(m.repair.Lost)
+}
+
+// doubtful returns the entries that a batch would count without having their data, if it ends a transfer.
+func (l *link) doubtful(batch commit.Import) commit.Vector {
+	if batch.Piece == nil || !batch.Piece.Last {
+		return nil
+	}
+	if lost := lostOf(batch); !l.links.region.Has().Covers(lost) {
+		return lost
+	}
+	return nil
 }
 
 // takeRepair takes a batch of a stream that was opened for a repair. A repair that cannot go on must not keep entries from

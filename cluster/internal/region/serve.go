@@ -254,6 +254,7 @@ func (a *answer) flush() error {
 
 func (a *answer) sendPiece(batch commit.Import) error {
 	batch.Piece.Stream, batch.Piece.Number, batch.Piece.Transfer = a.stream, a.pieces, a.transfer
+	batch.Purged = withLost(batch.Purged, a.record.Repair.lackedFor(a.from.Name))
 	a.pieces, a.sent = a.pieces+1, a.Host.Now()
 	return a.send(batch)
 }

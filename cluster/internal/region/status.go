@@ -23,6 +23,8 @@ type Status struct {
 	Answered bool
 	// Repaired is the last [Repair.Losses] for which the ledger has taken all states of the region. It may still be joining them.
 	Repaired uint64
+	// Doubtful has the entries that the states which the link has brought may lack. Its last piece waits for [Repair.Doubtful].
+	Doubtful commit.Vector
 	// Stuck says that several streams in a row have ended at the same point of a transfer of states.
 	Stuck bool
 	// States says that the link brings states, or that the ledger is joining those.
@@ -46,6 +48,9 @@ func (m *Links) Status() []Status {
 			Has: l.lag.newest.has, Answered: l.answered, Repaired: l.repair.done,
 			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.breaks >= stuckAfter,
 			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
+		}
+		if len(l.queue) > 0 {
+			s.Doubtful = l.doubtful(l.queue[0].Import)
 		}
 		if s.Behind > 0 || s.Pause != nil {
 			s.Lag = m.now - l.lag.caughtUpAt
