@@ -226,7 +226,7 @@ func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 		}
 	}
 	if len(missing) > 0 && !b.options.Partial {
-		return nil, b.refused(strings.Join(missing, ", "), ErrIncomplete, "start it, remove it if it is gone for good, or take a partial backup, without what it alone has")
+		return nil, b.refused(strings.Join(missing, ", "), ErrIncomplete, "start it, remove it if it is gone permanently, or take a partial backup, without what it alone has")
 	}
 	if len(addrs) == 0 { // a silo that is still starting may report that all are dead
 		return nil, b.refused("", ErrNotNow, "no silo is up: wait until one has started")

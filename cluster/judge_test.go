@@ -37,7 +37,7 @@ func TestProblems(t *testing.T) {
 	}{
 		"healthy":    {[]SiloReport{with("a", leads), fine("b"), fine("c")}, nil},
 		"one is one": {[]SiloReport{with("a", leads)}, nil},
-		"down":       {[]SiloReport{with("a", leads), fine("b"), with("c", down)}, []string{"silo c is dead: refused. Start it, or remove it for good: siloctl remove c"}},
+		"down":       {[]SiloReport{with("a", leads), fine("b"), with("c", down)}, []string{"silo c is dead: refused. Start it, or remove it permanently: siloctl remove c"}},
 		"silent": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.Silent = "timeout" })},
 			[]string{"silo c does not answer: timeout. See whether its process runs, and whether this machine reaches its port"}},
 		"back, and not up yet": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.State = "dead" })},
@@ -48,13 +48,13 @@ func TestProblems(t *testing.T) {
 		"behind": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.View = 4 })},
 			[]string{"silo c is behind: it has version 4 of the membership, the newest is 5. If this lasts, see whether the other silos reach both of its ports"}},
 		"half is no majority": {[]SiloReport{with("a", leads), with("b", down)},
-			[]string{"silo b is dead: refused. Start it, or remove it for good: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others"}},
+			[]string{"silo b is dead: refused. Start it, or remove it permanently: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others"}},
 		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { down(s); s.Log, s.handedOver = LogNonVoter, true }),
 			with("c", func(s *SiloReport) { down(s); s.State, s.Log = stateAbsent, LogNonVoter })}, nil},
 		"two are down, and one of them votes": {[]SiloReport{with("a", leads), fine("b"), with("c", down), with("d", func(s *SiloReport) { down(s); s.Log = LogNonVoter })},
-			[]string{"silo c is dead: refused. Start it, or remove it for good: siloctl remove c", "silo d is dead: refused. Start it, or remove it for good: siloctl remove d"}},
+			[]string{"silo c is dead: refused. Start it, or remove it permanently: siloctl remove c", "silo d is dead: refused. Start it, or remove it permanently: siloctl remove d"}},
 		"never came, and votes": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.State = stateAbsent })},
-			[]string{"silo c is absent: refused. Start it, or remove it for good: siloctl remove c"}},
+			[]string{"silo c is absent: refused. Start it, or remove it permanently: siloctl remove c"}},
 		"no leader, and one is down": {[]SiloReport{fine("a"), fine("b"), with("c", down)},
 			[]string{"silo c is dead: refused. Start it: the others may require its vote", "the membership log has no leader: nothing is decided until it has one"}},
 		"no leader": {[]SiloReport{fine("a"), fine("b")}, []string{"the membership log has no leader: nothing is decided until it has one"}},
@@ -74,7 +74,7 @@ func TestADeadSiloWithoutAVoteIsNamed(t *testing.T) {
 	r.Silos[0].Leads = true
 	r.judge()
 	require.True(t, r.Healthy())
-	require.Equal(t, []string{"silo b is dead: refused. Start it, or remove it for good: siloctl remove b"}, r.Warnings)
+	require.Equal(t, []string{"silo b is dead: refused. Start it, or remove it permanently: siloctl remove b"}, r.Warnings)
 }
 
 // Silos of another cluster, and others than a view says, are not taken for members, and rubbish is no report.

@@ -37,7 +37,7 @@ func (e *NoSilo) Error() string {
 	if more := len(parts) - maxReasons; more > 0 {
 		parts = append(parts[:maxReasons], fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Sprintf("cluster: no silo answered (%s): start one, or mend Config.Silos: %v", strings.Join(parts, "; "), e.Cause)
+	return fmt.Sprintf("cluster: no silo answered (%s): start one, or fix Config.Silos: %v", strings.Join(parts, "; "), e.Cause)
 }
 
 func (e *NoSilo) Unwrap() error { return e.Cause }

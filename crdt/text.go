@@ -95,7 +95,7 @@ func charsOf(text string) ([]char, error) {
 	case len(text) == 1 && text[0] < utf8.RuneSelf: // most keystrokes; a conversion takes several times as long
 		return []char{char(text[0])}, nil
 	case !utf8.ValidString(text):
-		return nil, badEdit("the text is not valid UTF-8: mend it with strings.ToValidUTF8")
+		return nil, badEdit("the text is not valid UTF-8: fix it with strings.ToValidUTF8")
 	}
 	return []char(text), nil
 }

@@ -29,7 +29,7 @@ type RemovedForGood[T comparable] struct{ Item T }
 
 // Error says what was removed, and what to do.
 func (e *RemovedForGood[T]) Error() string {
-	return fmt.Sprintf("crdt: %v was removed, for good: add it under another name", e.Item)
+	return fmt.Sprintf("crdt: %v was removed permanently: add it under another name", e.Item)
 }
 
 // TwoPhaseGraph is a directed graph in which each vertex and each edge can be added once and removed once. A remove

@@ -30,9 +30,9 @@ type DiskFailed struct {
 
 func (e *DiskFailed) Error() string {
 	if errors.As(e.Cause, new(*disk.Stalled)) {
-		return fmt.Sprintf("the disk of %s failed: %v; mend it, and start this silo again with the same directory", e.Dir, e.Cause)
+		return fmt.Sprintf("the disk of %s failed: %v; fix it, and start this silo again with the same directory", e.Dir, e.Cause)
 	}
-	return fmt.Sprintf("the disk of data directory %s failed: %v; mend it, or make room on it, and start this silo again", e.Dir, e.Cause)
+	return fmt.Sprintf("the disk of data directory %s failed: %v; fix it, or make room on it, and start this silo again", e.Dir, e.Cause)
 }
 
 func (e *DiskFailed) Unwrap() error { return e.Cause }

@@ -13,11 +13,11 @@ import (
 type problem struct{ what, next string }
 
 var (
-	methodFails  = &problem{"the method fails, and is tried again", "Mend the cause. After its last try the work becomes a dead letter"}
+	methodFails  = &problem{"the method fails, and is tried again", "Fix the cause. After its last try the work becomes a dead letter"}
 	runFails     = &problem{"runs cannot go on, and are tried again", "Run siloctl sagas --stuck"}
 	notTaken     = &problem{"no grain takes the call", "Check that a silo with this method is up, and is not overloaded"}
-	notActivated = &problem{"the grain fails to activate, and its ticks wait", "Mend its OnActivate, or the provider of its state"}
-	ticksSkipped = &problem{"the method fails, and its ticks are skipped because there is no room for more dead letters", "Mend the cause, and retry or drop letters with siloctl dead-letters"}
+	notActivated = &problem{"the grain fails to activate, and its ticks wait", "Fix its OnActivate, or the provider of its state"}
+	ticksSkipped = &problem{"the method fails, and its ticks are skipped because there is no room for more dead letters", "Fix the cause, and retry or drop letters with siloctl dead-letters"}
 	noMethod     = &problem{"this build lacks the method, and its work waits", "Restore the method, or finish the upgrade"}
 	noSchedule   = &problem{"this silo cannot read the schedule, and its ticks wait", "Give the silo the schedule's time zone, or set another schedule"}
 )

@@ -25,7 +25,7 @@ type Refused = session.Refused
 
 var (
 	errConnecting = fmt.Errorf("no silo has answered yet: %w", ErrOffline)
-	errClosed     = fmt.Errorf("the connection to the silos has been closed for good: %w", ErrOffline)
+	errClosed     = fmt.Errorf("the connection to the silos has been closed permanently: %w", ErrOffline)
 )
 
 // Link keeps one session with a silo. Its methods may be called from any goroutine.

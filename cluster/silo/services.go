@@ -115,7 +115,7 @@ func (s *server) keepRunning(ctx context.Context, one Service, failing *wire.Fai
 func (s *server) examineServices(f *wire.Findings) {
 	for i, one := range s.config.Services {
 		s.services.failing[i].Report(f, wire.Trouble{
-			Area: wire.AreaService, Name: one.Name, What: "it fails again and again", Next: "Mend its function Run, or what the cause names",
+			Area: wire.AreaService, Name: one.Name, What: "it fails again and again", Next: "Fix its function Run, or what the cause names",
 		})
 		s.services.findings[i].Examine(f)
 	}

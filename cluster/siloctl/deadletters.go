@@ -104,7 +104,7 @@ func (o *letterOptions) parse(f *flag.FlagSet, args []string) error {
 	case len(o.ids) > 0 && o.query != cluster.DeadLetterQuery{}:
 		return errors.New("ids name their letters: leave out --source, --kind, --grain-key and --method, or give --all")
 	case o.verb == "drop" && !o.yes:
-		return errors.New("drop gives the work up for good: give --yes")
+		return errors.New("drop gives the work up permanently: give --yes")
 	case source != "" && source != "event" && source != "call" && source != "tick":
 		return fmt.Errorf("--source %.50q is none of event, call and tick", source)
 	case o.limit < 1:

@@ -64,9 +64,9 @@ var orders = []order{
 
 // confirmations has the orders that destroy something: why they ask, and the question about their argument.
 var confirmations = map[string]struct{ why, question string }{
-	"remove":        {"is for good", "Remove %s from the cluster for good? Its directory can never come back."},
+	"remove":        {"cannot be undone", "Remove %s from the cluster permanently? Its directory can never come back."},
 	"remove-region": {"may lose writes", "Remove region %s? Its writes that no other region has fetched stay there."},
-	"drop-global":   {"is for good", "Delete all data of %s in all regions? Its name can never be used again."},
+	"drop-global":   {"cannot be undone", "Delete all data of %s in all regions? Its name can never be used again."},
 }
 
 const (

@@ -112,7 +112,7 @@ func (o *sagaOptions) parse(f *flag.FlagSet, args []string) (err error) {
 	case len(o.words) > 1 && (len(o.words) != 3 || sagaVerbs[o.words[0]] == nil):
 		return errors.New("sagas takes the name of a saga, or one of show, resume, repair, cancel and abandon with SAGA ID")
 	case len(o.words) == 3 && o.words[0] == "abandon" && !o.yes:
-		return errors.New("abandon leaves the run's compensations undone for good: give --yes")
+		return errors.New("abandon leaves the run's compensations undone permanently: give --yes")
 	case (len(o.words) == 3 && o.words[0] == "repair") != (len(o.corrections) > 0):
 		return errors.New("repair requires --data or --signal, and only repair takes them. To retry a paused run unchanged, use resume")
 	case o.stuck && o.finished:

@@ -264,7 +264,7 @@ func (h *Host) Examine(f *wire.Findings) {
 	}
 	for kind, s := range kinds {
 		s.oldest.failure.Report(f, wire.Trouble{
-			Area: wire.AreaTimer, Name: kind, What: "ticks fail", Next: "Mend the timer's function, or what the cause names",
+			Area: wire.AreaTimer, Name: kind, What: "ticks fail", Next: "Fix the timer's function, or what the cause names",
 			Cause: s.oldest.Name + " of " + s.oldest.at.id().String(), Count: s.count,
 		})
 	}

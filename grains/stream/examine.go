@@ -29,12 +29,12 @@ type trouble struct {
 
 // The sorts of troubles.
 var (
-	methodFails = &wire.Trouble{What: "the method fails, and the events of those keys wait", Next: "Mend the cause. An event that fails too often becomes a dead letter"}
+	methodFails = &wire.Trouble{What: "the method fails, and the events of those keys wait", Next: "Fix the cause. An event that fails too often becomes a dead letter"}
 	notTaken    = &wire.Trouble{What: "no grain takes the events of some keys", Next: "Finish the upgrade, or find what keeps the grains busy"}
 	notKept     = &wire.Trouble{What: "an event cannot become a dead letter, and holds up its key", Next: "Retry or drop dead letters with siloctl dead-letters"}
 	notRead     = &wire.Trouble{What: "the events cannot be read", Next: "Check Config.Streams, and the servers that it names"}
 	notNoted    = &wire.Trouble{What: "the ledger cannot be told which events were delivered", Next: "Restore the majority of the silos"}
-	tooMany     = &wire.Trouble{What: "so many keys fail or are slow that others wait too", Next: "Mend the method, or what it depends on"}
+	tooMany     = &wire.Trouble{What: "so many keys fail or are slow that others wait too", Next: "Fix the method, or what it depends on"}
 	hasExpired  = &wire.Trouble{What: "events have expired before they were delivered", Next: "Repair what depends on them, and raise MaxAge or MaxBytes"}
 )
 

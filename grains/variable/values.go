@@ -180,7 +180,7 @@ func checkVersions(values *wire.VariableValues, stored []byte, own uint32) error
 	}
 	judged, err := values.Recode(stored)
 	if err != nil && version < own { // a refusal would lose an edit that a mended migration can read
-		return fmt.Errorf("the change has a value that this build cannot migrate (%.200v). Mend the silos' migration: %w", err, wire.ErrNotExecuted)
+		return fmt.Errorf("the change has a value that this build cannot migrate (%.200v). Fix the silos' migration: %w", err, wire.ErrNotExecuted)
 	}
 	for n := uint32(1); err == nil && n < version; n++ { // the caller meets any other error when it decodes the value
 		if !meanTheSame(values, wire.UpTo(stored, n), wire.UpTo(judged, n)) {

@@ -21,7 +21,7 @@ func (e *OperatorError) Error() string {
 	if e.Element != "" {
 		element, gone = " at the element "+e.Element, "that element"
 	}
-	return fmt.Sprintf("a function of operator %q (%s) panicked%s: %s. The view is complete again when %s is removed or changed, or the function is mended",
+	return fmt.Sprintf("a function of operator %q (%s) panicked%s: %s. The view is complete again when %s is removed or changed, or the function is fixed",
 		e.Operator, e.Place, element, e.Panic, gone)
 }
 

@@ -77,7 +77,7 @@ func converting(stored []byte, convert func() error) (err error) {
 // ErrNaN is the error of a value or an element of a view that has a NaN.
 var ErrNaN = errors.New("a variable or a view cannot hold a NaN: use a number, or a pointer that may be nil")
 
-var errMigratedNaN = errors.New("a migration has made a NaN, which a variable cannot hold: mend that function")
+var errMigratedNaN = errors.New("a migration has made a NaN, which a variable cannot hold: fix that function")
 
 // WithoutNaN returns a codec that does not decode a value with a NaN. The error is an [ErrNaN], unless the value's writer had
 // another version, and so is not at fault.

@@ -47,7 +47,7 @@ func (m *Metrics) Examine(f *wire.Findings) {
 	if s := m.silo.Load(); s != nil { // A silo that has joined again has a new host, and nothing else tells the handler.
 		s.sweepKeys()
 	}
-	m.broken.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Mend the arguments of Silo.API"})
+	m.broken.Report(f, wire.Trouble{Area: wire.AreaSilo, Name: "api", What: "a handler refuses all requests", Next: "Fix the arguments of Silo.API"})
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.ended == nil && m.streams.Load() == 0 {

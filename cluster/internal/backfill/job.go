@@ -355,7 +355,7 @@ func (j *job) report() link.Migration {
 		m.Phase, m.Detail, m.Percent = link.MigrationDone, j.advice, 100
 	case p.source == nil: // the plan says what the job waits for
 	case m.Failed > 0:
-		m.Phase, m.Detail = link.MigrationFailing, "The values that have failed are tried again. Mend the migration, or what their errors name"
+		m.Phase, m.Detail = link.MigrationFailing, "The values that have failed are tried again. Fix the migration, or what their errors name"
 		if problem != nil {
 			m.Detail += ". The last pass has failed too: " + problem.Error()
 		}
@@ -371,7 +371,7 @@ func (j *job) report() link.Migration {
 func (j *job) examine(f *wire.Findings) {
 	t := wire.Trouble{
 		Area: wire.AreaMigration, Name: strings.TrimSuffix(j.title.Kind+"."+j.title.Part, "."),
-		What: "the backfill fails, and is tried again", Next: "See siloctl migrations, and mend what the cause names",
+		What: "the backfill fails, and is tried again", Next: "See siloctl migrations, and fix what the cause names",
 	}
 	j.planning.Report(f, t)
 	j.passing.Report(f, t)
@@ -392,7 +392,7 @@ func (j *job) examine(f *wire.Findings) {
 	if t.Count == 0 {
 		return
 	}
-	t.What, t.Next = "stored values cannot be converted or moved", "List them with siloctl migrations. Mend the migration, or what their errors name"
+	t.What, t.Next = "stored values cannot be converted or moved", "List them with siloctl migrations. Fix the migration, or what their errors name"
 	if all := j.failuresIn(record); len(all) > 0 {
 		t.Cause = all[0].key + ": " + all[0].error
 	}

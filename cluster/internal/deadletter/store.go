@@ -495,7 +495,7 @@ func (s *Store) Examine(f *wire.Findings) {
 		}
 		t := wire.Trouble{
 			Area: wire.AreaDeadLetter, Name: name, What: m.source + "s were given up", Count: amount.Letters, Since: l.givenUp,
-			Next:  "List them with siloctl dead-letters, mend the cause, and run siloctl dead-letters retry",
+			Next:  "List them with siloctl dead-letters, fix the cause, and run siloctl dead-letters retry",
 			Cause: l.Grain.String() + ": " + l.Error,
 		}
 		if !s.hasRoom(m) {

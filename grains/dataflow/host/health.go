@@ -22,7 +22,7 @@ func (h *Host) Examine(f *wire.Findings) {
 		if s := instances[name]; (s == nil || !s.works()) && h.concerns(name, b) {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaView, Name: siteOf(name).node, What: "the operator has failed, so what is computed from it stands still",
-				Next: "Mend its function, or remove the element that it fails on", Cause: fmt.Sprint(b.why), Since: b.since,
+				Next: "Fix its function, or remove the element that it fails on", Cause: fmt.Sprint(b.why), Since: b.since,
 			})
 		}
 	}
@@ -35,7 +35,7 @@ func (h *Host) Examine(f *wire.Findings) {
 		if since := s.busySince.Load(); since != nil && time.Since(*since) > h.timing.run {
 			f.Trouble(wire.Trouble{
 				Area: wire.AreaView, Name: s.node.Name, What: "the operator has not returned from one change for over a minute",
-				Next: "See in a dump of the silo's goroutines whether its function hangs. If so, mend it and restart the silo", Since: *since,
+				Next: "See in a dump of the silo's goroutines whether its function hangs. If so, fix it and restart the silo", Since: *since,
 			})
 		}
 	}
@@ -174,7 +174,7 @@ func (s *scheduler) examine(f *wire.Findings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.processes {
-		t := wire.Trouble{Area: wire.AreaProcess, Name: p.name, What: "its runs fail, and are tried again", Next: "Mend its function, or what the cause names"}
+		t := wire.Trouble{Area: wire.AreaProcess, Name: p.name, What: "its runs fail, and are tried again", Next: "Fix its function, or what the cause names"}
 		// The one job of a process that Stays is never in p.failing: runContinuously notes its failures in the job.
 		if j := p.jobs[""]; j != nil && p.kind.Stays {
 			j.failure.Report(f, t)

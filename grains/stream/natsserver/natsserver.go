@@ -253,7 +253,7 @@ func (s *node) Ping(ctx context.Context) error {
 func (s *node) Examine(f *wire.Findings) {
 	s.adapting.Report(f, wire.Trouble{
 		Area: wire.AreaProvider, Name: "streams", What: "the servers of streams have not adapted to the silos",
-		Next: "Start the silos that are away, or remove those that are gone for good",
+		Next: "Start the silos that are away, or remove those that are gone permanently",
 	})
 	if e := s.emptied.Load(); e != nil && time.Since(e.at) < time.Hour {
 		f.Trouble(wire.Trouble{

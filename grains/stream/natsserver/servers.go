@@ -263,7 +263,7 @@ func (s *node) step(members map[string]string) (settled bool, err error) {
 	}
 	s.local.serverSet = g
 	if len(g.Servers) > 1 && !s.hasLeader() {
-		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone for good", len(g.Servers))
+		s.setReason("the servers of %d silos have no leader yet. If this lasts, start those that are away, or remove those that are gone permanently", len(g.Servers))
 		return false, s.seekLeader(g, replace, gone)
 	}
 	s.local.leaderlessSince = time.Time{}

@@ -213,7 +213,7 @@ func (e *StoreError) Error() string {
 	}
 	switch {
 	case e.Write:
-		help = "mend the disk and start the silo again"
+		help = "fix the disk and start the silo again"
 	case e.OtherType:
 		help = adviceOtherType
 	}

@@ -6,14 +6,13 @@
 //
 // # Terms
 //
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A client number is given out by the ledger, and begins the ids of one client's calls and blocks. Its owner is the
 //     principal that got it.
 //   - A decision is a commit.Decision: the commit record of an atomic block, with the block's reads, writes and operations
 //     on variables.
 //   - A session is the WebSocket connection of a device or a client. Its actor.Peer has no address.
 //   - A group of a view is the view's rows with one key.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package access

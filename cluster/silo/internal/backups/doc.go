@@ -17,10 +17,7 @@
 //
 // # Terms
 //
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
+// The [glossary] defines the common terms. This package also uses these:
 //   - To hold a ledger is to keep its replica from applying entries: see ledgers.Gate. A hold ends by itself after
 //     backupHold.
 //   - A ledger's FSM applies its log, and has the Gate. Hold closes the gate, Advance lets entries pass up to a position,
@@ -30,4 +27,6 @@
 //   - Owed changes are changes of variables that the ledger still keeps, because a silo has not confirmed them as durable.
 //   - An outline describes bytes of a part without sending them, so that the puller asks only for those that it lacks: see
 //     backup.Sender.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package backups

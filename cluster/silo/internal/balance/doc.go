@@ -7,13 +7,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - A round is the time over which calls are counted. It ends when the leader takes the counts.
 //   - A plan is the moves that the planner decides at the end of a round.
 //   - A slot rests while its holder lets new calls wait, so that the slot can move at once. It is busy if its turns do not

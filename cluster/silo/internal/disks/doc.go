@@ -6,9 +6,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - A disk has stalled when one operation on it has taken silo.Config.DiskTimeout.
 //   - A look is one check of how long the oldest operation has been waiting.
 //

@@ -8,13 +8,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - A session is one connection of a device or a client. A gateway.Part serves one sort of its requests.
 //   - A ticket lets the devices of one principal trust each other as peers. It is derived from the cluster's peer key and
 //     the principal's epoch, a random value. Replacing the epoch ends all tickets of the principal.

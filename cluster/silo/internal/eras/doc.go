@@ -25,18 +25,7 @@
 //
 // # Terms
 //
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A cluster goes back in time when a backup is restored, or when silos start from copies of their directories.
 //   - An era is a stretch of ledger 0 with a random id. One begins at each restore, and before the first entry that an
 //     incarnation appends as the leader. The history is the ledger's record of its eras and restores.
@@ -49,4 +38,6 @@
 //   - A crossing is the event that an invariant's variable passes its threshold.
 //   - A straggler is a silo that is still down just after the whole cluster has started.
 //   - Variables are on trial from a restart until they have been compared with the cluster. Then they are trusted.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package eras

@@ -7,10 +7,7 @@
 //
 // # Terms
 //
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A trail is the recent entries of one replica of a ledger. A point is a commit.Point: the name of a position in a
 //     trail.
 //   - A point has a hash of the ledger's past beside the position. So a reader notices a replica with another past.
@@ -19,4 +16,6 @@
 //   - A copy is a state in which a ledger repeats an indexed value that another provider keeps. Readers get no copies.
 //   - The home of a kind is a record that says which provider has its saved states, if that is not the ledger.
 //   - A prepare is the part of a block over several ledgers that waits in one of them for the block's outcome.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package feeds

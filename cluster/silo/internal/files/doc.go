@@ -9,9 +9,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - A store is a declared store of files, a seam.Store. Only Self.Store is the silo's data directory.
 //   - Package seam has the interfaces between package grains/files and a silo.
 //   - A name identifies the bytes of one file at the provider. There it has the cluster's id as its folder.

@@ -24,18 +24,7 @@
 //
 // # Terms
 //
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A group is a Raft group: that of the membership log, or that of ledger 0. A part of a store is its identity in the
 //     second.
 //   - A seed is an address that silo.Config.Join yields.
@@ -44,4 +33,6 @@
 //   - An invitation is an administrator's order to found with a list (siloctl init).
 //   - A foreign silo is one of another cluster, or with another secret or TLS: see actor.Foreign.
 //   - A rival is a silo of Config.Join that restores a backup too, or that belongs to an unrelated cluster.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package founding

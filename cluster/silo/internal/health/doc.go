@@ -12,12 +12,13 @@
 //
 // # Terms
 //
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A trouble is a failure of background work that has lasted for [TroubleAfter]. It says what fails, and what to do next.
 //   - A figure is the value of a metric.
 //   - A source is a function that adds its present troubles and figures to a wire.Findings.
 //   - A chore is a background loop of the silo itself. It notes each outcome in a wire.Failing, which remembers the last
 //     failure. Failing.Note(nil) ends the failure. With NoteFor it also ends by itself unless another follows in time, and
 //     a single failure does not count. Failing.Report adds a trouble while the failure lasts.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package health

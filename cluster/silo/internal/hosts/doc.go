@@ -8,16 +8,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - The backfill is the background work that converts stored values to a new version, or moves them to another provider.
 //   - A row is one slot in a view, with its holder: a view.Row. To seal a row is to let no new work begin there, because the
 //     slot moves. The row is drained when its work has ended. A pin is work that runs elsewhere, and that the seal waits for.

@@ -73,7 +73,7 @@ func (s *Hosts) PollStores() {
 		}
 		// Values that expire have reminders in the ledger, which may not match a store of another age.
 		p.differs = s.Backfill.CheckExpiries
-		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Mend Load and Save of its provider"}
+		hangs := wire.Trouble{Area: wire.AreaProvider, Name: kind, What: "the storage of states cannot be stamped", Next: "Fix Load and Save of its provider"}
 		s.Health.Poll(health.ExamineEvery, hangs, func(ctx context.Context, f *wire.Findings) error {
 			// The holder of the slot of the kind's empty key stamps. Any silo may give the target of a move its first stamp.
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(kind, "")); !holds && to == nil {

@@ -7,14 +7,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
 //   - 2c29b50, in this package's comments, is release 0.4, and 811117a is release 0.3.
 //   - A mark is a note of how far an incarnation has come: a consensus.Run. The silo writes one into its store every two
 //     seconds, and tells the voters. A directory that lacks a mark which others know is an old copy.

@@ -25,14 +25,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - An index is a dataflow source with one state of each grain of a kind: a wire.Index.
 //   - An order is one flow.StoreBy: a sorted view of an index that is kept on disk. Its rows are key-value pairs in the
 //     ledger's database.

@@ -261,7 +261,7 @@ func (k *keeper) noteFailures(r *reader) {
 }
 
 func (k *keeper) examine(f *wire.Findings) {
-	k.stopped.Report(f, k.trouble("a function has panicked, so its pages fail", "Mend the function, or change the state that the cause names"))
+	k.stopped.Report(f, k.trouble("a function has panicked, so its pages fail", "Fix the function, or change the state that the cause names"))
 	k.unread.Report(f, k.trouble("states cannot be decoded, and are on no page", "Deploy a build that reads the state that the cause names, or change that state"))
 	if since := k.busy.Load(); since != nil && time.Since(*since) > longRound {
 		t := k.trouble("its stored pages on this silo are behind the states", "Wait if the view is new or has changed. Otherwise see whether one of its functions is slow or hangs")

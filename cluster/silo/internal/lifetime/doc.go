@@ -9,9 +9,10 @@
 //
 // # Terms
 //
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
+// The [glossary] defines the common terms. This package also uses these:
 //   - The start is the time until the incarnation serves.
 //   - A part is one of the packages beside this one, or what it has opened.
 //   - An idle period is a time in which a test in memory skips periodic work: see package idle.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package lifetime

@@ -18,18 +18,7 @@
 //
 // # Terms
 //
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
+// The [glossary] defines the common terms. This package also uses these:
 //   - The registry makes the views from the log. The keeper joins, renews this silo's lease, and takes and gives slots. The
 //     detector probes other silos. The lead, only on the leader of the log, decides who is let in or removed.
 //   - The standing is what this silo may serve now: its slots and its lease.
@@ -41,4 +30,6 @@
 //   - The leaders' zone is silo.Config.LeaderZone: where the leaders of the groups should be.
 //   - A probe is the detector's message to another silo. A vote, in Voted and view.Verdict, is the detector's report to the
 //     lead. It is no vote of Raft.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package membership

@@ -30,17 +30,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
-//   - Lull is the clock of idle periods, in which a test in memory skips periodic work: see package idle. It is nil over
-//     TCP.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - A global variable is one that all regions share. Its writes go through ledger 0.
 //   - A link fetches the global writes of one other region. A stream is one HTTP request of a link, whose answer is a
 //     sequence of frames.

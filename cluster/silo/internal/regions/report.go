@@ -107,7 +107,7 @@ func judge(l region.Status) (state, what, next string) {
 	switch {
 	case cause == commit.LinkUnreachable && max(l.PausedFor, l.Silence) >= health.TroubleAfter:
 		return trouble.LinkSilent, "its link is silent",
-			fmt.Sprintf("Check that region, its address and the network (%.500v). If it is gone for good, run siloctl remove-region", l.Pause)
+			fmt.Sprintf("Check that region, its address and the network (%.500v). If it is gone permanently, run siloctl remove-region", l.Pause)
 	case cause != 0 && cause != commit.LinkUnreachable && cause != commit.LinkTrimmed:
 		return trouble.LinkPaused, "its link is paused", fmt.Sprintf("The cause: %.500s", l.Pause.Text)
 	case l.Stuck:
@@ -153,7 +153,7 @@ func (s *Regions) examine(f *wire.Findings) {
 	}
 	if r.LogLimit > 0 && float64(r.LogBytes) >= logNearlyFull*float64(r.LogLimit) {
 		report("Region.LogBytes", "the log for other regions is near its bound, beyond which they must fetch all states",
-			"Mend the link of the region that lacks these writes, remove that region, or raise the bound", time.Time{})
+			"Fix the link of the region that lacks these writes, remove that region, or raise the bound", time.Time{})
 	}
 	for _, kind := range r.Families {
 		if !r.IsDropped(kind) && !s.Builds.Anywhere(kind) {

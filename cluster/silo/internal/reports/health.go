@@ -81,7 +81,7 @@ func (s *Reporter) examineDisks(f *wire.Findings) {
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaSilo, Name: "disk", What: fmt.Sprintf("silo %s has ended because its disk stalled", notice.from.Addr),
 			// A trouble shows only when it has lasted for TroubleAfter. This one is dated back, so that it shows at once.
-			Next: "Mend the disk, and start that silo again with the same DataDir", Cause: notice.cause, Since: notice.at.Add(-health.TroubleAfter),
+			Next: "Fix the disk, and start that silo again with the same DataDir", Cause: notice.cause, Since: notice.at.Add(-health.TroubleAfter),
 		})
 	}
 }

@@ -8,14 +8,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
 //   - An entry is what is appended to a ledger: one or more commands. A decision is the command that commits an atomic
 //     block.
 //   - A client number is given out by the ledger, and begins the ids of one client's calls and blocks.

@@ -11,15 +11,12 @@
 //
 // # Terms
 //
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A backup is pending while the data directory has it. The restore is active from Seeds until End.
 //   - A seed is the first snapshot of a Raft log.
 //   - The history is the record in ledger 0 of its restores and eras: see package eras.
 //   - An era is a stretch of the history of ledger 0. A restore begins a new one.
 //   - A grain belongs to a slot, and with several ledgers the slot decides which ledger has the grain's states.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package restore

@@ -7,12 +7,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - A bounded counter never falls below its bound. For that, each replica has rights to a share of it, and takes only from
 //     that share. A replica that lacks rights borrows some from others.
 //   - An actor is the name of a replica within a CRDT. Each store has one: see [ActorOf].

@@ -9,14 +9,7 @@
 //
 // # Terms
 //
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - A store is a silo's data directory, as the cluster knows it. Its id, a view.SiloID, outlasts incarnations.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
+// The [glossary] defines the common terms. This package also uses these:
 //   - A schema describes the stored types of one kind. Generated code has it.
 //   - The record is the cluster's list of all schemas that have run, and of the build of each store: a builds.Known in
 //     ledger 0. Its serial number grows with each change.
@@ -35,4 +28,6 @@
 //   - A setback is the start of a build that may write an older version than an earlier build did. A backfill from before
 //     the last setback of a kind proves nothing.
 //   - An accepted kind is one in silo.Config.AcceptSchemas. Its differences refuse no build.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
 package schemas

@@ -11,14 +11,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation (Run in types and fields) lasts from one start of a silo until the silo stops or the others remove it.
-//     A removed silo begins a new incarnation in the same process. Each incarnation makes its own instance of this package's
-//     types.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - Examine methods report troubles (health warnings): see package health.
 //   - The keepers are the silos that keep variables.
 //   - To offer pieces is to send their hashes. The receiver answers which pieces it wants.
 //   - The ledger owes a change of a variable until all silos have confirmed that they have stored it.

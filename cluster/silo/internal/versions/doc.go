@@ -7,14 +7,6 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - An incarnation lasts from one start of a silo until the silo stops or the others remove it. A removed silo begins a
-//     new incarnation in the same process. Each incarnation makes its own instance of this package's types.
-//   - A view, or table, is one numbered version of the membership: a view.Table. Views.Current returns the newest that this
-//     silo has.
-//   - Ledger 0, also just "the ledger", is on all silos. Ledgers 1 and up exist only with silo.Config.Ledgers, each on a few
-//     silos.
-//   - A format is a numbered level of what silos store and send. The cluster uses a format once the builds of its silos know
-//     it.
 //   - 2c29b50, in this package's comments, is release 0.4, and 811117a is release 0.3.
 //   - The versions of a member are the name-value pairs that it shows in the membership: view.Member.Versions. A setting is
 //     one of them.

@@ -73,7 +73,7 @@ func tour(ctx context.Context, b *branches, out io.Writer) error {
 		if err := b.mend(ctx); err != nil {
 			return err
 		}
-		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), "that is mended")
+		fmt.Fprintln(out, time.Now().Format(time.TimeOnly), "that is fixed")
 	}
 	return ctx.Err()
 }
