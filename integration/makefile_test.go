@@ -14,6 +14,9 @@ import (
 // testedBy returns the packages of this module that a target of the Makefile gives to go test first.
 func testedBy(t *testing.T, target string) []string {
 	t.Helper()
+	if _, err := exec.LookPath("make"); err != nil {
+		t.Skip("make is not installed")
+	}
 	dry := exec.Command("make", "--dry-run", "-C", "..", target, "PKG=")
 	dry.Env = append(os.Environ(), "MAKEFLAGS=") // those of the make that runs this test
 	out, err := dry.CombinedOutput()

@@ -20,6 +20,9 @@ func TestAPageLacksWhatOnlySilosRun(t *testing.T) {
 	require.Empty(t, regexp.MustCompile(`SILO-[a-z]+`).FindAllString(string(program), -1))
 	require.True(t, strings.Contains(string(program), "PAGE-process"), "the page names this process")
 
+	if _, err := exec.LookPath("node"); err != nil {
+		t.Skip("Node.js is not installed, so the program is not run")
+	}
 	root, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
 	require.NoError(t, err)
 	node := exec.CommandContext(t.Context(), "node", filepath.Join(strings.TrimSpace(string(root)), "lib/wasm/wasm_exec_node.js"), filepath.Join(dir, Program))

@@ -41,6 +41,10 @@ func TestCommandsOfTheManual(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(p.path), ".md"), func(t *testing.T) {
 			t.Parallel()
 			if strings.Contains(scriptOf(p), "\nnpm ") {
+				// Only the Makefile's targets may install tools. A plain go test uses them if they are there.
+				if _, err := os.Stat("../../cluster/web/node_modules/.installed"); err != nil && os.Getenv("MAKELEVEL") == "" {
+					t.Skip("the npm tools are not installed. Run make web-tools, or make test-all")
+				}
 				if out, err := exec.Command("../../.ci/npm").CombinedOutput(); err != nil {
 					t.Skipf("%s", out)
 				}
