@@ -320,8 +320,8 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, q sagaRequest, now
 	if err := checkRunID(id); err != nil {
 		return err
 	}
-	if strings.HasPrefix(id, limiterPrefix) {
-		return fmt.Errorf("%w: ids that begin with %q are reserved: choose another", ErrRunLimit, limiterPrefix)
+	if strings.HasPrefix(id, limiterPrefix) && p.hasLimits() {
+		return fmt.Errorf("%w: in a saga with limits, ids that begin with %q are reserved: choose another", ErrRunLimit, limiterPrefix)
 	}
 	data, err := p.checkData(q.Data)
 	if err != nil {

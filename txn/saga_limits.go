@@ -23,7 +23,7 @@ import (
 // A run calls the limiter in its own turn, and stores in the same turn that it is queued. So the call that wakes it cannot come in
 // between. The limiter wakes runs outside of its turn.
 
-// limiterPrefix begins the keys of limiters, and no id of a run. The step's name and a hash of the key follow.
+// limiterPrefix begins the keys of limiters, and no id of a run of a saga with limits. The step's name and a hash of the key follow.
 const limiterPrefix = "martinelli.limit/"
 
 // limiterState is the number of the state that holds a limiter.State.
@@ -49,6 +49,18 @@ type heldPermit struct {
 	start time.Time
 	// release comes before the result is stored. After a crash in between, the run repeats the attempt, and releases it then.
 	release func()
+}
+
+// hasLimits says whether any version of the saga has a limit.
+func (p *sagaProgram) hasLimits() bool {
+	for _, plan := range append(slices.Collect(maps.Values(p.earlier)), p.present) {
+		for i := range plan.steps {
+			if plan.steps[i].limited {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (s *sagaStep) limits() limiter.Limits {

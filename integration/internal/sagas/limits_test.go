@@ -160,6 +160,9 @@ func TestFinishedAndQueuedRunsLeaveMemory(t *testing.T) {
 		activations := b.Silo(0).Stats().Activations
 		require.Equal(t, []int{0, 1}, []int{activations["saga:plain"], activations["saga:limited"]}, "only the limiter stays")
 		require.ErrorIs(t, limited.At(b, "martinelli.limit/nothing").Start(t.Context(), Trip{}), txn.ErrRunLimit)
+		unreserved := plain.At(b, "martinelli.limit/nothing") // Release 0.4 accepted that id.
+		require.NoError(t, unreserved.Start(t.Context(), Trip{}))
+		b.completes(unreserved)
 	})
 }
 
