@@ -25,7 +25,7 @@ func TestTheTemplateIsSmall(t *testing.T) {
 		}
 	}
 	t.Log(lines, "lines")
-	require.LessOrEqual(t, lines, 250)
+	require.LessOrEqual(t, lines, 500)
 	require.NotEmpty(t, all["main.go"])
 	require.LessOrEqual(t, bytes.Count(all["main.go"], []byte("\n")), 40)
 }

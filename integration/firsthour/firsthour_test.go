@@ -72,6 +72,7 @@ func develop(s *shell) {
 	ada.adds("flour")
 	cable.cut(false)
 	ada.sees("eggs")
+	ada.sees("Bob")
 	bob.sees("flour")
 
 	t.Log("a method changes")
@@ -103,6 +104,19 @@ func develop(s *shell) {
 	ada.adds("honey")
 	bob.waits(`/honey.*\d:\d\d/s.test(document.querySelector("li:last-child").innerText)`)
 	bob.seesPhoto()
+
+	t.Log("a rule refuses a read")
+	ada.reloadedBy(func() {
+		s.edit("list/rules.go", "rules.Read(Items, member)", `rules.Read(Items, rules.Role[rules.Single]("staff"))`)
+	})
+	ada.sees("The list cannot be shown")
+	ada.sees("Our list")
+	ada.shoots("refused-read")
+	ada.reloadedBy(func() {
+		s.edit("list/rules.go", `rules.Read(Items, rules.Role[rules.Single]("staff"))`, "rules.Read(Items, member)")
+	})
+	ada.sees("honey")
+	bob.sees("honey")
 
 	t.Log("stored data forbids a change")
 	s.edit("list/list.go", "grains.State[int]", "grains.State[float64]")
@@ -140,12 +154,14 @@ func operate(s *shell) {
 	issuer.Start()
 	defer issuer.Close()
 	s.env = append(s.env, "HTTP="+addr, "MONITOR="+porttest.Addr(t), "LISTEN="+porttest.Addr(t), "DATA=data",
-		"OIDC_ISSUER="+issuer.URL, "OIDC_AUDIENCE=shop", "BACKUPS=backups", "BACKUP_EVERY=2s", "BACKUP_KEEP=1000")
+		"OIDC_ISSUER="+issuer.URL, "OIDC_AUDIENCE=shop", "BACKUPS=backups", "BACKUP_EVERY=2s", "BACKUP_KEEP=1000", "ERASE_EVERY=2s")
 
 	server := s.start(program)
 	server.says("the application serves")
 	require.NotContains(t, get(t, "http://"+addr+"/_dev/login/.well-known/openid-configuration"), "jwks_uri", "it has the login of dev")
 	ada := signIn(t, "Ada", addr)
+	ada.sees("The list is empty")
+	ada.shoots("empty")
 	ada.adds("milk")
 	ada.attachesPhoto()
 	ada.seesPhoto()
@@ -159,6 +175,15 @@ func operate(s *shell) {
 	require.NoError(t, server.end(syscall.SIGTERM))
 	ada.reloads()
 	ada.sees("eggs")
+	ada.sees("Ada")
+	ada.seesPhoto()
+
+	t.Log("Ada takes a photo offline")
+	ada.attachesPhoto()
+	ada.sees("2 waiting")
+	ada.reloads()
+	ada.seesPhotos(2)
+	ada.shoots("offline")
 
 	require.NoError(t, os.RemoveAll(filepath.Join(s.dir, "data")))
 	s.run(program, "verify", backup)
@@ -168,6 +193,17 @@ func operate(s *shell) {
 	bob.sees("milk")
 	bob.seesPhoto()
 	bob.sees("eggs") // the backup lacks it, and Ada's page has handed it back
+	bob.seesPhotos(2)
+
+	t.Log("a photo is too large")
+	bob.adds("a ladder that is long enough for the gutter at the back of the house")
+	bob.attaches(append(newPhoto(t), make([]byte, 10<<20)...))
+	bob.sees("A photo was not saved")
+	bob.clicks("[type=checkbox]")
+	bob.shoots("refused-photo")
+	bob.clicks("aside button:last-child")
+
+	deleteAccount(s, program, addr, bob)
 }
 
 // backups matches those that are complete.
@@ -199,8 +235,9 @@ func TestFromAGitURL(t *testing.T) {
 		dev := s.start("go", "tool", "martinelli", "dev", "--http", addr)
 		dev.says("/_dev/live/")
 		token := get(t, "http://"+addr+"/_dev/token?name=ada")
-		id := "1-" + regexp.MustCompile("user:[[:alnum:]]*").FindString(send(t, http.MethodGet, "http://"+addr+"/login/user", token, ""))
-		send(t, http.MethodPost, "http://"+addr+"/api/variables/items", token, `{"put": [{"key": "`+id+`", "value": {"text": "milk", "author": "ada"}}]}`)
+		me := regexp.MustCompile("user:[[:alnum:]]*").FindString(send(t, http.MethodGet, "http://"+addr+"/login/user", token, ""))
+		id := "1-" + me
+		send(t, http.MethodPost, "http://"+addr+"/api/variables/items", token, `{"put": [{"key": "`+id+`", "value": {"text": "milk", "author": "`+me+`"}}]}`)
 		send(t, http.MethodPost, "http://"+addr+"/api/variables/items", token, `{"update": [{"key": "`+id+`", "value": {"done": true}}]}`)
 		require.Contains(t, send(t, http.MethodPost, "http://"+addr+"/api/grains/list.Janitor/main/Sweep", token, "{}"), want)
 		require.NoError(t, dev.end(syscall.SIGTERM))

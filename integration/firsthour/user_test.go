@@ -5,6 +5,8 @@ package firsthour
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"image"
 	"image/png"
@@ -23,16 +25,16 @@ import (
 
 // user has the page open in a browser of their own.
 type user struct {
-	t    *testing.T
-	name string
-	page *browser.Page
+	t             *testing.T
+	name, address string
+	page          *browser.Page
 }
 
 func signIn(t *testing.T, name, addr string) *user {
 	b, err := browser.Start(t.Context(), browser.Config{Profile: t.TempDir()})
 	require.NoError(t, err)
 	t.Cleanup(b.Close)
-	u := &user{t: t, name: name}
+	u := &user{t: t, name: name, address: rand.Text() + "@example.com"}
 	u.does(func(ctx context.Context) (err error) {
 		u.page, err = b.Open(ctx, "about:blank")
 		return err
@@ -40,7 +42,8 @@ func signIn(t *testing.T, name, addr string) *user {
 	u.does(func(ctx context.Context) error {
 		return u.page.Call(ctx, "Page.navigate", map[string]any{"url": "http://" + addr}, nil) // it may leave before it has loaded
 	})
-	u.does(func(ctx context.Context) error { return u.page.Type(ctx, "[name=name]", name+"\n") })
+	u.does(func(ctx context.Context) error { return u.page.Type(ctx, "[name=name]", name) })
+	u.does(func(ctx context.Context) error { return u.page.Type(ctx, "[name=email]", u.address+"\n") })
 	u.isInStep()
 	return u
 }
@@ -102,18 +105,57 @@ func (u *user) reloads() {
 
 const photoWidth = 37
 
+// newPhoto returns a picture of noise, which no other file has.
+func newPhoto(t *testing.T) []byte {
+	noise := image.NewGray(image.Rect(0, 0, photoWidth, 20))
+	_, _ = rand.Read(noise.Pix) // It never fails.
+	var photo bytes.Buffer
+	require.NoError(t, png.Encode(&photo, noise))
+	return photo.Bytes()
+}
+
 func (u *user) attachesPhoto() {
 	u.t.Helper()
-	var photo bytes.Buffer
-	require.NoError(u.t, png.Encode(&photo, image.NewGray(image.Rect(0, 0, photoWidth, 20))))
+	u.attaches(newPhoto(u.t))
+}
+
+// attaches gives the photo to the first of the user's items that has none.
+func (u *user) attaches(photo []byte) {
+	u.t.Helper()
 	file := filepath.Join(u.t.TempDir(), "photo.png")
-	require.NoError(u.t, os.WriteFile(file, photo.Bytes(), 0o600))
+	require.NoError(u.t, os.WriteFile(file, photo, 0o600))
 	u.does(func(ctx context.Context) error { return u.page.SetFiles(ctx, "[type=file]", file) })
 }
 
 func (u *user) seesPhoto() {
 	u.t.Helper()
 	u.waits(fmt.Sprint(`document.querySelector("li img").naturalWidth == `, photoWidth))
+}
+
+func (u *user) seesPhotos(n int) {
+	u.t.Helper()
+	u.waits(fmt.Sprintf(`[...document.querySelectorAll("li img")].filter((img) => img.naturalWidth == %d).length == %d`, photoWidth, n))
+}
+
+// shoots saves two pictures if SCREENSHOTS names a directory: one of a dark phone, and one of a light window.
+func (u *user) shoots(name string) {
+	u.t.Helper()
+	dir := os.Getenv("SCREENSHOTS")
+	if dir == "" {
+		return
+	}
+	for _, screen := range []struct {
+		scheme string
+		width  int
+	}{{"dark", 360}, {"light", 900}} {
+		u.does(func(ctx context.Context) error {
+			media := map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": screen.scheme}}}
+			size := map[string]any{"width": screen.width, "height": 640, "deviceScaleFactor": 1, "mobile": false}
+			errMedia, errSize := u.page.Call(ctx, "Emulation.setEmulatedMedia", media, nil), u.page.Call(ctx, "Emulation.setDeviceMetricsOverride", size, nil)
+			picture, err := u.page.Screenshot(ctx)
+			return errors.Join(errMedia, errSize, err, os.WriteFile(filepath.Join(dir, name+"-"+screen.scheme+".png"), picture, 0o600))
+		})
+	}
 }
 
 const overlay = `document.querySelector("vite-error-overlay")`

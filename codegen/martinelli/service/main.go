@@ -12,7 +12,8 @@ import (
 
 func main() {
 	app.Main(app.Config{
-		Silo:  silo.Config{Grains: list.Grains(), Rules: list.Rules()},
-		Serve: []string{"items", "photos", "list.Janitor"},
+		Packages: []app.Package{{Grains: list.Grains(), Rules: list.Rules()}},
+		// Deleting an account erases the user's part of these.
+		Silo: silo.Config{Accounts: silo.Accounts{Kinds: []string{"names", "photos"}}},
 	})
 }

@@ -18,8 +18,9 @@ var built embed.FS
 func main() {
 	page, _ := fs.Sub(built, "web/dist") // only a malformed path fails
 	app.Main(app.Config{
-		Silo:  silo.Config{Grains: list.Grains(), Rules: list.Rules()},
-		Serve: []string{"items", "photos", "list.Janitor"},
-		Page:  page,
+		Packages: []app.Package{{Grains: list.Grains(), Rules: list.Rules()}},
+		// Deleting an account erases the user's part of these.
+		Silo: silo.Config{Accounts: silo.Accounts{Kinds: []string{"names", "photos"}}},
+		Page: page,
 	})
 }

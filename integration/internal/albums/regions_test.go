@@ -122,8 +122,8 @@ func TestTheTemplateRunsOverThreeRegions(t *testing.T) {
 		devices, want := map[string]*edge.Node{}, map[string]list.Item{}
 		addOffline := func(item string) {
 			for user, d := range devices {
-				want[item+"-"+user] = list.Item{Text: item}
-				require.NoError(t, list.Items.On(d).Set(ctx, item+"-"+user, list.Item{Text: item}))
+				want[item+"-"+user] = list.Item{Text: item, Author: user}
+				require.NoError(t, list.Items.On(d).Set(ctx, item+"-"+user, list.Item{Text: item, Author: user}))
 				require.NotZero(t, d.Status().Pending)
 			}
 		}
@@ -145,7 +145,7 @@ func TestTheTemplateRunsOverThreeRegions(t *testing.T) {
 		addOffline("tea")
 		require.NoError(t, list.Items.On(devices["bob"]).Update(ctx, "milk-ada", func(i *list.Item) { i.Done = true }))
 		require.NoError(t, list.Items.On(devices["cyd"]).Update(ctx, "milk-ada", func(i *list.Item) { i.Text = "oat milk" }))
-		want["milk-ada"] = list.Item{Text: "oat milk", Done: true}
+		want["milk-ada"] = list.Item{Text: "oat milk", Author: "ada", Done: true}
 		homes["ada"] = 3
 		connect()
 		s.share(devices, "tea", want)

@@ -13,9 +13,63 @@ import (
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
+	_ Account = accountRef{}
 	_ Janitor = janitorRef{}
+	_ Account = (*account)(nil)
 	_ Janitor = (*janitor)(nil)
 )
+
+// GetAccount returns the Account of that key; it makes no call.
+func GetAccount(c grains.Caller, key string) Account {
+	return accountRef{wire.NewRef(c, "list.Account", key)}
+}
+
+type accountRef struct{ wire.Ref }
+
+var interfaceAccount = wire.Interface{Kind: "list.Account", Fingerprint: 0xf9bdcb3dba56f6a8, Lineage: 0xf9bdcb3dba56f6a8}
+
+var refAccount = wire.RefType[Account]{
+	Kind: "list.Account",
+	Make: func(r wire.Ref) Account { return accountRef{r} },
+}
+
+// ParseAccount is the opposite of what a reference prints as: "list.Account/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseAccount(c grains.Caller, text string) (Account, error) { return refAccount.Parse(c, text) }
+
+// AccountRefType is for the generated code of packages that pass references to Account on.
+func AccountRefType() *wire.RefType[Account] { return &refAccount }
+
+func (r accountRef) Refresh(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodAccountRefresh, struct{}{})
+	return err
+}
+
+func (r accountRef) Delete(ctx context.Context) error {
+	return wire.Post(ctx, r.Ref, &methodAccountDelete, struct{}{})
+}
+
+var methodAccountRefresh = wire.Method[struct{}, struct{}]{
+	Number: 1, Name: "Refresh", Of: &interfaceAccount,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Account).Refresh(ctx)
+	},
+}
+
+var methodAccountDelete = wire.Method[struct{}, struct{}]{
+	Number: 2, Name: "Delete", Of: &interfaceAccount,
+	Traits: wire.Traits{Durable: true},
+	Args:   wire.EmptyCodec, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(Account).Delete(ctx)
+	},
+}
+
+// AccountMethods is for the generated code of packages that implement Account.
+func AccountMethods() []wire.Handler {
+	return []wire.Handler{&methodAccountRefresh, &methodAccountDelete}
+}
 
 // GetJanitor returns the Janitor of that key; it makes no call.
 func GetJanitor(c grains.Caller, key string) Janitor {
@@ -56,6 +110,11 @@ func JanitorMethods() []wire.Handler {
 }
 
 // Key is the key of the grain.
+func (g *account) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *janitor) Key() string {
 	return g.GrainID().Key()
 }
@@ -63,6 +122,10 @@ func (g *janitor) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
+		wire.NewKind("list.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
+			impl := new(account)
+			return impl
+		}, &methodAccountRefresh, &methodAccountDelete),
 		wire.NewKind("list.Janitor", wire.KindOptions{}, func(at *wire.Grain) *janitor {
 			impl := new(janitor)
 			wire.Keep(at, 1, "swept", &impl.swept, &impl.swept.Value, codecInt)
@@ -75,6 +138,7 @@ func Grains() []grains.Kind {
 // Shared returns its variables and operators: what clients need of it.
 func Shared() []grains.Kind {
 	return []grains.Kind{
+		variable.RegisterKindBy(Names, codecString).WithCode(0xb0930fd8a6e584bc),
 		variable.MergingMapKind(Items, codecString, codecItem, map[uint32]string{1: "Text", 2: "Author", 3: "Done", 4: "HasPhoto"}).WithCode(0xad336ec578ee5ded),
 	}
 }
@@ -84,15 +148,27 @@ func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/codegen/martinelli/template/list",
 		Kinds: []wire.KindSchema{
+			{Name: "list.Account", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "method", Number: 1, Name: "Refresh"},
+				{Is: "stored call", Number: 2, Name: "Delete", Types: []string{"()"}},
+			}},
 			{Name: "list.Janitor", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "swept", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Sweep"},
 			}},
+			{Name: "names", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "items", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[string,Item]"}}}},
 			{Name: "files:photos", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
-		Interfaces: []wire.InterfaceSchema{{Name: "list.Janitor", Is: "grain", Ref: "Janitor", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Sweep", Result: "string"}}}},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "list.Account", Is: "grain", Ref: "Account", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Refresh"},
+				{Number: 2, Name: "Delete", Traits: wire.Traits{Durable: true}},
+			}},
+			{Name: "list.Janitor", Is: "grain", Ref: "Janitor", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Sweep", Result: "string"}}},
+		},
 		Types: map[string]wire.TypeSchema{
+			"()": {Class: "arguments"},
 			"Item": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Text", Type: "string"},
 				{Number: 2, Name: "Author", Type: "string"},
@@ -100,6 +176,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 4, Name: "HasPhoto", Type: "bool"},
 			}},
 			"crdt.MergingMap[string,Item]": {Class: "MergingMap", Of: []string{"string", "Item"}},
+			"crdt.Register[string]":        {Class: "Register", Of: []string{"string"}},
 			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Size", Type: "uint64"},

@@ -13,7 +13,7 @@ import (
 // Item is one line of the list.
 type Item struct {
 	Text     string
-	Author   string
+	Author   string // a principal, never a name
 	Done     bool
 	HasPhoto bool
 }

@@ -16,6 +16,8 @@ func Rules() []rules.Rule {
 		rules.Update(Items, member, []string{"Text", "Done", "HasPhoto"}, validEdit), // Nobody can change Author.
 		rules.Read(Photos, member), rules.Write(Photos, ownPhoto),
 		rules.Call(GetJanitor, Janitor.Sweep, member),
+		rules.Read(Names, member), rules.List(Names, member),
+		rules.Call(GetAccount, Account.Refresh, rules.Owner), rules.Call(GetAccount, Account.Delete, rules.Owner),
 	}
 }
 
@@ -23,9 +25,9 @@ func member[K comparable](ctx context.Context, r rules.Request[K]) (bool, error)
 	return rules.SignedIn(ctx, r)
 }
 
-// The id of an item ends with the principal of its author: the id that the login has given that user.
+// The id of an item ends with the principal of its author, so nobody can replace another user's item.
 func ownItem(_ context.Context, r rules.Request[rules.Single], item flow.Entry[string, Item]) (bool, error) {
-	isOwn := strings.HasSuffix(item.Key, "-"+r.Principal) && item.Value.Author == r.Claims().Name
+	isOwn := strings.HasSuffix(item.Key, "-"+r.Principal) && item.Value.Author == r.Principal
 	return isOwn && len(item.Key) <= 200 && len(item.Value.Text) <= 1000, nil
 }
 

@@ -1,75 +1,86 @@
-import { upload } from "@martinelli/client/files";
-import { useFileUrl } from "@martinelli/client/files/react";
-import type { User } from "@martinelli/client/login";
-import { Refusals } from "@martinelli/client/offline";
-import { useClient, useGrain, useLive, useOffline, useOfflineStatus, useVariable } from "@martinelli/client/react";
+import { save } from "@martinelli/client/files";
+import { useClient, useGrain, useLiveResult, useVariable } from "@martinelli/client/react";
 import { useState } from "react";
 
-import { type Item, Items, Janitor, Photos } from "./grain_gen.js";
+import { type Item, Items, Janitor, Names, Photos } from "./grain_gen.js";
+import { Form, Photo, PhotoButton, report } from "./parts.js";
 
-export function List({ user }: { user: User }) {
+export function List({ me }: { me: string }) {
   const [items, { set }] = useVariable(Items);
   const janitor = useGrain(Janitor("main"));
-  const { state, pending } = useOfflineStatus();
-  const offline = useOffline();
-  const [report, setReport] = useState("");
+  const [swept, setSwept] = useState("");
   const rows = [...(items ?? [])].sort(([a], [b]) => a.localeCompare(b));
-  // The server judges a change later. If a rule refuses it, it is taken back.
-  const refused = useLive(Refusals)?.map((refusal) => (
-    <button key={refusal.id} onClick={() => void offline.dismiss(refusal)}>
-      Not saved: {refusal.error.reason ?? refusal.error.message}
-    </button>
-  ));
 
-  async function add(form: FormData) {
-    const item = { text: form.get("text") as string, done: false, author: user.name, hasPhoto: false };
-    await set(`${Date.now()}-${crypto.randomUUID()}-${user.principal}`, item).catch(alert);
+  function add(fields: FormData) {
+    const item = { text: fields.get("text") as string, done: false, author: me, hasPhoto: false };
+    set(`${Date.now()}-${crypto.randomUUID()}-${me}`, item).catch(report); // It shows at once, also offline.
   }
 
   return (
-    <>
-      <header>
-        <h1>Our list</h1>
-        <small role="status">{pending > 0 ? `${state}, ${pending} waiting` : state}</small>
-        <button onClick={() => void user.signOut()}>Sign out {user.name}</button>
-      </header>
-      <form action={add}>
+    <section>
+      <Form onSubmit={add}>
         <input name="text" aria-label="New item" placeholder="What do we need?" maxLength={200} required autoFocus />
-        <button>Add</button>
-      </form>
+        <button className="primary">Add</button>
+      </Form>
+      {rows.length === 0 && <p className="empty">{items ? "The list is empty. Add the first item above." : "Loading…"}</p>}
       <ul>
         {rows.map(([id, item]) => (
-          <Row key={id} id={id} item={item} isMine={id.endsWith(`-${user.principal}`)} />
+          <Row key={id} id={id} item={item} isMine={item.author === me} />
         ))}
       </ul>
       <footer>
-        <button onClick={() => void janitor.sweep().then(setReport, alert)}>Remove what is done</button>
-        {report} {refused}
+        <button disabled={!rows.some(([, item]) => item.done)} onClick={() => void janitor.sweep().then(setSwept, report)}>
+          Remove what is done
+        </button>
+        <small>{swept}</small>
       </footer>
-    </>
+    </section>
   );
 }
 
 function Row({ id, item, isMine }: { id: string; item: Item; isMine: boolean }) {
   const client = useClient();
-  const { update } = client.variable(Items); // It leaves absent and undefined fields as they are.
-  const { url } = useFileUrl(item.hasPhoto ? Photos(id) : null);
+  const { update } = client.variable(Items); // It writes only the fields that it is given.
+  const author = useLiveResult(Names(item.author)).value ?? "Unknown user";
+  const [isEditing, setEditing] = useState(false);
 
-  async function attach(file?: File) {
-    if (!file) return;
-    await upload(client, Photos(id), file); // This requires a connection.
+  function edit(fields: FormData) {
+    update(id, { text: fields.get("text") as string }).catch(report);
+    setEditing(false);
+  }
+
+  async function attach(photo: File) {
+    await save(client, Photos(id), photo); // The browser keeps it until it can upload it.
     await update(id, { hasPhoto: true });
   }
 
-  return (
+  const photoButton = isMine && <PhotoButton onChoose={attach} />;
+  return isEditing ? (
     <li>
-      <label>
-        <input type="checkbox" checked={item.done} onChange={(e) => void update(id, { done: e.target.checked }).catch(alert)} />
-        {item.text} <small>{item.author}</small>
+      <Form onSubmit={edit}>
+        <input name="text" aria-label="Text" defaultValue={item.text} maxLength={200} required autoFocus />
+        <button className="primary">Save</button>
+        <button type="button" onClick={() => setEditing(false)}>
+          Cancel
+        </button>
+      </Form>
+    </li>
+  ) : (
+    <li>
+      <label className={item.done ? "grow done" : "grow"}>
+        <input type="checkbox" checked={item.done} onChange={(e) => void update(id, { done: e.target.checked }).catch(report)} />
+        <span>
+          {item.text} <small>{author}</small>
+        </span>
       </label>
-      <button onClick={() => void update(id, { text: prompt("Text", item.text) ?? undefined }).catch(alert)}>Edit</button>
-      {url && <img src={url} alt={item.text} />}
-      {isMine && !item.hasPhoto && <input type="file" accept="image/*" onChange={(e) => void attach(e.target.files?.[0]).catch(alert)} />}
+      {item.hasPhoto ? (
+        <Photo file={Photos(id)} alt={item.text}>
+          {photoButton}
+        </Photo>
+      ) : (
+        photoButton
+      )}
+      <button onClick={() => setEditing(true)}>Edit</button>
     </li>
   );
 }

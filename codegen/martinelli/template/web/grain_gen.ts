@@ -6,6 +6,7 @@ import * as $ from "@martinelli/client/schema";
 /** Item is one line of the list. */
 export interface Item {
   text: string;
+  /** a principal, never a name */
   author: string;
   done: boolean;
   hasPhoto: boolean;
@@ -17,6 +18,18 @@ const $Item: $.Codec<Item> = /* @__PURE__ */ $.struct<Item>(() => ({
   hasPhoto: $.boolean,
 }));
 
+/** Account is a user. Its key is the principal. */
+export interface Account {
+  /** Refresh copies the user's name from the login. */
+  refresh(): Promise<void>;
+  /** Delete ends the login, and erases what main.go names. A durable call returns once it is stored, and then runs despite crashes. */
+  delete(): Promise<void>;
+}
+export const Account: $.Grain<string, Account> = /* @__PURE__ */ $.grain("list.Account", $.string, () => ({
+  refresh: { name: "Refresh", params: {} },
+  delete: { name: "Delete", params: {} },
+}));
+
 /** Janitor is a grain: it lives on the server, and runs one call at a time. */
 export interface Janitor {
   /** Sweep removes the items that are done, with their photos. */
@@ -26,6 +39,12 @@ export const Janitor: $.Grain<string, Janitor> = /* @__PURE__ */ $.grain("list.J
   sweep: { name: "Sweep", params: {}, result: $.string },
 }));
 
+/**
+ * Names has one variable for each user, under the principal: the random id that the login has given that user.
+ * Keep personal data under that key, because it cannot be erased from a shared variable.
+ */
+export const Names = /* @__PURE__ */ (() => $.by($.string, $.register("names", $.string)))();
+
 /** Items has each item by its id. Users can change it offline, and edits of different fields of an item merge. */
 export const Items = /* @__PURE__ */ (() => $.recordMap("items", $.string, $Item))();
 
@@ -33,7 +52,9 @@ export const Items = /* @__PURE__ */ (() => $.recordMap("items", $.string, $Item
 export const Photos = /* @__PURE__ */ (() => $.by($.string, $.file("photos")))();
 
 // grainc reads this list, so that each name keeps its meaning when Go declarations are added.
+//   Account is codegen/martinelli/template/list.Account
 //   Item is codegen/martinelli/template/list.Item
 //   Items is codegen/martinelli/template/list.Items
 //   Janitor is codegen/martinelli/template/list.Janitor
+//   Names is codegen/martinelli/template/list.Names
 //   Photos is codegen/martinelli/template/list.Photos

@@ -1,28 +1,36 @@
 import { createClient } from "@martinelli/client";
 import { signIn } from "@martinelli/client/login";
-import { offline } from "@martinelli/client/offline";
+import { keysOf, offline } from "@martinelli/client/offline";
 import { MartinelliProvider } from "@martinelli/client/react";
 import { createRoot } from "react-dom/client";
 
-import { Items } from "./grain_gen.js";
+import { finishDeletion, Header } from "./Header.js";
+import { Account, Items, Names } from "./grain_gen.js";
 import { List } from "./List.js";
+import { Boundary, Failure, Notices } from "./parts.js";
 
-const main = document.querySelector("main") ?? document.body;
-const fail = (error: unknown) => (main.textContent = `${String(error)}. Reload the page to try again.`);
+const root = createRoot(document.querySelector("main") ?? document.body);
 
 async function start() {
+  await finishDeletion();
   const user = await signIn();
   const client = createClient({ url: "/api", token: user.token, offline: offline({ user: user.principal }) });
-  // The browser keeps a copy of this, and gives back what the server has lost by the restore of a backup.
-  client.offline.hold(Items).catch(console.warn);
-  client.offline.onStatus(({ error }) => {
-    if (error?.code === "WentBack") client.offline.handBack().catch(console.warn);
-  });
-  createRoot(main, { onUncaughtError: fail }).render(
+  const account = client.grain(Account(user.principal));
+  client.onConnection(({ status }) => status === "online" && void account.refresh().catch(console.warn));
+  // The browser keeps a copy of these, and gives back what the server has lost by the restore of a backup.
+  client.offline.hold(Items, keysOf(Names, "user:")).catch(console.warn);
+  client.offline.onStatus(({ error }) => error?.code === "WentBack" && void client.offline.handBack().catch(console.warn));
+  root.render(
     <MartinelliProvider client={client}>
-      <List user={user} />
+      <Header title="Our list" user={user} onDelete={() => account.delete()}>
+        Your name, e-mail address and photos will be erased. The texts of your items stay on the list.
+      </Header>
+      <Boundary name="The list">
+        <List me={user.principal} />
+      </Boundary>
+      <Notices />
     </MartinelliProvider>,
   );
 }
 
-start().catch(fail);
+start().catch((error: unknown) => root.render(<Failure name="The page" error={error} onRetry={() => location.reload()} />));

@@ -1,2 +1,2 @@
 import { martinelli } from "@martinelli/client/vite";
-export default { plugins: [martinelli({ go: "../list" })] };
+export default { plugins: [martinelli()] };
