@@ -187,7 +187,7 @@ test-login: web-tools ## test signIn in Chromium, with oidc-provider from npm an
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -count=1 -run Chromium ./cluster/login
 
 .PHONY: test-first-hour
-test-first-hour: web-tools ## run martinelli new, dev and build outside the checkout, up to a restore (RUN=Archives or RUN=GitURL: from one of them)
+test-first-hour: web-tools ## run martinelli new, dev and build outside the checkout, up to a restore (RUN=Archives, GitURL or Colleague: one of its tests)
 	@.ci/chromium
 	MARTINELLI_FIRST_HOUR=1 $(GO) test -vet=off -count=1 -timeout 40m -run '$(RUN)' ./integration/firsthour
 
@@ -400,7 +400,7 @@ part-releases:
 	$(if $(filter 0,$(half)),,$(EARLIER) -run $(BEFORE_LAST) ./integration/internal/upgrade)
 	$(if $(filter 0,$(half)),,$(MAKE) --no-print-directory test-compat RELEASES=)
 part-first-hour:
-	$(MAKE) --no-print-directory test-first-hour RUN=$(if $(half),$(if $(filter 0,$(half)),Archives,GitURL))
+	$(MAKE) --no-print-directory test-first-hour RUN=$(if $(SLICE),$(word $(shell echo $$(($(SLICE) % 3 + 1))),Archives GitURL Colleague))
 
 .PHONY: release
 release: web-tools ## check and build what a tag would publish, into bin/release (VERSION=v0.2.0; default: that of the npm package)
@@ -568,6 +568,10 @@ bench-compile: ## measure compile times, and variables and operators at run time
 .PHONY: bench-dev
 bench-dev: ## measure martinelli dev from a saved method to its new answer, beside go generate and go build (three minutes after the first build; needs Node.js)
 	$(GO) run ./integration/bench dev $(ARGS)
+
+.PHONY: bench-dev-cpu
+bench-dev-cpu: ## measure the CPU time of a new method under martinelli dev, and of a second build, beside release 0.4, against their bars (five minutes after the first build; Linux, Node.js)
+	$(GO) run ./integration/bench dev-cpu $(ARGS)
 
 .PHONY: bench-files
 bench-files: ## measure a file of 1 GB up and down, beside a plain handler, against its bars (two minutes, 3 GB of disk)

@@ -46,6 +46,7 @@ var program = report.Program{
 	channels.Benchmark,
 	compile.Benchmark,
 	dev.Benchmark,
+	dev.CPU,
 	edge.Benchmark,
 	fair.Benchmark,
 	files.Benchmark,

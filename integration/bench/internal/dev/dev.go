@@ -1,4 +1,5 @@
-// Package dev measures how long martinelli dev takes from a saved method to its new answer.
+// Package dev measures how long martinelli dev takes from a saved method to its new answer, and how much CPU time dev and
+// build take after an edit.
 package dev
 
 import (
@@ -48,7 +49,7 @@ func measure(ctx context.Context, r *report.Run) error {
 	var byHand, byDev []float64
 	for range 1 + report.Plan(r, 9, 2) {
 		hand, handErr := timeEdit(bare, func(string) error { return build(ctx, bare) })
-		dev, devErr := timeEdit(watched, func(answer string) error { return d.await(ctx, answer) })
+		dev, devErr := timeEdit(watched, func(answer string) error { return d.await(ctx, "Sweep", answer) })
 		if err := errors.Join(handErr, devErr); err != nil {
 			return err
 		}

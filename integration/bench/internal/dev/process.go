@@ -56,12 +56,12 @@ func (d *dev) stop() {
 	_ = d.cmd.Wait()
 }
 
-// await calls the method until it gives that answer.
-func (d *dev) await(ctx context.Context, answer string) error {
+// await calls a method of the template's grain until it gives that answer.
+func (d *dev) await(ctx context.Context, method, answer string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
 	for {
-		got, err := d.ask(ctx, http.MethodPost, "/api/grains/list.Janitor/main/Sweep")
+		got, err := d.ask(ctx, http.MethodPost, "/api/grains/list.Janitor/main/"+method)
 		if strings.Contains(got, answer) {
 			return nil
 		}
