@@ -82,7 +82,7 @@ func (c *newCommand) run(ctx context.Context, out io.Writer) error {
 		err = p.installPage(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%w. The files are in %s: mend the cause, and run go mod tidy and go tool martinelli dev there", err, c.dir)
+		return fmt.Errorf("%w. The files are in %s: fix the cause, and run go mod tidy and go tool martinelli dev there", err, c.dir)
 	}
 	if from.clone != "" {
 		fmt.Fprintln(out, "\ngo.mod names the clone by its path. Before others build the application, run go tool martinelli vendor in it.")
