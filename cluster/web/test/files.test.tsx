@@ -6,6 +6,7 @@ import type { ReactNode } from "react";
 import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 
+import { watchAddress } from "../src/files/address.js";
 import { download, fileAddress, type Progress, remove, save, upload } from "../src/files/index.js";
 import { useFile, useFileAddress, useFileUrl } from "../src/files/react.js";
 import { type Client, createHttpClient, type MartinelliError } from "../src/index.js";
@@ -247,6 +248,28 @@ test("an address that no element uses is renewed before it expires, and ends wit
   await pass(480_000);
   assert.equal(await text(), "Denied");
 });
+
+for (const readyState of [0, 1]) {
+  test(`a player that preloads nothing plays on with the next address, from the readyState ${readyState}`, async (t) => {
+    const { client, pass } = scripted(t, answering(signed("a"), signed("b")));
+    const play = t.mock.fn(() => Promise.resolve());
+    const player = Object.assign(new EventTarget(), { src: "", preload: "none", paused: false, readyState, play });
+    // The player's events stand for those that the document captures.
+    const page = { querySelectorAll: () => [player], addEventListener: player.addEventListener.bind(player) };
+    Object.assign(globalThis, { document: page });
+    const ended = new AbortController();
+    t.after(() => (ended.abort(), Reflect.deleteProperty(globalThis, "document")));
+    void watchAddress(client, Photos("k"), ({ url = "" }) => (player.src = url), ended.signal);
+    for (let turn = 0; turn < 20; turn++) await settle();
+    await pass(600_000);
+    player.dispatchEvent(new Event("waiting"));
+    for (let turn = 0; turn < 20; turn++) await settle();
+    assert.match(player.src, /=b$/);
+    assert.equal(player.preload, "metadata");
+    player.dispatchEvent(new Event("loadedmetadata"));
+    assert.equal(play.mock.callCount(), 1);
+  });
+}
 
 test("useFileAddress downloads the file from a silo of release 0.4", async (t) => {
   const { client } = scripted(t, answering(refused(404, "NotFound"), tagged()));

@@ -74,11 +74,13 @@ function noteInterruption({ target }: Event): void {
 /** Has the players of an address go on from their present positions, once they have loaded the next address. */
 function carryOver(url: string, signal: AbortSignal): void {
   for (const player of elementsWith(url)) {
-    if (!("play" in player) || player.readyState === 0) continue; // One that has loaded nothing keeps the last position noted.
-    const { currentTime, playbackRate } = player;
+    if (!("play" in player)) continue;
+    const { currentTime, playbackRate, readyState } = player;
     const paused = !interrupted.delete(player) && player.paused;
+    if (paused && readyState === 0) continue;
+    if (player.preload === "none") player.preload = "metadata"; // Otherwise it would not load the next address.
     const resume = () => {
-      Object.assign(player, { currentTime, playbackRate });
+      if (readyState > 0) Object.assign(player, { currentTime, playbackRate }); // One that has loaded nothing keeps the last position noted.
       if (paused) player.pause();
       else player.play().catch(() => undefined); // If the browser wants a gesture, the user presses play.
     };
