@@ -137,7 +137,11 @@ func (f *goFile) addGroup(group *ast.GenDecl) {
 			if i, ok := spec.Type.(*ast.InterfaceType); ok && embeds(i.Methods, "Keyed") {
 				i.Methods.List = slices.DeleteFunc(i.Methods.List, func(m *ast.Field) bool { return m.Names != nil })
 			}
-			f.add(spec, false, spec.Name.Name)
+			names := []string{spec.Name.Name}
+			if spec.Assign.IsValid() { // Methods that are declared on an alias belong to its target.
+				names = append(names, typeName(spec.Type))
+			}
+			f.add(spec, false, names...)
 		case *ast.ValueSpec:
 			var names []string
 			for _, name := range spec.Names {

@@ -25,6 +25,8 @@ const ( first = iota; limit; )
 const greeting = "hello"
 type Item struct { Text string; By Janitor }
 func (i Item) Valid(ctx context.Context) bool { return len(i.Text) < limit }
+type Line = Item
+func (i Line) Label() string { return i.Text }
 type Report struct { Count int }
 var Items = variable.Map[string, Item]("items", odd.Option)
 var Total = dataflow.Sum(Items, price)
@@ -125,6 +127,7 @@ func TestWhichEditsBuildTheOfflineNode(t *testing.T) {
 		{list, `_ "time/tzdata"`, "", true},
 		{list, "example.com/go-odd", "example.org/go-odd", true},
 		{"list/more.go", "", "package list\nfunc (i Item) String() string { return i.Text }", true},
+		{list, "return i.Text }", "return i.Text + i.Text }", true},
 		{generated, "0x2", "0x3", true},
 		{generated, "0x0a", "0x12", true},
 		{generated, `JSON: "text"`, `JSON: "words"`, true},
