@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
@@ -12,8 +13,9 @@ import (
 
 // DeletedAccounts lists the accounts that grains.DeleteAccount has deleted, and that are not erased yet.
 //
-//	Count    int              // of all such accounts
-//	Accounts []DeletedAccount // the oldest 100
+//	Count       int              // of all such accounts
+//	Accounts    []DeletedAccount // the oldest 100
+//	Unconfirmed []string         // the linked regions that have yet to confirm an erasure
 type DeletedAccounts = records.DeletedAccounts
 
 // DeletedAccount is an account that awaits its erasure.
@@ -31,13 +33,19 @@ func (d *Data) DeletedAccounts(ctx context.Context) (DeletedAccounts, error) {
 }
 
 // DeleteAccount is grains.DeleteAccount for an administrator. It has the erasure begin without delay, and returns nil when
-// all silos have finished it. If that attempt fails, the error wraps [ErrNotErased] and says why. The cluster then keeps
-// retrying, as it does if ctx ends.
+// all silos have finished it. If that attempt fails, or a linked region has not confirmed it within a minute, the error wraps
+// [ErrNotErased] and says why. The cluster then keeps retrying, as it does if ctx ends.
 func (d *Data) DeleteAccount(ctx context.Context, principal string) error {
 	list, err := d.orderAccounts(ctx, "delete", records.AccountsOrder{Principal: principal, Delete: true})
-	for err == nil && list.Count > 0 {
-		if a := list.Accounts[0]; !a.Urgent {
-			return fmt.Errorf("cluster: %w: %s. The login has ended, and the cluster keeps retrying", ErrNotErased, a.Obstacle)
+	for lastListed := time.Now(); err == nil && list.Count+len(list.Unconfirmed) > 0; {
+		switch {
+		case list.Count > 0 && !list.Accounts[0].Urgent:
+			return fmt.Errorf("cluster: %w: %s. The login has ended, and the cluster keeps retrying", ErrNotErased, list.Accounts[0].Obstacle)
+		case list.Count > 0:
+			lastListed = time.Now()
+		case time.Since(lastListed) > time.Minute:
+			return fmt.Errorf("cluster: %w: region %s has not confirmed. It erases by itself once its links work and all its silos are up. "+
+				"Run siloctl status here until it shows no erasure as due", ErrNotErased, list.Unconfirmed[0])
 		}
 		if !backoff.Sleep(ctx, orderEvery) {
 			return fmt.Errorf("cluster: the login has ended, and the erasure continues: %w", context.Cause(ctx))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/silo"
@@ -184,6 +185,50 @@ func TestAnAccountSaysWhatItWaitsForAndHoldsUpNoOther(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Empty(t, c.waiting())
 		require.NotContains(t, c.warnings(), "accounts")
+	})
+}
+
+func TestAnAccountThatIsStillCalledHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, c := t.Context(), startWithAccounts(t, silo.Config{StateCache: 4000, Accounts: silo.Accounts{Every: 10 * time.Second}})
+		called, plain := c.join(bob), c.join(ada)
+		for i := range 60 { // The states leave the cache for tables.
+			require.NoError(t, shop.GetCubby(c.silos[0], fmt.Sprint(i)).Fill(ctx, 1))
+		}
+		calling, stop := context.WithCancel(ctx)
+		defer stop()
+		go func() {
+			for backoff.Sleep(calling, 20*time.Millisecond) {
+				_, _ = shop.GetCubby(c.silos[0], called).Swap(calling, 1) // It may fail while the grain is deleted.
+			}
+		}()
+		require.NoError(t, errors.Join(grains.DeleteAccount(ctx, c.silos[0], called), grains.DeleteAccount(ctx, c.silos[0], plain)))
+		time.Sleep(18 * time.Second)
+		waiting := c.waiting()
+		require.Len(t, waiting, 1)
+		require.Contains(t, waiting[called], "shop.Cubby has stored something")
+		require.Empty(t, c.search("data", ada.texts()...))
+
+		stop()
+		time.Sleep(30 * time.Second)
+		require.Empty(t, c.waiting())
+		require.NotContains(t, c.warnings(), "accounts")
+	})
+}
+
+func TestAnAccountSaysThatItsBatchRuns(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := startWithAccounts(t, silo.Config{})
+		gone := c.join(ada)
+		require.NoError(t, grains.DeleteAccount(t.Context(), c.silos[0], gone))
+		said := []string{c.waiting()[gone]}
+		for time.Sleep(59 * time.Second); said[len(said)-1] != ""; time.Sleep(10 * time.Millisecond) {
+			said = slices.Compact(append(said, c.waiting()[gone]))
+		}
+		require.Contains(t, said[0], "the next batch")
+		require.Equal(t, []string{"the running batch", ""}, said[1:])
 	})
 }
 

@@ -12,13 +12,14 @@ import (
 	"github.com/martinelli-go/martinelli/integration/life/internal/shop"
 )
 
-// This file has the row "erase". It stores a person's states, file and events, erases them, and kills all silos. After the
-// restart nothing of the person may come back.
+// This file has the row "erase". It stores a person's states, file and events, erases them, deletes another person's
+// account, and kills all silos. After the restart nothing of either may come back.
 
 const erasedKey = "erased person"
 
 // erase is a row and no feature, because it drops the replies that other features may be asking for again.
 func (t *trial) erase(ctx context.Context) error {
+	var leaver string
 	return inOrder(
 		func() error {
 			return t.expect(ctx, "storing a person", func(ctx context.Context, c grains.Caller) error {
@@ -32,12 +33,44 @@ func (t *trial) erase(ctx context.Context) error {
 			defer cancel()
 			return insist(whole, "erasing", func(context.Context) error { return t.erasePerson(whole) })
 		},
+		func() (err error) { leaver, err = t.deleteAccount(ctx); return err },
 		func() error { return t.expect(ctx, "a feed must lose the person", t.fed) },
 		func() error {
 			t.silos.killAll()
 			return t.restarted(ctx, "all silos start from the files of an erasure")
 		},
-		func() error { return t.expect(ctx, "the person must be gone", isErased) })
+		func() error { return t.expect(ctx, "the person must be gone", isErased) },
+		func() error {
+			return t.expect(ctx, "the account must be gone", func(ctx context.Context, c grains.Caller) error {
+				rounds, err := shop.GetCubby(c, leaver).Rounds(ctx)
+				if slices.Contains(rounds, 1) {
+					return final{fmt.Errorf("it shows %v", rounds)}
+				}
+				return err
+			})
+		})
+}
+
+// deleteAccount gives a new user a login and states, and deletes that account. The other users' files must stay.
+func (t *trial) deleteAccount(ctx context.Context) (principal string, _ error) {
+	err := t.expect(ctx, "storing an account", func(ctx context.Context, c grains.Caller) (err error) {
+		if principal, err = t.SignIn(ctx, "leaver"); err != nil {
+			return err
+		}
+		return shop.GetCubby(c, principal).Fill(ctx, 1)
+	})
+	if err != nil {
+		return "", err
+	}
+	whole, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return principal, insist(whole, "deleting an account", func(context.Context) error {
+		data, err := t.Data(whole)
+		if err != nil {
+			return err
+		}
+		return data.DeleteAccount(whole, principal)
+	})
 }
 
 // erasePerson expects that only the bytes of events remain.

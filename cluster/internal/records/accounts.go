@@ -18,8 +18,9 @@ type AccountsOrder struct {
 
 // DeletedAccounts is cluster.DeletedAccounts, which describes the fields.
 type DeletedAccounts struct {
-	Count    int              `json:"count"`
-	Accounts []DeletedAccount `json:"accounts"`
+	Count       int              `json:"count"`
+	Accounts    []DeletedAccount `json:"accounts"`
+	Unconfirmed []string         `json:"unconfirmed,omitempty"`
 }
 
 // DeletedAccount is cluster.DeletedAccount, which describes the fields.

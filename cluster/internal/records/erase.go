@@ -2,6 +2,7 @@ package records
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -81,6 +82,13 @@ type Erased struct {
 	Regions *OtherRegions `json:"regions,omitempty"`
 	// Aliases answers a StepAliases.
 	Aliases []string `json:"aliases,omitempty"`
+	// InUse answers a purge of accounts. It says by principal what has been stored since the deletion. The purge holds for the others.
+	InUse map[string]string `json:"inUse,omitempty"`
+}
+
+// SameStamps says whether two sets of answers, by store, have the same stores and stamps.
+func SameStamps(a, b map[string]Erased) bool {
+	return maps.EqualFunc(a, b, func(a, b Erased) bool { return a.Stamp == b.Stamp })
 }
 
 // OtherRegions is cluster.RegionErasure, which describes the fields.

@@ -265,6 +265,42 @@ func TestAnErasureDuringACutWinsOverALoginOnTheOtherSide(t *testing.T) {
 	})
 }
 
+func TestADeletedAccountLeavesEachRegionThatDeletesIt(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		accounts := func(c *silo.Config) { c.Accounts.Kinds = []string{"comments", "copies"} }
+		eu, us := w.start("eu", 1, withLogins, accounts, inDirectory(t)), w.start("us", 1, withLogins, accounts, inDirectory(t))
+		w.settle()
+		token := w.signIn(erasedKey)
+		gone := w.principal(token, eu, us)
+		const local = keptText
+		require.NoError(t, Comments.At(eu, gone).Add(w.ctx, erasedText))
+		require.NoError(t, Copies.At(us, gone).Add(w.ctx, local))
+		w.settle()
+		require.NotEmpty(t, us.filesWith(erasedText))
+
+		w.cut("eu", "us")
+		err := must(eu.operator.Data(w.ctx)).DeleteAccount(w.ctx, gone)
+		require.ErrorIs(t, err, cluster.ErrNotErased)
+		require.ErrorContains(t, err, "region us has not confirmed")
+		w.heal()
+		w.eventually("us has confirmed", func() bool { return len(eu.erasuresDue()) == 0 })
+		require.Equal(t, "erased", w.principal(token, eu, us))
+		for _, r := range []*region{eu, us} {
+			require.Empty(t, slices.Concat(r.filesWith(erasedKey), r.filesWith(erasedText)), r.name)
+		}
+		require.NotEmpty(t, us.filesWith(local))
+
+		// The deletion in the second region spares the account that the person has made meanwhile.
+		token = w.signIn(erasedKey)
+		again := w.principal(token, us, eu)
+		require.NoError(t, must(us.operator.Data(w.ctx)).DeleteAccount(w.ctx, gone))
+		require.Empty(t, us.filesWith(local))
+		require.Equal(t, again, w.principal(token, eu, us))
+		eu.awaitHealth()
+		us.awaitHealth()
+	})
+}
+
 func TestAnErasureBeforeTheFirstContactSaysThatItIsLocal(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {
 		eu := w.start("eu", 1, withLogins)

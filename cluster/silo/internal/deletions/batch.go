@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -44,6 +43,9 @@ func (d *Deleter) Run() {
 		if err != nil || len(all) == 0 { // Examine reports the error.
 			return
 		}
+		if !last.Includes.IsZero() { // That batch has ended, perhaps by a crash. If this write fails, the next poll repeats it.
+			_ = d.queue.updateBatch(life.Context(), last.Began, func(b *batch) { b.Includes = time.Time{} })
+		}
 		if time.Now().Before(retryAt) && !slices.ContainsFunc(all, func(a account) bool { return a.Urgent }) {
 			return
 		}
@@ -80,7 +82,9 @@ func (d *Deleter) attempt(ctx context.Context, all []account, last batch) bool {
 			e.passes(ctx, a, d.endLogin(soon, a.Principal, false))
 			cancel()
 		case a.LoginEnded && (at.Equal(a.Deleted) || !at.After(time.Now())):
-			due = append(due, a)
+			if due = append(due, a); !a.Urgent {
+				e.includes = a.Deleted
+			}
 		}
 	}
 	if len(due) == 0 {
@@ -112,8 +116,9 @@ func textOf(err error) string {
 // erasure is one attempt at a batch.
 type erasure struct {
 	*Deleter
-	last   batch
-	failed bool // an account was left out
+	last     batch
+	includes time.Time // see batch.Includes
+	failed   bool      // an account was left out
 }
 
 // passes says whether err is nil. Otherwise it stores err as the obstacle of that account, which holds up no other.
@@ -217,9 +222,11 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 		if !e.passes(ctx, a, failure) {
 			continue
 		}
-		if deleted = append(deleted, a); a.Obstacle != "" {
-			_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Obstacle = "" }) // It would only hide a later obstacle.
+		if a.Obstacle != "" { // It would only hide a later obstacle.
+			_ = e.queue.update(ctx, a.Principal, func(a *account) { a.Obstacle = "" })
+			a.Obstacle = ""
 		}
+		deleted = append(deleted, a)
 	}
 	return deleted, nil
 }
@@ -228,7 +235,7 @@ func (e *erasure) deleteKeys(ctx context.Context, accounts []account) (deleted [
 // these steps, so it first records the time from which the next batch waits.
 func (e *erasure) purge(ctx context.Context, accounts []account) error {
 	now := time.Now().UTC()
-	if err := e.queue.updateBatch(ctx, e.last.Began, func(b *batch) { *b = batch{Began: now} }); err != nil {
+	if err := e.queue.updateBatch(ctx, e.last.Began, func(b *batch) { *b = batch{Began: now, Includes: e.includes} }); err != nil {
 		return err
 	}
 	e.last = batch{Began: now}
@@ -242,8 +249,17 @@ func (e *erasure) purge(ctx context.Context, accounts []account) error {
 		return err
 	}
 	// A silo that has replaced its files may have received old ones from a silo that had not.
-	if stamps, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !maps.Equal(purged, stamps) {
+	if surveyed, err := e.steps.StepAtAll(ctx, records.Erase{Step: records.StepSurvey}); err != nil || !records.SameStamps(purged, surveyed) {
 		return cmp.Or(err, errors.New("a silo has started or fetched a ledger during the last batch"))
+	}
+	for _, done := range purged {
+		accounts = slices.DeleteFunc(accounts, func(a account) bool {
+			why, inUse := done.InUse[a.Principal]
+			return inUse && !e.passes(ctx, a, errors.New(why))
+		})
+	}
+	if len(accounts) == 0 {
+		return nil
 	}
 	for _, a := range accounts {
 		if err := e.queue.remove(ctx, a); err != nil {

@@ -43,8 +43,8 @@ func (p Plan) Version() view.Pair {
 type Steps interface {
 	// StepAtAny has a step made by a silo that can make it.
 	StepAtAny(ctx context.Context, order records.Erase) (records.Erased, error)
-	// StepAtAll has one silo after the other make a step, and returns the stamp of each store.
-	StepAtAll(ctx context.Context, order records.Erase) (stamps map[string]string, _ error)
+	// StepAtAll has one silo after the other make a step, and returns their answers by store.
+	StepAtAll(ctx context.Context, order records.Erase) (map[string]records.Erased, error)
 }
 
 // Deleter deletes accounts on one incarnation of a silo. Any goroutine may call its methods, except Run.
@@ -130,9 +130,13 @@ func (d *Deleter) List(ctx context.Context, principal string, most int) (records
 		all = slices.DeleteFunc(all, func(a account) bool { return a.Principal != principal })
 	}
 	list := records.DeletedAccounts{Count: len(all), Accounts: []records.DeletedAccount{}}
+	region := d.hosts.Ledgers.Ledger.Region()
+	list.Unconfirmed = region.Unpurged()
 	for _, a := range all[:min(most, len(all))] {
 		one := records.DeletedAccount{Principal: a.Principal, Deleted: a.Deleted, Urgent: a.Urgent, Obstacle: d.obstacleOf(a, last)}
-		if !d.plan.IsZero() {
+		if !a.Deleted.After(last.Includes) {
+			one.Due = last.Began
+		} else if !d.plan.IsZero() {
 			one.Due = d.dueOf(a, last)
 		}
 		list.Accounts = append(list.Accounts, one)

@@ -36,6 +36,8 @@ type account struct {
 type batch struct {
 	// Began is when a batch last reached the steps that other users notice.
 	Began time.Time `json:"began,omitzero"`
+	// Includes is set while that batch runs. The accounts that were deleted up to that time are in it, and so are urgent ones.
+	Includes time.Time `json:"includes,omitzero"`
 	// Obstacle is why the last attempt has failed for all accounts.
 	Obstacle string `json:"obstacle,omitempty"`
 }

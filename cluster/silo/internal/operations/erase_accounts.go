@@ -70,7 +70,7 @@ func (s *Admin) StepAtAny(ctx context.Context, order records.Erase) (done record
 }
 
 // StepAtAll implements deletions.Steps.
-func (s *Admin) StepAtAll(ctx context.Context, order records.Erase) (map[string]string, error) {
+func (s *Admin) StepAtAll(ctx context.Context, order records.Erase) (map[string]records.Erased, error) {
 	return s.stepAtAll(ctx, records.Request{ForAccounts: &order})
 }
 

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -108,7 +110,7 @@ func (e *erasing) purge(ctx context.Context) error {
 	if err := e.Hosts.Pages.Settle(ctx); err != nil {
 		return err
 	}
-	if err := e.Ledgers.Stores.Purge(ctx, e.grains, append(e.lookups(), e.order.Stores...)...); err != nil {
+	if err := e.purgeTables(ctx, all); err != nil {
 		return err
 	}
 	for _, r := range all {
@@ -120,6 +122,19 @@ func (e *erasing) purge(ctx context.Context) error {
 	return e.checkAbsent(ctx, all)
 }
 
+// purgeTables rewrites the ledgers' databases. That fails for a grain that has stored something again. So it leaves out the accounts
+// that are in use, and starts over if a failure reveals more of them.
+func (e *erasing) purgeTables(ctx context.Context, all []*ledgers.Replica) error {
+	for {
+		known := len(e.InUse)
+		absent := slices.DeleteFunc(slices.Clone(e.grains), func(id wire.ID) bool { return e.InUse[id.Key()] != "" })
+		err := e.Ledgers.Stores.Purge(ctx, absent, append(e.lookups(), e.order.Stores...)...)
+		if err == nil || !e.ofAccounts || e.checkAbsent(ctx, all) != nil || len(e.InUse) == known {
+			return err
+		}
+	}
+}
+
 // noteSetAside reports the directories that Config.Rejoin has left, which no purge reaches.
 func (e *erasing) noteSetAside() {
 	for _, dir := range e.SetAside() {
@@ -128,24 +143,51 @@ func (e *erasing) noteSetAside() {
 }
 
 // checkAbsent brings replicas up to date, and fails if one has something of the grains: a state, a request with an
-// idempotency key, a dead letter, or a record of reminders that names one.
+// idempotency key, a dead letter, or a record of reminders that names one. For accounts it fills InUse instead.
 func (e *erasing) checkAbsent(ctx context.Context, all []*ledgers.Replica) error {
 	for _, r := range all {
 		if err := e.advance(ctx, r); err != nil {
 			return err
 		}
-		switch stored, err := storedOf(r.Ledger.Scan, e.grains); {
-		case err != nil:
+		stored, err := storedOf(r.Ledger.Scan, e.grains)
+		for i := 0; i < len(stored) && err == nil; i++ {
+			id := stored[i].Grain
+			err = e.noteInUse(id, fmt.Sprintf("a grain of the kind %s has stored something since it was deleted: stop what calls it", id.Kind()))
+		}
+		if err != nil {
 			return err
-		case len(stored) > 0:
-			return refusal{fmt.Errorf("a grain of the kind %s has stored something since it was deleted: stop what calls it", stored[0].Grain.Kind())}
 		}
 	}
-	if idempotency.Keeps(e.Ledgers.Ledger, e.grains) {
-		return refusal{errors.New("a request with an idempotency key to one of the grains still runs, or was answered since they were deleted: stop what sends it")}
+	hasRequest := func(some []wire.ID) bool { return idempotency.Keeps(e.Ledgers.Ledger, some) }
+	hasFailure := func(some []wire.ID) bool {
+		calls, others := e.Letters.Of(some)
+		return len(calls)+len(others)+len(reminder.Naming(e.Ledgers.Ledger, some)) > 0
 	}
-	if calls, others := e.Letters.Of(e.grains); len(calls)+len(others)+len(reminder.Naming(e.Ledgers.Ledger, e.grains)) > 0 {
-		return refusal{errors.New("background work for one of the keys has failed since they were deleted: stop what causes it")}
+	return cmp.Or(
+		e.findInUse(e.grains, hasRequest, "a request with an idempotency key to one of the grains still runs, or was answered since they were deleted: stop what sends it"),
+		e.findInUse(e.grains, hasFailure, "background work for one of the keys has failed since they were deleted: stop what causes it"))
+}
+
+// findInUse calls noteInUse for the grains of which something is stored. It bisects, because each call of hasAny scans records.
+func (e *erasing) findInUse(grains []wire.ID, hasAny func([]wire.ID) bool, why string) error {
+	switch half := len(grains) / 2; {
+	case len(grains) == 0 || !hasAny(grains):
+		return nil
+	case half == 0 || !e.ofAccounts:
+		return e.noteInUse(grains[0], why)
+	default:
+		return cmp.Or(e.findInUse(grains[:half], hasAny, why), e.findInUse(grains[half:], hasAny, why))
 	}
+}
+
+// noteInUse refuses an administrator's erasure. A batch of accounts goes on, so that one of them cannot hold up the others.
+func (e *erasing) noteInUse(id wire.ID, why string) error {
+	if !e.ofAccounts {
+		return refusal{errors.New(why)}
+	}
+	if e.InUse == nil {
+		e.InUse = map[string]string{}
+	}
+	e.InUse[id.Key()] = why
 	return nil
 }

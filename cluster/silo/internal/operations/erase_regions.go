@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -181,7 +180,7 @@ func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
 		return err
 	}
 	now, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
-	if err == nil && !maps.Equal(purged, now) {
+	if err == nil && !records.SameStamps(purged, now) {
 		err = errors.New("silos have started or fetched a ledger meanwhile")
 	}
 	return err

@@ -16,9 +16,9 @@ import (
 // This file sends the steps of the erasures that a silo drives itself: those of other regions, and those of deleted accounts.
 // A request has either ForRegion or ForAccounts.
 
-// stepAtAll has one silo after the other make a step, and returns the stamp of each store.
-func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (stamps map[string]string, _ error) {
-	stamps = map[string]string{}
+// stepAtAll has one silo after the other make a step, and returns their answers by store.
+func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (map[string]records.Erased, error) {
+	all := map[string]records.Erased{}
 	for store, addr := range (&erasing{Admin: s}).stores() {
 		done, err := s.stepAt(ctx, addr, r)
 		switch {
@@ -29,9 +29,9 @@ func (s *Admin) stepAtAll(ctx context.Context, r records.Request) (stamps map[st
 		case len(done.Remains) > 0:
 			return nil, errors.New(strings.Join(done.Remains, "; "))
 		}
-		stamps[store] = done.Stamp
+		all[store] = done
 	}
-	return stamps, nil
+	return all, nil
 }
 
 // stepAt has the silo at an address make one step. The error may be a refusal, or name another silo (elsewhere).
