@@ -250,7 +250,7 @@ func (l *link) propose() {
 	taken := 0
 	for size := 0; taken < len(l.queue) && (size == 0 || size+l.queue[taken].size <= proposalBytes); taken++ {
 		f := l.queue[taken]
-		if !l.links.repair.Doubtful.Covers(l.doubtful(f.Import)) { // It waits until the record has them.
+		if !l.links.repair.Doubtful[l.name].Covers(l.doubtful(f.Import)) { // It waits until the record has them.
 			break
 		}
 		l.queued -= f.size

@@ -1,6 +1,7 @@
 package region
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -65,8 +66,8 @@ type Repair struct {
 	Lost   commit.Vector `json:"lost,omitempty"`
 	// From names the regions whose states have not been fetched since.
 	From []string `json:"from,omitempty"`
-	// Doubtful has the entries that the states of another region may lack. Once the ledger counts them, they are a loss.
-	Doubtful commit.Vector `json:"doubtful,omitempty"`
+	// Doubtful has the entries that the states of each other region may lack. Once the ledger counts them, they are a loss.
+	Doubtful map[string]commit.Vector `json:"doubtful,omitempty"`
 	// Outage says that all replicas of a variable may be on silos that are down, while others have taken their place. The
 	// variable then reads as empty. Outages counts the times that this has begun.
 	Outage  bool   `json:"outage,omitempty"`
@@ -101,15 +102,7 @@ func (p Repair) review(f *Facts) Repair {
 	if len(p.From) == 0 {
 		p.Lost = nil
 	}
-	if p.hasJoinedDoubtful(&f.Region) {
-		p = p.lose(&f.Region, p.Lost.With(p.Doubtful...))
-		p.Doubtful = nil
-	}
-	for _, link := range f.Links {
-		if len(link.Doubtful) > 0 && !f.Region.Has().Covers(link.Doubtful) {
-			p.Doubtful = link.Doubtful // Any earlier transfer has been given up.
-		}
-	}
+	p = p.reviewDoubtful(f)
 	for _, store := range p.Stores {
 		if !slices.Contains(f.Stores, store) && !f.HandedOver(store) {
 			p.Copies--
@@ -131,8 +124,29 @@ func (p Repair) review(f *Facts) Repair {
 	return p
 }
 
+// reviewDoubtful records a loss for the doubtful entries that the ledger now counts, and notes those that links have brought.
+func (p Repair) reviewDoubtful(f *Facts) Repair {
+	has, left := f.Region.Has(), map[string]commit.Vector{}
+	for name, doubtful := range p.Doubtful {
+		if has.Covers(doubtful) {
+			p = p.lose(&f.Region, p.Lost.With(doubtful...))
+		} else {
+			left[name] = doubtful
+		}
+	}
+	for _, link := range f.Links {
+		if !has.Covers(link.Doubtful) {
+			left[link.Region] = link.Doubtful // Any earlier transfer of this link has been given up.
+		}
+	}
+	if p.Doubtful = left; len(left) == 0 {
+		p.Doubtful = nil
+	}
+	return p
+}
+
 func (p Repair) hasJoinedDoubtful(r *commit.Region) bool {
-	return len(p.Doubtful) > 0 && r.Has().Covers(p.Doubtful)
+	return slices.ContainsFunc(slices.Collect(maps.Values(p.Doubtful)), r.Has().Covers)
 }
 
 // lackedFor returns the entries that this region's states may lack, and that a region other than the receiver may have.
