@@ -97,6 +97,20 @@ export class DeviceFiles {
     await navigator.locks.request(this.lockOf(file), () => undefined);
   }
 
+  /** Runs a direct upload. If it succeeds, it replaces the file's waiting uploads, which would otherwise overwrite it later. */
+  async overtake<T>(file: string, send: () => Promise<T>): Promise<T> {
+    await this.refresh();
+    const earlier = this.waiting.filter((upload) => upload.file === file);
+    if (earlier.length === 0) return send();
+    const result = await navigator.locks.request(this.lockOf(file), async () => {
+      const sent = await send();
+      for (const upload of earlier) await this.database.delete(upload);
+      return sent;
+    });
+    await this.changed(file);
+    return result;
+  }
+
   /** Refuses the waiting uploads, and deletes the copies. They belong to a cluster that the silos no longer are. */
   async startOver(): Promise<void> {
     const problem: Problem = {

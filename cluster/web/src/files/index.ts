@@ -44,7 +44,8 @@ export interface UploadOptions extends ChangeOptions {
  * The upload is not repeated after that, because it could undo a later change. A client sends six files at a time, and the others wait.
  */
 export async function upload(client: HttpClient, ref: FileRef, content: Blob, options: UploadOptions = {}): Promise<FileInfo> {
-  const info = await request(client, ref, { ...options, method: "PUT", content }, (response) => storedInfo(response, content));
+  const send = () => request(client, ref, { ...options, method: "PUT", content }, (response) => storedInfo(response, content));
+  const info = await (deviceOf(client)?.overtake(fileId(ref.target), send) ?? send());
   options.onProgress?.({ sent: content.size, total: content.size });
   return info;
 }
@@ -93,7 +94,8 @@ export async function save(client: HttpClient, ref: FileRef, content: Blob): Pro
     if (device?.life.aborted) throw closed();
     if ((client as Client).connection.status === "offline") throw noStorage(cause);
   }
-  await request(client, ref, { method: "PUT", content, user: device?.user }, (response) => storedInfo(response, content));
+  const send = () => request(client, ref, { method: "PUT", content, user: device?.user }, (response) => storedInfo(response, content));
+  await (device?.overtake(fileId(ref.target), send) ?? send());
   fileChanged(fileId(ref.target));
 }
 

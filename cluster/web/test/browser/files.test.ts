@@ -193,6 +193,25 @@ test("a full device gives up its copies for an upload, and then refuses to save"
   }
 });
 
+test("a waiting upload does not overwrite a later direct one", async () => {
+  const tab = await open("fay");
+  await tab.evaluate(() => app.files.take("fay", "y1"));
+  await shows(tab, "online, 0 pending, y1 ready");
+  const stored = await tab.evaluate(async () => {
+    const { client, files } = app;
+    const ref = files.Photos("y2");
+    app.login.token = "hal"; // The saved file waits, because the silos refuse it under this login.
+    await files.save(client, ref, new Blob(["earlier"]));
+    while (!client.offline.status.waits) await new Promise((resolve) => setTimeout(resolve, 10));
+    app.login.token = "fay";
+    await files.upload(client, ref, new Blob(["later"]));
+    client.reconnect();
+    await client.offline.flush();
+    return (await files.download(client, ref)).text();
+  });
+  assert.equal(stored, "later");
+});
+
 test("a user's files are not sent or shown under another login, and a sign-out erases them", async () => {
   const tab = await open("gus");
   await tab.evaluate(() => app.files.take("gus", "g1"));

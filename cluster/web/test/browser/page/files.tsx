@@ -1,5 +1,5 @@
 // The components of files.test.ts. The stores are those of integration/internal/albums.
-import { remove, save } from "@martinelli/client/files";
+import { download, remove, save, upload } from "@martinelli/client/files";
 import { useFile, useFileAddress, useRefusedUploads } from "@martinelli/client/files/react";
 import { useLive, useOfflineStatus } from "@martinelli/client/react";
 import { by, file, string } from "@martinelli/client/schema";
@@ -11,7 +11,7 @@ const Photos = by(string, file("photos"));
 const Scans = by(string, file("scans"));
 
 export const files = {
-  ...{ save, remove, noise, webm, Photos, Scans },
+  ...{ save, upload, download, remove, noise, webm, Photos, Scans },
   /** Saves a photo, and adds it to an album. */
   async take(album: string, key: string, photo?: Blob) {
     await save(app.client, Photos(key), photo ?? (await noise(40, "image/png")));
