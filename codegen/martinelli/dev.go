@@ -236,6 +236,9 @@ func (s *session) runGo(ctx context.Context, args ...string) (string, error) {
 func (s *session) report(problem error) error {
 	s.failed = true
 	text := problem.Error() + "\n\n"
+	if s.conflict != nil && s.conflict.isOnlySignatures() { // The advice repeats all that grainc has said.
+		text = ""
+	}
 	if s.conflict != nil {
 		text += s.conflict.advice(s.terminal.ask()) + "\n\n"
 	}

@@ -54,6 +54,8 @@ func lockConflict(failure error) error {
 	return c
 }
 
+func (c *conflict) isOnlySignatures() bool { return !c.hasData && c.locks == nil }
+
 // advice names the cause, and the ways to go on. grainc writes nothing while it refuses anything, so signatures come last.
 func (c *conflict) advice(hasTerminal bool) string {
 	switch {
@@ -97,7 +99,7 @@ func (s *session) answer(ctx context.Context, line string) error {
 	case c == nil:
 	case line == "fresh" && c.hasData:
 		return s.startFresh(ctx)
-	case line == "accept" && !c.hasData && c.locks == nil:
+	case line == "accept" && c.isOnlySignatures():
 		s.accepted = c.methods
 		return s.rebuild(ctx)
 	}

@@ -113,7 +113,8 @@ function Row({ org, me, id, item }: { org: string; me: string; id: string; item:
 }
 
 function Booked({ booking: { by, from, to, status }, onCancel }: { booking: Booking; onCancel: () => Promise<void> }) {
-  const name = useLiveResult(Profiles(by)).value?.name ?? "Former member"; // A rule refuses the profile of one who has left.
+  const profile = useLiveResult(Profiles(by));
+  const name = profile.error ? "Former member" : profile.value?.name; // A rule refuses the profile of one who has left.
   return (
     <div className="row">
       <span className="grow">

@@ -175,7 +175,15 @@ export function martinelli(options: PluginOptions = {}): Plugin {
       if (config.command === "build") compiled = undefined;
       if (installs()) this.emitFile({ type: "chunk", id: sibling("service-worker"), fileName: serviceWorkerFile });
     },
-    resolveId: (id) => (id === nodeModule ? `\0${nodeModule}` : null),
+    resolveId: {
+      order: "pre",
+      handler(id, _, options) {
+        // Vite scans for dependencies before `martinelli dev` has generated the code, and would report each new name as an error.
+        const isScan = "scan" in options && options.scan === true;
+        if (follower && isScan && /(^|\/)grain_gen(\.[jt]s)?$/.test(id)) return `\0${id}`;
+        return id === nodeModule ? `\0${nodeModule}` : null;
+      },
+    },
     async load(id, { ssr } = {}) {
       if (id.replace(/\?.*/, "") === filesModule) return `export { built } from "${nodeModule}";`;
       if (id !== `\0${nodeModule}`) return null;

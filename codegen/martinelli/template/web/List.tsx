@@ -41,7 +41,8 @@ export function List({ me }: { me: string }) {
 function Row({ id, item, isMine }: { id: string; item: Item; isMine: boolean }) {
   const client = useClient();
   const { update } = client.variable(Items); // It writes only the fields that it is given.
-  const author = useLiveResult(Names(item.author)).value ?? "Unknown user";
+  const name = useLiveResult(Names(item.author)); // It is empty while it loads.
+  const author = name.value ?? (name.error || name.value === null ? "Unknown user" : "");
   const [isEditing, setEditing] = useState(false);
 
   function edit(fields: FormData) {
