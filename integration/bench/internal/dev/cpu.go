@@ -160,7 +160,7 @@ func (c *comparison) buildTwice(ctx context.Context, app string) (float64, error
 		return 0, err
 	}
 	line := fmt.Sprintf("\tfmt.Println(%d)\n", time.Now().UnixNano())
-	if err := insert(filepath.Join(app, "list", "list.go"), map[string]string{"\titems, err := Items.On(j)": line}); err != nil {
+	if err := insert(filepath.Join(app, "list", "list.go"), map[string]string{"\tdone, err := Done.On(j)": line}); err != nil {
 		return 0, err
 	}
 	after, err := build()
