@@ -237,7 +237,7 @@ func (s *session) report(problem error) error {
 	s.failed = true
 	text := problem.Error() + "\n\n"
 	if s.conflict != nil && s.conflict.isOnlySignatures() { // The advice repeats all that grainc has said.
-		text = ""
+		text = "go generate has failed. "
 	}
 	if s.conflict != nil {
 		text += s.conflict.advice(s.terminal.ask()) + "\n\n"
