@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"path"
+	"strings"
 	"syscall"
 	"time"
 
@@ -63,6 +64,10 @@ func (n *node) damageDisk() {
 		panic(err)
 	}
 	n.w.note("* %s has a flipped bit in %s", n.addr, where)
+	// The manual says that the silo may discard the last writes before a power failure if they are corrupted.
+	if path.Ext(where) == ".log" && strings.Contains(where, path.Join(dataDir, "variables")) {
+		n.w.diskLostAt.Store(n.w.tick())
+	}
 	n.damaged = true
 	n.mount(d)
 }
