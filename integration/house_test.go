@@ -130,6 +130,7 @@ var house = []struct {
 	{path: "grains/dataflow/host", not: []string{"actor", "cluster/link"}},
 	{path: "txn/host"},
 	{path: "cluster/internal/backfill"},
+	{path: "cluster/internal/activity"},
 	{path: "cluster/internal/records"},
 	{path: "cluster/internal/builtin"},
 	{path: "cluster/internal/guard"},
@@ -140,6 +141,8 @@ var house = []struct {
 	{path: "cluster/gateway"},
 	{path: "cluster/internal/api"},
 	{path: "cluster"},
+	{path: "cluster/internal/files/decode"},
+	{path: "cluster/internal/files"},
 	{path: "cluster/internal/deadletter"},
 	{path: "cluster/reminder"},
 	// The parts of a silo.
@@ -176,6 +179,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/deletions"},
 	{path: "cluster/silo/internal/operations"},
 	{path: "cluster/silo/internal/reports"},
+	{path: "cluster/silo/internal/dashboard"},
 	// Roots.
 	{path: "cluster/silo"},
 	{path: "grains/graintest"},
@@ -187,7 +191,6 @@ var house = []struct {
 	{path: "cluster/app/internal/page"},
 	{path: "cluster/app/internal/backups"},
 	{path: "cluster/app"},
-	{path: "cluster/siloctl/internal/files"},
 	{path: "cluster/siloctl"},
 	// The generator and the samples stand beside each other.
 	{path: "codegen/internal/load", not: []string{"actor", "cluster"}},

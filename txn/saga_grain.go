@@ -104,6 +104,18 @@ func (m startMethod) Codec(signal string) any {
 	return m.program.signals[signal].codec
 }
 
+// Steps returns the names of the steps of a version, or nil if this build lacks that version.
+func (m startMethod) Steps(version uint32) (names []string) {
+	plan := m.program.earlier[version]
+	if version == m.program.present.version {
+		plan = m.program.present
+	}
+	for i := 0; plan != nil && i < len(plan.steps); i++ {
+		names = append(names, plan.steps[i].name)
+	}
+	return names
+}
+
 // grain returns the kind of the grains of the saga's runs.
 func (p *sagaProgram) grain() grains.Kind {
 	methods := []wire.Handler{opAdvance.reminder(), startMethod{opStart.method(), p}}

@@ -42,6 +42,8 @@ var envVars = []struct{ name, example, field, about string }{
 	{"BACKUP_KEEP", "7", "", "how many backups are kept; this is the default"},
 	{"ERASE_EVERY", "1h", "Accounts.Every", "the least time between two erasures of deleted accounts; this is the default"},
 	{"LIVE_VALUES", "true", "", "shows stored values on the live page"},
+	{"LIVE_REQUESTS", "true", "", "keeps the latest requests in memory, and shows them on the live page"},
+	{"LIVE_CHANGES", "true", "", "lets the live page edit data, call methods and control background work; includes LIVE_VALUES"},
 	{"PAGE_ELSEWHERE", "true", "", "responds with HTTP 421 instead of the page, so that martinelli dev forwards the request to Vite"},
 	{"LISTEN", "10.0.0.1:7000", "Listen", "the address at which other silos and siloctl reach this silo; default 127.0.0.1:7000"},
 	{"JOIN", "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "Join", "the addresses of the cluster's silos, or where to discover them"},
@@ -225,9 +227,11 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	if !c.Live.Operators {
 		c.Live.Loopback = true
 	}
-	if e.flag("LIVE_VALUES") {
+	values, requests, changes := e.flag("LIVE_VALUES"), e.flag("LIVE_REQUESTS"), e.flag("LIVE_CHANGES")
+	if values || changes {
 		c.Live.Keys, c.Live.Values = true, true
 	}
+	c.Live.Requests, c.Live.Changes = c.Live.Requests || requests, c.Live.Changes || changes
 	if host, _, err := net.SplitHostPort(c.Listen); err == nil && c.Advertise == "" {
 		e.check(host != "" && !net.ParseIP(host).IsUnspecified(), "LISTEN", "%q stands for all addresses of this machine. Name the one that other silos reach", c.Listen)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
@@ -124,7 +125,9 @@ func (c *client) handle(service session.Service, serve func(*client, context.Con
 			}
 			defer exit()
 		}
+		began := time.Now()
 		reply := serve(c, ctx, r)
+		c.guest.noteRequest(service, r, reply, began)
 		return c.shown(ctx, service, r, reply), nil
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/guard"
@@ -34,6 +35,7 @@ type Guest struct {
 	refused   atomic.Bool   // the session has ended because the application has refused its login
 
 	errors       *conceal.Filter
+	activity     *activity.Log
 	visitor      *Visitor         // nil unless the guest is a visitor
 	sessionQuota *sessionQuota    // nil: it has no quota
 	written      recentVariables  // those that the guest has changed lately

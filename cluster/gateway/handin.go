@@ -27,7 +27,7 @@ const handInTime = 5 * time.Second
 // handIn has the ledger apply the changes of a device, and answers it.
 func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	var answer device.Message
-	d.leftOut = nil
+	d.leftOut, d.began = nil, time.Now()
 	propose := d.propose
 	if h.HasGroup() {
 		propose = d.proposeInOrder
@@ -39,7 +39,7 @@ func (d *holder) handIn(h *commit.HandIn, withTombstone bool) {
 	if err == nil && withTombstone {
 		answer.Tombstone, err = d.tombstone(h.Device, handed.Pos)
 	}
-	if err != nil {
+	if d.guest.activity.Count(time.Since(d.began), err != nil); err != nil {
 		answer.Failed = err.Error()
 	} else {
 		answer.Handed = &handed
@@ -212,9 +212,11 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 		// them. Reveal puts the names back into the answer.
 		hidden := entry.Hide(config.Variables.IsDeleted)
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(entry))); err != nil {
+			d.noteChanges(h.Changes, commit.Handed{}, err)
 			return commit.Handed{}, err
 		}
 		hidden.Reveal(&handed)
+		d.noteChanges(h.Changes, handed, nil)
 		d.guest.sessionQuota.wrote(h.Changes)
 	}
 	for _, s := range handed.Sequences {

@@ -116,6 +116,7 @@ type holder struct {
 	follows map[wire.ID]*heldPrefix // the ranges that the device holds, by prefix; see holds_prefix.go
 	listing bool                    // a goroutine runs listRounds
 
+	began    time.Time         // when the hand-in under way began; only it uses this
 	leftOut  map[wire.ID]error // why the hand-in under way takes no more changes of a variable; only it uses this
 	admitted uint              // counts the calls of admit; only the hand-in uses it
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
@@ -40,6 +41,8 @@ type Host struct {
 	Logins *logins.Registry
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
+	// Activity counts the requests of sessions, and may keep the latest. It may be nil.
+	Activity *activity.Log
 
 	light atomic.Int64 // calls whose weight no quota counts: see lightCalls
 
@@ -94,7 +97,7 @@ func (h *Host) serve(ctx context.Context, c session.Conn, a checkedLogin) (_ *Gu
 		}
 	}()
 	g := &Guest{Principal: principal, Session: s, sessionQuota: sessionQuota, Every: every, Authorize: h.Authorize, AuthorizeRead: h.AuthorizeRead}
-	g.noBlocks, g.blockTime, g.errors = a.config.NoBlocks, a.config.BlockTime, h.Errors
+	g.noBlocks, g.blockTime, g.errors, g.activity = a.config.NoBlocks, a.config.BlockTime, h.Errors, h.Activity
 	g.claims.Store(a.claims)
 	if full := a.sessionLimiter.take(g); full != nil { // After its quota, so that what is refused or paced evicts nobody.
 		session.Refuse(ctx, c, full)

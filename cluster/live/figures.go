@@ -23,6 +23,8 @@ type Figures struct {
 	Waiting   int     `json:"waiting"` // calls, for their turn
 	Variables int     `json:"variables"`
 	DiskFull  float64 `json:"disk_full,omitempty"` // from 0 to 1
+	// BackupAge is that of the newest scheduled backup. Only the silo that takes them has it.
+	BackupAge *float64 `json:"backup_age,omitempty"`
 
 	Calls     uint64 `json:"calls"`
 	Refused   uint64 `json:"refused"`   // calls, because of overload

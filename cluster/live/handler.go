@@ -11,7 +11,7 @@ import (
 var page embed.FS
 
 // policy keeps the page from loading or sending anything elsewhere, and from running any script but its own.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 
@@ -19,9 +19,21 @@ var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", "
 // parts by relative addresses, so it also works behind http.StripPrefix.
 func Handler(g Guard, look func() *Snapshot) http.Handler { return HandlerWith(g, look, nil) }
 
-// HandlerWith is [Handler] for a page that also shows stored values, unless those are nil.
+// HandlerWith is [Handler] that also serves stored values at /live/values.json, unless those are nil.
 func HandlerWith(g Guard, look func() *Snapshot, values Values) http.Handler {
+	return Dashboard(g, look, values, http.NotFoundHandler())
+}
+
+// Dashboard is [HandlerWith] for a page with all its views. They get their data from api, which gets the paths below /live/api.
+func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) http.Handler {
 	paths := http.NewServeMux()
+	api = http.NewCrossOriginProtection().Handler(http.StripPrefix("/live/api", api))
+	paths.Handle("GET /live/api/", api)
+	paths.Handle("POST /live/api/", api)
+	paths.HandleFunc("GET /live/values.html", func(w http.ResponseWriter, _ *http.Request) { // the address in earlier releases
+		w.Header().Set("Location", "./#/data")
+		w.WriteHeader(http.StatusFound)
+	})
 	paths.HandleFunc("GET /live/values.json", func(w http.ResponseWriter, r *http.Request) { serveValues(w, r, values) })
 	paths.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "live/")

@@ -28,6 +28,8 @@ type Snapshot struct {
 	Diverged []Divergence `json:"diverged"` // the longest first
 	// Region has the links from other regions, as cluster.RegionReport does. It is nil without any.
 	Region *trouble.Region `json:"region,omitempty"`
+	// BackupAge is that of the newest scheduled backup, in seconds. It is nil if no silo that answers has taken one.
+	BackupAge *float64 `json:"backup_age_s,omitempty"`
 }
 
 // Load is what silos do.
@@ -164,6 +166,9 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 		}
 		if r := one.figures.Region; r != nil && (s.Region == nil || one.LeadsLedger) {
 			s.Region = r
+		}
+		if age := one.figures.BackupAge; age != nil && (s.BackupAge == nil || *age < *s.BackupAge) {
+			s.BackupAge = age
 		}
 		s.Total.add(*one.Load)
 		for _, h := range one.figures.Hot {

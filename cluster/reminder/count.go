@@ -57,11 +57,7 @@ func (s *Service) startCounting() {
 
 // countSleeping counts in all ledgers that have reminders. If one fails, it returns the sum of the others with the error.
 func (s *Service) countSleeping() (sum int64, failed error) {
-	first, last := 0, 0
-	if ledgers := s.Blocks.Leader.Ledgers; ledgers.Whole {
-		first, last = 1, ledgers.Count
-	}
-	for ledger := first; ledger <= last; ledger++ {
+	for _, ledger := range s.ledgersWithReminders() {
 		n, err := s.countIn(ledger)
 		sum, failed = sum+n, errors.Join(failed, err)
 	}

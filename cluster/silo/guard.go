@@ -62,7 +62,7 @@ func (s *run) guard() {
 			}
 			return s.variables.HighestLevel(id)
 		},
-		CatchUp: s.catchUp,
+		CatchUp: s.catchUp, Activity: s.silo.activity,
 	}
 	s.config.Authorize, s.config.AuthorizeRead = g.Hooks()
 	if given := s.config.Friends; given != nil && given.Grant != nil {

@@ -10,21 +10,25 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
+	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/live"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/dashboard"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // This file serves /live/. Package live has the page, and asks the silo for the cluster through liveCluster. The figures of
 // each silo come from package reports.
 
-// Live says who may see the live page, which the silo's [Monitor] serves at /live/. The page shows the whole cluster,
-// and changes nothing. With the zero value there is no page.
+// Live says who may see the live page, the dashboard that the silo's [Monitor] serves at /live/. The page shows the whole
+// cluster, and changes nothing without Changes. With the zero value there is no page. docs/dashboard.md describes its views.
 //
 // With Loopback, a request must come from a loopback address, and its Host must be localhost or a loopback address. That
 // stops DNS rebinding. Requests that another site's page makes are refused, and so are those with a proxy's headers, such
@@ -33,7 +37,7 @@ import (
 //
 // While a page is open, its silo asks each member for its figures once a second. Each member then probes the others, or
 // its 64 nearest neighbours in a larger cluster. More browsers on one silo add nothing to that. When no page is open,
-// silos only count messages and sample calls.
+// silos only count messages and requests, and sample calls.
 //
 // Beside missing majorities, leaders, leases and silos, the page reports these problems:
 //
@@ -73,14 +77,43 @@ type Live struct {
 	Keys bool
 	// Values shows all stored keys and values to whoever can open the page. No rule applies, and nothing is logged.
 	Values bool
+	// Requests keeps this silo's latest requests in memory, and shows those of all silos that keep them. It has their
+	// principals, keys and errors, but no arguments or values.
+	Requests bool
+	// Changes lets whoever can open the page edit data, call methods, and control background work. It also shows dead letters
+	// and the contents of files. No rule applies. The silo logs each change, with who has made it. It requires Values.
+	Changes bool
+}
+
+func (l Live) isOpen() bool { return l.Loopback || l.Operators }
+
+func (l Live) newActivity() *activity.Log {
+	if !l.isOpen() {
+		return nil
+	}
+	return activity.New(l.Requests)
+}
+
+// sampleActivity adds the incarnation's counters to the plots, whenever it looks at its health.
+func (s *run) sampleActivity() {
+	if s.silo.activity == nil {
+		return
+	}
+	sample := s.silo.activity.Sampler(func() activity.Counts {
+		blocks := s.record.BlockCounts()
+		return activity.Counts{Calls: s.hosts.Grains.Arrived(), Commits: blocks.Committed, Aborts: blocks.Aborted}
+	})
+	s.health.Watch(func(*wire.Findings) { sample() })
 }
 
 func (c Config) checkLive() error {
 	switch l := c.Live; {
 	case l.Operators && len(c.Operators) == 0:
 		return &ConfigError{"Live", "opens the page to administrators, and Config.Operators names none. Name them, or set Live.Loopback instead"}
-	case (l.Keys || l.Values) && !l.Loopback && !l.Operators:
-		return &ConfigError{"Live", "has Keys or Values, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
+	case (l.Keys || l.Values || l.Requests) && !l.isOpen():
+		return &ConfigError{"Live", "has Keys, Values or Requests, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
+	case l.Changes && !l.Values:
+		return &ConfigError{"Live", "has Changes, but would not show what can be changed. Set Live.Values too"}
 	}
 	return nil
 }
@@ -107,44 +140,56 @@ func (m *Monitor) serveLive(w http.ResponseWriter, r *http.Request) {
 // livePage makes the handler of the page, with the access that Config.Live allows.
 func (s *server) livePage(m *Monitor) http.Handler {
 	c := s.config
-	if !c.Live.Loopback && !c.Live.Operators {
+	if !c.Live.isOpen() {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			http.Error(w, "this silo serves no live page: set Config.Live", http.StatusNotFound)
 		})
 	}
-	guard := live.Guard{Loopback: c.Live.Loopback}
+	guard, nameOf := live.Guard{Loopback: c.Live.Loopback}, s.administratorsOnly()
 	if c.Live.Operators {
-		guard.Operator = s.administratorsOnly()
+		guard.Operator = func(chain []*x509.Certificate) error {
+			_, err := nameOf(chain)
+			return err
+		}
 	}
 	var values live.Values
 	if c.Live.Values {
 		values = operations.Values(liveCluster{s, m}.admin)
 	}
-	return live.HandlerWith(guard, live.NewWatcher(s.life, liveCluster{s, m}).Look, values)
+	return live.Dashboard(guard, live.NewWatcher(s.life, liveCluster{s, m}).Look, values, dashboard.New(dashboard.Config{
+		Values: c.Live.Values, Requests: c.Live.Requests, Changes: c.Live.Changes, Life: s.life, Log: s.log, Admin: liveCluster{s, m}.admin,
+		Kinds: s.kinds, Engine: &s.door, Calls: api.NewAdministrator(c.Grains, &s.door, c.MaxMessage),
+		Who: func(r *http.Request) (name string) {
+			if c.Live.Operators && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+				name, _ = nameOf(r.TLS.PeerCertificates) // A browser on this machine may show any certificate.
+			}
+			return cmp.Or(name, "a browser on the silo's machine")
+		},
+	}))
 }
 
-// administratorsOnly returns a check that a chain of certificates belongs to one of Config.Operators. It does not rely on
-// what the HTTP server has verified, because that server may trust other authorities too.
-func (s *server) administratorsOnly() func([]*x509.Certificate) error {
+// administratorsOnly returns a function that says to which of Config.Operators a chain of certificates belongs. It does not
+// rely on what the HTTP server has verified, because that server may trust other authorities too.
+func (s *server) administratorsOnly() func([]*x509.Certificate) (string, error) {
 	var mu sync.Mutex
 	var principalOf func([]*x509.Certificate) (string, error)
-	return func(chain []*x509.Certificate) (err error) {
+	return func(chain []*x509.Certificate) (_ string, err error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if principalOf == nil {
 			if principalOf, err = s.config.TLS.Principals(s.log); err != nil {
 				s.log.Error("the live page cannot check certificates", "error", err)
-				return errors.New("the silo cannot read its certificates: see its log")
+				return "", errors.New("the silo cannot read its certificates: see its log")
 			}
 		}
 		name, err := principalOf(chain)
 		if err != nil {
-			return fmt.Errorf("the certificate is not valid in this cluster: %w", err)
+			return "", fmt.Errorf("the certificate is not valid in this cluster: %w", err)
 		}
 		if name == "" || !slices.Contains(s.config.Operators, name) {
-			return fmt.Errorf("%q is not an administrator: add that name to Config.Operators", name)
+			return "", fmt.Errorf("%q is not an administrator: add that name to Config.Operators", name)
 		}
-		return nil
+		return name, nil
 	}
 }
 

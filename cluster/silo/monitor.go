@@ -14,7 +14,7 @@ import (
 //	/healthz  200 while the silo runs; 503 when it has failed or stopped, and the process should be started again
 //	/readyz   200 while the silo serves: it is an active member of its cluster, and has a lease; else 503
 //	/metrics  the silo's figures and those of the Go runtime, for Prometheus
-//	/live/    a page that shows the cluster to people, if Config.Live says so
+//	/live/    the dashboard, if Config.Live says so; it also takes POST
 //
 // The text of a 503 says why in a sentence. A start can take long, because it waits for other silos. To answer
 // meanwhile, serve a zero Monitor before, and give it to the silo in Config.Monitor. A Monitor belongs to one silo. Only
@@ -54,6 +54,7 @@ func (m *Monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.paths.Handle("GET /metrics", metricsOf(m))
 		m.paths.HandleFunc("GET /live", m.serveLive)
 		m.paths.HandleFunc("GET /live/", m.serveLive)
+		m.paths.HandleFunc("POST /live/api/", m.serveLive)
 	})
 	m.paths.ServeHTTP(w, r)
 }

@@ -95,7 +95,7 @@ func (s *run) host(context.Context) (err error) {
 		Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
 		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
-		Friends: s.config.Friends, Logins: &s.silo.door.Logins,
+		Friends: s.config.Friends, Logins: &s.silo.door.Logins, Activity: s.silo.activity,
 	})
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)
@@ -106,7 +106,7 @@ func (s *run) host(context.Context) (err error) {
 		Self:  s.self, Membership: s.membership, Ledgers: s.ledgers, Administrators: s.config.administrators(), Letters: s.hosts.Letters,
 		Backfill: s.hosts.Backfill, Events: s.hosts.Events, Rights: s.rights, HasStreams: s.config.Streams != nil,
 		Hosts: s.hosts, Files: s.hosts.Files, Drain: s.silo.requestDrain, SetAside: s.config.setAside, Lease: s.config.Lease, Directory: directory,
-		Accounts: s.silo.accounts,
+		Accounts: s.silo.accounts, Activity: s.silo.activity,
 	}))
 	s.health.Watch(s.admin.Load().Deleter.Examine)
 	balancer := balance.Start(balance.Config{
@@ -266,6 +266,7 @@ func (s *run) watchHealth() {
 	s.hosts.WatchHealth()
 	s.health.Watch(s.disks.Examine)
 	s.reporter.WatchHealth()
+	s.sampleActivity()
 	if s.config.DataDir != "" {
 		s.life.Go(func() { s.config.dataDir().ProbeStreams(s.life) })
 	}

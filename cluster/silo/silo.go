@@ -16,6 +16,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/engine"
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
@@ -62,7 +63,8 @@ type server struct {
 	warned   sync.Once // of how the build differs from earlier ones
 	prefixes sync.Map  // the EdgeConfig.Prefix of each handler, as keys
 	api      api.Metrics
-	door     engine.Door // passes the calls of Silo to the present incarnation
+	activity *activity.Log // nil without a live page
+	door     engine.Door   // passes the calls of Silo to the present incarnation
 	copies   *dataflow.Copies
 
 	life              context.Context // until Stop
@@ -145,7 +147,7 @@ func startServer(ctx context.Context, c Config) (_ *server, err error) {
 	s := &server{
 		config: c.inMemory(), source: source, kinds: kinds, rules: book, build: builds.New(c.Grains), log: c.Logger.With("silo", c.Advertise),
 		supervisorDone: make(chan struct{}), failure: make(chan error, 1), drainRequested: make(chan struct{}), gone: make(chan struct{}),
-		accounts: accounts,
+		accounts: accounts, activity: c.Live.newActivity(),
 	}
 	s.Silo = &Silo{caller: wire.NewCaller(&s.door), held: s}
 	s.services.failing = make([]wire.Failing, len(c.Services))

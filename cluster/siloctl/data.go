@@ -16,7 +16,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
+	"github.com/martinelli-go/martinelli/cluster/internal/files"
+	"github.com/martinelli-go/martinelli/cluster/internal/files/decode"
 )
 
 // This file has what the commands for stored values share, and the commands list, get and put. program.data parses the
@@ -436,7 +437,7 @@ func put(ctx context.Context, r *dataInvocation) error {
 
 // readText also reads what Windows programs write: a byte-order mark, and UTF-16.
 func readText(from io.Reader) ([]byte, error) {
-	text, err := files.Text(from, "")
+	text, err := decode.Text(from, "")
 	if err != nil {
 		return nil, err
 	}

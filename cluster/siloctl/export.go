@@ -13,8 +13,8 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/internal/files"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
-	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 )
 
 // This file is the command export, a dataCommand. An export reads a backup, so that all its values are of one moment. Unless

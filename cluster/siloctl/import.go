@@ -14,8 +14,9 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/internal/files"
+	"github.com/martinelli-go/martinelli/cluster/internal/files/decode"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
-	"github.com/martinelli-go/martinelli/cluster/siloctl/internal/files"
 	"github.com/martinelli-go/martinelli/grains"
 )
 
@@ -275,7 +276,7 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	if _, err := in.file.Seek(0, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("import reads its file several times, so it cannot take a pipe: %w", err)
 	}
-	text, err := files.Text(in.file, in.encoding)
+	text, err := decode.Text(in.file, in.encoding)
 	switch {
 	case err != nil:
 		return nil, err

@@ -260,7 +260,7 @@ func (s *session) greet() {
 		fmt.Fprintf(s.out, "  API        %s/api/\n", s.proxy.url)
 		fmt.Fprintf(s.out, "  a token    %s%s?name=ada\n", s.proxy.url, tokenPath)
 	}
-	fmt.Fprintf(s.out, "  live page  %s%s  (the cluster, and its stored values)\n\n", s.proxy.url, livePath)
+	fmt.Fprintf(s.out, "  live page  %s%s  (the dashboard: data, calls, requests and background work)\n\n", s.proxy.url, livePath)
 }
 
 func (s *session) say(format string, args ...any) {

@@ -41,7 +41,7 @@ func TestDevServesAllAtOneAddress(t *testing.T) {
 	require.Equal(t, "monitor /live/values.html", dev.get(livePath+"values.html"))
 	require.Contains(t, dev.get(issuerPath+"/.well-known/openid-configuration"), `"`+dev.get("/env/OIDC_ISSUER")+`"`)
 	require.Equal(t, 2, strings.Count(dev.get(tokenPath+"?name=ada"), "."))
-	for name, value := range map[string]string{"JOIN": "", "BACKUPS": "", "MINE": "kept", "LIVE_VALUES": "true"} {
+	for name, value := range map[string]string{"JOIN": "", "BACKUPS": "", "MINE": "kept", "LIVE_VALUES": "true", "LIVE_REQUESTS": "true", "LIVE_CHANGES": "true"} {
 		require.Equal(t, value, dev.get("/env/"+name), name)
 	}
 	require.Contains(t, w.calls(), "go build GOFLAGS=-mine GOOS=\n")

@@ -91,7 +91,8 @@ func (p *proxy) choosePorts() (err error) {
 // may have for a deployed server.
 func (p *proxy) serverSettings(data string) []string {
 	return []string{
-		"HTTP=" + p.http, "MONITOR=" + p.monitor, "LISTEN=" + p.silo, "DATA=" + data, "LIVE_VALUES=true", "PAGE_ELSEWHERE=true",
+		"HTTP=" + p.http, "MONITOR=" + p.monitor, "LISTEN=" + p.silo, "DATA=" + data, "PAGE_ELSEWHERE=true",
+		"LIVE_VALUES=true", "LIVE_REQUESTS=true", "LIVE_CHANGES=true",
 		"OIDC_ISSUER=" + p.url + issuerPath, "OIDC_AUDIENCE=" + audience, "OIDC_ROLES_CLAIM=", "OIDC_SCOPE=",
 		"OIDC_CLIENT_SECRET=", "OIDC_AUTH_PARAMS=", "API_TOKEN=",
 		"JOIN=", "EXPECT=", "ZONE=", "DISTANT_ZONES=", "CERTS=", "MARTINELLI_SECRET=", "BACKUPS=", "BACKUP_EVERY=", "BACKUP_KEEP=",

@@ -66,6 +66,7 @@ type Declared[K comparable, T any] interface {
 type Rule struct {
 	name string // of the function that has made it
 	kind string
+	site callSite
 	// actions returns what the rule allows of its kind, or what is wrong with the rule.
 	actions func(wire.Kind) ([]action, error)
 	// admit asks the rule's Who about the request and its key. After a yes it returns the function that decides about parts,
@@ -148,7 +149,7 @@ func newRule[K comparable, E any](name, kind string, actions func(wire.Kind) ([]
 			return nil, errors.New("it has a nil function. To allow all, pass rules.Anybody")
 		}
 	}
-	return Rule{name: name, kind: kind, actions: actions, admit: func(ctx context.Context, text string) (allows, error) {
+	return Rule{name: name, kind: kind, site: newCallSite(), actions: actions, admit: func(ctx context.Context, text string) (allows, error) {
 		key, ok := keyOf(ctx, text)
 		if !ok {
 			return nil, nil

@@ -56,7 +56,7 @@ func develop(s *shell) {
 	dev := s.start("go", "tool", "martinelli", "dev", "--http", addr)
 	dev.says("http://" + addr + "/_dev/live/")
 	dev.says("the offline node is ready")
-	require.Contains(t, get(t, "http://"+addr+"/_dev/live/values.html"), "values.js")
+	require.Contains(t, get(t, "http://"+addr+"/_dev/live/api/config"), `"changes":true`)
 	cable := newCable(t, addr)
 	ada, bob := signIn(t, "Ada", addr), signIn(t, "Bob", cable.addr)
 	ada.adds("milk")

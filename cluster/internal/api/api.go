@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -67,6 +68,7 @@ type Silo struct {
 	Secrets    func() Secrets       // returns nil while the silo does not serve
 	Logger     *slog.Logger
 	Metrics    *Metrics
+	Activity   *activity.Log // may be nil
 	// FilesOnDisk says that uploads are streamed to a directory, so that they take little memory.
 	FilesOnDisk bool
 }

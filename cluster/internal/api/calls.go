@@ -125,9 +125,9 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([
 	}
 	// Build the method as generated code would, with encoded bytes as its types. Of identifies the version of the interface,
 	// and table encodes the application's errors.
-	hosted, _ := c.visitor.Hosted(k.Name)
+	hosted, _ := c.data.Engine.Hosted(k.Name)
 	own := hosted.Grain().Method(m.Number)
-	ref, of, table := wire.NewRef(wire.NewCaller(c.visitor), k.Name, r.Key), own.Info().Of, own.ErrorTable()
+	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), own.Info().Of, own.ErrorTable()
 	key := r.Once
 	if m.ReadOnly {
 		key = ""

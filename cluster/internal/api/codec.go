@@ -33,9 +33,11 @@ func (c codec) recode(b []byte) ([]byte, error) {
 func (c *caller) stored(own codec, value []byte) ([]byte, error) {
 	try := func(b []byte) { own.decode.Call([]reflect.Value{reflect.ValueOf(b)}) }
 	scale := meter.For(c.MaxMessage)
-	reserve, release := c.visitor.Weigh(len(value))
-	defer release()
-	scale.Reserve = reserve
+	if c.visitor != nil { // An Administrator has no quota.
+		reserve, release := c.visitor.Weigh(len(value))
+		defer release()
+		scale.Reserve = reserve
+	}
 	if err := scale.WeighValue(value, own.decode.Type().Out(0), try); errors.Is(err, meter.ErrTooMuch) {
 		return nil, front.Refuse(front.TooLarge, "the value is refused, because %v. Send fewer elements at a time", err)
 	} else if err != nil {

@@ -27,6 +27,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var to route
+	to.Began = time.Now()
 	err := h.admits(r)
 	if err == nil && shareWithOrigin(w, r) {
 		return
@@ -34,14 +35,16 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = h.respond(w, r, &to)
 	}
+	var p *front.Problem
 	if err != nil {
-		p := h.shown(explain(err))
+		p = h.shown(explain(err))
 		if r.Method == http.MethodPost && r.Header.Get("Idempotency-Key") != "" && !hasLegacyKey(r) { // to.Once may not be set yet
 			p = p.UnderKey()
 		}
 		h.Metrics.count(&to.Request, p)
 		writeProblem(w, r, p, &to)
 	}
+	h.note("HTTP", to.principal, &to.Request, p)
 }
 
 // minLegacyKey is the length that tells a generated key from a date with a serial number.
@@ -122,6 +125,7 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	}
 	defer done()
 	c, ctx := h.caller(v), r.Context()
+	to.principal = v.Identity().Principal
 	if inner != nil && inner.Refusal != nil {
 		return inner.Refusal
 	}

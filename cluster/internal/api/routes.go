@@ -26,6 +26,8 @@ type route struct {
 	// keyInQuery says that the path leaves the key to the parameter of that name.
 	keyInQuery bool
 
+	principal string // for the request log; "" until the login is checked
+
 	allow    string // the methods that the URL takes
 	accepted bool   // the work goes on after the answer
 	iterates bool   // it calls a method that returns an iterator

@@ -36,7 +36,7 @@ func (c *caller) saga(ctx context.Context, r *front.Request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	run := txn.Saga[wire.Encoded](name).At(wire.NewCaller(c.visitor), r.Key)
+	run := txn.Saga[wire.Encoded](name).At(wire.NewCaller(c.data.Engine), r.Key)
 	var data wire.Encoded
 	switch r.Method {
 	case startAndWait:
@@ -147,7 +147,7 @@ type sagaProgram interface {
 }
 
 func (c *caller) sagaProgram(k *transcode.Kind) sagaProgram {
-	hosted, _ := c.visitor.Hosted(k.Name)
+	hosted, _ := c.data.Engine.Hosted(k.Name)
 	for _, m := range hosted.Grain().Methods {
 		if start, ok := m.(sagaProgram); ok {
 			return start

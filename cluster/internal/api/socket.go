@@ -101,7 +101,11 @@ func (s *socket) run(r *http.Request, v *gateway.Visitor) *front.Problem {
 	c.observers = new(sync.Map)
 	keeping := gateway.Keeping{Time: min(s.KeepKeys, socketKeys), Replayed: func() { s.Metrics.replays.Add(1) }}
 	conn := front.NewConn(keeping.In(ctx), front.ConnConfig{
-		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.shown(explain(err)) }, Ended: s.Metrics.count,
+		Data: &c.data, Other: c.do, Explain: func(err error) *front.Problem { return s.shown(explain(err)) },
+		Ended: func(r *front.Request, p *front.Problem) {
+			s.Metrics.count(r, p)
+			s.note("WebSocket", v.Identity().Principal, r, p)
+		},
 		Sessions: c.sessions(),
 		Send: func(message []byte) error {
 			v.Pace(ctx, len(message))

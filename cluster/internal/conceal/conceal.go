@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -34,6 +35,8 @@ type Filter struct {
 
 	// Counters says that every session may read every counter.
 	Counters bool
+	// Activity also gets the whole text of each error. It may be nil.
+	Activity *activity.Log
 }
 
 // New returns a filter that hides the addresses of a membership.
@@ -68,6 +71,7 @@ func (h *redaction) placeholder() string {
 		h.mark = fmt.Sprintf("[see %016x in the silo's log]", id)
 		if h.logged[id%uint64(len(h.logged))].Swap(id) != id {
 			h.logger.Warn("a session sees only a part of an error", "id", fmt.Sprintf("%016x", id), "error", wire.Cut(h.whole, mostLogged))
+			h.Activity.Add(activity.Request{At: time.Now(), Op: "error", Key: fmt.Sprintf("%016x", id), Result: "Details", Error: h.whole})
 		}
 	}
 	return h.mark

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -95,6 +96,9 @@ func (c *Conn) Context() context.Context { return c.life }
 func (c *Conn) Receive(message []byte) {
 	defer c.recoverPanic()
 	r, err := ParseRequest(message)
+	if c.config.Ended != nil {
+		r.Began = time.Now()
+	}
 	switch {
 	case err != nil:
 	case r.Op == "ping":

@@ -3,6 +3,7 @@ package front
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -24,6 +25,8 @@ type Request struct {
 	Local bool
 	// Admitted says that a rule has been asked who may, before the body was read.
 	Admitted bool
+	// Began is when the request arrived, if ConnConfig.Ended or its transport needs that.
+	Began time.Time
 }
 
 // ParseRequest reads a message of a socket, and shares its memory. With an error it returns the fields that it could read.

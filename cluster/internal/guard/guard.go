@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -37,6 +38,8 @@ type Guard struct {
 	CatchUp func(context.Context) (uint64, error)
 	// Life ends with the incarnation.
 	Life context.Context
+	// Activity is told of each denial. It may be nil.
+	Activity *activity.Log
 
 	mu     sync.Mutex
 	next   *round // has askers, and has not begun
@@ -108,12 +111,13 @@ func (g *Guard) isReading(k wire.Kind, method string) bool {
 }
 
 func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
-	return g.ask(ctx, access.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
+	byRules := false
+	err := g.ask(ctx, access.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
 		a.Variable = access.Variable
 		if g.Rules != nil && !a.Judged {
 			err = g.Rules.MayAccess(ctx, access)
 		}
-		if a.Early { // hooks expect to be asked once, and about the whole request
+		if byRules = err != nil; a.Early { // hooks expect to be asked once, and about the whole request
 			return err
 		}
 		if err == nil && g.WriteHook != nil {
@@ -124,19 +128,28 @@ func (g *Guard) mayAccess(ctx context.Context, access wire.Access) error {
 		}
 		return err
 	})
+	if g.logs(ctx, err) {
+		g.logAccess(access, byRules, err)
+	}
+	return err
 }
 
 func (g *Guard) mayRead(ctx context.Context, r wire.Reading) error {
-	return g.ask(ctx, r.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
+	byRules := false
+	err := g.ask(ctx, r.Principal, func(ctx context.Context, a *wire.Asked) (err error) {
 		a.View = r.View
 		if g.Rules != nil {
 			err = g.Rules.MayRead(ctx, r)
 		}
-		if err == nil && g.ReadHook != nil {
+		if byRules = err != nil; !byRules && g.ReadHook != nil {
 			err = g.askReadHook(ctx, r)
 		}
 		return err
 	})
+	if g.logs(ctx, err) {
+		g.logRead(r, byRules, err)
+	}
+	return err
 }
 
 // askReadHook asks ReadHook. Unless Ranges is set, it asks about a range as about the list of the whole family: such a hook

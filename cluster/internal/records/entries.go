@@ -163,6 +163,28 @@ func (h *Hosted) JudgeEntries(rule Rule, entries []Record, state []byte) (all []
 	return all, c, nil
 }
 
+// JudgeRemoval returns the correction that removes an entry. It is empty, and the outcome is Kept, unless the entry's tag names the
+// stored value.
+func (h *Hosted) JudgeRemoval(r Record, state []byte) (c Correction, err error) {
+	checked, err := h.Encode(r)
+	if err != nil {
+		return c, err
+	}
+	if r.Is != IsEntry || h.typeOf(h.Version()).Lattice == "GSet" {
+		return c, errors.New("only an entry of a map, or of a set other than a GSet, can be removed")
+	}
+	done, _, err := h.JudgeEntries(Rule{Strict: true}, []Record{r}, state)
+	switch {
+	case err != nil:
+		return c, err
+	case done[0].Refusal != "":
+		return c, errors.New(done[0].Refusal)
+	case done[0].Outcome != Unchanged:
+		return Correction{Outcome: Kept, Tag: done[0].Tag}, nil
+	}
+	return Correction{Outcome: Replaced, Tag: r.Tag, changes: []change{{key: checked.Entry, removes: true, size: len(checked.Entry)}}}, nil
+}
+
 // judgeEntry sets done to the outcome of one entry, and to the tag that it will have.
 func (h *Hosted) judgeEntry(rule Rule, own *transcode.Type, r Record, stored map[string]string, done *Done) (e entry, err error) {
 	checked, err := h.Encode(r)

@@ -37,7 +37,7 @@ func HostedAt(e wire.Engine, name string) *Hosted {
 	}
 	table := transcode.New(&wire.Schema{Kinds: []wire.KindSchema{s.KindSchema}, Types: unhidden(s.Types)})
 	h := &Hosted{Kind: NewKind(s), data: front.Data{Engine: e, Table: table, Shapes: front.AllShapes(), MaxSize: MostJSON}}
-	h.data.Follow = h.readOnce
+	h.data.Follow = h.follow
 	if v := kind.Variable(); v != nil {
 		h.values, h.global = v.Values, v.Global
 	}
@@ -147,7 +147,7 @@ func (h *Hosted) Tag(state []byte) (string, error) {
 
 // Query returns the page of a query of the variable.
 func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, error) {
-	return h.data.Read(ctx, &front.Request{Name: h.Schema.Name, Key: key, Method: front.QueryMethod, Body: query})
+	return h.data.Read(ctx, h.request(key, query))
 }
 
 // Rows returns the view as JSON, or the rows of one key if that is not "". A key that is no string is JSON. build says which
@@ -155,34 +155,55 @@ func (h *Hosted) Query(ctx context.Context, key string, query []byte) ([]byte, e
 func (h *Hosted) Rows(ctx context.Context, build wire.Build, key string, query []byte) ([]byte, error) {
 	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build)) // the silo keeps the copy for a named build only until ctx ends
 	defer drop()
-	r, t := &front.Request{Name: h.Schema.Name}, h.typeOf(1)
-	if query != nil {
-		r.Method, r.Body = front.QueryMethod, query
-	}
-	if key == "" {
-		return h.data.Read(ctx, r)
-	}
-	if r.Group = []byte(key); t.Class == transcode.Entry && t.Of[0].Class == transcode.String {
-		r.Group = transcode.AppendText(nil, key)
-	}
-	if h.Schema.Paged && query == nil {
+	r := h.request(key, query)
+	if h.Schema.Paged && key != "" && query == nil {
 		return h.pages(ctx, r)
 	}
 	return h.data.Read(ctx, r)
 }
 
-// readOnce is the front.Data.Follow of Rows. It tells only the whole view or group, from a copy whose elements are encodings.
-func (h *Hosted) readOnce(ctx context.Context, name string, changed func(front.Change) bool) error {
+// request returns the request for a variable or a view, or for a query of it.
+func (h *Hosted) request(key string, query []byte) *front.Request {
+	r := &front.Request{Name: h.Schema.Name}
+	if query != nil {
+		r.Method, r.Body = front.QueryMethod, query
+	}
+	switch t := h.typeOf(h.Version()); {
+	case h.Schema.Is != wire.IsView:
+		r.Key = key
+	case key == "":
+	case t.Class == transcode.Entry && t.Of[0].Class == transcode.String:
+		r.Group = transcode.AppendText(nil, key)
+	default:
+		r.Group = []byte(key)
+	}
+	return r
+}
+
+// Watch emits the page of a query of the variable or the view, and each later one, until emit fails or ctx ends. The key and the
+// build of a view are as for Rows.
+func (h *Hosted) Watch(ctx context.Context, build wire.Build, key string, query []byte, emit front.Emit) error {
+	ctx, drop := context.WithCancel(wire.WithBuild(ctx, build))
+	defer drop()
+	return h.data.Watch(ctx, h.request(key, query), emit)
+}
+
+// follow is the front.Data.Follow of Rows and Watch. It follows a copy whose elements are encodings.
+func (h *Hosted) follow(ctx context.Context, name string, changed func(front.Change) bool) error {
 	view, key := wire.SplitGroup(name)
 	followed, err := h.data.Engine.Follow(ctx, view)
 	if err != nil {
 		return err
 	}
-	return followed.Watch(ctx, func(born, _ any, _ bool) bool {
-		all, _ := born.([]string)
-		all = slices.DeleteFunc(all, func(e string) bool { return key != nil && !bytes.Equal(wire.KeyOfEntry([]byte(e)), key) })
-		changed(front.Change{Born: all, Whole: true})
-		return false
+	inGroup := func(elements any) []string {
+		all, _ := elements.([]string)
+		return slices.DeleteFunc(slices.Clone(all), func(e string) bool { return key != nil && !bytes.Equal(wire.KeyOfEntry([]byte(e)), key) })
+	}
+	whole := true
+	return followed.Watch(ctx, func(born, died any, _ bool) bool {
+		c := front.Change{Born: inGroup(born), Died: inGroup(died), Whole: whole}
+		whole = false
+		return changed(c)
 	})
 }
 

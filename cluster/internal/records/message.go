@@ -3,6 +3,7 @@ package records
 import (
 	"encoding/json"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -29,6 +30,10 @@ type Request struct {
 	Accounts *AccountsOrder `json:"accounts,omitempty"`
 	// ForAccounts is a step by which a silo deletes accounts.
 	ForAccounts *Erase `json:"forAccounts,omitempty"`
+
+	// Requests asks for a silo's request log, and History for its recent rates.
+	Requests *activity.Query `json:"requests,omitempty"`
+	History  bool            `json:"history,omitempty"`
 }
 
 // RegionOrder changes what a region is linked with, or shares.
@@ -129,6 +134,8 @@ type Reply struct {
 	Outside []string `json:"outside,omitempty"`
 
 	Feed *FeedReply `json:"feed,omitempty"`
+	// Activity answers Requests and History. It is nil if the silo has no live page, or an earlier release.
+	Activity *activity.Report `json:"activity,omitempty"`
 }
 
 // Done is what has become of one record of a Put. Without an outcome or a refusal it is to be sent again.

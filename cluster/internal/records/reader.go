@@ -93,6 +93,17 @@ func (d Reader) Get(ctx context.Context, kind, key string) iter.Seq2[Record, err
 	}
 }
 
+// State returns what a grain has stored in one field that is no journal. With wire.ReminderState it returns the grain's reminders
+// and durable calls.
+func (d Reader) State(ctx context.Context, k *Kind, key string, number uint32) (all []Record, err error) {
+	g := getting{Reader: d, id: wire.NewID(k.Schema.Name, key), group: k.Schema.Group, yield: func(r Record, failure error) bool {
+		all, err = append(all, r), failure
+		return true
+	}}
+	g.load(ctx, Load{Numbers: []uint32{number}, Durable: slices.Contains(numbers(k, wire.IsState), number)})
+	return all, err
+}
+
 // Query returns the page of a query of a set, a map or a view.
 func (d Reader) Query(ctx context.Context, kind, key, query string) ([]byte, error) {
 	view, isView := d.Catalog.View(kind)

@@ -8,6 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/gateway"
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/friend"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
@@ -41,7 +42,8 @@ type Config struct {
 	Hosts      *hosts.Hosts
 	Past       *eras.Past
 	Logins     *logins.Registry
-	Simulated  bool // the network is in memory
+	Activity   *activity.Log // nil without a live page
+	Simulated  bool          // the network is in memory
 
 	// As in silo.Config.
 	MaxMessage    int
@@ -83,11 +85,12 @@ func (s *Edges) Host() *gateway.Host {
 		// The filter hides the addresses of silos, and the amounts of counters, in the errors that sessions get. Without
 		// AuthorizeRead every session may read every counter, so amounts stay.
 		filter := conceal.New(s.Self.Views, s.Self.Log)
+		filter.Activity = s.Activity
 		filter.Counters = s.AuthorizeRead == nil
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
-			Quotas: s.newQuotas(), Logins: s.Logins,
+			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity,
 			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.LedgerLog.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}
 		if s.missed || s.Self.Incarnation > 1 { // A silo that was down has missed the orders of that time.

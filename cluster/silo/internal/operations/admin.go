@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/internal/backfill"
 	"github.com/martinelli-go/martinelli/cluster/internal/deadletter"
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
@@ -50,6 +51,7 @@ type Config struct {
 	Rights         *rights.Rights
 	Files          *files.Files
 	Directory      *logins.Directory // nil without global variables
+	Activity       *activity.Log     // nil without a live page
 	HasStreams     bool              // Config.Streams is set
 	Drain          func()            // has the silo leave
 	SetAside       func() []string   // lists the directories that Config.Rejoin has left

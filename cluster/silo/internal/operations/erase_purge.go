@@ -119,6 +119,7 @@ func (e *erasing) purge(ctx context.Context) error {
 		}
 	}
 	e.noteSetAside()
+	e.Activity.Clear() // Any request may mention the person.
 	return e.checkAbsent(ctx, all)
 }
 

@@ -41,13 +41,15 @@ func (s *Admin) ServeRecords(ctx context.Context, from actor.Peer, payload []byt
 			return nil, err
 		}
 	}
-	// Any silo may send Events, ForRegion and ForAccounts. The request is then cut down to that field, so it can order nothing else.
+	// Any silo may send Events, ForRegion, ForAccounts and History. The request is then cut down to that field, so it can order nothing else.
 	if r.Events != nil { // applications delete events, also in a cluster that has no administrators
 		r = records.Request{Events: r.Events}
 	} else if r.ForRegion != "" && from.Silo {
 		r = records.Request{ForRegion: r.ForRegion}
 	} else if r.ForAccounts != nil && from.Silo {
 		r = records.Request{ForAccounts: r.ForAccounts}
+	} else if r.History && from.Silo {
+		r = records.Request{History: true}
 	} else if !isAdmin {
 		s.Self.Log.Warn("refused: stored values for somebody who has not shown to be an administrator", "from", from.Addr, "principal", from.Principal)
 		return json.Marshal(records.Reply{Status: link.AdminDenied, Detail: s.Administrators.Denial(from)})
@@ -105,6 +107,8 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 	case r.ForRegion != "":
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.eraseForRegion(ctx, r.ForRegion)
+	case r.Requests != nil || r.History:
+		reply.Activity = s.Activity.Report(r.Requests)
 	case r.Region != nil:
 		reply.Ordered, err = true, s.orderRegion(ctx, from, *r.Region)
 	default:

@@ -30,6 +30,11 @@ func (v Values) reader() (records.Reader, error) {
 	if err != nil {
 		return records.Reader{}, err
 	}
+	return s.Reader()
+}
+
+// Reader returns a reader of the kinds that the cluster has now.
+func (s *Admin) Reader() (records.Reader, error) {
 	known, err := builds.Read(s.Ledgers.Ledger.Get)
 	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Ledgers.Layout.Count, Ask: s.askSilos}, err
 }
@@ -102,7 +107,6 @@ func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request)
 		return reply, err
 	}
 	reasons, holder := []string{s.Self.Addr + ": " + err.Error()}, failure(err).Elsewhere
-	request, _ := json.Marshal(r) // numbers and texts
 	others := s.Self.Views.Current().Living()
 	if m, ok := s.Self.Views.Current().At(holder); ok {
 		others = append([]view.Member{m}, others...)
@@ -111,11 +115,7 @@ func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request)
 		if m.ID == s.Self.ID {
 			continue
 		}
-		var reply records.Reply
-		b, err := s.Self.Peers.With(link.ServiceRecords).Request(ctx, m.ID, request)
-		if err == nil {
-			err = json.Unmarshal(b, &reply)
-		}
+		reply, err := s.AskSilo(ctx, m.ID, r)
 		switch {
 		case err != nil:
 			reply.Detail = err.Error()
@@ -127,4 +127,22 @@ func (s *Admin) askSilos(ctx context.Context, _, _, _ string, r records.Request)
 		reasons = append(reasons, m.Addr+": "+reply.Detail)
 	}
 	return reply, fmt.Errorf("%w (%s)", errUnanswered, strings.Join(reasons, "; "))
+}
+
+// AskSilo sends a request to one silo, which may be this one. Only the status of the reply shows that another silo has refused it.
+func (s *Admin) AskSilo(ctx context.Context, id view.SiloID, r records.Request) (reply records.Reply, err error) {
+	if id == s.Self.ID {
+		reply, err = s.answerRecords(ctx, actor.Peer{}, r)
+		reply.Status = link.AdminOK
+		return reply, err
+	}
+	request, err := json.Marshal(r)
+	if err != nil {
+		return reply, err
+	}
+	b, err := s.Self.Peers.With(link.ServiceRecords).Request(ctx, id, request)
+	if err == nil {
+		err = json.Unmarshal(b, &reply)
+	}
+	return reply, err
 }

@@ -51,6 +51,10 @@ func (s *Reporter) Unready() error {
 // troublesToSend are those that fit into a message beside the rest of a report.
 func (s *Reporter) troublesToSend() []trouble.Trouble {
 	all, _ := s.Health.Examine()
+	return s.fitted(all)
+}
+
+func (s *Reporter) fitted(all []trouble.Trouble) []trouble.Trouble {
 	return trouble.Fit(all, s.MaxMessage/4+link.Overhead/16)
 }
 

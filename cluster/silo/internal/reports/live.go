@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/live"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // This file collects one silo's figures for the live page. The silo with an open page asks every member for them once a
@@ -58,7 +59,12 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 		Grains: s.Hosts.Grains.Len(), Waiting: int(load.Waiting), Calls: s.Hosts.Grains.Arrived(),
 		Refused:   load.Refused.Grain + load.Refused.Calls + load.Refused.Bytes + s.Self.Node.Refused(),
 		Committed: blocks.Committed, Aborted: blocks.Aborted, Unknown: blocks.Unknown, Retries: blocks.Again,
-		Peers: s.LiveState.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(), Troubles: s.troublesToSend(),
+		Peers: s.LiveState.probes.round(s.Life.Context(), s.Self), Outputs: s.outputs(),
+	}
+	troubles, figures := s.Health.Examine()
+	f.Troubles = s.fitted(troubles)
+	if at := slices.IndexFunc(figures, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); at >= 0 {
+		f.BackupAge = &figures[at].Value
 	}
 	f.Region = s.Hosts.Regions.Report()
 	f.Variables, _ = s.Variables.Kept()

@@ -1,6 +1,6 @@
-// Package files writes and reads the files of siloctl export and import: JSON Lines, and tables in CSV as spreadsheets save them.
+// Package files writes and reads the files of exports and imports: JSON Lines, and tables in CSV as spreadsheets save them.
 //
-// An export writes records through [NewLinesWriter] or [NewTableWriter]. An import decodes its file with [Text], asks [IsLines]
+// An export writes records through [NewLinesWriter] or [NewTableWriter]. An import decodes its file with decode.Text, asks [IsLines]
 // for the format, and reads it with [ReadLines] or [ReadTable]. table.go maps records to rows, cell.go maps values to cells, and
 // totals.go detects rows that are no records. The section "CSV" in siloctl's comment has the rules for users.
 //

@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/charset"
+	"github.com/martinelli-go/martinelli/cluster/internal/files/decode"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
 
@@ -29,7 +30,7 @@ var members = tableOf("name text", "home.town text", "home.zip.code integer", "t
 
 // read returns the records of a file, up to its first error.
 func read(file string, t Table, s Spelling, encoding string) (all []cluster.Record, err error) {
-	text, err := Text(strings.NewReader(file), encoding)
+	text, err := decode.Text(strings.NewReader(file), encoding)
 	if err != nil {
 		return nil, err
 	}

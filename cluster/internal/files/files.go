@@ -3,7 +3,6 @@ package files
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,13 +10,7 @@ import (
 	"iter"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/htmlindex"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/martinelli-go/martinelli/cluster"
-	"github.com/martinelli-go/martinelli/cluster/charset"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 )
 
@@ -59,7 +52,7 @@ func NewLinesWriter(to io.Writer) Writer {
 func (w linesWriter) Write(r cluster.Record) error { return w.encoder.Encode(r) }
 
 const (
-	// sampleSize is how many bytes of a file decide its encoding, its format and its header.
+	// sampleSize is how many bytes of a file decide its format and its header. A reader of decode.Text buffers as many.
 	sampleSize = 64 << 10
 	// longestLine bounds a line of JSON: a value, and the rest of its record.
 	longestLine   = records.MostJSON + 1<<20
@@ -67,47 +60,6 @@ const (
 )
 
 var errNotUTF8 = errors.New("it is not UTF-8. Name the file's encoding, for example --encoding windows-1252")
-
-// Text returns a file in UTF-8, without a byte-order mark. It tells UTF-8 and UTF-16 by itself. Any other encoding must be named.
-func Text(file io.Reader, name string) (*bufio.Reader, error) {
-	raw := bufio.NewReaderSize(file, sampleSize)
-	head, _ := raw.Peek(sampleSize) // an error comes again with the next read
-	_, found, _ := charset.Decode(string(head))
-	var saved encoding.Encoding = encoding.Nop
-	switch {
-	case found.UTF16 == binary.AppendByteOrder(binary.LittleEndian):
-		saved = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	case found.UTF16 != nil:
-		saved = unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	case bytes.HasPrefix(head, []byte("PK\x03\x04")), bytes.HasPrefix(head, []byte("\x1f\x8b")):
-		return nil, errors.New("the file is compressed, or is a workbook: unpack it, or save it as CSV")
-	case name != "" && !found.Mark:
-		var err error
-		if saved, err = htmlindex.Get(name); err != nil {
-			return nil, fmt.Errorf("there is no encoding %.50q: try windows-1252, iso-8859-2 or shift_jis", name)
-		}
-	}
-	if canonical, _ := htmlindex.Name(saved); canonical == "utf-8" { // its decoder would replace what is wrong
-		saved = encoding.Nop
-	}
-	text := bufio.NewReaderSize(transform.NewReader(raw, saved.NewDecoder()), sampleSize)
-	if head, _ = text.Peek(sampleSize); bytes.HasPrefix(head, []byte(byteOrderMark)) {
-		_, _ = text.Discard(len(byteOrderMark)) // it is buffered
-	}
-	if bytes.Count(head, []byte("\r")) > 2*bytes.Count(head, []byte("\n")) {
-		return bufio.NewReaderSize(oldMac{text}, sampleSize), nil
-	}
-	return text, nil
-}
-
-// oldMac reads a text whose lines end with a carriage return.
-type oldMac struct{ io.Reader }
-
-func (m oldMac) Read(b []byte) (int, error) {
-	n, err := m.Reader.Read(b)
-	copy(b, bytes.ReplaceAll(b[:n], []byte("\r"), []byte("\n")))
-	return n, err
-}
 
 // IsLines says whether a text is JSON Lines, or else a table.
 func IsLines(text *bufio.Reader) bool {

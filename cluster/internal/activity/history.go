@@ -1,0 +1,156 @@
+package activity
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// This file keeps the counts behind the dashboard's plots. It has no timer: the silo takes a sample whenever it looks at its health.
+
+const (
+	period, periodsKept = 10 * time.Second, 60
+	// A latency histogram has two buckets per doubling, from fastest to about a minute.
+	buckets, fastest = 42, 50 * time.Microsecond
+)
+
+// Counts are those of one silo.
+type Counts struct {
+	Calls   uint64 `json:"calls"` // of grains
+	Commits uint64 `json:"commits"`
+	Aborts  uint64 `json:"aborts"`
+}
+
+// Period is what a silo has done in about ten seconds.
+type Period struct {
+	At      int64   `json:"at"` // its start, in Unix seconds
+	Seconds float64 `json:"seconds"`
+	Counts
+	Failures uint64         `json:"failures"`
+	Latency  map[int]uint64 `json:"latency,omitempty"` // requests, by bucket
+}
+
+type history struct {
+	latency [buckets]atomic.Uint64 // since the last sample, like failed
+	failed  atomic.Uint64
+
+	sampling sync.Mutex
+	sample   func()
+	past     []Period
+}
+
+// Count counts a request. It allocates nothing.
+func (l *Log) Count(took time.Duration, failed bool) {
+	if l == nil {
+		return
+	}
+	bucket := math.Ceil(2 * math.Log2(float64(max(took, fastest))/float64(fastest)))
+	if l.latency[min(int(bucket), buckets-1)].Add(1); failed {
+		l.failed.Add(1)
+	}
+}
+
+// Sampler returns a function that adds the growth of some counters to the present period. It replaces the earlier one.
+func (l *Log) Sampler(read func() Counts) (sample func()) {
+	before, then := read(), time.Now()
+	sample = func() {
+		l.sampling.Lock()
+		defer l.sampling.Unlock()
+		counts, now := read(), time.Now()
+		p := l.periodAt(now.Truncate(period).Unix())
+		p.Seconds += now.Sub(then).Seconds()
+		p.Calls, p.Commits, p.Aborts = p.Calls+counts.Calls-before.Calls, p.Commits+counts.Commits-before.Commits, p.Aborts+counts.Aborts-before.Aborts
+		p.Failures += l.failed.Swap(0)
+		for i := range l.latency {
+			if n := l.latency[i].Swap(0); n > 0 {
+				p.Latency[i] += n
+			}
+		}
+		before, then = counts, now
+	}
+	l.sampling.Lock()
+	defer l.sampling.Unlock()
+	l.sample = sample
+	return sample
+}
+
+func (h *history) periodAt(at int64) *Period {
+	if n := len(h.past); n == 0 || h.past[n-1].At != at {
+		h.past = append(h.past[max(0, n+1-periodsKept):], Period{At: at, Latency: map[int]uint64{}})
+	}
+	return &h.past[len(h.past)-1]
+}
+
+// periods returns a copy of the history up to now.
+func (h *history) periods() []Period {
+	h.sampling.Lock()
+	sample := h.sample
+	h.sampling.Unlock()
+	if sample != nil {
+		sample()
+	}
+	h.sampling.Lock()
+	defer h.sampling.Unlock()
+	all := slices.Clone(h.past)
+	for i := range all {
+		all[i].Latency = maps.Clone(all[i].Latency)
+	}
+	return all
+}
+
+// Point is what all silos have done per second in one period. The percentiles are upper bounds in seconds, and are nil without a
+// request.
+type Point struct {
+	At       int64    `json:"at"`
+	Calls    float64  `json:"calls"`
+	Commits  float64  `json:"commits"`
+	Aborts   float64  `json:"aborts"`
+	Requests float64  `json:"requests"`
+	Failures float64  `json:"failures"`
+	P50      *float64 `json:"p50"`
+	P99      *float64 `json:"p99"`
+}
+
+// Sum adds up the periods of several silos, oldest first. It leaves out the present period until that is long enough for a rate.
+func Sum(all []Period, now time.Time) []Point {
+	byStart := map[int64][]Period{}
+	for _, p := range all {
+		if age := now.Sub(time.Unix(p.At, 0)); p.Seconds > 0 && age >= period/5 && age <= periodsKept*period {
+			byStart[p.At] = append(byStart[p.At], p)
+		}
+	}
+	points := []Point{}
+	for _, at := range slices.Sorted(maps.Keys(byStart)) {
+		sum := Point{At: at}
+		var latency [buckets]uint64
+		for _, p := range byStart[at] {
+			sum.Calls += float64(p.Calls) / p.Seconds
+			sum.Commits += float64(p.Commits) / p.Seconds
+			sum.Aborts += float64(p.Aborts) / p.Seconds
+			sum.Failures += float64(p.Failures) / p.Seconds
+			for i := range latency {
+				latency[i] += p.Latency[i]
+				sum.Requests += float64(p.Latency[i]) / p.Seconds
+			}
+		}
+		sum.P50, sum.P99 = percentile(latency[:], 0.5), percentile(latency[:], 0.99)
+		points = append(points, sum)
+	}
+	return points
+}
+
+func percentile(histogram []uint64, share float64) *float64 {
+	var total, seen uint64
+	for _, n := range histogram {
+		total += n
+	}
+	for i, n := range histogram {
+		if seen += n; n > 0 && float64(seen) >= share*float64(total) {
+			return new(fastest.Seconds() * math.Exp2(float64(i)/2))
+		}
+	}
+	return nil
+}

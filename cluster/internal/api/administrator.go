@@ -1,0 +1,81 @@
+package api
+
+import (
+	"context"
+	"errors"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// Administrator calls grains and controls sagas by JSON, as the silo itself. No rule or quota applies, and errors hide nothing.
+type Administrator struct {
+	// Table has the methods and types of the silo's build.
+	Table *transcode.Table
+
+	caller *caller
+}
+
+// NewAdministrator returns one that serves all kinds, through a silo's own engine.
+func NewAdministrator(kinds []wire.Kind, e wire.Engine, maxMessage int) *Administrator {
+	h := &handler{
+		Config: Config{MaxBody: maxMessage, Timeout: calling.DefaultTimeout}, Silo: Silo{Kinds: kinds, MaxMessage: maxMessage},
+		table: transcode.Of(kinds), served: map[servedName]bool{},
+	}
+	h.serve("*")
+	return &Administrator{h.table, &caller{handler: h, data: front.Data{Engine: encodedCalls{e}, Table: h.table, Serves: h.serves}}}
+}
+
+// Serves says whether a method can be called.
+func (a *Administrator) Serves(kind, method string) bool {
+	return a.caller.served[servedName{kind, method}]
+}
+
+// Do serves a "call", or a request that starts, signals, cancels, resumes or abandons a "saga". The error is a *front.Problem.
+func (a *Administrator) Do(ctx context.Context, r *front.Request, emit front.Emit) (result []byte, err error) {
+	switch {
+	case r.Op == "call":
+		result, err = a.caller.call(ctx, r, emit)
+	case r.Op == "saga" && r.Method != "status" && !waitsForOthers(r):
+		result, err = a.caller.saga(ctx, r)
+	default:
+		err = front.Wrong("op", "there is no such operation")
+	}
+	if err != nil {
+		return nil, explain(err)
+	}
+	return result, nil
+}
+
+// encodedCalls is a silo's engine for calls whose arguments are encoded already. A grain on the same silo needs them decoded.
+type encodedCalls struct{ wire.Engine }
+
+func (e encodedCalls) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
+	hosted, _ := e.Hosted(to.Kind())
+	own := hosted.Grain().Method(inv.Method().Info().Number)
+	if own == nil || wire.IsAboutReminders(own) { // Those have types of the framework.
+		return e.Engine.Call(ctx, to, inv)
+	}
+	err := e.Engine.Call(ctx, to, encodedCall{inv, own})
+	if refused, ok := errors.AsType[*wire.CallError](err); err == nil || ok && refused.To == to {
+		return err
+	}
+	return front.Ran{Err: err}
+}
+
+type encodedCall struct {
+	wire.Invocation
+	own wire.Handler
+}
+
+func (c encodedCall) Method() wire.Handler { return c.own }
+
+func (c encodedCall) Run(ctx context.Context, impl any) error {
+	result, err := c.own.Serve(ctx, impl, c.AppendArgs(nil), nil)
+	if err != nil {
+		return wire.MethodError(err, c.own.ErrorTable())
+	}
+	return c.DecodeResult(result)
+}

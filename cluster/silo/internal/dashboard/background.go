@@ -1,0 +1,122 @@
+package dashboard
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/reminder"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file serves reminders, durable calls and dead letters.
+
+// reminders serves GET /reminders, which lists the groups, and GET /reminders?kind=KIND&list=LIST&after=NEXT, which has a page of
+// one group.
+func (q *request) reminders() (any, error) {
+	if q.query.Has("kind") {
+		return q.remindersOfGroup()
+	}
+	reader, err := q.admin.Reader()
+	if err != nil {
+		return nil, err
+	}
+	all := []reminder.Group{}
+	for _, k := range reader.Catalog.Kinds() {
+		if k.Schema.Is != wire.IsGrain {
+			continue
+		}
+		groups, err := q.admin.Hosts.Reminders.Groups(k.Schema.Name)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, groups...)
+	}
+	return all, nil
+}
+
+func (q *request) remindersOfGroup() (any, error) {
+	reader, k, err := q.kind(q.query.Get("kind"))
+	if err != nil {
+		return nil, err
+	}
+	page, service := rowPage{Rows: []records.Record{}}, q.admin.Hosts.Reminders
+	groups, err := service.Groups(k.Schema.Name)
+	at := slices.IndexFunc(groups, func(g reminder.Group) bool { return g.List == q.query.Get("list") })
+	if at < 0 {
+		return page, err
+	}
+	list := commit.ListQuery{Kind: k.Schema.Name, Lists: []string{groups[at].List}, Order: math.MinInt64, Size: pageSize}
+	if order, key, found := strings.Cut(q.query.Get("after"), " "); found {
+		if list.Order, err = strconv.ParseInt(order, 10, 64); err != nil {
+			return nil, wrong(err)
+		}
+		list.Key = key
+	}
+	members, err := service.Members(list)
+	if err != nil {
+		return nil, err
+	}
+	seen := map[string]bool{}
+	for _, listed := range members.States {
+		if list.After(listed); seen[listed.Key] { // A grain is listed once for each second in which a call is due.
+			continue
+		}
+		seen[listed.Key] = true
+		found, err := reader.State(q.ctx, k, listed.Key, wire.ReminderState)
+		if err != nil {
+			return nil, err
+		}
+		page.Rows = append(page.Rows, slices.DeleteFunc(found, func(r records.Record) bool { return r.State != groups[at].Method })...)
+	}
+	if members.More {
+		page.Next = text(strconv.FormatInt(list.Order, 10) + " " + list.Key)
+	}
+	return page, nil
+}
+
+// cancelReminder serves POST /cancel-reminder. The body is the row of a reminder. A durable call cannot be cancelled.
+func (q *request) cancelReminder() (any, error) {
+	var r records.Record
+	if err := q.decode(&r); err != nil {
+		return nil, err
+	}
+	k := q.Calls.Table.Kind(r.Kind)
+	if k == nil || k.Is != wire.IsGrain || k.Method(r.State) == nil || !k.Method(r.State).Reminder || q.Kinds[r.Kind].Grain() == nil {
+		return nil, wrongf("%.100s has no reminder %.100q in this silo's build", r.Kind, r.State)
+	}
+	q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
+	ref, method := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key), q.Kinds[r.Kind].Grain().Method(k.Method(r.State).Number)
+	return struct{}{}, explained(wire.ClearReminder(q.ctx, ref, method))
+}
+
+// letters serves GET /letters?after=NEXT.
+func (q *request) letters() (any, error) {
+	reply, err := q.admin.AnswerLetters(q.ctx, operations.LetterRequest{List: &cluster.DeadLetterQuery{After: q.query.Get("after"), Limit: pageSize}})
+	reply.Page.Letters = append([]cluster.DeadLetter{}, reply.Page.Letters...)
+	return reply.Page, err
+}
+
+// changeLetters serves POST /letters, with the action "retry" or "drop" for one id.
+func (q *request) changeLetters() (any, error) {
+	var o struct{ Action, ID string }
+	if err := q.decode(&o); err != nil {
+		return nil, err
+	}
+	r, known := map[string]operations.LetterRequest{"retry": {Retry: []string{o.ID}}, "drop": {Drop: []string{o.ID}}}[o.Action]
+	if !known {
+		return nil, wrongf("the action must be retry or drop")
+	}
+	q.audit(o.Action, "dead letter", o.ID)
+	reply, err := q.admin.AnswerLetters(q.ctx, r)
+	if err == nil && len(reply.Missing) > 0 {
+		err = wrong(link.NoDeadLetters(reply.Missing))
+	}
+	return struct{}{}, err
+}

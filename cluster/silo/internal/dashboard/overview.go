@@ -1,0 +1,107 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/activity"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/live"
+)
+
+// This file serves what all silos have done lately, and the graph of views.
+
+// gap is a silo whose activity is missing from an answer.
+type gap struct {
+	Silo   string `json:"silo"`
+	Reason string `json:"reason"`
+}
+
+// gather asks all silos at once, and returns their reports by address.
+func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap) {
+	ctx, cancel := context.WithTimeout(q.ctx, live.Patience)
+	defer cancel()
+	reports, gaps := map[string]*activity.Report{}, []gap{}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for _, m := range q.admin.Self.Views.Current().Living() {
+		asking.Go(func() {
+			reply, err := q.admin.AskSilo(ctx, m.ID, r)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err != nil:
+				gaps = append(gaps, gap{m.Addr, "it does not answer"})
+			case reply.Activity == nil || r.Requests != nil && !reply.Activity.Keeps:
+				gaps = append(gaps, gap{m.Addr, cmp.Or(reply.Detail, "it lacks the setting in Config.Live, or has an earlier release")})
+			default:
+				reports[m.Addr] = reply.Activity
+			}
+		})
+	}
+	asking.Wait()
+	slices.SortFunc(gaps, func(a, b gap) int { return cmp.Compare(a.Silo, b.Silo) })
+	return reports, gaps
+}
+
+// history serves GET /history.
+func (q *request) history() (any, error) {
+	reports, gaps := q.gather(records.Request{History: true})
+	var all []activity.Period
+	for _, r := range reports {
+		all = append(all, r.History...)
+	}
+	return struct {
+		Points []activity.Point `json:"points"`
+		Gaps   []gap            `json:"gaps"`
+	}{activity.Sum(all, time.Now()), gaps}, nil
+}
+
+// requests serves GET /requests?search=WORDS&failed.
+func (q *request) requests() (any, error) {
+	reports, gaps := q.gather(records.Request{Requests: &activity.Query{Search: q.query.Get("search"), Failed: q.query.Has("failed")}})
+	var all []activity.Request
+	for silo, report := range reports {
+		for _, r := range report.Requests {
+			r.Silo = silo
+			all = append(all, r)
+		}
+	}
+	return struct {
+		Requests []activity.Request `json:"requests"`
+		Gaps     []gap              `json:"gaps"`
+	}{activity.Merge(all), gaps}, nil
+}
+
+// node is a source or an operator that this silo's build declares.
+type node struct {
+	Name   string   `json:"name"`
+	Inputs []string `json:"inputs"`
+}
+
+// graph serves GET /graph. It leaves out the variables that no view reads.
+func (q *request) graph() (any, error) {
+	inputs := map[string][]string{}
+	for name, k := range q.Kinds {
+		if k.Node() == nil || k.Node().Bound.Spec() == nil {
+			continue
+		}
+		for _, in := range k.Node().Bound.Spec().Inputs {
+			if in == nil {
+				continue
+			}
+			if inputs[name] = append(inputs[name], in.Name); inputs[in.Name] == nil {
+				inputs[in.Name] = []string{}
+			}
+		}
+	}
+	all := []node{}
+	for _, name := range slices.Sorted(maps.Keys(inputs)) {
+		all = append(all, node{name, inputs[name]})
+	}
+	return all, nil
+}

@@ -1,0 +1,160 @@
+package dashboard
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// This file lists and controls the runs of sagas. A saga is named by its kind, such as "saga:buy".
+
+type runStatus struct {
+	txn.Status
+	ID       text   `json:"id"`
+	WaitsFor string `json:"waits_for,omitempty"`
+}
+
+func statusOfRun(s txn.Status) runStatus { return runStatus{s, text(s.ID), s.WaitsFor()} }
+
+func (q *request) saga(kind string) (txn.SagaOf[wire.Encoded], error) {
+	name, isSaga := strings.CutPrefix(kind, txn.SagaPrefix)
+	if !isSaga || q.Kinds[kind].Grain() == nil {
+		return txn.SagaOf[wire.Encoded]{}, wrongf("this silo's build has no saga %.100q", kind)
+	}
+	return txn.Saga[wire.Encoded](name), nil
+}
+
+// runs serves GET /runs?kind=KIND&which=unfinished|stuck|finished&after=NEXT.
+func (q *request) runs() (any, error) {
+	saga, err := q.saga(q.query.Get("kind"))
+	if err != nil {
+		return nil, err
+	}
+	which, known := map[string]txn.Selection{"unfinished": txn.Unfinished, "stuck": txn.Stuck, "finished": txn.Finished}[q.query.Get("which")]
+	if !known {
+		return nil, wrongf("which must be unfinished, stuck or finished")
+	}
+	page, err := saga.List(q.ctx, wire.NewCaller(q.Engine), which, q.query.Get("after"), pageSize)
+	runs := []runStatus{}
+	for _, s := range page.Runs {
+		runs = append(runs, statusOfRun(s))
+	}
+	return struct {
+		Runs  []runStatus `json:"runs"`
+		Total int         `json:"total"`
+		Next  text        `json:"next,omitempty"`
+	}{runs, page.Total, text(page.Next)}, err
+}
+
+type runDetails struct {
+	Status runStatus `json:"status"`
+	// Steps are those of the run's version, in their order. They are missing if this silo's build lacks that version.
+	Steps []string `json:"steps,omitempty"`
+	// Record is as siloctl get shows it. Its value has the steps that are "done", the one that has "failed", "data" and "signals".
+	Record records.Record `json:"record"`
+}
+
+// run serves GET /run?kind=KIND&key=ID.
+func (q *request) run() (any, error) {
+	d := runDetails{Record: records.Record{Kind: q.query.Get("kind"), Key: q.query.Get("key")}}
+	saga, err := q.saga(d.Record.Kind)
+	if err != nil {
+		return nil, err
+	}
+	status, err := saga.At(wire.NewCaller(q.Engine), d.Record.Key).Status(q.ctx)
+	if errors.Is(err, txn.ErrNoRun) {
+		return nil, wrong(err)
+	} else if err != nil {
+		return nil, err
+	}
+	d.Status = statusOfRun(status)
+	for _, m := range q.Kinds[d.Record.Kind].Grain().Methods {
+		if program, ok := m.(interface{ Steps(version uint32) []string }); ok {
+			d.Steps = program.Steps(status.Version)
+		}
+	}
+	err = q.loadWhole(q.ctx, &d.Record)
+	return d, err
+}
+
+type runOrder struct {
+	Kind string
+	Key  text
+	// Action is "start", "signal", "cancel", "resume", "abandon" or "repair". A repair also resumes the run.
+	Action string
+	// Data is for start and repair. Signals has one signal to send, or those to repair.
+	Data    json.RawMessage
+	Signals map[string]json.RawMessage
+}
+
+// controlRun serves POST /run.
+func (q *request) controlRun() (any, error) {
+	var o runOrder
+	if err := q.decode(&o); err != nil {
+		return nil, err
+	}
+	saga, err := q.saga(o.Kind)
+	if err != nil {
+		return nil, err
+	}
+	q.audit(o.Action, o.Kind, string(o.Key))
+	r := &front.Request{Op: "saga", Name: o.Kind, Key: string(o.Key), Method: o.Action, Body: o.Data}
+	run := saga.At(wire.NewCaller(q.Engine), r.Key)
+	switch o.Action {
+	case "repair":
+		r.Method, err = "resume", q.repair(run, o)
+	case "start": // Start would succeed, and ignore the data.
+		if _, missing := run.Status(q.ctx); missing == nil {
+			err = wrongf("a run with this id exists already. Choose another id")
+		}
+	case "signal":
+		var status txn.Status
+		status, err = run.Status(q.ctx)
+		for r.Signal, r.Body = range o.Signals {
+			r.Round = int64(status.Round)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, err = q.Calls.Do(q.ctx, r, nil)
+	return struct{}{}, explained(err)
+}
+
+// repair first encodes all values, so that a mistake changes nothing.
+func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
+	reader, err := q.admin.Reader()
+	if err != nil {
+		return err
+	}
+	values := map[string]json.RawMessage{}
+	if o.Data != nil {
+		values[""] = o.Data
+	}
+	for signal, value := range o.Signals {
+		values[signal] = value
+	}
+	encoded := map[string]wire.Encoded{}
+	for signal, value := range values {
+		if encoded[signal], err = reader.EncodeRepair(q.ctx, strings.TrimPrefix(o.Kind, txn.SagaPrefix), string(o.Key), signal, value); err != nil {
+			return wrong(err)
+		}
+	}
+	for signal, value := range encoded {
+		if signal == "" {
+			err = run.Repair(q.ctx, value)
+		} else {
+			err = txn.Signal[wire.Encoded](signal).Repair(q.ctx, run, value)
+		}
+		if err != nil {
+			return fmt.Errorf("the run is not resumed: %w", err)
+		}
+	}
+	return nil
+}
