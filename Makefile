@@ -139,12 +139,13 @@ test-wasm-builds: ## run the tests that build programs for WebAssembly, which ma
 
 TEMPLATE := codegen/martinelli/template
 NPM_BIN := cluster/web/node_modules/.bin
-TYPESCRIPT := cluster/web/src cluster/web/test samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx \
+TYPESCRIPT := cluster/web/src cluster/web/test cluster/live/ui/*.ts cluster/live/ui/*.tsx samples/chat/web/*.tsx samples/board/web/*.ts samples/board/web/*.tsx \
 	$(filter-out %/grain_gen.ts,$(wildcard samples/rental/web/*.ts samples/rental/web/*.tsx)) \
 	$(filter-out %/grain_gen.ts,$(wildcard $(TEMPLATE)/web/*.ts $(TEMPLATE)/web/*.tsx))
 
 .PHONY: web-tools
 web-tools: cluster/web/node_modules/.installed ## install the tools of the npm package in cluster/web
+	@ln -sfn ../../web/node_modules cluster/live/ui/node_modules
 	@ln -sfn ../../../cluster/web/node_modules samples/chat/web/node_modules
 	@ln -sfn ../../../cluster/web/node_modules samples/board/web/node_modules
 	@ln -sfn ../../../cluster/web/node_modules samples/rental/web/node_modules
@@ -156,11 +157,24 @@ web-tools: cluster/web/node_modules/.installed ## install the tools of the npm p
 	cd $* && npm install --no-save --ignore-scripts
 	@touch $@
 
+# The bundle is committed, so that a Go user needs no Node.js. It begins with the licences of its libraries.
+bundle-dashboard = cd cluster/live/ui && node_modules/.bin/esbuild app=main.tsx index.html --bundle --minify --format=esm --target=es2022 \
+	--line-limit=500 --tsconfig=tsconfig.json --loader:.html=copy --log-level=warning --outdir=../../../$(1) \
+	--banner:js="$$(echo '/*! Preact'; cat node_modules/preact/LICENSE; echo; echo uPlot; cat node_modules/uplot/LICENSE; echo '*/')" \
+	--banner:css='/*! This includes the styles of uPlot, whose licence is in app.js. */'
+
+.PHONY: dashboard
+dashboard: web-tools ## build the dashboard's page from cluster/live/ui into cluster/live/page
+	@$(call bundle-dashboard,cluster/live/page)
+
 .PHONY: lint-web
 lint-web: web-tools ## check the TypeScript with tsc, ESLint and Prettier, and the client in Python with Ruff
 	$(NPM_BIN)/tsc -p cluster/web
+	$(NPM_BIN)/tsc -p cluster/live/ui
+	@rm -rf bin/dashboard && $(call bundle-dashboard,bin/dashboard)
+	@diff -rq bin/dashboard cluster/live/page || { echo "The dashboard's page is stale. Run make dashboard."; exit 1; }
 	$(NPM_BIN)/eslint -c cluster/web/eslint.config.js --max-warnings 0 $(TYPESCRIPT)
-	$(NPM_BIN)/prettier --config cluster/web/package.json --check $(TYPESCRIPT)
+	$(NPM_BIN)/prettier --config cluster/web/package.json --check $(TYPESCRIPT) cluster/live/ui/*.css
 	if ruff=$$(.ci/conda ruff); then "$$ruff/ruff" check --no-cache integration/internal/web/clients; else echo "Ruff is skipped."; fi
 
 .PHONY: test-web

@@ -3,7 +3,7 @@ import hooks from "eslint-plugin-react-hooks";
 import { defineConfig } from "eslint/config";
 import ts from "typescript-eslint";
 
-export default defineConfig({
+const all = {
   files: ["**/*.ts", "**/*.tsx"],
   extends: [js.configs.recommended, ts.configs.strictTypeChecked, hooks.configs["recommended-latest"]],
   languageOptions: { parserOptions: { project: "tsconfig.json", tsconfigRootDir: import.meta.dirname } },
@@ -15,4 +15,8 @@ export default defineConfig({
       { allowForKnownSafeCalls: [{ from: "package", package: "node:test", name: ["test", "suite", "describe", "it"] }] },
     ],
   },
-});
+};
+
+const dashboard = { files: ["cluster/live/ui/*.{ts,tsx}"], languageOptions: { parserOptions: { project: "../live/ui/tsconfig.json" } } };
+
+export default defineConfig(all, dashboard);

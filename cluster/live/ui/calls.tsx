@@ -1,0 +1,3 @@
+import { Empty } from "./parts";
+
+export const Calls = () => <Empty>Calls</Empty>;

@@ -1,0 +1,118 @@
+// A form for a value of any type.
+
+import { useState } from "preact/hooks";
+import type { Column, Form, Json } from "./api";
+
+const isObject = (value: Json | undefined): value is Record<string, Json> =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+/** Returns the part of a value that a column shows. */
+export function valueAt(value: Json | undefined, path: string[] = []): Json | undefined {
+  return path.reduce((part, name) => (isObject(part) ? part[name] : undefined), value);
+}
+
+function withValueAt(whole: Json | undefined, [name, ...rest]: string[], value: Json): Json {
+  if (name === undefined) return value;
+  return { ...(isObject(whole) ? whole : {}), [name]: withValueAt(valueAt(whole, [name]), rest, value) };
+}
+
+export const nameOf = (column: Column) => column.path?.join(".") || "value";
+
+/** Parses JSON. Integers that JavaScript would round become strings, which silos accept for all numbers. */
+function parseExactly(text: string): Json {
+  const quoteLarge = (token: string) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token);
+  return JSON.parse(text.replace(/"(?:[^"\\]|\\.)*"|[-+.\w]+/g, quoteLarge)) as Json;
+}
+
+/** Returns the JSON for what a user has typed. Numbers stay text, so that they are exact; the silo checks them. */
+export function parseInput(column: Column, text: string): Json {
+  if (column.type === "text") return text;
+  if (column.type !== "json" && column.type !== "boolean") return text.trim();
+  try {
+    return parseExactly(text);
+  } catch (error) {
+    throw new Error(`${nameOf(column)} is not valid JSON: ${(error as Error).message}`);
+  }
+}
+
+/** The text of an input, or null for a nil pointer. */
+type Input = string | null;
+
+function inputOf(column: Column, value: Json = null): Input {
+  if (column.type === "json") return JSON.stringify(value, null, 2);
+  return value === null || typeof value === "string" ? value : JSON.stringify(value);
+}
+
+interface Options {
+  isLocked?: (column: Column) => boolean;
+  label?: (column: Column) => string;
+}
+
+/**
+ * Returns the inputs for a value, and a function that reads them or throws an error. Fields that the user has not touched stay
+ * exactly as they are in value, also if that changes. Give the calling component a key that changes with the form.
+ */
+export function useFields(form: Form, value: Json = form.zero, { isLocked, label = nameOf }: Options = {}) {
+  const [edits, setEdits] = useState<Record<number, Input>>({});
+  const fields = form.columns.map((column, i) => (
+    <Field
+      key={i}
+      column={column}
+      label={label(column)}
+      input={edits[i] === undefined ? inputOf(column, valueAt(value, column.path)) : edits[i]}
+      isLocked={isLocked?.(column) ?? false}
+      onChange={(input) => setEdits((old) => ({ ...old, [i]: input }))}
+    />
+  ));
+  const read = () =>
+    form.columns.reduce((whole, column, i) => {
+      const input = edits[i];
+      return input === undefined ? whole : withValueAt(whole, column.path ?? [], input === null ? null : parseInput(column, input));
+    }, value);
+  return { fields, read };
+}
+
+interface FieldProps {
+  column: Column;
+  label: string;
+  input: Input;
+  isLocked: boolean;
+  onChange: (input: Input) => void;
+}
+
+const mostLines = 10;
+
+function Field({ column, label, input, isLocked, onChange }: FieldProps) {
+  const { type, example } = column;
+  const text = input ?? "";
+  const common = { name: label, disabled: isLocked || (input === null && column.optional === true) };
+  const onInput = (e: { currentTarget: { value: string } }) => onChange(e.currentTarget.value);
+  const initial = { text: "", json: "null", integer: "0", number: "0", boolean: "false", time: new Date().toISOString() }[type];
+  return (
+    <div class="field">
+      <label>
+        <span>
+          {label} <small>{type === "json" ? "JSON" : type}</small>
+        </span>
+        {type === "boolean" ? (
+          <input {...common} type="checkbox" checked={input === "true"} onChange={(e) => onChange(String(e.currentTarget.checked))} />
+        ) : type === "json" || type === "text" ? (
+          <textarea {...common} class={type} rows={Math.min(text.split("\n").length, mostLines)} value={text} onInput={onInput} />
+        ) : (
+          <input {...common} required autocomplete="off" pattern={type === "integer" ? "\\s*-?\\d+\\s*" : undefined} value={text} onInput={onInput} />
+        )}
+      </label>
+      {column.optional && !isLocked && (
+        <label class="check">
+          <input type="checkbox" checked={input === null} onChange={(e) => onChange(e.currentTarget.checked ? null : initial)} />
+          No value
+        </label>
+      )}
+      {example !== undefined && !isLocked && ["null", "[]"].includes(text) && (
+        <button type="button" class="link" onClick={() => onChange(inputOf(column, example))}>
+          Fill in an example
+        </button>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,3 @@
+import { Empty } from "./parts";
+
+export const Requests = () => <Empty>Requests</Empty>;
