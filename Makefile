@@ -587,6 +587,10 @@ bench-dev: ## measure martinelli dev from a saved method to its new answer, besi
 bench-dev-cpu: ## measure the CPU time of a new method under martinelli dev, and of a second build, beside release 0.4, against their bars (five minutes after the first build; Linux, Node.js)
 	$(GO) run ./integration/bench dev-cpu $(ARGS)
 
+.PHONY: bench-dashboard
+bench-dashboard: ## measure the dashboard's first page of 10⁵ states, and HTTP calls with the request log, against their bars (one minute)
+	$(GO) run ./integration/bench dashboard $(ARGS)
+
 .PHONY: bench-files
 bench-files: ## measure a file of 1 GB up and down, beside a plain handler, against its bars (two minutes, 3 GB of disk)
 	$(GO) run ./integration/bench files $(ARGS)

@@ -10,7 +10,8 @@
 // request that every build answers.
 //
 // For each request of the page, [Watcher.Look] runs a round (watcher.go), builds a snapshot from the answers (snapshot.go), and
-// adds the problems (problems.go). values.go serves a second page, which shows stored values. The scripts are in page/.
+// adds the problems (problems.go). values.go serves what is stored under a key. The other views get their data from
+// cluster/silo/internal/dashboard. The page's source is in ui/, and "make dashboard" bundles it into page/.
 //
 // # Terms
 //

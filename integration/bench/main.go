@@ -8,6 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/change"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/channels"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/compile"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/dashboard"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/dev"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/edge"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/fair"
@@ -45,6 +46,7 @@ var program = report.Program{
 	change.Benchmark,
 	channels.Benchmark,
 	compile.Benchmark,
+	dashboard.Benchmark,
 	dev.Benchmark,
 	dev.CPU,
 	edge.Benchmark,

@@ -20,6 +20,9 @@ import (
 // reminders serves GET /reminders, which lists the groups, and GET /reminders?kind=KIND&list=LIST&after=NEXT, which has a page of
 // one group.
 func (q *request) reminders() (any, error) {
+	if err := q.admin.Hosts.Leaders.CatchUp(q.ctx); err != nil {
+		return nil, err
+	}
 	if q.query.Has("kind") {
 		return q.remindersOfGroup()
 	}

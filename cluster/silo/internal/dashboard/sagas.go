@@ -152,7 +152,9 @@ func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
 		} else {
 			err = txn.Signal[wire.Encoded](signal).Repair(q.ctx, run, value)
 		}
-		if err != nil {
+		if errors.Is(err, txn.ErrNotPaused) || errors.Is(err, txn.ErrNoRun) {
+			return wrong(err)
+		} else if err != nil {
 			return fmt.Errorf("the run is not resumed: %w", err)
 		}
 	}
