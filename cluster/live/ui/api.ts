@@ -126,7 +126,8 @@ export function usePoll<T>(address: string | undefined, every = 0, follow?: (add
         if (!signal.aborted) setLatest({ address, data });
         next = follow?.(address, data) ?? address;
       } catch (error) {
-        if (!signal.aborted) setLatest((old) => ({ address, data: old?.address === address ? old.data : undefined, error: failureOf(error) }));
+        if (!signal.aborted)
+          setLatest((old) => ({ address, data: old?.address === address ? old.data : undefined, error: failureOf(error) }));
         pause = Math.max(every, pauseAfterError);
       }
       const whenVisible = () => {

@@ -43,7 +43,7 @@ function inputOf(column: Column, value: Json = null): Input {
   return value === null || typeof value === "string" ? value : JSON.stringify(value);
 }
 
-interface Options {
+export interface FieldOptions {
   isLocked?: (column: Column) => boolean;
   label?: (column: Column) => string;
 }
@@ -52,7 +52,7 @@ interface Options {
  * Returns the inputs for a value, and a function that reads them or throws an error. Fields that the user has not touched stay
  * exactly as they are in value, also if that changes. Give the calling component a key that changes with the form.
  */
-export function useFields(form: Form, value: Json = form.zero, { isLocked, label = nameOf }: Options = {}) {
+export function useFields(form: Form, value: Json = form.zero, { isLocked, label = nameOf }: FieldOptions = {}) {
   const [edits, setEdits] = useState<Record<number, Input>>({});
   const fields = form.columns.map((column, i) => (
     <Field
@@ -99,7 +99,14 @@ function Field({ column, label, input, isLocked, onChange }: FieldProps) {
         ) : type === "json" || type === "text" ? (
           <textarea {...common} class={type} rows={Math.min(text.split("\n").length, mostLines)} value={text} onInput={onInput} />
         ) : (
-          <input {...common} required autocomplete="off" pattern={type === "integer" ? "\\s*-?\\d+\\s*" : undefined} value={text} onInput={onInput} />
+          <input
+            {...common}
+            required
+            autocomplete="off"
+            pattern={type === "integer" ? "\\s*-?\\d+\\s*" : undefined}
+            value={text}
+            onInput={onInput}
+          />
         )}
       </label>
       {column.optional && !isLocked && (
@@ -113,6 +120,28 @@ function Field({ column, label, input, isLocked, onChange }: FieldProps) {
           Fill in an example
         </button>
       )}
+    </div>
+  );
+}
+
+interface KeyFieldProps {
+  label: string;
+  /** As in Kind.key. */
+  form: string;
+  value: string;
+  /** Without it, the key cannot be changed. */
+  onChange: ((key: string) => void) | undefined;
+}
+
+export function KeyField({ label, form, value, onChange }: KeyFieldProps) {
+  return (
+    <div class="field">
+      <label>
+        <span>
+          {label} <small>{form.startsWith("(") ? `${form}, joined by commas` : form}</small>
+        </span>
+        <input name="(key)" autocomplete="off" disabled={!onChange} value={value} onInput={(e) => onChange?.(e.currentTarget.value)} />
+      </label>
     </div>
   );
 }

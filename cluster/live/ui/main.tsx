@@ -37,7 +37,9 @@ function App() {
       </header>
       <main>
         <Loaded from={config}>
-          {(settings) => <Settings.Provider value={settings}>{view ? <view.View /> : <Empty>There is no such view.</Empty>}</Settings.Provider>}
+          {(settings) => (
+            <Settings.Provider value={settings}>{view ? <view.View /> : <Empty>There is no such view.</Empty>}</Settings.Provider>
+          )}
         </Loaded>
       </main>
     </>

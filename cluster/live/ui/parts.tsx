@@ -100,7 +100,9 @@ export function Search({ label, value, onSearch }: { label: string; value: strin
     const timer = setTimeout(() => report.current(typed), typingPause);
     return () => clearTimeout(timer);
   }, [typed, value]);
-  return <input type="search" aria-label={label} placeholder={label} value={typed ?? value} onInput={(e) => setTyped(e.currentTarget.value)} />;
+  return (
+    <input type="search" aria-label={label} placeholder={label} value={typed ?? value} onInput={(e) => setTyped(e.currentTarget.value)} />
+  );
 }
 
 export const Code = ({ value }: { value: unknown }) => <pre tabIndex={0}>{JSON.stringify(value, null, 2)}</pre>;

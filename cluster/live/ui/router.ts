@@ -19,7 +19,8 @@ function encode(text: string): string {
   );
 }
 
-function decode(text: string): string {
+/** Reverses the percent-encoding of a key. */
+export function decode(text: string): string {
   const byteOrSequence = /%[cd][\da-f]%[89ab][\da-f]|%e[\da-f](?:%[89ab][\da-f]){2}|%f[0-4](?:%[89ab][\da-f]){3}|%[\da-f]{2}/gi;
   return text.replace(byteOrSequence, (bytes) => {
     try {

@@ -1,0 +1,94 @@
+// What the tables of rows and of entries share: their cells, and the dialogs that change a row.
+
+import { useState } from "preact/hooks";
+import { absent, type Column, failureOf, type Form, type Json, post, type Row } from "./api";
+import { type FieldOptions, KeyField, useFields, valueAt } from "./form";
+import { Code, Dialog, KeyText } from "./parts";
+import { type Query, url } from "./router";
+
+const longestCell = 1000;
+
+export function Cells({ columns, value }: { columns: Column[]; value: Json | undefined }) {
+  return (
+    <>
+      {columns.map((column, i) => {
+        const part = valueAt(value, column.path) ?? null;
+        const whole = typeof part === "string" ? part : JSON.stringify(part);
+        const text = whole.length > longestCell ? `${whole.slice(0, longestCell)}…` : whole;
+        return (
+          <td key={i} class={`cell ${column.type} ${part === null ? "dim" : ""}`} title={text}>
+            {text}
+          </td>
+        );
+      })}
+    </>
+  );
+}
+
+export const Csv = ({ of }: { of: Query }) => (
+  <a class="button" href={url("api/csv", of)} title="The file has the whole table, without any search or filter.">
+    CSV of all rows
+  </a>
+);
+
+interface EditorProps extends FieldOptions {
+  form: Form;
+  row: Row;
+  isNew: boolean;
+  /** The form of the row's key, if that belongs to the row. */
+  keyForm?: string | undefined;
+  /** Loads the stored row that a rejected one conflicts with. */
+  reread: (row: Row) => Promise<Row | undefined>;
+  save?: ((row: Row) => Promise<unknown>) | undefined;
+  onClose: () => void;
+}
+
+/** After a conflict it shows the present value, and the next attempt applies the user's changes to that. */
+export function Editor({ form, row, isNew, keyForm, reread, save = (r) => post("api/put", r), onClose, ...options }: EditorProps) {
+  const [base, setBase] = useState(row);
+  const [key, setKey] = useState(row.key);
+  const [conflict, setConflict] = useState<{ present: Row | undefined }>();
+  const { fields, read } = useFields(form, base.value ?? form.zero, options);
+  const submit = async () => {
+    const changed = { ...base, key, value: read() };
+    try {
+      await save(changed);
+    } catch (error) {
+      if (failureOf(error).status === 409) {
+        const present = await reread(changed);
+        setConflict({ present });
+        const fits = !present || (!present.problem && present.version === (base.version ?? present.version));
+        if (!isNew && fits) setBase(present ?? { ...base, tag: absent });
+      }
+      throw error;
+    }
+  };
+  return (
+    <Dialog title={`${isNew ? "Add a row to" : "Edit a row of"} ${row.kind}`} action="Save" onSubmit={submit} onClose={onClose}>
+      {conflict && (
+        <div class="field" role="status">
+          <h2>The present value</h2>
+          {conflict.present ? <Code value={conflict.present.value} /> : <p>The row does not exist now. Saving adds it.</p>}
+        </div>
+      )}
+      {keyForm && <KeyField label="key" form={keyForm} value={key} onChange={isNew ? setKey : undefined} />}
+      {fields}
+    </Dialog>
+  );
+}
+
+export function Removal({ what, row, onClose }: { what: "file" | "entry"; row: Row; onClose: () => void }) {
+  return (
+    <Dialog title={`Remove this ${what}?`} action="Remove" isDangerous onSubmit={() => post("api/remove", row)} onClose={onClose}>
+      <p>
+        {what === "file" && (
+          <>
+            Its key is <KeyText text={row.key} />.{" "}
+          </>
+        )}
+        This cannot be undone.
+      </p>
+      <Code value={row.value} />
+    </Dialog>
+  );
+}
