@@ -51,7 +51,7 @@ func TestWhoSeesThePage(t *testing.T) {
 		{here, "localhost", []string{site, "Sec-Fetch-Mode: no-cors"}, "another site"},
 		{here, "localhost", []string{site, "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: iframe"}, "another site"},
 	} {
-		for _, path := range []string{"/live/", "/live/state.json", "/live/page.js", "/live/values.json"} {
+		for _, path := range []string{"/live/", "/live/state.json", "/live/app.js", "/live/values.json"} {
 			w := ask(live.Guard{Loopback: true}, c.from, c.host, path, c.headers...)
 			require.Equal(t, c.refusal == "", w.Code == http.StatusOK, "%s %+v: %s", path, c, w.Body)
 			require.Contains(t, w.Body.String(), c.refusal)
@@ -59,7 +59,7 @@ func TestWhoSeesThePage(t *testing.T) {
 		}
 	}
 	require.Equal(t, http.StatusForbidden, ask(live.Guard{}, here, "localhost", "/live/").Code)
-	for _, path := range []string{"/live/nothing.js", "/live/..%2Fguard.go", "/live/page/page.js"} {
+	for _, path := range []string{"/live/nothing.js", "/live/..%2Fguard.go", "/live/page/app.js"} {
 		require.Equal(t, http.StatusNotFound, ask(live.Guard{Loopback: true}, here, "localhost", path).Code, path)
 	}
 }

@@ -57,7 +57,7 @@ func openBranches(ctx context.Context, n int, shops ...string) (*branches, error
 		b.configs = append(b.configs, silo.Config{
 			Grains: slices.Concat(bank.Grains(), Grains()), Advertise: nameOf(i), Join: strings.Join(founders, ","),
 			Network: b.network, Memory: silo.NewMemory(), Logger: slog.New(slog.DiscardHandler),
-			Live: silo.Live{Loopback: true, Keys: true},
+			Live: silo.Live{Loopback: true, Keys: true, Values: true},
 		})
 	}
 	open, leave := context.WithCancel(ctx)

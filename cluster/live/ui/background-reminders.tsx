@@ -1,0 +1,93 @@
+// One group of reminders or durable calls.
+
+import { useState } from "preact/hooks";
+import { type Json, post, type Row, useConfig, usePoll } from "./api";
+import { Dialog, KeyText, Loaded, Table } from "./parts";
+import { href, url, useRoute } from "./router";
+import { moment } from "./units";
+import { every, Pages } from "./background-status";
+
+/** A reminder.Group. */
+export interface Group {
+  kind: string;
+  list: string;
+  is: "once" | "recurring" | "durable call";
+  method: string;
+  count: number;
+}
+
+type Reminder = Omit<Row, "value"> & {
+  value?: { set?: string; cron?: string; every?: string; at?: string; in?: string; to_kind?: string; to_key?: string; arguments?: Json };
+};
+
+const titles = { once: "one-time reminders", recurring: "recurring reminders", "durable call": "durable calls" };
+
+function scheduleOf({ value: v = {} }: Reminder) {
+  const parts = [
+    v.cron && `cron ${v.cron}`,
+    v.every && `every ${v.every}`,
+    v.at && `at ${moment(v.at)}`,
+    v.in && `${v.in} after it was set`,
+  ];
+  return parts.filter(Boolean).join(", ") || "at once";
+}
+
+export function Reminders({ kind, list, group }: { kind: string; list: string; group: Group | undefined }) {
+  const { changes } = useConfig();
+  const page = usePoll<{ rows: Reminder[]; next?: string }>(url("api/reminders", { kind, list, after: useRoute().query.after }), every);
+  const [doomed, setDoomed] = useState<Reminder>();
+  const areCalls = page.data?.rows[0]?.is === "durable call";
+  return (
+    <>
+      <div class="bar">
+        <h1>{group ? `${kind}.${group.method}` : kind}</h1>
+        {group && <span class="badge">{titles[group.is]}</span>}
+      </div>
+      <Loaded from={page}>
+        {({ rows, next }) => (
+          <>
+            <Table head={["Grain", "Due", "Set", ...(areCalls ? ["Receiver", "Arguments"] : []), ""]} empty="None are pending.">
+              {rows.map((r, i) => (
+                <tr key={areCalls ? i : r.key}>
+                  <td class="cut" title={r.key}>
+                    <a href={href(["data", kind], { key: r.key })}>
+                      <KeyText text={r.key} />
+                    </a>
+                  </td>
+                  <td>{r.problem ?? scheduleOf(r)}</td>
+                  <td>{moment(r.value?.set)}</td>
+                  {areCalls && <td class="prose">{r.value?.to_kind ? `${r.value.to_kind}/${r.value.to_key ?? ""}` : "the same grain"}</td>}
+                  {areCalls && (
+                    <td class="prose">
+                      <code>{JSON.stringify(r.value?.arguments)}</code>
+                    </td>
+                  )}
+                  <td class="actions">
+                    {changes && r.is === "reminder" && (
+                      <button class="link danger" onClick={() => setDoomed(r)}>
+                        Cancel
+                      </button>
+                    )}
+                  </td>
+                </tr>
+              ))}
+            </Table>
+            <Pages next={next} />
+          </>
+        )}
+      </Loaded>
+      {doomed && (
+        <Dialog
+          title="Cancel the reminder"
+          action="Cancel reminder"
+          isDangerous
+          onSubmit={() => post("api/cancel-reminder", doomed).finally(page.reload)}
+          onClose={() => setDoomed(undefined)}
+        >
+          <code>{doomed.state}</code> will not be called on <code>{`${doomed.kind}/${doomed.key}`}</code>, unless the application sets the
+          reminder again.
+        </Dialog>
+      )}
+    </>
+  );
+}
