@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -40,7 +41,11 @@ func TestDevServesAllAtOneAddress(t *testing.T) {
 	require.Equal(t, "vite /main.tsx", dev.get("/main.tsx"))
 	require.Equal(t, "monitor /live/values.html", dev.get(livePath+"values.html"))
 	require.Contains(t, dev.get(issuerPath+"/.well-known/openid-configuration"), `"`+dev.get("/env/OIDC_ISSUER")+`"`)
-	require.Equal(t, 2, strings.Count(dev.get(tokenPath+"?name=ada"), "."))
+	token := strings.Split(dev.get(tokenPath+"?name=ada&email=ada@example.com"), ".")
+	require.Len(t, token, 3)
+	claims, err := base64.RawURLEncoding.DecodeString(token[1])
+	require.NoError(t, err)
+	require.Contains(t, string(claims), `"email":"ada@example.com"`)
 	for name, value := range map[string]string{"JOIN": "", "BACKUPS": "", "MINE": "kept", "LIVE_VALUES": "true", "LIVE_REQUESTS": "true", "LIVE_CHANGES": "true"} {
 		require.Equal(t, value, dev.get("/env/"+name), name)
 	}

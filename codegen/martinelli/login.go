@@ -18,9 +18,9 @@ func mountLogin(mux *http.ServeMux, url string, p project) error {
 	}
 	mux.Handle(issuerPath+"/", provider)
 	mux.HandleFunc("GET "+tokenPath, func(w http.ResponseWriter, r *http.Request) {
-		user := logintest.User{Name: r.FormValue("name"), Roles: r.Form["role"]}
+		user := logintest.User{Name: r.FormValue("name"), Email: r.FormValue("email"), Roles: r.Form["role"]}
 		if user.Name == "" {
-			http.Error(w, "add a name, and perhaps roles: ?name=ada&role=admin", http.StatusBadRequest)
+			http.Error(w, "add a name, and perhaps an address and roles: ?name=ada&email=ada@example.com&role=admin", http.StatusBadRequest)
 			return
 		}
 		fmt.Fprint(w, provider.Token(audience, user))

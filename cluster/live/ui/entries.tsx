@@ -91,7 +91,12 @@ function LiveTable({ kind, query, form }: Props & { form: Form }) {
   // The element of a set is its own key. It is added first, so that an error cannot lose it.
   const replaceElement = async (changed: Row) => {
     const { tag } = await post<{ tag?: string }>("api/put", { ...changed, tag: absent });
-    if (tag !== open?.row.tag) await post("api/remove", open?.row);
+    if (tag === open?.row.tag) return;
+    await post("api/remove", open?.row).catch((error: unknown) => {
+      const { status, message } = failureOf(error);
+      const isGone = status === 409;
+      if (!isGone) throw new Error(`The new element is added, but the old one may remain: ${message}`);
+    });
   };
 
   const head = columns.map((column) => {
