@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net/mail"
 	"strings"
 	"time"
 
@@ -45,8 +44,7 @@ func invitationID(secret, address string) string {
 }
 
 func (o *organisation) Invite(ctx context.Context, address string, role Role) (string, error) {
-	to, err := mail.ParseAddress(address)
-	if err != nil || !role.isValid() {
+	if address = strings.TrimSpace(address); !isAddress(address) || !role.isValid() {
 		return "", ErrInvalid
 	}
 	secret, now := rand.Text(), time.Now()
@@ -55,7 +53,7 @@ func (o *organisation) Invite(ctx context.Context, address string, role Role) (s
 		if err := o.makeRoom(ctx); err != nil {
 			return "", err
 		}
-		if err := Invitations.At(o, o.Key()).Set(ctx, invitationID(secret, to.Address), invitation); err != nil {
+		if err := Invitations.At(o, o.Key()).Set(ctx, invitationID(secret, address), invitation); err != nil {
 			return "", err
 		}
 		return o.name.Read(ctx)
@@ -65,7 +63,14 @@ func (o *organisation) Invite(ctx context.Context, address string, role Role) (s
 	}
 	// A durable call would store the address. If the mail fails, the admin sees the error and invites again.
 	path := "/#org=" + o.Key() + "&secret=" + secret
-	return path, o.mail(ctx, to.Address, "Join "+name, path)
+	return path, o.mail(ctx, address, "Join "+name, path)
+}
+
+// isAddress checks the form of an e-mail address. Package net/mail would add package net to the page's offline node.
+func isAddress(text string) bool {
+	user, host, _ := strings.Cut(text, "@")
+	isOdd := func(r rune) bool { return r <= ' ' || strings.ContainsRune(`@<>,;"`, r) }
+	return user != "" && host != "" && len(text) <= 254 && !strings.ContainsFunc(user+host, isOdd)
 }
 
 // makeRoom deletes the invitations that have expired, and checks that one more is allowed.

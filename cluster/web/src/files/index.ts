@@ -10,18 +10,9 @@ import { type FileAddress, signAddress } from "./address.js";
 import { fileId } from "./database.js";
 import { checkReadable, deviceOf, fileChanged, noStorage } from "./device.js";
 import type { Progress } from "./progress.js";
-import { request, storedInfo, wholeFile } from "./request.js";
+import { type FileInfo, request, storedInfo, wholeFile } from "./request.js";
 
-export type { FileAddress, FileRef, Progress };
-
-/** A file as the silos have stored it. */
-export interface FileInfo {
-  readonly size: number;
-  readonly type: string;
-  readonly time: Date;
-  /** It is new after each upload. */
-  readonly tag: string;
-}
+export type { FileAddress, FileInfo, FileRef, Progress };
 
 export interface FileOptions {
   /** Ends the request. A transfer has no timeout. After its first failure, it is repeated for up to the client's `timeout`. */

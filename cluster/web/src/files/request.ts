@@ -7,9 +7,17 @@ import { addressesOf, errorOf, fetchFailed, type HttpOptions, isRelative, noHost
 import type { Link } from "../protocol.js";
 import { backoff, defaultTimeout, either, sessionChanged, sleep } from "../retry.js";
 import type { FileRef } from "../schema.js";
-import type { FileInfo } from "./index.js";
 import { type Progress, sendWithProgress } from "./progress.js";
 import { type Token, tokensOfOneUser } from "./token.js";
+
+/** A file as the silos have stored it. */
+export interface FileInfo {
+  readonly size: number;
+  readonly type: string;
+  readonly time: Date;
+  /** It is new after each upload. */
+  readonly tag: string;
+}
 
 /** One request, with the options that index.ts describes. */
 export interface Request {
