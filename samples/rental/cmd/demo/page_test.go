@@ -25,11 +25,7 @@ import (
 const patience = 2 * time.Minute
 
 func TestRentalInChromium(t *testing.T) {
-	browser.Need(t)
-	d := demo{server: "../../../../bin/rental", site: porttest.Addr(t), fakes: porttest.Addr(t), dir: t.TempDir()}
-	require.FileExists(t, d.server, "run make rental-server")
-	t.Setenv("MONITOR", porttest.Addr(t))
-	t.Setenv("LISTEN", porttest.Addr(t))
+	d := newDemo(t)
 	t.Setenv("ERASE_EVERY", "1s")
 	stop := start(t, d)
 
@@ -84,6 +80,16 @@ func TestRentalInChromium(t *testing.T) {
 	bob.waits(`document.querySelector("[name=name]")`)
 	ada.waits(`!document.body.innerText.includes("Bob")`)
 	ada.sees("Former member")
+}
+
+// newDemo gives the built server ports and a directory of its own. It skips the test if Chromium is not wanted.
+func newDemo(t *testing.T) demo {
+	browser.Need(t)
+	d := demo{server: "../../../../bin/rental", site: porttest.Addr(t), fakes: porttest.Addr(t), dir: t.TempDir()}
+	require.FileExists(t, d.server, "run make rental-server")
+	t.Setenv("MONITOR", porttest.Addr(t))
+	t.Setenv("LISTEN", porttest.Addr(t))
+	return d
 }
 
 // start returns when the server is ready.
