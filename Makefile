@@ -247,7 +247,7 @@ test-rental: rental-server ## test the equipment rental in two profiles of Chrom
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
-	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./samples/bank/cmd/bank ./samples/wine/cmd/wine
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./integration/internal/helpdesk ./samples/bank/cmd/bank ./samples/wine/cmd/wine
 	if .ci/npm; then $(MAKE) test-chat; fi
 
 .PHONY: test-chat

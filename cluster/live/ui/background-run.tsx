@@ -24,7 +24,10 @@ interface Details {
 }
 
 const confirmations = {
-  resume: { title: "Retry now", text: "The run tries its present step again, without waiting for the next retry." },
+  resume: {
+    title: "Retry now",
+    text: "The run tries its present step again, without waiting for the next retry. A step that is scheduled for later keeps its time.",
+  },
   cancel: { title: "Cancel run", text: "The run fails, and the steps that it has made are compensated. You cannot undo this." },
   abandon: {
     title: "Abandon run",

@@ -38,7 +38,7 @@ export function Runs({ saga: { name: kind } }: { saga: Kind }) {
             >
               {runs.map((s) => (
                 <tr key={s.id}>
-                  <td class="prose">
+                  <td class="prose id">
                     <a href={here({ kind, key: s.id })}>
                       <KeyText text={s.id} />
                     </a>

@@ -48,7 +48,8 @@ export function Overview() {
   const { state, failure } = useSnapshot(isPaused);
   const problems = failure === undefined ? (state?.problems ?? []) : [silence(failure)];
   const real = problems.filter((p) => p.severity !== "note");
-  const verdict = real.length > 0 ? `${real.length} problem${real.length > 1 ? "s" : ""}` : state?.settled ? "All is well" : "Loading…";
+  const calm = state?.settled ? "All is well" : "Checking…";
+  const verdict = real.length > 0 ? `${real.length} problem${real.length > 1 ? "s" : ""}` : calm;
   useEffect(() => {
     if (state ?? failure) document.title = `${verdict} · Martinelli`;
   }, [verdict, state, failure]);

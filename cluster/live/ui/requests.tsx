@@ -26,7 +26,7 @@ interface Request {
 
 const mostShown = 200; // activity.Shown
 
-const head = ["Time", "Entry point", "Principal", "Operation", "Kind", "Key", "Method", <th class="number">Duration</th>, "Result"];
+const head = ["Time", "Result", "Entry point", "Principal", "Operation", "Kind", "Key", "Method", <th class="number">Duration</th>];
 
 export const Requests = () =>
   useConfig().requests ? <Log /> : <Off setting="Requests">The request log shows the latest requests, and why any was denied.</Off>;
@@ -93,6 +93,9 @@ function Entry({ request: r }: { request: Request }) {
         <td class="dim" title={`${moment(r.at)} on ${r.silo ?? "this silo"}`}>
           {new Date(r.at).toLocaleTimeString()}
         </td>
+        <td>
+          <span class={`badge ${tone}`}>{r.result}</span>
+        </td>
         <td>{r.via}</td>
         <Filter text={r.principal} />
         <td>{r.op}</td>
@@ -100,14 +103,10 @@ function Entry({ request: r }: { request: Request }) {
         <Filter text={r.key} />
         <td>{r.method}</td>
         <td class="number">{r.via && seconds(r.seconds ?? 0)}</td>
-        <td>
-          <span class={`badge ${tone}`}>{r.result}</span>
-        </td>
       </tr>
       {(r.rules ?? r.error) && (
         <tr class="details">
-          <td />
-          <td colSpan={head.length - 1} class={tone}>
+          <td colSpan={head.length} class={tone}>
             {r.rules && <p class="rules">{r.rules}</p>}
             {r.error && (
               <p>
