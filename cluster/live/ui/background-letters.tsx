@@ -44,14 +44,17 @@ export function Letters() {
         {({ letters, total, next }) => (
           <>
             <Table
-              head={["Given up", "Source", "Method", "Key", <th class="number">Attempts</th>, "Last error", ""]}
+              head={["Given up", "Method", "Key", <th class="number">Attempts</th>, "Last error", ""]}
               empty="There are no dead letters. An event, a durable call or a reminder becomes one when all its retries have failed."
             >
               {letters.map((letter) => (
                 <tr key={letter.id}>
                   <td title={`id ${letter.id}`}>{moment(letter.given_up)}</td>
-                  <td class="prose">{letter.stream ? `event ${letter.position ?? 0} of ${letter.stream}` : sources[letter.source]}</td>
-                  <td>{`${letter.kind}.${letter.method}`}</td>
+                  <td>
+                    {`${letter.kind}.${letter.method}`}
+                    <br />
+                    <small>{letter.stream ? `event ${letter.position ?? 0} of ${letter.stream}` : sources[letter.source]}</small>
+                  </td>
                   <td class="cut" title={letter.key}>
                     <a href={href(["data", letter.kind], { key: letter.key })}>{letter.key}</a>
                   </td>

@@ -124,6 +124,8 @@ function Timeline({ status: s, steps, stored }: { status: Status; steps: string[
     if (name === s.step) return s.paused ? ["critical", "failed"] : [s.stuck ? "critical" : s.tries ? "warning" : "active", "present step"];
     if (name === failed) return ["critical", "failed"];
     if (done.includes(name) || s.phase === "completed") return ["good", "done"];
+    // A run that has ended no longer lists its steps.
+    if (failed !== undefined && names.indexOf(name) < names.indexOf(failed)) return ["good", "done"];
     return ["ahead", s.phase === "running" ? "to come" : "not reached"];
   }
 

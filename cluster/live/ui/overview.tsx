@@ -153,7 +153,7 @@ const Backup = ({ age }: { age: number | undefined }) => (
     <h2>Latest scheduled backup</h2>
     {age === undefined ? (
       <span class="dim">
-        There is none. To schedule backups, set <code>BACKUPS</code>.
+        No silo reports one. To schedule backups, set <code>BACKUPS</code>.
       </span>
     ) : (
       <span>{seconds(Math.round(age))} ago</span>

@@ -94,7 +94,8 @@ func TestRequestsAndBackgroundWorkInChromium(t *testing.T) {
 	p.shoots("runs")
 	p.presses(markup, "It waits for a repair")
 	p.presses("Retry now")
-	p.confirms("It waits for a repair")
+	p.confirms()
+	require.Eventually(t, func() bool { return must(Refund.At(r, markup).Status(ctx)).Paused }, time.Minute, 10*time.Millisecond)
 	p.presses("Repair")
 	require.NoError(t, p.page.Type(ctx, "dialog [name=account]", markup))
 	require.NoError(t, p.page.Click(ctx, "dialog [type=checkbox]"))
@@ -108,7 +109,7 @@ func TestRequestsAndBackgroundWorkInChromium(t *testing.T) {
 		p.presses("← Runs")
 		p.presses(c.id, "It waits for a signal")
 		p.presses(c.button)
-		p.confirms("Ended")
+		p.confirms("Ended", "pay done")
 		require.Equal(t, c.ends, must(Refund.At(r, c.id).Status(ctx)).Phase)
 	}
 	p.shoots("run")
