@@ -250,7 +250,7 @@ func ExampleTwoPhaseGraph() {
 	fmt.Println(err)
 	// Output:
 	// crdt: vertex review has edge draft→review: remove the edge first
-	// crdt: print was removed, for good: add it under another name
+	// crdt: print was removed permanently: add it under another name
 }
 
 // A text that several write: each word has a place between two others, and keeps it.
