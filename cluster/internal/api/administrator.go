@@ -77,5 +77,8 @@ func (c encodedCall) Run(ctx context.Context, impl any) error {
 	if err != nil {
 		return wire.MethodError(err, c.own.ErrorTable())
 	}
+	if c.Traits().OneWay { // The caller has gone on, and may be reading the result.
+		return nil
+	}
 	return c.DecodeResult(result)
 }

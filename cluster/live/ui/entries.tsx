@@ -31,6 +31,15 @@ const fieldOf = (kind: Kind, column: Column) => (column.path ?? []).slice(kind.l
 /** Returns the title of a column. A field of the value keeps its prefix only if it could be taken for the key. */
 const titleOf = (kind: Kind, column: Column) => fieldOf(kind, column).replace(/^value\.(?!key\b)/, "") || "value";
 
+/** Bytes are shown as text too, but have no words. */
+const isString = (column: Column) => column.type === "text" && column.hasWords === true;
+
+/** Returns the key of the group of a view's row. A key that is no string is JSON. */
+function groupOf(columns: Column[], row: Row): string {
+  const key = valueAt(row.value, ["value", "key"]);
+  return columns.some((c) => nameOf(c) === "value.key" && isString(c) && !c.optional) ? (key as string) : JSON.stringify(key);
+}
+
 /** Returns the parameter of the address that has the filter of a column. */
 const filterOf = (column: Column) => `where.${nameOf(column)}`;
 
@@ -54,7 +63,7 @@ function queryOf(kind: Kind, columns: Column[], query: Query): object {
   if (query.search) and.push({ field: columns.filter((c) => c.hasWords).map((c) => fieldOf(kind, c)), words: query.search });
   const order = columns
     .filter((column) => nameOf(column) === query.sort)
-    .map((column) => ({ field: fieldOf(kind, column), descending: query.order === "descending", alphabetical: column.type === "text" }));
+    .map((column) => ({ field: fieldOf(kind, column), descending: query.order === "descending", alphabetical: isString(column) }));
   return { where: and.length > 0 ? { and } : undefined, order, size: pageSize, after: query.after };
 }
 
@@ -90,6 +99,7 @@ function LiveTable({ kind, query, form }: Props & { form: Form }) {
   };
   // The element of a set is its own key. It is added first, so that an error cannot lose it.
   const replaceElement = async (changed: Row) => {
+    if (changed.tag === open?.row.tag && JSON.stringify(changed.value) === JSON.stringify(open?.row.value)) return;
     const { tag } = await post<{ tag?: string }>("api/put", { ...changed, tag: absent });
     if (tag === open?.row.tag) return;
     await post("api/remove", open?.row).catch((error: unknown) => {
@@ -142,14 +152,12 @@ function LiveTable({ kind, query, form }: Props & { form: Form }) {
       <Problem error={error} />
       <Table head={[...head, <td key="" />]} empty={page.data ? empty : error ? "The rows cannot be shown." : "Loading…"}>
         {(page.data?.rows ?? []).map((row) => {
-          const group = kind.key === "group" && !query.key ? valueAt(row.value, ["value", "key"]) : undefined;
+          const group = kind.key === "group" && !query.key && groupOf(columns, row);
           return (
             <tr key={JSON.stringify(isMap ? valueAt(row.value, ["key"]) : row.value)}>
               <Cells columns={columns} value={row.value} />
               <td class="actions">
-                {group !== undefined && group !== "" && (
-                  <a href={href(["data", kind.name], { key: typeof group === "string" ? group : JSON.stringify(group) })}>Open its group</a>
-                )}
+                {group && <a href={href(["data", kind.name], { key: group })}>Open its group</a>}
                 {canAdd && kind.lattice !== "GSet" && (
                   <>
                     <button class="link" onClick={() => setOpen({ to: "edit", row })}>

@@ -43,6 +43,10 @@ function inputOf(column: Column, value: Json = null): Input {
   return value === null || typeof value === "string" ? value : JSON.stringify(value);
 }
 
+/** A textarea turns each CR LF into LF. This restores them, if the stored text has no other line ends. */
+const withLineEndsOf = (stored: Json | undefined, text: string) =>
+  typeof stored === "string" && stored.includes("\r\n") && !/(?<!\r)\n/.test(stored) ? text.replaceAll("\n", "\r\n") : text;
+
 export interface FieldOptions {
   isLocked?: (column: Column) => boolean;
   label?: (column: Column) => string;
@@ -67,7 +71,9 @@ export function useFields(form: Form, value: Json = form.zero, { isLocked, label
   const read = () =>
     form.columns.reduce((whole, column, i) => {
       const input = edits[i];
-      return input === undefined ? whole : withValueAt(whole, column.path ?? [], input === null ? null : parseInput(column, input));
+      if (input === undefined) return whole;
+      const part = input === null ? null : parseInput(column, withLineEndsOf(valueAt(value, column.path), input));
+      return withValueAt(whole, column.path ?? [], part);
     }, value);
   return { fields, read };
 }

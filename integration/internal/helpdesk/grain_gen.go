@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -28,7 +29,7 @@ func GetCustomer(c grains.Caller, key string) Customer {
 
 type customerRef struct{ wire.Ref }
 
-var interfaceCustomer = wire.Interface{Kind: "helpdesk.Customer", Fingerprint: 0x4140b794976db00f, Lineage: 0x4140b794976db00f}
+var interfaceCustomer = wire.Interface{Kind: "helpdesk.Customer", Fingerprint: 0x1d48b3daf9830d75, Lineage: 0x4140b794976db00f}
 
 var refCustomer = wire.RefType[Customer]{
 	Kind: "helpdesk.Customer",
@@ -62,6 +63,14 @@ func (r customerRef) Count(ctx context.Context, a1 int32) iter.Seq2[int32, error
 func (r customerRef) Panic(ctx context.Context) error {
 	_, err := wire.Call(ctx, r.Ref, &methodCustomerPanic, struct{}{})
 	return err
+}
+
+func (r customerRef) Names(ctx context.Context) iter.Seq2[string, error] {
+	return wire.Stream(ctx, r.Ref, &methodCustomerNames, struct{}{})
+}
+
+func (r customerRef) Nickname(ctx context.Context, a1 string) error {
+	return wire.Send(ctx, r.Ref, &methodCustomerNickname, a1)
 }
 
 func (r customerRef) Remind(ctx context.Context, a1 wire.Tick) error {
@@ -115,6 +124,24 @@ var methodCustomerPanic = wire.Method[struct{}, struct{}]{
 	},
 }
 
+var methodCustomerNames = wire.StreamMethod[struct{}, string]{
+	Number: 8, Name: "Names", Of: &interfaceCustomer,
+	Traits: wire.Traits{Stream: true},
+	Args:   wire.EmptyCodec, Element: codecString,
+	Do: func(ctx context.Context, impl any, _ struct{}) iter.Seq2[string, error] {
+		return impl.(Customer).Names(ctx)
+	},
+}
+
+var methodCustomerNickname = wire.Method[string, struct{}]{
+	Number: 9, Name: "Nickname", Of: &interfaceCustomer,
+	Traits: wire.Traits{OneWay: true},
+	Args:   codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Customer).Nickname(ctx, args)
+	},
+}
+
 var methodCustomerRemind = wire.Method[wire.Tick, struct{}]{
 	Number: 6, Name: "Remind", Of: &interfaceCustomer,
 	Traits: wire.Traits{Reminder: true},
@@ -146,7 +173,7 @@ func ClearCustomerRemind(ctx context.Context, to Customer) error {
 
 // CustomerMethods is for the generated code of packages that implement Customer.
 func CustomerMethods() []wire.Handler {
-	return []wire.Handler{&methodCustomerCredit, &methodCustomerRename, &methodCustomerName, &methodCustomerCount, &methodCustomerPanic, &methodCustomerRemind, &methodCustomerMail}
+	return []wire.Handler{&methodCustomerCredit, &methodCustomerRename, &methodCustomerName, &methodCustomerCount, &methodCustomerPanic, &methodCustomerNames, &methodCustomerNickname, &methodCustomerRemind, &methodCustomerMail}
 }
 
 // Key is the key of the grain.
@@ -162,7 +189,7 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			wire.Keep(at, 2, "name", &impl.name, &impl.name.Value, codecString)
 			return impl
-		}, &methodCustomerCredit, &methodCustomerRename, &methodCustomerName, &methodCustomerCount, &methodCustomerPanic, &methodCustomerRemind, &methodCustomerMail),
+		}, &methodCustomerCredit, &methodCustomerRename, &methodCustomerName, &methodCustomerCount, &methodCustomerPanic, &methodCustomerNames, &methodCustomerNickname, &methodCustomerRemind, &methodCustomerMail),
 		Attachments.Kind(),
 	))
 }
@@ -175,8 +202,10 @@ func Shared() []grains.Kind {
 			variable.RegisterKindBy(Mottos, codecString).WithCode(0xb0930fd8a6e584bc),
 			variable.SetKind(Labels, codecString).WithCode(0xa0ba8c63591dc158),
 			wire.NewNode(Long, codecString, 0x61cc4d9745c42418).WithCode(0x4c0d7d5e631944bb),
+			wire.NewNode(ByLength, codecElementFlowEntryOfInt64AndString, 0x916dc975cfcd51f3).WithCode(0x1a858f9ee5c125e4),
 		},
-		txn.SagaKinds(Refund, codecPayout, nil, Confirmed.Codec(codecBool)),
+		txn.SagaKinds(Refund, codecPayout, nil, Confirmed.Codec(codecBool), Judged.Codec(codecBool), Published.Codec(codecBool)),
+		txn.SagaKinds(Review, codecDraft, nil, Confirmed.Codec(codecBool), Judged.Codec(codecBool), Published.Codec(codecBool)),
 	)
 }
 
@@ -193,6 +222,8 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 3, Name: "Name"},
 				{Is: "method", Number: 4, Name: "Count"},
 				{Is: "method", Number: 5, Name: "Panic"},
+				{Is: "method", Number: 8, Name: "Names"},
+				{Is: "method", Number: 9, Name: "Nickname"},
 				{Is: "stored call", Number: 6, Name: "Remind", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 				{Is: "stored call", Number: 7, Name: "Mail", Types: []string{"()"}},
 			}},
@@ -200,9 +231,18 @@ func GrainSchema() *wire.Schema {
 			{Name: "mottos", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "labels", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "long", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"string"}}}},
+			{Name: "by-length", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,string]"}}}},
 			{Name: "saga:refund", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Payout"}},
 				{Is: "signal", Name: "confirmed", Types: []string{"bool"}},
+				{Is: "signal", Name: "judged", Types: []string{"bool"}},
+				{Is: "signal", Name: "published", Types: []string{"bool"}},
+			}},
+			{Name: "saga:review", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Draft"}},
+				{Is: "signal", Name: "confirmed", Types: []string{"bool"}},
+				{Is: "signal", Name: "judged", Types: []string{"bool"}},
+				{Is: "signal", Name: "published", Types: []string{"bool"}},
 			}},
 			{Name: "files:attachments", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
@@ -212,6 +252,8 @@ func GrainSchema() *wire.Schema {
 			{Number: 3, Name: "Name", Traits: wire.Traits{ReadOnly: true}, Result: "string"},
 			{Number: 4, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "int32", Args: []wire.FieldSchema{{Number: 1, Name: "upTo", Type: "int32"}}},
 			{Number: 5, Name: "Panic"},
+			{Number: 8, Name: "Names", Traits: wire.Traits{Stream: true}, Result: "string"},
+			{Number: 9, Name: "Nickname", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
 			{Number: 6, Name: "Remind", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
 			{Number: 7, Name: "Mail", Traits: wire.Traits{Durable: true}},
 		}}},
@@ -220,6 +262,7 @@ func GrainSchema() *wire.Schema {
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"*time":  {Class: "pointer", Of: []string{"time"}},
 			"Cost":   {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Cents", Type: "int64"}}},
+			"Draft":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "IsApproved", Type: "bool"}}},
 			"Payout": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Account", Type: "string"}}},
 			"Ticket": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Title", Type: "string"},
@@ -231,6 +274,7 @@ func GrainSchema() *wire.Schema {
 			"crdt.Map[string,Ticket]": {Class: "Map", Of: []string{"string", "Ticket"}},
 			"crdt.Register[string]":   {Class: "Register", Of: []string{"string"}},
 			"crdt.Set[string]":        {Class: "Set", Of: []string{"string"}},
+			"entry[int64,string]":     {Class: "entry", Of: []string{"int64", "string"}},
 			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Size", Type: "uint64"},
@@ -367,6 +411,33 @@ func readPayout(b []byte, v *Payout) error {
 	}
 }
 
+func _(v *Draft) { type runGoGenerate Draft; _ = runGoGenerate{v.IsApproved} } // fails if there is a new field
+
+func appendDraft(b []byte, v *Draft) []byte {
+	if v.IsApproved {
+		b = append(b, 0x08, 1)
+	}
+	return b
+}
+
+var fieldsOfDraft = wire.Fields{
+	{0x08, "Draft.IsApproved"},
+}
+
+func readDraft(b []byte, v *Draft) error {
+	r := wire.NewReader(b, fieldsOfDraft)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Draft.IsApproved
+			v.IsApproved = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *Cost) { type runGoGenerate Cost; _ = runGoGenerate{v.Cents} } // fails if there is a new field
 
 func appendCost(b []byte, v *Cost) []byte {
@@ -442,12 +513,30 @@ func decodePayout(b []byte) (v Payout, err error) {
 	return v, nil
 }
 
+func encodeDraft(b []byte, v Draft) []byte {
+	if b != nil {
+		return appendDraft(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendDraft(s.Bytes(), &v))
+}
+
+func decodeDraft(b []byte) (v Draft, err error) {
+	if err := readDraft(b, &v); err != nil {
+		var none Draft // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 var (
-	codecBool     = wire.BoolCodec[bool]()
-	codecInt32    = wire.IntCodec[int32]()
-	codecInt64    = wire.IntCodec[int64]()
-	codecPayout   = wire.Codec[Payout]{Append: encodePayout, Decode: decodePayout}
-	codecString   = wire.StringCodec[string]()
-	codecTicket   = wire.Codec[Ticket]{Append: encodeTicket, Decode: decodeTicket, Clone: cloneTicket}
-	codecWireTick = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
+	codecBool                             = wire.BoolCodec[bool]()
+	codecDraft                            = wire.Codec[Draft]{Append: encodeDraft, Decode: decodeDraft}
+	codecElementFlowEntryOfInt64AndString = flow.EntryCodec(codecInt64, codecString)
+	codecInt32                            = wire.IntCodec[int32]()
+	codecInt64                            = wire.IntCodec[int64]()
+	codecPayout                           = wire.Codec[Payout]{Append: encodePayout, Decode: decodePayout}
+	codecString                           = wire.StringCodec[string]()
+	codecTicket                           = wire.Codec[Ticket]{Append: encodeTicket, Decode: decodeTicket, Clone: cloneTicket}
+	codecWireTick                         = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}
 )

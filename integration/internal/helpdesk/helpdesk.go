@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
@@ -34,6 +35,7 @@ var (
 	Mottos      = variable.By[string](variable.Register[string]("mottos"))
 	Labels      = variable.Set[string]("labels")
 	Long        = flow.Filter("long", flow.From(Labels), func(label string) bool { return len(label) > 3 })
+	ByLength    = flow.OrderBy("by-length", flow.From(Labels), func(label string) int64 { return int64(len(label)) }, strings.Compare)
 	Attachments = files.Of("attachments", files.Limits{Size: 1 << 20})
 )
 
@@ -46,6 +48,10 @@ type Customer interface {
 	Name(ctx context.Context) (string, error)
 	Count(ctx context.Context, upTo int32) iter.Seq2[int32, error]
 	Panic(ctx context.Context) error
+	// Names yields the name, and then waits for ever.
+	Names(ctx context.Context) iter.Seq2[string, error]
+	//grain:oneway
+	Nickname(ctx context.Context, name string) error
 	//grain:reminder
 	Remind(ctx context.Context, t grains.Tick) error
 	//grain:durable
@@ -86,6 +92,17 @@ func (c *customer) Count(_ context.Context, upTo int32) iter.Seq2[int32, error] 
 	}
 }
 
+func (c *customer) Names(ctx context.Context) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		if yield(c.name.Value, nil) {
+			<-ctx.Done()
+			yield("", ctx.Err())
+		}
+	}
+}
+
+func (c *customer) Nickname(ctx context.Context, name string) error { return c.Rename(ctx, name) }
+
 func (c *customer) Panic(context.Context) error { panic("the printer is on fire") }
 
 func (c *customer) Remind(context.Context, grains.Tick) error { return nil }
@@ -115,6 +132,24 @@ func pay(_ context.Context, _ grains.Caller, p *Payout) error {
 }
 
 func confirm(context.Context, grains.Caller, *Payout, bool) error { return nil }
+
+// Draft is the data of a run of Review.
+type Draft struct{ IsApproved bool }
+
+// The signals of Review.
+var (
+	Judged    = txn.Signal[bool]("judged")
+	Published = txn.Signal[bool]("published")
+)
+
+// Review awaits one signal in a loop, and another after it.
+var Review = txn.Saga("review",
+	txn.Await(Judged, judge, nil).BackTo("judged", func(d *Draft) bool { return !d.IsApproved }), txn.Await(Published, judge, nil))
+
+func judge(_ context.Context, _ grains.Caller, d *Draft, isApproved bool) error {
+	d.IsApproved = isApproved
+	return nil
+}
 
 // Rules has none for Customer.Rename, or for writing Mottos.
 func Rules() []rules.Rule {

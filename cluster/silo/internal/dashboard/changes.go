@@ -2,10 +2,12 @@ package dashboard
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
@@ -65,8 +67,10 @@ func outcomeOf(d records.Done) (any, error) {
 // mostElements is how many elements of an iterator a call returns.
 const mostElements = 100
 
+var errEnough = errors.New("that is enough")
+
 type callResult struct {
-	// Result is null for a method without one, and an array for an iterator. IsCut says that the iterator has more elements.
+	// Result is null for a method without one, and an array for an iterator. IsCut says that the iterator has not ended.
 	Result json.RawMessage `json:"result"`
 	IsCut  bool            `json:"isCut,omitempty"`
 }
@@ -85,15 +89,21 @@ func (q *request) call() (any, error) {
 	var answer callResult
 	var err error
 	elements := []json.RawMessage{}
-	answer.Result, err = q.Calls.Do(q.ctx, &front.Request{Op: "call", Name: c.Kind, Key: string(c.Key), Method: c.Method, Body: c.Args}, func(u front.Update) error {
+	ctx, stop := context.WithCancelCause(q.ctx)
+	defer stop(nil)
+	answer.Result, err = q.Calls.Do(ctx, &front.Request{Op: "call", Name: c.Kind, Key: string(c.Key), Method: c.Method, Body: c.Args}, func(u front.Update) error {
 		if answer.IsCut = len(elements) == mostElements; answer.IsCut {
-			return errors.New("that is enough")
+			return errEnough
+		}
+		if len(elements) == 0 { // An iterator that follows something may never end.
+			time.AfterFunc(longestWait, func() { stop(errEnough) })
 		}
 		var element struct{ Value json.RawMessage }
 		err := json.Unmarshal(u.JSON, &element)
 		elements = append(elements, element.Value)
 		return err
 	})
+	answer.IsCut = answer.IsCut || err != nil && errors.Is(context.Cause(ctx), errEnough)
 	if err != nil && !answer.IsCut {
 		return nil, explained(err)
 	}

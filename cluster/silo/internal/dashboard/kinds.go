@@ -87,11 +87,11 @@ func (q *request) describe(k *records.Kind) kind {
 		}
 	default:
 		t := value.Type()
-		if d.Lattice, d.HasEntries = t.Lattice, hasEntries(k); t.Lattice == "Register" {
+		if d.Lattice, d.HasEntries = t.Lattice, q.showsEntries(k); t.Lattice == "Register" {
 			t = t.Of[0]
 		}
-		if !d.HasEntries {
-			d.States = []state{{"", records.IsVariable, value.Version(), d.Lattice == "Register", records.FormOf(t)}}
+		if isEditable := d.Lattice == "Register" && q.Kinds[d.Name].Variable() != nil; !d.HasEntries {
+			d.States = []state{{"", records.IsVariable, value.Version(), isEditable, records.FormOf(t)}}
 		}
 	}
 	if own := q.Calls.Table.Kind(d.Name); q.Changes && own != nil && own.Is == wire.IsGrain {
@@ -102,6 +102,11 @@ func (q *request) describe(k *records.Kind) kind {
 		}
 	}
 	return d
+}
+
+// showsEntries says whether GET /entries shows a variable. That needs its code, so a map or a set that this build lacks is one value.
+func (q *request) showsEntries(k *records.Kind) bool {
+	return q.Kinds[k.Schema.Name].Variable() != nil && hasEntries(k)
 }
 
 func hasEntries(k *records.Kind) bool {

@@ -110,14 +110,14 @@ func (q *request) controlRun() (any, error) {
 	case "repair":
 		r.Method, err = "resume", q.repair(run, o)
 	case "start": // Start would succeed, and ignore the data.
-		if _, missing := run.Status(q.ctx); missing == nil {
+		if _, err = run.Status(q.ctx); err == nil {
 			err = wrongf("a run with this id exists already. Choose another id")
+		} else if errors.Is(err, txn.ErrNoRun) {
+			err = nil
 		}
 	case "signal":
-		var status txn.Status
-		status, err = run.Status(q.ctx)
 		for r.Signal, r.Body = range o.Signals {
-			r.Round = int64(status.Round)
+			r.Round, err = q.roundOf(o, r.Signal)
 		}
 	}
 	if err != nil {
@@ -125,6 +125,17 @@ func (q *request) controlRun() (any, error) {
 	}
 	_, err = q.Calls.Do(q.ctx, r, nil)
 	return struct{}{}, explained(err)
+}
+
+// roundOf returns the present round of a signal. It may differ from that of the present step, because each step counts its own.
+func (q *request) roundOf(o runOrder, signal string) (int64, error) {
+	record := records.Record{Kind: o.Kind, Key: string(o.Key)}
+	var run struct{ Rounds map[string]int64 }
+	err := q.loadWhole(q.ctx, &record)
+	if err == nil && record.Value != nil {
+		err = json.Unmarshal(record.Value, &run)
+	}
+	return max(run.Rounds[signal], 1), err
 }
 
 // repair first encodes all values, so that a mistake changes nothing.

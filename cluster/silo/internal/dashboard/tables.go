@@ -50,14 +50,14 @@ func (q *request) loadRows(ctx context.Context, reader records.Reader, k *record
 	loading.SetLimit(loadsAtOnce)
 	for i, key := range keys {
 		page.Rows[i] = records.Record{Kind: k.Schema.Name, Key: key, State: q.query.Get("state"), Tag: records.Absent}
-		loading.Go(func() error { return load(ctx, reader, k, &page.Rows[i]) })
+		loading.Go(func() error { return q.load(ctx, reader, k, &page.Rows[i]) })
 	}
 	return page, loading.Wait()
 }
 
 // load replaces a row by what is stored for its key and state, if anything is.
-func load(ctx context.Context, reader records.Reader, k *records.Kind, row *records.Record) error {
-	if k.Schema.Is == wire.IsVariable && !hasEntries(k) {
+func (q *request) load(ctx context.Context, reader records.Reader, k *records.Kind, row *records.Record) error {
+	if k.Schema.Is == wire.IsVariable && !q.showsEntries(k) {
 		for r, err := range reader.Get(ctx, row.Kind, row.Key) {
 			if errors.Is(err, wire.ErrDeleted) { // since it was listed
 				return nil
@@ -92,7 +92,7 @@ type entryPage struct {
 	Position string `json:"position"`
 }
 
-// longestWait is how long GET /entries waits for a change.
+// longestWait is how long GET /entries waits for a change, and a call for further elements.
 const longestWait = 20 * time.Second
 
 var errChanged = errors.New("the page has changed")
