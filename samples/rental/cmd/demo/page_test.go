@@ -47,7 +47,7 @@ func TestRentalInChromium(t *testing.T) {
 	bob.books()
 	ada.sees("confirmed")
 	ada.books()
-	ada.sees("the item is booked then")
+	ada.sees("The item is booked then")
 	ada.adds("Axe", "13")
 	ada.books()
 	bob.sees("cancelled")
@@ -73,7 +73,7 @@ func TestRentalInChromium(t *testing.T) {
 
 	t.Log("the last admin cannot leave a team behind, but Bob can go")
 	ada.deletesAccount()
-	ada.sees("an organisation needs an admin")
+	ada.sees("An organisation needs an admin")
 	ada.shoots("rental-last-admin")
 	ada.clicks("dialog [type=button]")
 	bob.deletesAccount()
