@@ -145,7 +145,8 @@ func source(t *testing.T, p page, b block, pkg string) []byte {
 	fmt.Fprintf(&head, "package %s;", pkg)
 	var used []string
 	for _, name := range f.Unresolved {
-		if path, ok := imports[name.Name]; ok && !slices.Contains(used, path) {
+		isImported := slices.ContainsFunc(f.Imports, func(i *ast.ImportSpec) bool { return strings.HasSuffix(i.Path.Value, "/"+name.Name+`"`) })
+		if path, ok := imports[name.Name]; ok && !isImported && !slices.Contains(used, path) {
 			used = append(used, path)
 			fmt.Fprintf(&head, " import %q;", path)
 		}

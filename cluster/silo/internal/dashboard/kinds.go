@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -94,7 +95,8 @@ func (q *request) describe(k *records.Kind) kind {
 			d.States = []state{{"", records.IsVariable, value.Version(), isEditable, records.FormOf(t)}}
 		}
 	}
-	if own := q.Calls.Table.Kind(d.Name); q.Changes && own != nil && own.Is == wire.IsGrain {
+	isOfLogins := d.Name == logins.SubjectKind || d.Name == logins.UserKind // Only package login should call those.
+	if own := q.Calls.Table.Kind(d.Name); q.Changes && !isOfLogins && own != nil && own.Is == wire.IsGrain {
 		for _, m := range own.Methods {
 			if q.Calls.Serves(d.Name, m.Name) {
 				d.Methods = append(d.Methods, method{m.Name, m.Stream, records.FormOf(m.Args)})
