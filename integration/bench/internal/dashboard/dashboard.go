@@ -97,7 +97,9 @@ func (r *run) page(ctx context.Context) error {
 			return err
 		}
 		page := s.Handler()
-		both[at] = func(int) error { return serve(page, "GET", "http://localhost/live/api/rows?kind=Customer&state=balance", "") }
+		both[at] = func(int) error {
+			return serve(page, "GET", "http://localhost/live/api/rows?kind=Customer&state=balance", "")
+		}
 	}
 	ratio, err := r.compare(ctx, 20, 1, both)
 	if err == nil {
