@@ -174,7 +174,10 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
           <>
             <Table
               head={[...(hasKeys ? ["key"] : []), ...head, <td key="" />]}
-              empty={prefix ? "No key begins with that." : "Nothing is stored yet."}
+              empty={
+                (prefix ? "No key begins with that." : "Nothing is stored yet.") +
+                (kind.hasEntries ? " To add entries, type a new key above, and open it." : "")
+              }
             >
               {rows.map((row) => (
                 <tr key={row.key}>

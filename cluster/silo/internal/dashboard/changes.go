@@ -17,7 +17,7 @@ import (
 
 // This file edits data, and calls grains.
 
-var errConflict = failure{errors.New("this row was changed or added by somebody else, so nothing was saved. Look at its present value, and try again"), http.StatusConflict}
+var errConflict = failure{errors.New("this row exists already, or has changed since you opened it, so nothing was saved. Look at its present value, and try again"), http.StatusConflict}
 
 // put serves POST /put. The body is a row as it was read, with a new value. A new row has the tag "none".
 func (q *request) put() (any, error) {
