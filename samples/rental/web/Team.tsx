@@ -19,7 +19,7 @@ export function Team({ org, me, isAdmin }: { org: string; me: string; isAdmin: b
               aria-label="Role"
               value={role}
               disabled={!isAdmin}
-              onChange={(e) => void grain.setRole(principal, e.target.value as Role).catch(report)}
+              onChange={(e) => void grain.setRole(principal, e.target.value).catch(report)}
             >
               {roles}
             </select>

@@ -4,7 +4,7 @@ import type { FileRef } from "@martinelli/client/files";
 import { useFile, useRefusedUploads } from "@martinelli/client/files/react";
 import { Refusals } from "@martinelli/client/offline";
 import { useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";
-import { Component, type FormEvent, type ReactNode, useEffect, useState } from "react";
+import { Component, type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
 
 function messageOf(error: unknown) {
   if (error instanceof MartinelliError) return error.reason ?? (error.code === "Denied" ? "You do not have permission." : error.message);
@@ -34,7 +34,7 @@ export class Boundary extends Component<{ name: string; children: ReactNode }, {
 /** Clears its fields after a success. After an error it keeps them, and shows why. */
 export function Form({ onSubmit, children }: { onSubmit: (fields: FormData) => unknown; children: ReactNode }) {
   const [{ isBusy, problem }, setState] = useState({ isBusy: false, problem: "" });
-  async function submit(event: FormEvent<HTMLFormElement>) {
+  async function submit(event: SyntheticEvent<HTMLFormElement>) {
     event.preventDefault();
     if (isBusy) return;
     const form = event.currentTarget;
