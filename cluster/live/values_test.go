@@ -134,6 +134,15 @@ func TestValuesInChromium(t *testing.T) {
 		return tab{t, ctx, p}
 	}
 	changes := make(chan string, 16)
+	next := func(t *testing.T) string {
+		select {
+		case change := <-changes:
+			return change
+		case <-ctx.Done():
+			require.FailNow(t, "the page has sent no change")
+			return ""
+		}
+	}
 	dashboard := live.Dashboard(guard, nil, notes{}, notesAPI(changes))
 
 	for name, h := range map[string]http.Handler{"with the API": dashboard, "without the API": live.HandlerWith(guard, nil, notes{})} {
@@ -160,7 +169,7 @@ func TestValuesInChromium(t *testing.T) {
 		p.click("dialog .primary", "<b>conflict</b>", "<b>theirs</b>")
 		p.save()
 		for _, tag := range []string{"t1", "t2"} {
-			require.Contains(t, <-changes, `"key":`+oddKeyJSON+`,"state":"text","tag":"`+tag+`","value":{"<b>body</b>":"mine","count":"9007199254740993"}`)
+			require.Contains(t, next(t), `"key":`+oddKeyJSON+`,"state":"text","tag":"`+tag+`","value":{"<b>body</b>":"mine","count":"9007199254740993"}`)
 		}
 	})
 	t.Run("an element is added before the old one is removed", func(t *testing.T) {
@@ -168,13 +177,12 @@ func TestValuesInChromium(t *testing.T) {
 		p.visit("#/data/tags", "<b>red</b>")
 		p.click("td button", "Edit a row")
 		p.save()
-		require.Contains(t, <-changes, "/put")
 		require.Empty(t, changes, "an element that has not changed must stay")
 		p.click("td button", "Edit a row")
 		require.NoError(t, p.page.Type(ctx, "dialog textarea", "x"))
 		p.save()
-		require.Regexp(t, `^/put .*"none".*x`, <-changes)
-		require.Regexp(t, `^/remove .*"r1"`, <-changes)
+		require.Regexp(t, `^/put .*"none".*x`, next(t))
+		require.Regexp(t, `^/remove .*"r1"`, next(t))
 	})
 	t.Run("files and calls", func(t *testing.T) {
 		p := open(t, dashboard)
@@ -182,9 +190,9 @@ func TestValuesInChromium(t *testing.T) {
 		p.click("td button", "Its key is <b>scan</b>.png")
 		require.Empty(t, changes)
 		p.save()
-		require.Contains(t, <-changes, "/remove")
+		require.Contains(t, next(t), "/remove")
 		p.visit("#/calls/shop.Note/Read?key="+url.PathEscape("a\xff"), "shop.Note.Read")
 		p.click("form .primary", "<b>failed</b>")
-		require.Contains(t, <-changes, `"key":"a\udcff"`)
+		require.Contains(t, next(t), `"key":"a\udcff"`)
 	})
 }

@@ -237,5 +237,5 @@ grain_gen.lock: struct Person: 2 Friends []*Party is now written []*Person
 	require.Equal(t, 1, code)
 	require.Contains(t, errs, "field Amount.Units was int and is now string")
 	require.Equal(t, "Nothing is written. The code differs from its lock files in this:\n"+
-		"grain_gen.lock: struct Amount: 1 Units int cannot become string: refused\ngrain_gen.lock: refuses this change\n", out)
+		"grain_gen.lock: struct Amount: 1 Units int cannot become string: refused\ngrain_gen.lock: refuses this change, because of earlier builds\n", out)
 }
