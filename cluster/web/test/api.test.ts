@@ -24,6 +24,8 @@ const replaced = new Map<string, string>([
   ["QueryRef: readonly target: Target;", "PagedRef: readonly target: Target;"],
   ["function usePages<R>(QueryRef<R> | null): Pages<R>", "function usePages<R>(PagedRef<R> | null): Pages<R>"],
   ["function usePages<R>(QueryRef<R> | null, number): Pages<R>", "function usePages<R>(PagedRef<R> | null, number): Pages<R>"],
+  // The parameter is wider, and may be omitted.
+  ["function martinelli(PluginOptions): Plugin", "function martinelli(PluginOptions | ModuleOptions): Plugin"],
   // These results have gained a member, and are still assignable to their old types.
   ...(
     [

@@ -18,11 +18,8 @@ import { Follower } from "./dev.js";
 /** Where the node comes from. Paths are relative to Vite's root. */
 export type NodeSource =
   | {
-      /**
-       * The directories of the Go packages that declare the variables and views. The plugin runs `go tool wasmc` in the first. By default
-       * it takes all such packages of the Go module that contains Vite's root, except a package main.
-       */
-      go?: string | readonly string[];
+      /** The directories of the Go packages that declare the variables and views. The plugin runs `go tool wasmc` in the first. */
+      go: string | readonly string[];
       /** The quality of brotli, from 0 to 11. The default is 11, which takes half a minute. */
       quality?: number;
     }
@@ -37,6 +34,9 @@ export type PluginOptions = NodeSource & {
   /** Whether the node has friends: see @martinelli/client/friends. That makes it larger. With `prebuilt`, give wasmc `-friends` too. */
   friends?: boolean;
 };
+
+/** Without `go`, the node has all packages of the Go module that contains Vite's root, except a package main. */
+export type ModuleOptions = Pick<PluginOptions, "serviceWorker" | "friends"> & { go?: undefined; quality?: number };
 
 /**
  * The module that has the addresses of the node's files. It is virtual, because the development server lets browsers cache the files
@@ -70,7 +70,7 @@ function goDirectories(go: string | readonly string[] | undefined, root: string)
 let lastRun: Promise<unknown> = Promise.resolve();
 
 /** Returns the directory that has the node. */
-async function compile(source: PluginOptions, config: ResolvedConfig, slot = 0): Promise<string> {
+async function compile(source: PluginOptions | ModuleOptions, config: ResolvedConfig, slot = 0): Promise<string> {
   if ("prebuilt" in source) return path.resolve(config.root, source.prebuilt);
   const directories = goDirectories(source.go, config.root);
   const packages = source.go === undefined ? ["auto"] : directories;
@@ -118,7 +118,7 @@ async function listFiles(out: string, names: string[]): Promise<void> {
 let stopFollowing: (() => void) | undefined;
 
 /** Follows the builds of `martinelli dev`, which describes them in a file. Vite's overlay shows their problems, as text. */
-function followDev(file: string, options: PluginOptions, server: ViteDevServer): Follower {
+function followDev(file: string, options: PluginOptions | ModuleOptions, server: ViteDevServer): Follower {
   const follower = new Follower((slot) => compile(options, server.config, slot), {
     reload() {
       server.moduleGraph.invalidateAll();
@@ -138,7 +138,7 @@ function followDev(file: string, options: PluginOptions, server: ViteDevServer):
 }
 
 /** Builds the offline node with the application, and a service worker that keeps both in the browser. */
-export function martinelli(options: PluginOptions = {}): Plugin {
+export function martinelli(options: PluginOptions | ModuleOptions = {}): Plugin {
   const filesModule = sibling("../offline/files");
   let config: ResolvedConfig;
   let compiled: Promise<string> | undefined;
