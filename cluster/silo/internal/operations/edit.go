@@ -20,7 +20,7 @@ func (s *Admin) Put(ctx context.Context, from actor.Peer, r records.Record) reco
 		return failure(err)
 	}
 	holder, isElsewhere := s.Self.Views.Current().At(all[0].Elsewhere)
-	if !isElsewhere {
+	if all[0].Elsewhere == "" || !isElsewhere {
 		return all[0]
 	}
 	reply, err := s.AskSilo(ctx, holder.ID, records.Request{Put: &order})
