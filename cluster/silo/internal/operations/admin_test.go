@@ -48,7 +48,7 @@ func TestNoLogLosesItsMajority(t *testing.T) {
 // Who has just begun to lead has heard from nobody yet, and does not call anybody missing.
 func TestANewLeaderCallsNobodyMissing(t *testing.T) {
 	t.Parallel()
-	s := New(Config{Self: &identity.Self{Config: identity.Config{Addr: "a:1"}}})
+	s := &Admin{Config: Config{Self: &identity.Self{Config: identity.Config{Addr: "a:1"}}}}
 	require.Equal(t, link.AdminLater, s.tooFew([]string{"b:1"}, false).Status)
 	require.Equal(t, link.AdminMajority, s.tooFew([]string{"b:1"}, true).Status)
 }
