@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -103,7 +104,10 @@ func (k StateKey) Compare(o StateKey) int {
 func (k StateKey) String() string { return fmt.Sprintf("%v:%d", k.Grain, k.State) }
 
 func compareID(a, b wire.ID) int {
-	return cmp.Or(cmp.Compare(a.Kind(), b.Kind()), cmp.Compare(a.Key(), b.Key()))
+	if a.Kind() != b.Kind() {
+		return strings.Compare(a.Kind(), b.Kind())
+	}
+	return strings.Compare(a.Key(), b.Key())
 }
 
 // Read says which version of a state an attempt saw. In a [Result] it says which one is current.

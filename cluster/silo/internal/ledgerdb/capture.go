@@ -1,93 +1,99 @@
 package ledgerdb
 
 import (
-	"runtime"
 	"slices"
 
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // A capture shows the states as of one moment, while the ledger goes on. It is a snapshot of pebble, and the changes that
-// pebble did not have yet. The newest generation keeps changing, so it hands the capture each entry that it replaces, until
-// collect has made a copy. scan.go merges the pieces.
+// pebble did not have yet. The newest generation keeps changing, so the capture has a copy-on-write clone of its changed keys,
+// and is handed each entry that it replaces. scan.go merges the pieces.
 
-// captured implements commit.Captured. The ledger is locked while it is made, so it copies nothing before its first scan.
+// captured implements commit.Captured. The ledger is locked while it is made, so it copies nothing.
 type captured struct {
 	pebblePart
-	within commit.Range
-	// Until that scan it has the unwritten generations, the newest first, and what the newest had in place of later changes.
-	generations []*generation
-	replaced    map[commit.StateKey]entry // under the store's lock
+	within    commit.Range
+	unwritten []unwritten // the newest first
+}
 
-	unwritten [][]change // afterwards, by generation
+// unwritten is the changes of one generation at the moment of a capture.
+type unwritten struct {
+	*generation
+	keys     *keyTree
+	replaced map[commit.StateKey]entry // what the generation had before later changes; under the store's lock
 }
 
 // Capture implements commit.Store.
 func (s *store) Capture(r commit.Range) commit.Captured {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := &captured{pebblePart: s.pebblePart(), within: r, generations: slices.Clone(s.cache[:1+s.unwritten]), replaced: map[commit.StateKey]entry{}}
-	s.cache[0].captures = append(s.cache[0].captures, c)
+	newest := s.cache[0]
+	c := &captured{pebblePart: s.pebblePart(), within: r}
+	c.unwritten = []unwritten{{newest, newest.dirty.Clone(), map[commit.StateKey]entry{}}}
+	newest.captures = append(newest.captures, c)
+	for _, g := range s.cache[1 : 1+s.unwritten] {
+		c.unwritten = append(c.unwritten, unwritten{generation: g, keys: g.dirty})
+	}
 	return c
 }
 
-// preserve is told of an entry before it changes, or of the zero entry before one is added. The store's lock is held.
+// preserve is told of a dirty entry before it changes. The store's lock is held.
 func (c *captured) preserve(k commit.StateKey, old entry) {
-	if _, known := c.replaced[k]; !known {
-		c.replaced[k] = old
+	replaced := c.unwritten[0].replaced
+	if _, known := replaced[k]; !known {
+		replaced[k] = old
 	}
 }
 
-// collectAtOnce is how many entries a scan looks at while it holds up the store.
-const collectAtOnce = 256
-
-// collect copies the unwritten changes, once. It releases the store's lock as it goes, so the newest map may change
-// meanwhile. Go's range still yields each unchanged entry once, and replaced has the old values of the others.
-func (c *captured) collect() {
-	all := c.generations
-	if all == nil {
-		return
-	}
-	var newest []change
-	some := make([]change, 0, collectAtOnce)
-	take := func() {
-		newest = append(newest, slices.DeleteFunc(some, func(e change) bool { return !e.dirty || !c.within.Has(e.key) })...)
-		some = some[:0]
-	}
-	c.of.mu.Lock()
-	for k, e := range all[0].entries {
-		if some = append(some, change{k, e}); len(some) == collectAtOnce {
-			c.of.mu.Unlock()
-			take()
-			runtime.Gosched() // a commit may wait for the lock
-			c.of.mu.Lock()
+// changes reads one generation in the order of the keys, and jumps over what is outside of the range.
+func (c *captured) changes(u unwritten) source[change] {
+	at := btreemap.Min[commit.StateKey]()
+	return func() (change, bool) {
+		for {
+			k, ok := firstKey(u.keys, at)
+			switch kind := k.Grain.Kind(); {
+			case !ok:
+				return change{}, false
+			case c.within.Kinds != nil && !c.within.Kinds(kind):
+				at = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind+zero, "")})
+			case k.Grain.Key() < c.within.From:
+				at = btreemap.GE(commit.StateKey{Grain: wire.NewID(kind, c.within.From)})
+			default:
+				if at = btreemap.GT(k); !c.within.Reminders || k.State == wire.ReminderState {
+					return change{k, c.entry(u, k)}, true
+				}
+			}
 		}
 	}
-	c.of.mu.Unlock()
-	c.detach()
-	take()
-	// For a key that has changed since the capture, the copy may be too new. replaced has the right entry. That is the zero
-	// entry for a key that was added later, and changes skips it because it is not dirty.
-	newest = slices.DeleteFunc(newest, func(e change) bool { _, changed := c.replaced[e.key]; return changed })
-	c.unwritten = [][]change{(&generation{entries: c.replaced}).changes(newest, c.within)}
-	for _, g := range all[1:] {
-		c.unwritten = append(c.unwritten, g.changes(nil, c.within))
-	}
-	c.replaced = nil
 }
 
-// detach lets go of the generations.
-func (c *captured) detach() {
+func firstKey(keys *keyTree, from btreemap.LowerBound[commit.StateKey]) (first commit.StateKey, ok bool) {
+	keys.AscendFunc(from, btreemap.Max[commit.StateKey](), func(k commit.StateKey, _ struct{}) bool {
+		first, ok = k, true
+		return false
+	})
+	return first, ok
+}
+
+// entry returns what one of u.keys had at the moment of the capture.
+func (c *captured) entry(u unwritten, k commit.StateKey) entry {
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
-	if c.generations != nil {
-		g := c.generations[0]
-		g.captures, c.generations = slices.DeleteFunc(g.captures, func(other *captured) bool { return other == c }), nil
+	if old, changed := u.replaced[k]; changed {
+		return old
 	}
+	return u.entries[k]
 }
 
 // Release implements commit.Captured.
 func (c *captured) Release() {
-	c.detach()
+	c.of.mu.Lock()
+	newest := c.unwritten[0]
+	newest.captures = slices.DeleteFunc(newest.captures, func(other *captured) bool { return other == c })
+	c.of.mu.Unlock()
 	c.pebblePart.Release()
 }

@@ -21,9 +21,9 @@
 //   - Until the cluster has format 6, a snapshot is flat: one sequence of all states, which a start reads into pebble.
 //     The first entry after that brings a checkpoint.
 //   - After a failed read, the state gets a version that no block can have read. The ledger halts, and the silo ends.
-//   - A scan merges the unwritten changes with a snapshot of pebble, and jumps over other kinds. It copies nothing under
-//     the ledger's lock: writes hand it the entries that they replace, until it has its copy. Backups are written that
-//     way.
+//   - A scan merges the unwritten changes with a snapshot of pebble, and jumps over other kinds. Each generation has its
+//     changed keys in a B-tree, so a scan costs only what it reads. It copies nothing under the ledger's lock: writes hand
+//     it the entries that they replace. Backups are written that way.
 //
 // Keys are ordered by kind and key, not by slot. Backups, lists, indexes and migrations read by kind, and a slot that
 // moves takes no state along.

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
+	"github.com/RaduBerinde/btreemap"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -120,6 +120,19 @@ func (s *store) awaitMerge(db *pebble.DB) {
 // reserve is how many bytes of the disk a scratch store leaves to the logs.
 const reserve = 512 << 20
 
+// changesByTable returns the changes of a sealed generation in the order of their keys in pebble.
+func (g *generation) changesByTable() []change {
+	all := make([]change, 0, g.dirty.Len())
+	for _, table := range []byte{reminderTable, stateTable} {
+		for k := range g.dirty.Ascend(btreemap.Min[commit.StateKey](), btreemap.Max[commit.StateKey]()) {
+			if tableOf(k) == table {
+				all = append(all, change{k, g.entries[k]})
+			}
+		}
+	}
+	return all
+}
+
 // write gives pebble the changes of a generation. They are sorted, so the files that they become do not overlap.
 func (s *store) write(g *generation) error {
 	if s.db.Load() == nil {
@@ -132,13 +145,7 @@ func (s *store) write(g *generation) error {
 			return fmt.Errorf("the disk of %s has no room for a copy of the ledgers: make room for twice their size", s.of.Dir)
 		}
 	}
-	db, changes := s.db.Load(), g.changes(nil, commit.Range{})
-	slices.SortFunc(changes, func(a, b change) int {
-		if tables := cmp.Compare(tableOf(a.key), tableOf(b.key)); tables != 0 {
-			return tables
-		}
-		return a.key.Compare(b.key)
-	})
+	db, changes := s.db.Load(), g.changesByTable()
 	if s.flushed.Swap(false) {
 		s.awaitMerge(db)
 	}

@@ -2,7 +2,6 @@ package ledgerdb
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -15,16 +14,6 @@ import (
 type change struct {
 	key commit.StateKey
 	entry
-}
-
-// changes appends those of a range, in no order.
-func (g *generation) changes(all []change, r commit.Range) []change {
-	for k, e := range g.entries {
-		if e.dirty && r.Has(k) {
-			all = append(all, change{k, e})
-		}
-	}
-	return all
 }
 
 // pebblePart is pebble's part of a capture. The snapshot may already have some of the unwritten changes, which does no harm:
@@ -69,16 +58,9 @@ func (c *captured) Scan(each func(commit.StateKey, commit.Value) bool) error {
 	}
 	defer s.leave()
 	byKey := func(a, b change) int { return a.key.Compare(b.key) }
-	c.collect()
 	var sources []source[change]
-	for _, changes := range c.unwritten {
-		slices.SortFunc(changes, byKey)
-		sources = append(sources, func() (next change, ok bool) {
-			if ok = len(changes) > 0; ok {
-				next, changes = changes[0], changes[1:]
-			}
-			return next, ok
-		})
+	for _, u := range c.unwritten {
+		sources = append(sources, c.changes(u))
 	}
 	for _, table := range []byte{reminderTable, stateTable} {
 		if c.written == nil || c.within.Reminders && table != reminderTable {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/RaduBerinde/btreemap"
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
@@ -46,6 +47,7 @@ const generations = 3
 // generation never changes once it is sealed, but lets go of its rows when pebble has them.
 type generation struct {
 	entries map[commit.StateKey]entry
+	dirty   *keyTree // the keys of the dirty entries
 	rows    *rowTree
 	bytes   int64
 	then    *checkpoint // is taken when this generation is written, and no later one
@@ -53,7 +55,7 @@ type generation struct {
 	rowBytes, logBytes int64 // the parts of bytes for all rows, and for those of a region's log
 	onlyRows           bool  // it was split off the newest, and leaves the cache when it is written
 
-	captures []*captured // those that have yet to copy its changes; this list also shrinks after the seal
+	captures []*captured // those that were made while it was the newest; this list also shrinks after the seal
 }
 
 // entry is a state in the cache, or the knowledge that there is none.
@@ -63,13 +65,19 @@ type entry struct {
 	dirty  bool // it was changed in this generation
 }
 
-// entryCost is about what an entry takes beside its key and value, in a map that has just grown.
-const entryCost = 200
+type keyTree = btreemap.BTreeMap[commit.StateKey, struct{}]
+
+// entryCost is about what an entry takes beside its key and value, in a map that has just grown and in the tree of keys.
+const entryCost = 250
 
 func (g *generation) put(k commit.StateKey, e entry) {
 	old, had := g.entries[k]
-	for _, c := range g.captures {
-		c.preserve(k, old)
+	if old.dirty {
+		for _, c := range g.captures {
+			c.preserve(k, old)
+		}
+	} else if e.dirty {
+		g.dirty.ReplaceOrInsert(k, struct{}{})
 	}
 	if g.bytes += int64(len(e.Bytes) - len(old.Bytes)); !had {
 		g.bytes += int64(entryCost + len(k.Grain.Key()))
@@ -77,8 +85,12 @@ func (g *generation) put(k commit.StateKey, e entry) {
 	g.entries[k] = e
 }
 
+func newKeyTree() *keyTree {
+	return btreemap.New[commit.StateKey, struct{}](16, commit.StateKey.Compare)
+}
+
 func newGeneration() *generation {
-	return &generation{entries: map[commit.StateKey]entry{}, rows: newRowTree()}
+	return &generation{entries: map[commit.StateKey]entry{}, dirty: newKeyTree(), rows: newRowTree()}
 }
 
 func newStore(of *Stores, on disk.FS) *store {
@@ -165,6 +177,7 @@ func (s *store) change(k commit.StateKey, e entry) {
 	if newest.put(k, e); e.absent && !s.HasFiles() { // there is nothing older to hide
 		newest.bytes -= int64(entryCost + len(k.Grain.Key()))
 		delete(newest.entries, k)
+		newest.dirty.Delete(k)
 	}
 }
 
@@ -181,7 +194,7 @@ func (s *store) seal() {
 // sealRows has the rows of the newest generation written. No state leaves the cache for that. s.mu is held.
 func (s *store) sealRows() {
 	newest := s.cache[0]
-	s.cache = slices.Insert(s.cache, 1, &generation{rows: newest.rows, onlyRows: true})
+	s.cache = slices.Insert(s.cache, 1, &generation{dirty: newKeyTree(), rows: newest.rows, onlyRows: true})
 	newest.bytes -= newest.rowBytes
 	newest.rows, newest.rowBytes, newest.logBytes = newRowTree(), 0, 0
 	s.noteSealed()
