@@ -83,6 +83,7 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	s.guard()
 	s.health = health.New(s.life)
 	s.health.Watch(silo.examineServices)
+	s.health.Watch(silo.readmissions.Examine)
 	s.disks = silo.watchDisks(s)
 	s.config.Memory.more = cmp.Or(s.config.Memory.more, &moreMemory{})
 	s.judge = schemas.New(schemas.Config{

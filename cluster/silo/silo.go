@@ -23,6 +23,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/findings"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/deletions"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/rules"
@@ -82,6 +83,7 @@ type server struct {
 	once              sync.Once
 	drainRequested    chan struct{} // closed when an administrator wants the silo to leave
 	lifeStatus        lifeStatus
+	readmissions      health.Readmissions
 
 	services services
 }
@@ -185,12 +187,14 @@ func (s *server) supervise() {
 		case <-s.run.membership.Removed():
 		}
 		s.log.Warn("the other silos have removed this one, which they did not hear for longer than its lease: it joins again")
+		removed := time.Now()
 		if err := s.replaceRun(); err != nil {
 			if s.life.Err() == nil {
 				s.fail(fmt.Errorf("silo: joining again: %w", err))
 			}
 			return
 		}
+		s.readmissions.Note(removed)
 	}
 }
 
