@@ -47,6 +47,7 @@ type transport struct {
 	mayBeFar  bool          // Config.Distant
 	distant   atomic.Bool   // some follower is distant: see distant.go
 
+	name   []byte // of this replica: see EncodePeer
 	stream *stream
 	quit   chan struct{} // closed by release
 	once   sync.Once
@@ -104,6 +105,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	s.tasks.Add(1)
 	go s.listen()
 	t := &transport{stream: s, quit: make(chan struct{}), resumed: map[raft.ServerID]chan struct{}{}, contacts: map[raft.ServerID]contact{}}
+	t.name = []byte(peerAt(raft.ServerID(cfg.Self.ID), raft.ServerAddress(cfg.Self.Addr)))
 	t.beat, t.repeat, t.idleClock = cfg.Beat, 5*cfg.Heartbeat/2, cfg.Lull
 	pool := 1 // each connection has large buffers
 	if t.mayBeFar = cfg.Distant; t.mayBeFar {
@@ -131,6 +133,9 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 // alone would be too little: a store that takes over the address of another
 // would be taken for the one that has a vote already.
 func (t *transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
+	if self := t.stream.self; string(id) == self.ID && string(addr) == self.Addr { // in each request and response
+		return t.name
+	}
 	return []byte(peerAt(id, addr))
 }
 

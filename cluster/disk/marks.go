@@ -31,7 +31,8 @@ type Marks struct {
 	file File
 	held map[string]Mark
 	// named says that the name of the file of marks is durable.
-	named bool
+	named   bool
+	encoded []byte // the buffer of write
 }
 
 // marksLimit bounds what is read.
@@ -122,7 +123,7 @@ func (m *Marks) write() error {
 		}
 		m.file = f
 	}
-	b := make([]byte, marksHead, 256)
+	b := append(m.encoded[:0], make([]byte, marksHead)...)
 	for name, mark := range m.held {
 		b = binary.LittleEndian.AppendUint64(b, uint64(mark.End))
 		b = binary.LittleEndian.AppendUint64(b, mark.Sum)
@@ -130,6 +131,7 @@ func (m *Marks) write() error {
 	}
 	binary.LittleEndian.PutUint64(b, xxh3.Hash(b[marksHead:]))
 	binary.LittleEndian.PutUint32(b[8:], uint32(len(b)-marksHead))
+	m.encoded = b
 	_, err := m.file.WriteAt(b, 0)
 	return err
 }

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -41,6 +42,7 @@ type Branch struct {
 	Lane interface{ Leave() }
 
 	changes changes
+	inside  wire.BlockContext
 
 	mu      *sync.Mutex    // of the block, at its coordinator: its attempts share it
 	block   *commit.Block  // at the coordinator alone
@@ -60,7 +62,19 @@ func NewBranch(h commit.Holder, coordinator string) *Branch {
 // RootBranch returns the branch of b's present attempt, at b's coordinator. From here on, use b only through With or under
 // mu. All attempts of b share mu, because the branch of an earlier attempt may still be in use.
 func RootBranch(b *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
-	return &Branch{Holder: b.Holder(), Coordinator: coordinator, mu: mu, block: b}
+	return new(Branch).InitRoot(b, coordinator, mu)
+}
+
+// InitRoot is [RootBranch] in the memory of an unused branch. It returns b.
+func (b *Branch) InitRoot(block *commit.Block, coordinator string, mu *sync.Mutex) *Branch {
+	b.Holder, b.Coordinator, b.mu, b.block = block.Holder(), coordinator, mu, block
+	return b
+}
+
+// Enter is wire.WithBlock without an allocation. Call it once at most.
+func (b *Branch) Enter(ctx context.Context) context.Context {
+	b.inside = wire.BlockContext{Context: ctx, Block: b}
+	return &b.inside
 }
 
 // BranchOf returns a context's block as a Branch, or nil if there is none.

@@ -36,7 +36,14 @@ type attemptTable struct {
 	cachedBytes int  // of the values that snapshot reads have cached; at most cacheBytes
 
 	spare []*attempt // cleared, and used again while they are in the processor's caches
+
+	// Most records have one read and one write. Those are cut from these slices, many from one allocation.
+	reads  []commit.Read
+	writes []commit.Write
 }
+
+// partsAtOnce is the size of attemptTable.reads and attemptTable.writes.
+const partsAtOnce = 16
 
 // maxSpareAttempts bounds attemptTable.spare.
 const maxSpareAttempts = 256
@@ -199,7 +206,15 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 				return errTwoVersions
 			}
 		}
-		rec.Reads = append(rec.Reads[:len(rec.Reads):len(rec.Reads)], r)
+		if len(rec.Reads) > 0 {
+			rec.Reads = append(slices.Clip(rec.Reads), r)
+			return nil
+		}
+		if len(p.reads) == 0 {
+			p.reads = make([]commit.Read, partsAtOnce)
+		}
+		p.reads[0] = r
+		rec.Reads, p.reads = p.reads[:1:1], p.reads[1:]
 		return nil
 	})
 }
@@ -207,6 +222,14 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 // wrote notes the attempt's new value of a state.
 func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) error {
 	return p.change(a, at, func(rec *commit.Record) error {
+		if len(rec.Writes) == 0 && len(w.Value) < commit.PatchFrom { // its neighbours keep the value in memory
+			if len(p.writes) == 0 {
+				p.writes = make([]commit.Write, partsAtOnce)
+			}
+			p.writes[0] = w
+			rec.Writes, p.writes = p.writes[:1:1], p.writes[1:]
+			return nil
+		}
 		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
 		for i := range writes {
 			if writes[i].Key == w.Key {

@@ -240,7 +240,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		r.in = link.NewBranch(req.Block, req.Coordinator)
 		r.in.After, r.in.Mode = req.After, req.Mode
 		r.in.Learn(req.Changes, req.Changed)
-		ctx = wire.WithBlock(ctx, r.in)
+		ctx = r.in.Enter(ctx)
 	} else {
 		r.inheritRoot(req.Within)
 	}

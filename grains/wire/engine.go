@@ -160,7 +160,21 @@ type blockKey struct{}
 
 // WithBlock returns a context inside of b.
 func WithBlock(ctx context.Context, b Block) context.Context {
-	return context.WithValue(ctx, blockKey{}, b)
+	return &BlockContext{ctx, b}
+}
+
+// BlockContext is a context inside of a block.
+type BlockContext struct {
+	context.Context
+	Block Block
+}
+
+// Value implements context.Context.
+func (c *BlockContext) Value(key any) any {
+	if _, ok := key.(blockKey); ok {
+		return c.Block
+	}
+	return c.Context.Value(key)
 }
 
 // BlockOf returns the block that ctx is inside of, nil for none.

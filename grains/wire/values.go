@@ -145,9 +145,12 @@ func (v *Values) Append(b []byte, n protowire.Number) []byte {
 // DecodeValues reads what Append wrote. More than may travel, and a name that comes twice, are errors.
 func DecodeValues(f Field) (*Values, error) {
 	return DecodeMessage(f, func(b []byte) (*Values, error) {
-		var sent Values
-		if err := takeValues(b, &sent); err != nil {
+		sent := new(Values)
+		if err := takeValues(b, sent); err != nil {
 			return nil, err
+		}
+		if sent.origin.Client && !sent.origin.Direct { // as with a grain's call: there are no onward values to make
+			return sent, nil
 		}
 		v := &Values{all: sent.all, size: sent.size}
 		return cmp.Or(v.FromSession(sent.origin, sent.written), v), nil // never nil, so a second list can be refused

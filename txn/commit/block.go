@@ -70,6 +70,12 @@ type Block struct {
 	room    [2]Record   // memory for the first records, which saves an allocation
 	own     []Operation // on variables, by the block's function itself
 	unsure  bool        // the submission's answer was lost: a Forgotten proves nothing
+
+	// Memory for a small decision. Only the first uses it, because a router may still read that one during a later attempt.
+	reads     [2]Read
+	writes    [2]Write
+	ops       [1]Operation
+	submitted bool
 }
 
 // NewBlock begins a block at its first attempt. Its timestamp is kept until it ends.
@@ -82,7 +88,12 @@ func NewBlock(id ID, ts Timestamp) *Block {
 // NewBlockAfter begins a block whose attempts up to n were made by another coordinator of the same ID, and are aborted. n
 // must be the answer to an [Inquire] with Past. Otherwise two coordinators could use the same attempt numbers.
 func NewBlockAfter(id ID, ts Timestamp, n uint32) *Block {
-	b := &Block{id: id, ts: ts, n: n}
+	return new(Block).Init(id, ts, n)
+}
+
+// Init is [NewBlockAfter] in the memory of an unused block. It returns b.
+func (b *Block) Init(id ID, ts Timestamp, n uint32) *Block {
+	b.id, b.ts, b.n = id, ts, n
 	b.begin()
 	return b
 }
@@ -222,6 +233,10 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	}
 	d := Decision{Attempt: b.Attempt(), Reply: reply, HasReply: hasReply}
 	all := b.records.All
+	if !b.submitted && len(all) <= len(b.reads) {
+		d.Reads, d.Writes, d.Ops = b.reads[:0], b.writes[:0], b.ops[:0]
+	}
+	b.submitted = true
 	for i := range all {
 		d.Reads = appendWithRoom(d.Reads, all[i].Reads, len(all))
 		d.Writes = appendWithRoom(d.Writes, all[i].Writes, len(all))
@@ -242,12 +257,15 @@ func (b *Block) Submit(reply []byte, hasReply bool) (Decision, error) {
 	if b.doom != nil {
 		return Decision{}, b.doom
 	}
-	d.Ops, b.phase = b.Operations(), Submitted
+	d.Reads, d.Writes, d.Ops = orNil(d.Reads), orNil(d.Writes), orNil(b.appendOperations(d.Ops))
+	b.phase = Submitted
 	return d, nil
 }
 
 // Operations returns those of the attempt and of its participants so far, in the order in which they will be applied.
-func (b *Block) Operations() (ops []Operation) {
+func (b *Block) Operations() []Operation { return b.appendOperations(nil) }
+
+func (b *Block) appendOperations(ops []Operation) []Operation {
 	for i := range b.records.All {
 		ops = append(ops, b.records.All[i].Ops...)
 	}
@@ -257,6 +275,13 @@ func (b *Block) Operations() (ops []Operation) {
 		slices.SortStableFunc(ops, func(x, y Operation) int { return cmp.Compare(x.Order, y.Order) })
 	}
 	return ops
+}
+
+func orNil[T any](parts []T) []T {
+	if len(parts) == 0 {
+		return nil
+	}
+	return parts
 }
 
 // appendWithRoom is append, but gives a nil slice the capacity room first.

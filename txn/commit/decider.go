@@ -1,7 +1,6 @@
 package commit
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 
@@ -33,7 +32,8 @@ type decider struct {
 	variables *variables
 	watchers  *watchers
 
-	spans spans
+	spans  spans
+	values byteCopier
 }
 
 // decide commits d if it may. alone says that d is all of its block, and not one ledger's share.
@@ -50,7 +50,7 @@ func (b *decider) decide(d Decision, alone bool) Result {
 	case err != nil:
 		return b.outcomes.refuse(d.Attempt, invalid(err.Error()))
 	}
-	b.write(d.Attempt, cloneValues(d.Writes))
+	b.write(d.Attempt, b.cloneValues(d.Writes))
 	b.variables.commit(effects)
 	b.outcomes.commit(&d)
 	return Result{Code: Committed, Attempt: d.Attempt}
@@ -116,9 +116,9 @@ func (b *decider) write(a Attempt, writes []Write) {
 }
 
 // cloneValues gives decoded writes memory of their own.
-func cloneValues(writes []Write) []Write {
+func (b *decider) cloneValues(writes []Write) []Write {
 	for i := range writes {
-		writes[i].Value = bytes.Clone(writes[i].Value)
+		writes[i].Value = b.values.of(writes[i].Value, keptChunk)
 	}
 	return writes
 }

@@ -43,7 +43,7 @@ func (b *decider) prepare(c Prepare) Result {
 		if r, ok := b.examine(d, false); !ok {
 			return r
 		}
-		b.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
+		b.spans.hold(Prepare{Share: Decision{Attempt: d.Attempt, Reads: d.Reads, Writes: b.cloneValues(d.Writes)}, Home: c.Home, Sum: c.Sum})
 		// The Trail hears of the prepare, as a step without writes.
 		b.watchers.addStep(nil)
 		b.watchers.stageStep(StagePrepared, c.Sum)

@@ -79,6 +79,9 @@ type scratch struct {
 	decision Decision
 	confirm  Confirm
 	kinds    kinds
+	keys     byteCopier
+	encoded  []byte // the results
+	answers  byteCopier
 }
 
 // scratchParts is how many reads, writes and operations a scratch keeps room for.
@@ -88,12 +91,23 @@ const scratchParts = 1 << 10
 func (s *scratch) decodeCommand(n protowire.Number, b []byte, format byte, index int) (_ Command, err error) {
 	switch {
 	case s != nil && index == 0 && n == tagDecision:
-		return &s.decision, takeDecision(b, &s.decision, decoding{format: format, names: &s.kinds})
+		return &s.decision, takeDecision(b, &s.decision, decoding{format: format, names: &s.kinds, keys: &s.keys})
 	case s != nil && index == 1 && n == tagConfirm:
 		s.confirm, err = decodeConfirm(b)
 		return &s.confirm, err
 	}
 	return decodeCommand(n, b, format)
+}
+
+// encode is [EncodeResults]. The caller may keep what it returns.
+func (s *scratch) encode(rs []Result) []byte {
+	b := appendResults(s.encoded[:0], rs)
+	if cap(b) > transientChunk {
+		s.encoded = nil
+		return b
+	}
+	s.encoded = b
+	return s.answers.of(b, transientChunk)
 }
 
 // reset lets go of the entry.
@@ -134,9 +148,10 @@ func (k *kinds) of(name []byte) string {
 // decoding is the context that the generated decoders get: the entry's format, and where they may find strings to share.
 type decoding struct {
 	format byte
-	borrow bool   // names alias the entry, and must not be kept
-	names  *kinds // may be nil
-	near   []Read // whose names a write may share
+	borrow bool        // names alias the entry, and must not be kept
+	names  *kinds      // may be nil
+	keys   *byteCopier // may be nil
+	near   []Read      // whose names a write may share
 }
 
 // nextWrite lets the next write of a decision share the strings of its read. Reads and writes are sorted alike, and each
@@ -170,7 +185,11 @@ func (c *decoding) key(f wire.Field) (string, error) {
 			return key, nil
 		}
 	}
-	return string(b), nil
+	if c.keys == nil {
+		return string(b), nil
+	}
+	b = c.keys.of(b, keptChunk)
+	return unsafe.String(unsafe.SliceData(b), len(b)), nil
 }
 
 // decision decodes one into memory of its own.

@@ -109,7 +109,7 @@ func (v *variables) globalOf(deltas ...Delta) (global []GlobalChange, _ error) {
 // effect calls the function of Config for one operation: that of Exact if it applies, else EffectAfter in a late decision,
 // and else Effect. That function only borrows own and the past. It gets a copy of the operation, which it may keep.
 func (v *variables) effect(own []byte, late bool, past operationPast) (delta, newOwn []byte, err error) {
-	variable, op := past.op.Variable, v.copies.of(past.op.Op)
+	variable, op := past.op.Variable, v.copies.of(past.op.Op, transientChunk)
 	var lentPast wire.Past
 	if late && v.config.EffectAfter != nil {
 		past.eras, past.object, past.blindOps = v.past.eras, v.config.Object, v.faults.blindOps
@@ -157,21 +157,4 @@ func (v *variables) exactLattice(variable wire.ID, op []byte, actor crdt.Actor) 
 		return nil, nil
 	}
 	return v.config.Exact(variable, op)
-}
-
-// byteCopier makes small copies, many with one allocation. A copy that is kept also keeps its neighbours in memory.
-type byteCopier struct{ room []byte }
-
-const copiesAtOnce = 1 << 10 // bytes
-
-func (c *byteCopier) of(b []byte) []byte {
-	if len(b) == 0 || len(b) > copiesAtOnce/8 {
-		return bytes.Clone(b)
-	}
-	if len(c.room) < len(b) {
-		c.room = make([]byte, copiesAtOnce)
-	}
-	n := copy(c.room, b)
-	b, c.room = c.room[:n:n], c.room[n:]
-	return b
 }

@@ -132,7 +132,7 @@ func (l *Ledger) Apply(pos uint64, entry []byte) (result []byte) {
 			return nil
 		}
 	}
-	result = EncodeResults(rs)
+	result = l.scratch.encode(rs)
 	l.progress.chain(entry, result, l.variables.fresh[made:])
 	l.tellFeed(l.variables.fresh[made:], false)
 	l.watchers.tellTrail(l.progress.point())

@@ -97,8 +97,10 @@ func AppendResults(rs []Result, b []byte) ([]Result, error) {
 }
 
 // EncodeResults is the inverse of [DecodeResults].
-func EncodeResults(rs []Result) []byte {
-	b := append(make([]byte, 0, 16+8*len(rs)), formatV1)
+func EncodeResults(rs []Result) []byte { return appendResults(make([]byte, 0, 16+8*len(rs)), rs) }
+
+func appendResults(b []byte, rs []Result) []byte {
+	b = append(b, formatV1)
 	for i := range rs {
 		b = append(protowire.AppendTag(b, 1, protowire.BytesType), 0)
 		b = wire.Sealed(putResult(b, &rs[i]), len(b))

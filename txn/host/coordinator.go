@@ -223,11 +223,12 @@ func (x *execution) execute(ctx context.Context) error {
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
 	for {
-		ticket, err := x.queue(ctx)
+		memory := x.nextMemory()
+		ticket, err := x.queue(ctx, &memory.ticket)
 		if err != nil {
 			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, err)
 		}
-		v := x.attempt(ctx, ticket)
+		v := x.attempt(ctx, memory, ticket)
 		switch v.Action {
 		case commit.Answer:
 			became = &x.counts.committed
@@ -276,6 +277,29 @@ type execution struct {
 	ticket   *serialTicket // of the attempt, until it is submitted or over
 	reading
 	planning
+
+	// Most blocks have one attempt, which so needs no allocation of its own.
+	first struct {
+		block  commit.Block
+		memory attemptMemory
+		used   bool
+	}
+}
+
+// attemptMemory is what one attempt needs. Late calls may still use it during later attempts.
+type attemptMemory struct {
+	branch  link.Branch
+	running running
+	ticket  serialTicket
+}
+
+// nextMemory returns the memory for another attempt.
+func (x *execution) nextMemory() *attemptMemory {
+	if x.first.used {
+		return new(attemptMemory)
+	}
+	x.first.used = true
+	return &x.first.memory
 }
 
 // begin gives a block its id and its age. The first block of a call from outside takes the call's id, so that a retry of the
@@ -307,7 +331,7 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 		x.id = s.next()
 	}
 	ts := commit.Timestamp{Time: c.clock.at(c.Now()), Client: x.id.Client, Seq: x.id.Seq}
-	x.block = commit.NewBlockAfter(x.id, ts, before)
+	x.block = x.first.block.Init(x.id, ts, before)
 	return x, nil
 }
 
@@ -315,12 +339,12 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 // doomed, it is submitted. If the function has failed by itself, its error ends the block, but only if all that it has read
 // is valid. Otherwise the attempt is abandoned, and the block runs again unless the caller's context has ended, or the
 // function has failed and another attempt would be doomed too.
-func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Verdict {
+func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *serialTicket) commit.Verdict {
 	x.failed, x.ticket = nil, ticket
 	defer x.leaveSerializer(false) // if the function panics
 	told, away := x.enter(ctx)
 	x.blockMu.Lock()
-	branch := link.RootBranch(x.block, x.Addr, &x.blockMu)
+	branch := memory.branch.InitRoot(x.block, x.Addr, &x.blockMu)
 	x.blockMu.Unlock()
 	if branch.After = x.after; !x.Late() { // without late decisions, replicas first apply this coordinator's earlier blocks
 		branch.After = max(branch.After, x.changed.Load())
@@ -335,8 +359,9 @@ func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Ve
 	name := branch.Holder.Attempt
 	inside, stop := x.attemptContext(ctx)
 	defer stop(nil)
+	memory.running.branch, memory.running.stop = branch, stop
 	x.mu.Lock()
-	x.attempts[name] = &running{branch: branch, stop: stop}
+	x.attempts[name] = &memory.running
 	x.mu.Unlock()
 	if away { // enter has given up the opener's turn
 		defer func() { _ = x.planner.Back(ctx, commit.Holder{}) }() // the turn checks its right again before it goes on
@@ -347,7 +372,7 @@ func (x *execution) attempt(ctx context.Context, ticket *serialTicket) commit.Ve
 	if x.opener != nil {
 		x.opener.Open(branch)
 	}
-	err := x.run(wire.WithBlock(inside, branch), branch)
+	err := x.run(branch.Enter(inside), branch)
 	doom := branch.Err()
 	x.keepsLocks = x.keepsLocks || doom != nil && !errors.Is(doom, commit.ErrWounded)
 	if doom != nil {

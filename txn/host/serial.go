@@ -189,18 +189,18 @@ func (x *execution) usesSerializer() bool {
 	return x.Silo && x.guest == nil && x.planner == nil && !x.expectsNoChange && tuning.Get().LaneTime > 0
 }
 
-// queue returns when the next attempt may run. An error ends the block. The ticket is nil if the block does not use the
-// serializer.
+// queue returns when the next attempt may run. An error ends the block. It returns the unused ticket v, or nil if the
+// block does not use the serializer.
 //
 // In a grain's turn it waits through Opener.Queue, which gives the turn up meanwhile if no program can notice. yields says
 // that this is a retry, for which again has left it to Queue to give the turn up.
-func (x *execution) queue(ctx context.Context) (*serialTicket, error) {
+func (x *execution) queue(ctx context.Context, v *serialTicket) (*serialTicket, error) {
 	next, yields := x.yieldFor, !x.yieldFor.IsPlain()
 	x.yieldFor = commit.Holder{}
 	if !x.usesSerializer() && !yields {
 		return nil, nil
 	}
-	v := &serialTicket{serializer: &x.serializer}
+	v.serializer = &x.serializer
 	waits := v.enter()
 	if x.opener == nil || !waits && !yields {
 		v.await(ctx)

@@ -126,9 +126,11 @@ func (s *submission) send() {
 	if s.sent, s.commands = s.Now(), 1; confirm.UpTo > 0 {
 		s.commands++
 	}
-	s.proposal = s.Leader.Submit(&link.LeaderRequest{
-		Op: link.OpPropose, Entry: commit.EncodeDecision(&s.decision, confirm), Locked: readsOthers(s.decision), Slack: s.slack(s.sent),
-	})
+	entry := commit.EncodeDecision(&s.decision, confirm)
+	if s.Format() >= commit.ExactFormat { // the leader would copy the entry to raise its format: see commit.Exactly
+		entry[0] = max(entry[0], commit.ExactFormat)
+	}
+	s.proposal = s.Leader.Submit(&link.LeaderRequest{Op: link.OpPropose, Entry: entry, Locked: readsOthers(s.decision), Slack: s.slack(s.sent)})
 }
 
 // first waits for the result of the first try.

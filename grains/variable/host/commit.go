@@ -136,6 +136,7 @@ func firstOf(errs ...error) error {
 func (c *committer) write(batch []*entry, mustSync bool) error {
 	b := storeOf(c.store).db.NewBatch()
 	own := map[*variable][]byte{}
+	var key []byte
 	for _, e := range batch {
 		v := e.variable
 		if e.keepers != nil {
@@ -163,7 +164,8 @@ func (c *committer) write(batch []*entry, mustSync bool) error {
 		v.log += len(e.delta)
 		v.touched = true
 		v.large.Store(v.base+v.log > largeBytes)
-		_ = b.Set(logKey(v.id, e.seq), e.delta, nil) // a batch in memory cannot fail
+		key = appendLogKey(key[:0], v.id, e.seq)
+		_ = b.Set(key, e.delta, nil) // a batch in memory cannot fail
 		if e.own != nil {
 			own[v] = e.own // the last is the newest
 		}

@@ -45,7 +45,11 @@ const (
 // prefix is what the records of a variable begin with. Lengths come first, so that no variable's prefix
 // begins another's.
 func prefix(id wire.ID) []byte {
-	b := append(make([]byte, 0, len(id.Kind())+len(id.Key())+16), variablesFrom...)
+	return appendPrefix(make([]byte, 0, len(id.Kind())+len(id.Key())+16), id)
+}
+
+func appendPrefix(b []byte, id wire.ID) []byte {
+	b = append(b, variablesFrom...)
 	b = binary.AppendUvarint(b, uint64(len(id.Kind())))
 	b = append(b, id.Kind()...)
 	b = binary.AppendUvarint(b, uint64(len(id.Key())))
@@ -54,8 +58,10 @@ func prefix(id wire.ID) []byte {
 
 func part(id wire.ID, what byte) []byte { return append(prefix(id), what) }
 
-func logKey(id wire.ID, seq uint64) []byte {
-	return binary.BigEndian.AppendUint64(part(id, partLog), seq)
+func logKey(id wire.ID, seq uint64) []byte { return appendLogKey(nil, id, seq) }
+
+func appendLogKey(b []byte, id wire.ID, seq uint64) []byte {
+	return binary.BigEndian.AppendUint64(append(appendPrefix(b, id), partLog), seq)
 }
 
 func parseKey(b []byte) (id wire.ID, what byte, seq uint64, err error) {

@@ -23,6 +23,9 @@ import (
 // unloggedCost is how many bytes an unlogged delta counts more than its length.
 const unloggedCost = 64
 
+// linksAtOnce is how many links one allocation makes at least.
+const linksAtOnce = 12
+
 // unloggedDelta is a link of a variable's list, which begins with the newest.
 type unloggedDelta struct {
 	variable *variable
@@ -41,7 +44,9 @@ type unlogged struct {
 	trails      *trails
 	handoverDue signal
 
-	lastKind lastKind // of the ledger's goroutine
+	// Of the ledger's goroutine:
+	lastKind lastKind
+	links    []unloggedDelta // unused ones, so that many share an allocation
 
 	mu        sync.Mutex
 	variables []*variable // those with unlogged deltas, except while the committer writes them
@@ -159,7 +164,11 @@ func (u *unlogged) variablesOf(at *placement, deltas []Delta) []unloggedDelta {
 	}); n >= 0 {
 		deltas = deltas[:n]
 	}
-	all := make([]unloggedDelta, len(deltas))
+	if len(u.links) < len(deltas) {
+		u.links = make([]unloggedDelta, max(len(deltas), linksAtOnce))
+	}
+	all := u.links[:len(deltas)]
+	u.links = u.links[len(deltas):]
 	for i, d := range deltas {
 		all[i] = unloggedDelta{variable: u.table.make(d.Variable, u.commonKind(at, d.Variable).Lattice), delta: d.Bytes}
 	}
@@ -225,17 +234,23 @@ func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 		return batch
 	}
 	all := make([]*entry, 0, len(variables)+len(batch))
+	entries := make([]entry, 0, len(variables))
+	var records [][]byte
 	for _, v := range variables {
-		records, err := v.takeUnlogged()
+		var err error
+		records, err = v.takeUnlogged(records)
 		if err != nil {
 			logLeftOut(u.cfg.Logger, v.id, err)
 		}
 		for _, delta := range records {
-			all = append(all, &entry{variable: v, delta: delta, wasUnlogged: true})
+			entries = append(entries, entry{variable: v, delta: delta, wasUnlogged: true})
 		}
 		if len(records) == 0 && v.empty() {
 			u.table.emptied.add(v)
 		}
+	}
+	for i := range entries {
+		all = append(all, &entries[i])
 	}
 	return append(all, batch...)
 }
@@ -245,7 +260,7 @@ func (u *unlogged) prependTo(batch []*entry, sync bool) []*entry {
 func (v *variable) lock() {
 	v.mu.Lock()
 	if v.unjoined > 0 {
-		_, _ = v.joinAll(v.newest(int(v.unjoined)), false) // false: no merging. Errors are reported when the deltas are written.
+		_, _ = v.joinAll(v.newest(nil, int(v.unjoined)), false) // false: no merging. Errors are reported when the deltas are written.
 		v.unjoined = 0
 	}
 }
@@ -260,22 +275,22 @@ func (v *variable) isPlain(op []byte) bool {
 }
 
 // takeUnlogged returns the records to write for the unlogged deltas, which the object has from then on. The error is about
-// a delta that is left out.
-func (v *variable) takeUnlogged() (records [][]byte, err error) {
+// a delta that is left out. It reuses the memory of room.
+func (v *variable) takeUnlogged(room [][]byte) (records [][]byte, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	n := 0
 	for d := v.unlogged; d != nil; d = d.before {
 		n++
 	}
-	deltas := v.newest(n)
+	deltas := v.newest(room, n)
 	v.unlogged, v.unjoined = nil, 0
 	return v.joinAll(deltas, true)
 }
 
-// newest returns that many unlogged deltas, oldest first. The caller holds mu.
-func (v *variable) newest(n int) [][]byte {
-	deltas := make([][]byte, n)
+// newest returns that many unlogged deltas, oldest first, in the memory of room. The caller holds mu.
+func (v *variable) newest(room [][]byte, n int) [][]byte {
+	deltas := slices.Grow(room[:0], n)[:n]
 	for d := v.unlogged; n > 0; d = d.before {
 		n--
 		deltas[n] = d.delta
