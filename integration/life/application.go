@@ -145,8 +145,11 @@ func (a *application) nextRound() (keys []string, writes []task) {
 
 // features lists those that must work now.
 func (a *application) features() []probe.Feature {
-	whole := a.whole()
-	return slices.DeleteFunc(a.build.features(), func(f probe.Feature) bool { return f.Fragile && !whole || a.stopped[f.Name] })
+	all, whole := a.build.features(), a.whole()
+	if p, ok := a.world.(*processes); ok { // Simulated silos serve no dashboard.
+		all = append(all, p.edits()...)
+	}
+	return slices.DeleteFunc(all, func(f probe.Feature) bool { return f.Fragile && !whole || a.stopped[f.Name] })
 }
 
 // check reads some keys of each feature; with nil, all.

@@ -172,11 +172,11 @@ func (m *member) awaitEnd(ctx context.Context, naming string) error {
 
 // get returns a page of the silo's monitor. Any status but 200 is an error.
 func (m *member) get(ctx context.Context, path string) (string, error) {
-	return fetch(ctx, http.MethodGet, m.Monitor+path)
+	return fetch(ctx, http.MethodGet, m.Monitor+path, "")
 }
 
-func fetch(ctx context.Context, method, address string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+address, nil)
+func fetch(ctx context.Context, method, address, body string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+address, strings.NewReader(body))
 	if err != nil {
 		return "", err
 	}
@@ -284,6 +284,11 @@ func (p *processes) store(name string, c *edge.Config) error {
 
 // about returns the address of a path at any silo that runs, for a request about a principal.
 func (p *processes) about(path, principal string) string {
+	return p.anySilo().Web + path + "?principal=" + url.QueryEscape(principal)
+}
+
+// anySilo returns a silo that runs. Any goroutine may call it.
+func (p *processes) anySilo() *member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var m member
@@ -293,7 +298,7 @@ func (p *processes) about(path, principal string) string {
 			break
 		}
 	}
-	return m.Web + path + "?principal=" + url.QueryEscape(principal)
+	return &m
 }
 
 func (p *processes) dial(ctx context.Context, principal string) (session.Conn, error) {
@@ -301,7 +306,7 @@ func (p *processes) dial(ctx context.Context, principal string) (session.Conn, e
 }
 
 func (p *processes) Revoke(ctx context.Context, principal string) error {
-	_, err := fetch(ctx, http.MethodPost, p.about("/revoke", principal))
+	_, err := fetch(ctx, http.MethodPost, p.about("/revoke", principal), "")
 	return err
 }
 

@@ -28,11 +28,13 @@ func (t *trial) erase(ctx context.Context) error {
 			})
 		},
 		func() error { return t.expect(ctx, "a feed must have the person", t.fed) },
+		func() error { return t.expect(ctx, "the request log must have the person", t.logsThePerson) },
 		func() error {
 			whole, cancel := context.WithTimeout(ctx, patience) // it may take longer than one try
 			defer cancel()
 			return insist(whole, "erasing", func(context.Context) error { return t.erasePerson(whole) })
 		},
+		func() error { return t.expect(ctx, "the request log must lose the person", t.hasForgottenThePerson) },
 		func() (err error) { leaver, err = t.deleteAccount(ctx); return err },
 		func() error { return t.expect(ctx, "a feed must lose the person", t.fed) },
 		func() error {

@@ -88,8 +88,9 @@ func (s settings) serve() error {
 		Authorize: shop.Authorize, Rules: shop.Rules(), QuotaOf: quotaOf, Friends: &silo.Friends{}, BalanceEvery: time.Second,
 		Accounts: silo.Accounts{Kinds: []string{followed, "scans"}},
 		Region:   &silo.Region{Name: "home", Secrets: []string{secret}},
-		Live:     silo.Live{Loopback: true}, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		Silence: 4 * time.Second, Lease: 5 * time.Second, // the machine may be busy
+		Live:     silo.Live{Loopback: true, Values: true, Requests: true, Changes: true},
+		Logger:   slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Silence:  4 * time.Second, Lease: 5 * time.Second, // the machine may be busy
 	}, silo.HTTP{Monitor: s.Monitor, Addr: s.Web, Routes: func(running *silo.Silo, paths *http.ServeMux) {
 		paths.Handle("/edge", running.Edges(func(r *http.Request) (string, error) { return r.URL.Query().Get("principal"), nil }))
 		paths.Handle("POST /sign-in", signInHandler(running))

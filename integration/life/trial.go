@@ -77,7 +77,8 @@ func (t *trial) restarted(ctx context.Context, event string) error {
 	return t.after(ctx, event)
 }
 
-// after makes a round. If the cluster is whole, its replicas and a feed must agree afterwards, and it must report no trouble.
+// after makes a round. If the cluster is whole, its replicas, a feed and the dashboards must agree afterwards, and it must
+// report no trouble.
 func (t *trial) after(ctx context.Context, event string) error {
 	t.say("round %d: %s", t.last+1, event)
 	if err := t.round(ctx); err != nil || !t.whole() {
@@ -88,7 +89,7 @@ func (t *trial) after(ctx context.Context, event string) error {
 
 func (t *trial) sound(ctx context.Context) error {
 	return errors.Join(t.expect(ctx, "the replicas must agree", t.converged), t.expect(ctx, "status must be calm", t.calm),
-		t.expect(ctx, "a feed must keep its copy", t.fed))
+		t.expect(ctx, "a feed must keep its copy", t.fed), t.expect(ctx, "the dashboards must agree", t.dashboardsAgree))
 }
 
 // expect is a check besides those of the features. It is tried until it succeeds.
