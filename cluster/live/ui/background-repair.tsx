@@ -8,7 +8,7 @@ import { Dialog } from "./parts";
 import type { Stored } from "./background-run";
 
 /** Sends the action of the open dialog. */
-export type Send = (values: { data?: Json | undefined; signals?: Record<string, Json> }) => Promise<unknown>;
+export type Send = (values: { data?: Json | undefined; signals?: Record<string, Json>; tag?: string }) => Promise<unknown>;
 
 interface Props {
   saga: Kind;
@@ -27,12 +27,14 @@ const formFor = (form: Form | undefined, value: Json) => (form?.columns.every((c
 const readAll = (readers: Readers, names: string[]) =>
   Object.fromEntries(names.map((name) => [name, readers.current.get(name)?.() ?? null]));
 
-export function Repair({ saga, stored, send, onClose }: Props & { stored: Stored }) {
+/** It keeps the run as it was when the dialog opened. The silo refuses the repair if the run has changed since. */
+export function Repair({ saga, send, onClose, ...latest }: Props & { stored: Stored; tag: string }) {
+  const [{ stored, tag }] = useState(latest);
   const { fields, read } = useFields(formFor(saga.data, stored.data), stored.data);
   const [chosen, setChosen] = useState<string[]>([]);
   const readers = useRef(new Map<string, () => Json>());
   const sent = new Map(Object.entries(stored.signals ?? {}));
-  const submit = () => send({ data: read() === stored.data ? undefined : read(), signals: readAll(readers, chosen) });
+  const submit = () => send({ data: read() === stored.data ? undefined : read(), signals: readAll(readers, chosen), tag });
   return (
     <Dialog title="Repair the run" action="Repair and resume" onSubmit={submit} onClose={onClose}>
       <p class="dim">The run tries its failed step again, with these values.</p>

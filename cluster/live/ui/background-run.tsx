@@ -20,7 +20,7 @@ export interface Stored {
 interface Details {
   status: Status;
   steps?: string[];
-  record: { value?: Stored; problem?: string };
+  record: { value?: Stored; problem?: string; tag: string };
 }
 
 const confirmations = {
@@ -45,7 +45,7 @@ export function Run({ saga, id }: { saga: Kind; id: string }) {
         <a href={here({ kind: saga.name })}>← Runs of {sagaName(saga.name)}</a>
       </p>
       <Loaded from={run}>
-        {({ status, steps, record: { value, problem } }) => (
+        {({ status, steps, record: { value, problem, tag } }) => (
           <>
             <div class="bar">
               <h1>
@@ -53,7 +53,7 @@ export function Run({ saga, id }: { saga: Kind; id: string }) {
               </h1>
               <Phase status={status} />
             </div>
-            <Actions saga={saga} status={status} stored={value} onDone={run.reload} />
+            <Actions saga={saga} status={status} stored={value} tag={tag} onDone={run.reload} />
             {status.cause && <p class="notice warning">Cause: {status.cause}</p>}
             {status.uncompensated && <p class="notice critical">These steps were not compensated: {status.uncompensated.join(", ")}.</p>}
             {problem && <p class="notice critical">The data cannot be shown: {problem}</p>}
@@ -73,7 +73,15 @@ export function Run({ saga, id }: { saga: Kind; id: string }) {
   );
 }
 
-function Actions({ saga, status, stored, onDone }: { saga: Kind; status: Status; stored: Stored | undefined; onDone: () => void }) {
+interface ActionsProps {
+  saga: Kind;
+  status: Status;
+  stored: Stored | undefined;
+  tag: string;
+  onDone: () => void;
+}
+
+function Actions({ saga, status, stored, tag, onDone }: ActionsProps) {
   const [open, setOpen] = useState<Action>();
   if (!useConfig().changes || (status.ended && !open)) return null;
   const send: Send = (more) => post("api/run", { kind: saga.name, key: status.id, action: open, ...more }).finally(onDone);
@@ -92,7 +100,7 @@ function Actions({ saga, status, stored, onDone }: { saga: Kind; status: Status;
       {isRunning && !status.reached_pivot && button("cancel", "Cancel", "danger")}
       {button("abandon", "Abandon", "danger")}
       {open === "repair" ? (
-        stored && <Repair {...common} stored={stored} />
+        stored && <Repair {...common} stored={stored} tag={tag} />
       ) : open === "signal" ? (
         <Signal {...common} sent={Object.keys(stored?.signals ?? {})} />
       ) : (

@@ -75,7 +75,13 @@ func (c *customer) Credit(ctx context.Context, cents int64) (sum int64, err erro
 	return sum, err
 }
 
+// Stubborn is a name for which Rename hangs for two minutes, whatever its context says.
+const Stubborn = "stubborn"
+
 func (c *customer) Rename(ctx context.Context, name string) error {
+	if name == Stubborn {
+		time.Sleep(2 * time.Minute)
+	}
 	c.name.Value = name
 	return c.name.Save(ctx)
 }

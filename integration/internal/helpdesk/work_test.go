@@ -44,6 +44,10 @@ func TestAPausedRunIsRepaired(t *testing.T) {
 		type run struct {
 			Status struct{ Paused bool }
 			Steps  []string
+			Record struct{ Tag string }
+		}
+		repair := func(id, data string) string {
+			return order(id, "repair", fmt.Sprintf(`,"data":%s,"tag":%q`, data, get[run](r, "run?kind=saga:refund&key="+id).Record.Tag))
 		}
 		for _, id := range []string{"a", "b", "c", "d"} {
 			r.post("run", order(id, "start", `,"data":{"account":""}`))
@@ -56,12 +60,19 @@ func TestAPausedRunIsRepaired(t *testing.T) {
 		require.Equal(t, []string{"pay", "confirmed"}, paused.Steps)
 
 		for _, id := range []string{"a", "b", "c"} {
-			require.Contains(t, r.expect(http.StatusBadRequest, "run", order(id, "repair", `,"data":{}`)), "account")
-			r.post("run", order(id, "repair", `,"data":{"account":"DE1"}`))
+			require.Contains(t, r.expect(http.StatusBadRequest, "run", repair(id, `{}`)), "account")
+			stale := repair(id, `{"account":"stale"}`)
+			require.NoError(t, Refund.At(r, id).Repair(r.ctx, Payout{"of a colleague"}))
+			r.expect(http.StatusConflict, "run", stale)
+			require.NoError(t, Refund.At(r, id).Repair(r.ctx, Payout{}))
+			current := repair(id, `{"account":"DE1"}`)
+			r.post("run", order(id, "resume", ""))
+			time.Sleep(time.Minute) // A failed retry is no conflict.
+			r.post("run", current)
 			r.post("run", order(id, "signal", `,"signals":{"confirmed":true}`))
 			require.Equal(t, Payout{"DE1"}, must(Refund.At(r, id).Wait(r.ctx)))
 		}
-		r.expect(http.StatusBadRequest, "run", order("a", "repair", `,"data":{"account":"late"}`))
+		r.expect(http.StatusBadRequest, "run", repair("a", `{"account":"late"}`))
 		r.post("run", order("d", "cancel", ""))
 		_, err := Refund.At(r, "d").Wait(r.ctx)
 		require.ErrorAs(t, err, new(*txn.Failure))

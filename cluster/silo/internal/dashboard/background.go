@@ -96,7 +96,7 @@ func (q *request) cancelReminder() (any, error) {
 	}
 	q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
 	ref, method := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key), q.Kinds[r.Kind].Grain().Method(k.Method(r.State).Number)
-	return struct{}{}, explained(wire.ClearReminder(q.ctx, ref, method))
+	return q.inTime(func() (any, error) { return struct{}{}, explained(wire.ClearReminder(q.ctx, ref, method)) })
 }
 
 // letters serves GET /letters?after=NEXT.

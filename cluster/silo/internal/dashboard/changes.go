@@ -9,9 +9,11 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -25,7 +27,7 @@ func (q *request) put() (any, error) {
 	if err := q.decode(&r); err != nil {
 		return nil, err
 	}
-	from := q.audit("put", r.Kind, r.Key, "state", r.State, "was", r.Tag)
+	from := q.auditRow("put", r)
 	return outcomeOf(q.admin.Put(q.ctx, from, r))
 }
 
@@ -35,7 +37,7 @@ func (q *request) remove() (any, error) {
 	if err := q.decode(&r); err != nil {
 		return nil, err
 	}
-	q.audit("remove", r.Kind, r.Key, "was", r.Tag)
+	q.auditRow("remove", r)
 	if q.Kinds[r.Kind].Files() == nil {
 		return outcomeOf(q.admin.RemoveEntry(q.ctx, r))
 	}
@@ -48,6 +50,20 @@ func (q *request) remove() (any, error) {
 		return nil, errConflict
 	}
 	return records.Done{Outcome: records.Replaced}, explained(err)
+}
+
+// auditRow is audit for a row. It names the state, the key of a map's entry, or the element of a set.
+func (q *request) auditRow(action string, r records.Record) actor.Peer {
+	if r.Is != records.IsEntry {
+		return q.audit(action, r.Kind, r.Key, "state", r.State, "was", r.Tag)
+	}
+	var entry map[string]json.RawMessage
+	_ = json.Unmarshal(r.Value, &entry) // The change reports a malformed entry.
+	name := entry["key"]
+	if h := records.HostedAt(q.Engine, r.Kind); h != nil && hasEntries(h.Kind) && h.Value().Type().Lattice != "Map" {
+		name = entry["value"]
+	}
+	return q.audit(action, r.Kind, r.Key, "entry", string(name), "was", r.Tag)
 }
 
 func outcomeOf(d records.Done) (any, error) {
@@ -75,17 +91,52 @@ type callResult struct {
 	IsCut  bool            `json:"isCut,omitempty"`
 }
 
+type callOrder struct {
+	Kind, Method string
+	Key          text
+	Args         json.RawMessage
+}
+
 // call serves POST /call.
 func (q *request) call() (any, error) {
-	var c struct {
-		Kind, Method string
-		Key          text
-		Args         json.RawMessage
-	}
+	var c callOrder
 	if err := q.decode(&c); err != nil {
 		return nil, err
 	}
 	q.audit("call", c.Kind, string(c.Key), "method", c.Method)
+	if err := q.checkKey(c.Kind, c.Key); err != nil {
+		return nil, err
+	}
+	return q.inTime(func() (any, error) { return q.invoke(c) })
+}
+
+// checkKey applies Config.MaxKey. What is stored under a longer key could be neither edited nor erased.
+func (q *request) checkKey(kind string, key text) error {
+	if err := grainhost.CheckKey(wire.NewID(kind, string(key)), q.admin.Hosts.Grains.MaxKey); err != nil {
+		return wrong(err)
+	}
+	return nil
+}
+
+// inTime returns what a call of a grain returns, unless that outlasts the request's context. A grain of this silo may run on its
+// caller's goroutine, and may ignore the context. The goroutine then ends with the grain's turn.
+func (q *request) inTime(call func() (any, error)) (any, error) {
+	var answer any
+	ended := make(chan error, 1) // Nobody may be left to receive.
+	go func() {
+		var err error
+		answer, err = call()
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		return answer, err
+	case <-q.ctx.Done():
+		return nil, explained(fmt.Errorf("the grain has not answered: %w: %w", q.ctx.Err(), wire.ErrUnknown))
+	}
+}
+
+func (q *request) invoke(c callOrder) (any, error) {
 	var answer callResult
 	var err error
 	elements := []json.RawMessage{}

@@ -14,6 +14,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/api"
@@ -48,6 +51,8 @@ type Config struct {
 	Admin func() (*operations.Admin, error)
 	// Who names the sender of a request, for the log.
 	Who func(*http.Request) string
+
+	shared *singleflight.Group // lets concurrent readers share one round of requests to the silos
 }
 
 const (
@@ -65,6 +70,7 @@ type setting struct {
 
 // New returns the handler of the paths below /live/api.
 func New(c Config) http.Handler {
+	c.shared = new(singleflight.Group)
 	open := setting{isOn: true}
 	values := setting{c.Values, "Keys and values may be personal data. Set Config.Live.Values or LIVE_VALUES to see them here"}
 	requests := setting{c.Requests, "The request log is off. Set Config.Live.Requests or LIVE_REQUESTS on all silos"}
@@ -105,6 +111,8 @@ type request struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
+	// change is the log of the change that the request makes. It is nil until audit.
+	change *slog.Logger
 }
 
 // written is the answer of a route that has written the response itself.
@@ -128,6 +136,7 @@ func (c *Config) serve(w http.ResponseWriter, r *http.Request, needs setting, se
 	} else if q.admin, err = c.Admin(); err == nil {
 		answer, err = serve(q)
 	}
+	q.auditOutcome(err)
 	if err != nil {
 		http.Error(w, err.Error(), statusOf(err))
 	} else if _, done := answer.(written); !done {
@@ -189,12 +198,32 @@ func (q *request) decode(into any) error {
 	return nil
 }
 
-// audit logs a change before it can take effect, and returns its author.
-func (q *request) audit(action, kind, key string, more ...any) actor.Peer {
+// longestLogged bounds each text in the log, because none has been checked yet.
+const longestLogged = 1024
+
+// audit logs a change before it can take effect, and returns its author. more has pairs of names and texts.
+func (q *request) audit(action, kind, key string, more ...string) actor.Peer {
 	from := actor.Peer{Addr: q.r.RemoteAddr, Principal: q.Who(q.r)}
-	q.Log.InfoContext(sparse.Always(q.ctx), "an administrator makes a change on the dashboard",
-		append([]any{"action", action, "kind", kind, "key", key, "principal", from.Principal, "from", from.Addr}, more...)...)
+	var attrs []any
+	for _, s := range append([]string{"action", action, "kind", kind, "key", key, "principal", from.Principal, "from", from.Addr}, more...) {
+		attrs = append(attrs, wire.Cut(s, longestLogged))
+	}
+	q.change = q.Log.With(attrs...)
+	q.change.InfoContext(sparse.Always(q.ctx), "an administrator makes a change on the dashboard")
 	return from
+}
+
+// auditOutcome logs how a change has ended. It leaves out the error, which may quote values.
+func (q *request) auditOutcome(err error) {
+	if q.change == nil {
+		return
+	}
+	outcome := "done"
+	if err != nil {
+		byStatus := map[int]string{http.StatusBadRequest: "refused", http.StatusConflict: "conflict", http.StatusGatewayTimeout: "unknown"}
+		outcome = cmp.Or(byStatus[statusOf(err)], "failed")
+	}
+	q.change.InfoContext(sparse.Always(q.ctx), "a change on the dashboard has ended", "outcome", outcome)
 }
 
 // kind returns a grain, a variable or a saga, and a reader that knows it.

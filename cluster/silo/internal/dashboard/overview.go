@@ -21,9 +21,9 @@ type gap struct {
 	Reason string `json:"reason"`
 }
 
-// gather asks all silos at once, and returns their reports by address.
+// gather asks all silos at once, and returns their reports by address. It outlasts the request, because others may share the answer.
 func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap) {
-	ctx, cancel := context.WithTimeout(q.ctx, live.Patience)
+	ctx, cancel := context.WithTimeout(q.Life, live.Patience)
 	defer cancel()
 	reports, gaps := map[string]*activity.Report{}, []gap{}
 	var mu sync.Mutex
@@ -50,6 +50,11 @@ func (q *request) gather(r records.Request) (map[string]*activity.Report, []gap)
 
 // history serves GET /history.
 func (q *request) history() (any, error) {
+	answer, err, _ := q.shared.Do("history", q.sumHistory)
+	return answer, err
+}
+
+func (q *request) sumHistory() (any, error) {
 	reports, gaps := q.gather(records.Request{History: true})
 	var all []activity.Period
 	for _, r := range reports {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -57,6 +58,7 @@ type runDetails struct {
 	// Steps are those of the run's version, in their order. They are missing if this silo's build lacks that version.
 	Steps []string `json:"steps,omitempty"`
 	// Record is as siloctl get shows it. Its value has the steps that are "done", the one that has "failed", "data" and "signals".
+	// Its tag is for a repair.
 	Record records.Record `json:"record"`
 }
 
@@ -80,7 +82,15 @@ func (q *request) run() (any, error) {
 		}
 	}
 	err = q.loadWhole(q.ctx, &d.Record)
+	d.Record.Tag = tagOfRun(d.Record)
 	return d, err
+}
+
+// tagOfRun names the values that a repair replaces, and how far the run has come. A retry that fails again does not change it.
+func tagOfRun(r records.Record) string {
+	var run struct{ Data, Signals, Done, Rounds json.RawMessage }
+	_ = json.Unmarshal(r.Value, &run) // A run that is missing or unreadable has no values.
+	return records.TagOf(fmt.Appendf(nil, "%q", run))
 }
 
 type runOrder struct {
@@ -91,6 +101,8 @@ type runOrder struct {
 	// Data is for start and repair. Signals has one signal to send, or those to repair.
 	Data    json.RawMessage
 	Signals map[string]json.RawMessage
+	// Tag is that of the record on which a repair is based.
+	Tag string
 }
 
 // controlRun serves POST /run.
@@ -109,8 +121,11 @@ func (q *request) controlRun() (any, error) {
 	switch o.Action {
 	case "repair":
 		r.Method, err = "resume", q.repair(run, o)
-	case "start": // Start would succeed, and ignore the data.
-		if _, err = run.Status(q.ctx); err == nil {
+	case "start":
+		if err := q.checkKey(o.Kind, o.Key); err != nil {
+			return nil, err
+		}
+		if _, err = run.Status(q.ctx); err == nil { // Start would succeed, and ignore the data.
 			err = wrongf("a run with this id exists already. Choose another id")
 		} else if errors.Is(err, txn.ErrNoRun) {
 			err = nil
@@ -138,8 +153,17 @@ func (q *request) roundOf(o runOrder, signal string) (int64, error) {
 	return max(run.Rounds[signal], 1), err
 }
 
-// repair first encodes all values, so that a mistake changes nothing.
+var errRunChanged = failure{errors.New("the run has changed since you began the repair, so nothing was saved. Close this dialog, look at the run, and try again"), http.StatusConflict}
+
+// repair first checks the tag and encodes all values, so that a mistake changes nothing. The check and the writes are not atomic.
 func (q *request) repair(run txn.Run[wire.Encoded], o runOrder) error {
+	present := records.Record{Kind: o.Kind, Key: string(o.Key)}
+	if err := q.loadWhole(q.ctx, &present); err != nil {
+		return err
+	}
+	if o.Tag != tagOfRun(present) {
+		return errRunChanged
+	}
 	reader, err := q.admin.Reader()
 	if err != nil {
 		return err
