@@ -14,12 +14,13 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/internal/backfill"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -189,14 +190,15 @@ func (s *Judge) keepCopy(k builds.Known) error {
 }
 
 // NoteWrites hears of each decision of ledger 0, and of a restore by nil. The ledger is locked meanwhile, so it only sets
-// signals: written for ByLedger, and changed for Record.Tend. Any record of silos sets changed, because the copy also has
-// the progress of the backfills.
+// signals: written for ByLedger, and changed for Record.Tend. Tend decodes all schemas each time, so only what the copy
+// has sets changed: the record of builds, and the progress of the backfills.
 func (s *Judge) NoteWrites(writes []commit.Write) {
 	for i := range writes {
-		if key := &writes[i].Key; ledgers.IsOwnRecord(*key) {
-			if *key == builds.Key {
-				s.written.Store(true)
-			}
+		switch key := &writes[i].Key; {
+		case *key == builds.Key:
+			s.written.Store(true)
+			lifetime.Signal(s.changed)
+		case key.State == wire.PlaceState && key.Grain.Kind() == backfill.RecordsKind:
 			lifetime.Signal(s.changed)
 		}
 	}
