@@ -178,7 +178,7 @@ func (s *Store) change(ctx context.Context, record *known, f func(*bucket) bool)
 			return err
 		}
 		b.expire() // an entry that f has released
-		record.value = b.append(nil)
+		record.value = b.append(make([]byte, 0, len(record.value)+2*entryBytes))
 		record.Version, err = s.ledger.Blocks.Write(ctx, []commit.Read{record.Read}, []commit.Write{{Key: record.Key, Value: record.value}})
 		if !errors.Is(err, host.ErrStale) {
 			return err

@@ -24,7 +24,7 @@ func recordOf(name string) int { return int(name[0])<<8 | int(name[1]) }
 
 // hash returns 16 bytes. All builds must compute it alike.
 func hash(parts ...string) string {
-	var b []byte
+	b := make([]byte, 0, 256) // on the stack
 	for _, part := range parts {
 		b = wire.AppendText(b, part)
 	}

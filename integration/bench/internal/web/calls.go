@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,7 +19,8 @@ var loads = []struct{ name, method, body string }{
 		`"cards":[{"owner":"alice","title":"pack","open":true},{"owner":"bob","title":"ship","open":false}],"counts":{"bottles":6}}}`},
 }
 
-// calls compares Silo.API with handwritten handlers. Both are in one silo, so no hop between silos hides their cost.
+// calls compares Silo.API with handwritten handlers, and calls with an idempotency key with those without. All are in one
+// silo, so no hop between silos hides their cost.
 func (r *run) calls(ctx context.Context) error {
 	server, err := child.SpawnRole(ctx, siloRole, "", "", "")
 	if err != nil {
@@ -32,38 +35,56 @@ func (r *run) calls(ctx context.Context) error {
 		Title: "JSON calls", Columns: report.Row{"argument", "handler", "calls/s", "processor of the silo for each"},
 		Notes: []string{fmt.Sprintf("%d connections of another process, each to its own grain. Medians of %d rounds, in turns. Only Silo.API asks rules and counts quotas.", callers, rounds)},
 	}
+	var failed error
+	rival := func(path, method, body string, keyed bool) func() report.Cost {
+		call := func(n int) { failed = cmp.Or(failed, callAll(ctx, server.Ready+path, method, body, keyed, n)) }
+		call(20) // to warm up
+		return func() report.Cost {
+			before, _ := server.CPU()
+			cost := report.Timed(callers*each, func() { call(each) })
+			after, _ := server.CPU()
+			cost.CPU = float64(after-before) / float64(callers*each)
+			return cost
+		}
+	}
+	compare := func(load string, names []string, rivals ...func() report.Cost) ([]report.Costs, error) {
+		costs, err := report.Alternate(ctx, rounds, rivals...)
+		for i, c := range costs {
+			section.Rows = append(section.Rows, report.Row{load, names[i], report.Number(1e9 / c.Median(report.Time)), report.Nanos(c.Median(report.CPU))})
+		}
+		return costs, cmp.Or(err, failed)
+	}
 	for _, load := range loads {
-		var failed error
-		rival := func(prefix string) func() report.Cost {
-			failed = cmp.Or(failed, callAll(ctx, server.Ready+prefix, load.method, load.body, 20)) // to warm up
-			return func() report.Cost {
-				before, _ := server.CPU()
-				cost := report.Timed(callers*each, func() { failed = cmp.Or(failed, callAll(ctx, server.Ready+prefix, load.method, load.body, each)) })
-				after, _ := server.CPU()
-				cost.CPU = float64(after-before) / float64(callers*each)
-				return cost
-			}
-		}
-		costs, err := report.Alternate(ctx, rounds, rival("/own"), rival("/api"))
-		if err := cmp.Or(err, failed); err != nil {
+		costs, err := compare(load.name, []string{"handwritten", "Silo.API"},
+			rival("/own/grains/web.Room", load.method, load.body, false), rival("/api/grains/web.Room", load.method, load.body, false))
+		if err != nil {
 			return err
-		}
-		for i, name := range []string{"handwritten", "Silo.API"} {
-			section.Rows = append(section.Rows, report.Row{load.name, name, report.Number(1e9 / costs[i].Median(report.Time)), report.Nanos(costs[i].Median(report.CPU))})
 		}
 		r.AtLeast("JSON call ÷ handwritten handler, "+load.name, report.Ratio(costs[0], costs[1], report.Time), 0.7)
 	}
+	deposit := func(keyed bool) func() report.Cost {
+		return rival("/api/grains/web.Account", "Deposit", `{"amount":1}`, keyed)
+	}
+	costs, err := compare("a transaction", []string{"Silo.API", "with an idempotency key"}, deposit(false), deposit(true))
+	if err != nil {
+		return err
+	}
+	r.Figure("CPU of a call with an idempotency key ÷ without (goal: 1.3)", report.Ratio(costs[1], costs[0], report.CPU))
 	r.Sections = append(r.Sections, section)
 	return nil
 }
 
-func callAll(ctx context.Context, base, method, body string, each int) error {
+// callAll has each caller call its own grain of a kind. If keyed is set, each call has a new idempotency key.
+func callAll(ctx context.Context, kindURL, method, body string, keyed bool, each int) error {
 	var all errgroup.Group
 	for i := range callers {
-		url := fmt.Sprintf("%s/grains/web.Room/%d/%s", base, i, method)
+		url := fmt.Sprintf("%s/%d/%s", kindURL, i, method)
 		all.Go(func() (err error) {
-			for n := 0; n < each && err == nil; n++ {
-				_, err = post(ctx, url, "", body)
+			for n, key := 0, ""; n < each && err == nil; n++ {
+				if keyed {
+					key = strconv.FormatUint(rand.Uint64(), 36)
+				}
+				_, err = post(ctx, url, key, body)
 			}
 			return err
 		})
