@@ -31,6 +31,9 @@ import (
 //     cannot follow a view. Operators start only when somebody reads their view, but a failed one is tried again about
 //     once a minute. A source that has refused a change of a variable lacks it, and is a trouble, until it starts again.
 //   - migration: A backfill or a move of states fails, as a whole or for some values.
+//   - transaction: For 15 seconds, older transactions have aborted at least ten retries per second on one silo, and at least
+//     half as many retries as first attempts. The name is a kind that the aborted attempts have called. It ends about ten
+//     seconds after the contention. Transactions that a client coordinates itself are not counted.
 //   - timer: The last tick has failed.
 //   - service: A silo.Service fails again and again, within ten minutes each time.
 //   - silo: Its clock is more than a second off, its disk does not answer, another silo has ended because its disk
@@ -50,8 +53,8 @@ import (
 //     two regions differ by more than two seconds, the log for other regions has reached 80 % of its bound, a global variable
 //     is in no build or has conflicting schemas, or an erasure of another region cannot be carried out.
 type Trouble struct {
-	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, timer, service, silo, network,
-	// zone or region.
+	// Area is stream, provider, reminder, durable call, dead letter, saga, process, view, migration, transaction, timer, service,
+	// silo, network, zone or region.
 	// Name is the declared name of what fails.
 	Area string `json:"area"`
 	Name string `json:"name"`

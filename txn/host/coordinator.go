@@ -485,7 +485,7 @@ func (x *execution) answered(v commit.Verdict) error {
 // opener's turn up and gets it back, so that an older block which waits for the turn can go on.
 func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	x.tries++
-	x.counts.again.Add(1)
+	x.noteRetry()
 	x.after = max(x.after, v.After)
 	over := func(err error) error {
 		return fmt.Errorf("atomic block %v, after %d tries, the last ended by %w: %w: %w", x.id, x.tries, v.Err, wire.ErrAborted, err)

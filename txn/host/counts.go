@@ -11,7 +11,10 @@ type Counts struct {
 	InLane    uint64 // attempts that ran one after another, because blocks collided
 }
 
-type counts struct{ committed, aborted, unknown, again atomic.Uint64 }
+type counts struct {
+	committed, aborted, unknown, again atomic.Uint64
+	contention                         contention
+}
 
 // Counts returns the counts since the coordinator began.
 func (c *Coordinator) Counts() Counts {
