@@ -182,7 +182,8 @@
 //   - Once a second, and after a failed heartbeat, a request repeats what is committed. It finds a broken connection, and
 //     informs a follower that has restarted.
 //
-// Followers learn of a commit with the next batch. With [Config.Prompt] the leader tells them at once if no batch waits.
+// Followers learn of a commit with the next batch. With [Config.Prompt] the leader tells them at once if no batch waits
+// or is expected ([Group.Expect]).
 // Silos set that for the membership log and ledger 0. No call waits for the followers of other ledgers.
 //
 // # Distant followers

@@ -18,7 +18,20 @@ type commit struct {
 }
 
 // commits has the last commit that followers are to hear of. The zero value is ready.
-type commits struct{ atomic.Pointer[commit] }
+type commits struct {
+	atomic.Pointer[commit]
+	coming atomic.Pointer[func() bool] // see Group.Expect
+}
+
+// Expect tells a group with Config.Prompt how to find out that entries are about to be proposed. While coming returns true,
+// their batch carries the last commit to the followers, and no separate request does. If they fail to come, followers learn
+// of the commit after Config.CommitLag. coming must return at once.
+func (g *Group) Expect(coming func() bool) { g.net.commits.coming.Store(&coming) }
+
+func (c *commits) isBatchComing() bool {
+	coming := c.coming.Load()
+	return coming != nil && (*coming)()
+}
 
 func (c *commits) last() *commit {
 	if c.Load() == nil {

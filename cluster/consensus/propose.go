@@ -279,7 +279,7 @@ func (q *queue) settle(b *batch, out outcome, err error) {
 	}
 	q.inFlight = slices.Delete(q.inFlight, at, at+1)
 	// No further batch will carry this commit to the followers, so tell them now (prompt.go).
-	if err == nil && len(q.waiting) == 0 && q.commits != nil && tuning.Get().TellCommits {
+	if err == nil && len(q.waiting) == 0 && q.commits != nil && !q.commits.isBatchComing() && tuning.Get().TellCommits {
 		q.commits.announce(out.term, out.index)
 	}
 	q.mu.Unlock()

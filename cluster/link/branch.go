@@ -54,8 +54,12 @@ type Branch struct {
 
 // NewBranch returns the branch of a block that was begun elsewhere.
 func NewBranch(h commit.Holder, coordinator string) *Branch {
-	b := &Branch{Holder: h, Coordinator: coordinator}
-	b.mu = &b.own
+	both := new(struct {
+		Branch
+		room [1]commit.Record // most calls have one
+	})
+	b := &both.Branch
+	b.Holder, b.Coordinator, b.mu, b.records.All = h, coordinator, &b.own, both.room[:0]
 	return b
 }
 

@@ -66,6 +66,8 @@ func (p *Proposal) fail(err error) {
 type proposalQueue struct {
 	// to is the silo that led when it answered last, if it knows OpProposeAll. While it is nil, each entry travels alone.
 	to atomic.Pointer[LeaderAt]
+	// gathers says that waiting is not empty.
+	gathers atomic.Bool
 
 	// Guarded by senders.mu.
 	waiting    []*Proposal
@@ -121,6 +123,7 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal {
 		q.waiting = make([]*Proposal, 0, q.lastBatch+q.lastBatch/2+1)
 	}
 	q.waiting, q.bytes = append(q.waiting, p), q.bytes+len(p.Entry)
+	q.gathers.Store(true)
 	switch {
 	case q.sent == 0, tuning.Get().GatherTime == 0:
 		l.flush(ledger)
@@ -136,6 +139,9 @@ func (l *Leader) Submit(r *LeaderRequest) *Proposal {
 // TakesAll says whether the leader of ledger 0 has said that it knows OpProposeAll, and with it OpForgo. It is false with
 // several ledgers: OpForgo reaches only one.
 func (l *Leader) TakesAll() bool { return l.Ledgers.Count == 0 && l.proposalQueues[0].to.Load() != nil }
+
+// Gathers says whether entries for a ledger are waiting here. They leave within the tuning GatherTime.
+func (l *Leader) Gathers(ledger int) bool { return l.proposalQueues[ledger].gathers.Load() }
 
 // Stop ends all proposals, and waits for that. Later ones are not executed. Do is not affected.
 func (l *Leader) Stop() {
@@ -158,6 +164,7 @@ func (q *proposalQueue) take() []*Proposal {
 		q.flushTimer.Stop()
 	}
 	q.waiting, q.bytes, q.lastBatch = nil, 0, len(all)
+	q.gathers.Store(false)
 	q.sent++
 	return all
 }

@@ -677,8 +677,9 @@ func takeOperation(b []byte, v *Operation, c decoding) (err error) {
 			x, err = c.kind(f)
 			v.Variable = wire.NewID(x, v.Variable.Key())
 		case 2:
-			_, raw := f.Raw()
-			v.Variable = wire.NewID(v.Variable.Kind(), string(raw))
+			var x string
+			x, err = c.key(f)
+			v.Variable = wire.NewID(v.Variable.Kind(), x)
 		case 3:
 			_, raw := f.Raw()
 			v.Op = []byte(raw)

@@ -140,7 +140,7 @@ const DeleteFormat = formatV6
 //
 //pb:options given=decoding
 type Operation struct {
-	Variable wire.ID `pb:"1=Kind,get=c.kind 2=Key"`
+	Variable wire.ID `pb:"1=Kind,get=c.kind 2=Key,get=c.key"`
 	Op       []byte  `pb:"3"`
 	// At is up to which position of the log the replica that prepared the operation had applied what blocks did to
 	// variables.

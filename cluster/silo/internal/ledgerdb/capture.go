@@ -81,6 +81,9 @@ func firstKey(keys *keyTree, from btreemap.LowerBound[commit.StateKey]) (first c
 
 // entry returns what one of u.keys had at the moment of the capture.
 func (c *captured) entry(u unwritten, k commit.StateKey) entry {
+	if u.replaced == nil { // the generation was sealed before
+		return u.entries[k]
+	}
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
 	if old, changed := u.replaced[k]; changed {

@@ -62,6 +62,7 @@ func NewLeaders(c LeadersConfig) *Leaders {
 	s.Link = &link.Leader{
 		Peers: c.Self.Peers.With(link.ServicePropose), Self: c.Self.ID, Local: s.Lead, Hint: c.Ledgers.ledgerLeader, Ledgers: c.Ledgers.Layout, HintOf: c.Ledgers.leaderOf,
 	}
+	c.Ledgers.LedgerLog.Expect(func() bool { return s.Link.Gathers(0) })
 	return s
 }
 
