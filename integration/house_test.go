@@ -355,6 +355,7 @@ var house = []struct {
 	{path: "integration/bench/internal/channels"},
 	{path: "integration/bench/clients"},
 	{path: "integration/bench/internal/pokes"},
+	{path: "integration/bench/internal/shopsilo"},
 	{path: "integration/internal/shop"},
 	{path: "integration/internal/errands"},
 	{path: "integration/internal/uneven"},

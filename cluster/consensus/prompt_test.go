@@ -40,3 +40,30 @@ func TestACommitIsToldWithinItsTermAndWhatWasCompared(t *testing.T) {
 	}
 	require.Equal(t, []uint64{8, 7, 5, 5}, []uint64{raised(3, 9), raised(3, 7), raised(2, 9), raised(4, 9)})
 }
+
+func TestAnExpectedBatchCarriesTheCommit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTrio(t, 3, func(cfg *Config) {
+			cfg.Beat, cfg.Prompt, cfg.CommitLag = 100*time.Millisecond, true, 20*time.Millisecond
+		})
+		l := c.leader()
+		applied := func() (sum uint64) {
+			synctest.Wait()
+			for _, g := range c.groups {
+				sum += g.AppliedIndex()
+			}
+			return sum
+		}
+		time.Sleep(time.Second)
+		for _, g := range c.groups {
+			g.Expect(func() bool { return true })
+		}
+		c.propose(l, "first")
+		require.EqualValues(t, 1, applied(), "only the leader knows of the commit")
+		c.propose(l, "second")
+		require.EqualValues(t, 2+1+1, applied())
+		time.Sleep(100 * time.Millisecond)
+		require.EqualValues(t, 3*2, applied(), "the expected batch has not come")
+	})
+}

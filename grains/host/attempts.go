@@ -36,14 +36,8 @@ type attemptTable struct {
 	cachedBytes int  // of the values that snapshot reads have cached; at most cacheBytes
 
 	spare []*attempt // cleared, and used again while they are in the processor's caches
-
-	// Most records have one read and one write. Those are cut from these slices, many from one allocation.
-	reads  []commit.Read
-	writes []commit.Write
+	parts recordParts
 }
-
-// partsAtOnce is the size of attemptTable.reads and attemptTable.writes.
-const partsAtOnce = 16
 
 // maxSpareAttempts bounds attemptTable.spare.
 const maxSpareAttempts = 256
@@ -206,15 +200,7 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 				return errTwoVersions
 			}
 		}
-		if len(rec.Reads) > 0 {
-			rec.Reads = append(slices.Clip(rec.Reads), r)
-			return nil
-		}
-		if len(p.reads) == 0 {
-			p.reads = make([]commit.Read, partsAtOnce)
-		}
-		p.reads[0] = r
-		rec.Reads, p.reads = p.reads[:1:1], p.reads[1:]
+		rec.Reads = addPart(&p.parts.reads, rec.Reads, r)
 		return nil
 	})
 }
@@ -222,12 +208,8 @@ func (p *attemptTable) read(a commit.Attempt, at *activation, r commit.Read) err
 // wrote notes the attempt's new value of a state.
 func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) error {
 	return p.change(a, at, func(rec *commit.Record) error {
-		if len(rec.Writes) == 0 && len(w.Value) < commit.PatchFrom { // its neighbours keep the value in memory
-			if len(p.writes) == 0 {
-				p.writes = make([]commit.Write, partsAtOnce)
-			}
-			p.writes[0] = w
-			rec.Writes, p.writes = p.writes[:1:1], p.writes[1:]
+		if len(rec.Writes) == 0 && len(w.Value) <= maxSharedPart {
+			rec.Writes = addPart(&p.parts.writes, nil, w)
 			return nil
 		}
 		writes := append([]commit.Write(nil), rec.Writes...) // records that were passed on are not changed
@@ -246,7 +228,11 @@ func (p *attemptTable) wrote(a commit.Attempt, at *activation, w commit.Write) e
 // operated notes an operation of the attempt on a variable.
 func (p *attemptTable) operated(a commit.Attempt, at *activation, o commit.Operation) error {
 	return p.change(a, at, func(rec *commit.Record) error {
-		rec.Ops = append(rec.Ops[:len(rec.Ops):len(rec.Ops)], o)
+		if len(o.Op) <= maxSharedPart {
+			rec.Ops = addPart(&p.parts.ops, rec.Ops, o)
+		} else {
+			rec.Ops = append(slices.Clip(rec.Ops), o)
+		}
 		return nil
 	})
 }

@@ -22,12 +22,12 @@ type Client struct{ Addr, Principal string }
 // clears the calling grain, the chain, the root of an outer call and the background work. It also makes the client the
 // coordinator of its block, and bounds the block's timestamp, which decides who wounds whom. A call that a silo has
 // forwarded keeps the origin that this silo gave it.
-func setOrigin(req *link.CallRequest, client *Client) {
+func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
 		req.By, req.Chain, req.Within, req.Background = view.Grant{}, nil, commit.Attempt{}, nil
 		req.Origin, req.Principal, req.Claims = link.OriginClient, client.Principal, nil
-		req.Values = req.Values.From(wire.Origin{Principal: client.Principal, Client: true, Direct: true})
+		req.Values = h.clientValues(req.Values, wire.Origin{Principal: client.Principal, Client: true, Direct: true})
 		if !req.Block.IsPlain() {
 			req.Coordinator, req.Block.Timestamp = client.Addr, req.Block.Bounded(time.Now())
 		}
@@ -38,6 +38,19 @@ func setOrigin(req *link.CallRequest, client *Client) {
 		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
 	req.Values = req.Values.WithClaims(req.Claims)
+}
+
+// clientValues is sent.From(o). Most clients send no values, and values never change. So the calls of a principal share them.
+func (h *Host) clientValues(sent *wire.Values, o wire.Origin) *wire.Values {
+	if sent != nil {
+		return sent.From(o)
+	}
+	last := h.lastClient.Load()
+	if last.Origin() != o {
+		last = sent.From(o)
+		h.lastClient.Store(last)
+	}
+	return last
 }
 
 // authorize asks Config.Authorize whether a client's call may run. Only the silo that has the grain asks, because another

@@ -77,7 +77,7 @@ func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, in
 		c.Answered = h.Blocks.Answered(c.Root.Client)
 	}
 	c.Here = func(root wire.BlockID, retry bool) (done bool, refused, err error) {
-		return h.callHere(ctx, c.By, to, inv, root, retry)
+		return h.callHere(ctx, by.callerGrant(), to, inv, root, retry)
 	}
 	if by != nil {
 		c.May = func() error { return by.mayContinue(ctx) }

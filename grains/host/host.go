@@ -180,6 +180,7 @@ type Host struct {
 	gates        gateShared
 	slotCalls    slotCalls
 	paused       atomic.Pointer[pause]
+	lastClient   atomic.Pointer[wire.Values] // see clientValues
 	attempts     attemptTable
 	lines        lines
 	endWaits     endWaits

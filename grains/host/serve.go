@@ -56,7 +56,7 @@ func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]by
 	if refusal := h.refuseLongKey(req, client); refusal != nil {
 		return refusal.Append(nil), nil
 	}
-	setOrigin(req, client)
+	h.setOrigin(req, client)
 	ctx = wire.WithValues(ctx, req.Values)
 	if req.Background != nil {
 		leave, ok := h.background.enter(req, len(payload), max(h.Calls/2, 1))

@@ -155,11 +155,13 @@ func (t *turn) Below(ctx context.Context) (context.Context, context.CancelCauseF
 		return context.WithCancelCause(ctx)
 	}
 	var above context.Context = uncancelled{t}
-	if w := actor.Watch(wire.BeforeValues(t.Context)); w != nil {
-		above = watched{uncancelled{t}, w}
+	w := &watched{uncancelled: uncancelled{t}, Watcher: actor.Watch(wire.BeforeValues(t.Context))}
+	if w.Watcher != nil {
+		above = w
 	}
 	inside, stop := context.WithCancelCause(above)
-	t.attempt.Store(&stop)
+	w.stop = stop
+	t.attempt.Store(&w.stop)
 	if err := t.isLost(); err != nil {
 		stop(err)
 	} else if t.marks.has(isOver) {
@@ -186,11 +188,12 @@ func (u uncancelled) Value(key any) any     { return u.value(key, u.Context) }
 type watched struct {
 	uncancelled
 	*actor.Watcher
+	stop context.CancelCauseFunc // of the attempt; here it needs no allocation of its own
 }
 
 var never = make(chan struct{})
 
-func (watched) Done() <-chan struct{} { return never }
+func (*watched) Done() <-chan struct{} { return never }
 
 type turnKey struct{}
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strconv"
 
 	"github.com/martinelli-go/martinelli/cluster"
@@ -88,7 +89,11 @@ func serveSilo(packages ...func() []grains.Kind) child.Role {
 		return rig.Serve(ctx, p, c, func(ctx context.Context, s *silo.Silo) error {
 			p.Tell(s.Addr())
 			if tuned {
-				return child.Answer(ctx, p, func(_ context.Context, choice string) (bool, error) { return true, tuning.Set(choice) })
+				return child.Answer(ctx, p, func(_ context.Context, choice string) (allocations uint64, _ error) {
+					var memory runtime.MemStats
+					runtime.ReadMemStats(&memory)
+					return memory.Mallocs, tuning.Set(choice)
+				})
 			}
 			return child.Answer(ctx, p, liveHeap)
 		})

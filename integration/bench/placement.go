@@ -1,17 +1,22 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
+	"github.com/martinelli-go/martinelli/integration/internal/releases"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
@@ -23,13 +28,13 @@ import (
 type placement struct {
 	*bench
 	txnPlan
-	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of baseRelease.
+	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of releases.Release.
 	spread, placed, alone, released *store
 }
 
 var placementBenchmark = report.Benchmark{
 	Name: "bench placement", Results: "placement.json",
-	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + baseRelease + "; four minutes. It requires -tags faults.",
+	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + releases.Release + "; four minutes. It requires -tags faults.",
 	Parts: func(r *report.Run) []report.Part {
 		p := &placement{bench: newBench(r), txnPlan: txnPlan{rounds: report.Plan(r, 7, 1), turn: 1500 * time.Millisecond, accounts: fullTxn.accounts}}
 		return []report.Part{
@@ -45,7 +50,7 @@ func (p *placement) open(ctx context.Context) (err error) {
 	if err := errors.Join(tuning.Set("LaneTime=0"), tuning.Set("")); err != nil { // fails in a build without the tag
 		return err
 	}
-	if err := p.buildRelease(ctx); err != nil {
+	if err := p.buildShopSilo(ctx); err != nil {
 		return err
 	}
 	p.Cleanup(func() {
@@ -63,8 +68,45 @@ func (p *placement) open(ctx context.Context) (err error) {
 	if p.alone, err = openStoreOf(ctx, p.Results, 1, tunedSilo(roleSilo, 0, "")); err != nil {
 		return err
 	}
-	p.released, err = openStoreOf(ctx, p.Results, silos, p.releasedSilo())
+	p.released, err = openStoreOf(ctx, p.Results, silos, rig.Program([]string{p.shopSilo(), child.Serve}, "silo"))
 	return err
+}
+
+func (p *placement) shopSilo() string { return filepath.Join(p.Results, "shopsilo-"+releases.Release) }
+
+// buildShopSilo builds the command shopsilo with the last release.
+func (p *placement) buildShopSilo(ctx context.Context) error {
+	const pkg = "./integration/bench/internal/shopsilo"
+	p.Say("building %s", releases.Release)
+	root, err := releases.Root()
+	if err != nil {
+		return err
+	}
+	if err := releases.Checkout(ctx, releases.Release, releases.Format, p.Dir); err != nil {
+		return err
+	}
+	to := filepath.Join(p.Dir, pkg)
+	if err := errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(filepath.Join(root, pkg)))); err != nil {
+		return err
+	}
+	return child.Build(ctx, p.Dir, pkg, p.shopSilo())
+}
+
+// counted is a load of purchases that also counts the allocations of the silos.
+func (p *placement) counted(s *store, name string) load {
+	return load{name, func(ctx context.Context) (trade, error) {
+		before, err := s.tuneAndCount(ctx, "")
+		if err != nil {
+			return trade{}, err
+		}
+		t, err := s.buy(ctx, peerClients, items, p.turn)
+		if err != nil {
+			return t, err
+		}
+		after, err := s.tuneAndCount(ctx, "")
+		t.allocations = float64(after-before) / float64(t.commits)
+		return t, cmp.Or(err, s.checkBooks(ctx))
+	}}
 }
 
 // compare lets loads take turns, after a turn that warms each up.
@@ -97,18 +139,22 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	all, err := p.compare(ctx, fmt.Sprintf("purchases of %d items by %d clients", items, peerClients), "purchases/s", []load{
 		p.alone.buying("one silo", peerClients, items, p.turn), peers[0], peers[1],
 		p.placed.buying("three silos, with the ledger", peerClients, items, p.turn),
-		p.spread.buying("three silos, spread", peerClients, items, p.turn),
-		p.released.buying("three silos of "+baseRelease, peerClients, items, p.turn),
+		p.counted(p.spread, "three silos, spread"),
+		p.counted(p.released, "three silos of "+releases.Release),
 	})
 	if err != nil {
 		return err
 	}
 	alone, postgres, standbys, placed, spread, released := all[0], all[1], all[2], all[3], all[4], all[5]
 	p.AtLeast("purchases, with the ledger ÷ spread (goal: 2.5)", faster(placed, spread), 1.4)
-	p.AtLeast("purchases, with the ledger ÷ PostgreSQL with two standbys (goal: 3)", faster(placed, standbys), 1.25)
-	p.AtMost("the same, p99", ratio(placed.samples(), standbys.samples(), p99), 1)
+	p.AtLeast("purchases, with the ledger ÷ PostgreSQL with two standbys (goal: 3)", faster(placed, standbys), 1.7)
+	p.AtLeast("purchases, spread ÷ PostgreSQL with two standbys (goal: 1.5)", faster(spread, standbys), 0.95)
+	p.AtMost("p99, with the ledger ÷ PostgreSQL with two standbys", ratio(placed.samples(), standbys.samples(), p99), 1)
 	p.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
-	p.AtLeast("purchases, spread ÷ "+baseRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
+	p.AtLeast("purchases, spread ÷ "+releases.Release+" (goal: 1)", faster(spread, released), leastOfRelease)
+	allocations := func(t trade) float64 { return t.allocations }
+	p.Figure("allocations per purchase, spread", spread.median(allocations))
+	p.AtMost("the same ÷ "+releases.Release+" (goal: 0.4)", spread.median(allocations)/released.median(allocations), 0.7)
 	p.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
 	return nil
 }
@@ -146,7 +192,7 @@ func (p *placement) transfers(ctx context.Context) error {
 			p.transferring(stores[i], name+", uniform", 0, ""), p.transferring(stores[i], name+", Zipf 1.5", skew, ""))
 	}
 	loads = append(loads, p.transferring(p.spread, "spread, Zipf 1.5", skew, ""),
-		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, baseRelease+", uniform", 0, ""))
+		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, releases.Release+", uniform", 0, ""))
 	all, err := p.compare(ctx, fmt.Sprintf("transfers without a plan, among %d accounts by %d clients", p.accounts, bankClients), "transfers/s", loads)
 	for i := 0; i < len(stores) && err == nil; i++ {
 		err = stores[i].checkAccounts(ctx, p.accounts)
@@ -160,7 +206,7 @@ func (p *placement) transfers(ctx context.Context) error {
 		p.AtMost(name+": Zipf 1.5, tries", 1+skewed.median(trade.aborts), 1.1)
 	}
 	p.Figure("spread: Zipf 1.5 ÷ uniform", faster(all[6], all[7]))
-	p.AtLeast("uniform transfers, spread ÷ "+baseRelease+" (goal: 1)", faster(all[7], all[8]), leastOfRelease)
+	p.AtLeast("uniform transfers, spread ÷ "+releases.Release+" (goal: 1.5)", faster(all[7], all[8]), 1.15)
 	return nil
 }
 

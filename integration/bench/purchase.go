@@ -76,31 +76,49 @@ func (s *store) discard() {
 
 // tune gives another choice of tunings to silos that tunedSilo has launched.
 func (s *store) tune(ctx context.Context, choice string) error {
+	_, err := s.tuneAndCount(ctx, choice)
+	return err
+}
+
+// tuneAndCount is tune, and returns how many allocations the silos have made so far. The command shopsilo answers it too.
+func (s *store) tuneAndCount(ctx context.Context, choice string) (allocations uint64, _ error) {
 	for _, p := range s.Silos {
-		if err := p.AskJSON(ctx, choice, new(bool), child.StartWithin); err != nil {
-			return err
+		var one uint64
+		if err := p.AskJSON(ctx, choice, &one, child.StartWithin); err != nil {
+			return 0, err
 		}
+		allocations += one
 	}
-	return nil
+	return allocations, nil
 }
 
 // trade lets clients buy from the first so many items for a while, and checks the books.
 func (s *store) trade(ctx context.Context, clients, among int, d time.Duration) (trade, error) {
-	t, err := s.load(ctx, clients, d, func(ctx context.Context, r *rand.Rand) (int64, error) {
-		return shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Buy(ctx, shop.ItemID(r.IntN(among)))
-	})
+	t, err := s.buy(ctx, clients, among, d)
 	if err != nil {
 		return t, err
 	}
+	return t, s.checkBooks(ctx)
+}
+
+// buy is trade without the check.
+func (s *store) buy(ctx context.Context, clients, among int, d time.Duration) (trade, error) {
+	t, err := s.load(ctx, clients, d, func(ctx context.Context, r *rand.Rand) (int64, error) {
+		return shop.GetWallet(s.client, shop.WalletID(r.IntN(wallets))).Buy(ctx, shop.ItemID(r.IntN(among)))
+	})
 	s.bought += t.commits
+	return t, err
+}
+
+func (s *store) checkBooks(ctx context.Context) error {
 	books, err := s.books(ctx)
 	if err != nil {
-		return t, fmt.Errorf("read the books: %w", err)
+		return fmt.Errorf("read the books: %w", err)
 	}
 	if err := books.check(); err != nil {
-		return t, fmt.Errorf("the run is thrown away: %w", err)
+		return fmt.Errorf("the run is thrown away: %w", err)
 	}
-	return t, nil
+	return nil
 }
 
 // split runs f(0) to f(n-1) in 64 goroutines.

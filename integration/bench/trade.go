@@ -26,6 +26,8 @@ type trade struct {
 	tries   int64         // of the commits: one each, and more where blocks got into each other's way
 	refused int64         // answered with an error that says that nothing happened
 	cpu     time.Duration // of the silos
+
+	allocations float64 // of the silos for each commit; 0 unless the load counts them
 }
 
 func (t trade) aborts() float64 { return float64(t.tries)/float64(t.commits) - 1 }
