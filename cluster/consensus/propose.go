@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"runtime"
 	"context"
 	"errors"
 	"slices"
@@ -105,6 +106,7 @@ type queue struct {
 
 	wake    chan struct{} // capacity 1: a pending wake covers all that came before it
 	stopped chan struct{}
+	busy    atomic.Bool // the last batch had several entries
 
 	mu       sync.Mutex
 	waiting  []*Pending
@@ -169,6 +171,7 @@ func (q *queue) run() {
 	for {
 		select {
 		case <-q.wake:
+			q.yield()
 			for q.step() {
 			}
 		case <-q.stopped:
@@ -229,6 +232,7 @@ func (q *queue) pack() *batch {
 		q.waiting = nil
 	}
 	q.inFlight = append(q.inFlight, b)
+	q.busy.Store(n > 1)
 	q.batches++
 	q.packed += uint64(n)
 	return b
@@ -266,7 +270,16 @@ func (q *queue) finish(b *batch, future raft.ApplyFuture) {
 		}
 	}
 	q.settle(b, out, err)
+	q.yield()
 	q.poke()
+}
+
+// yield lets runnable goroutines add their entries to the next batch, which costs every replica a sync however small it is.
+// A lone proposer does not wait for that.
+func (q *queue) yield() {
+	if q.busy.Load() {
+		runtime.Gosched()
+	}
 }
 
 // settle takes a batch out of flight, and gives each of its entries the outcome. Only the first call for a batch counts.

@@ -39,6 +39,7 @@ var placementBenchmark = report.Benchmark{
 		p := &placement{bench: newBench(r), txnPlan: txnPlan{rounds: report.Plan(r, 7, 1), turn: 1500 * time.Millisecond, accounts: fullTxn.accounts}}
 		return []report.Part{
 			{Measure: p.open},
+			{Name: "allocations", Measure: p.allocations},
 			{Name: "purchases", Measure: p.purchases},
 			{Name: "transfers", Measure: p.transfers},
 			{Name: "outage", Measure: p.outages},
@@ -92,6 +93,22 @@ func (p *placement) buildShopSilo(ctx context.Context) error {
 	return child.Build(ctx, p.Dir, pkg, p.shopSilo())
 }
 
+// allocations compares only two clusters. With more, each would be idle for long enough to pack its variables, and its turn
+// would count their unpacking.
+func (p *placement) allocations(ctx context.Context) error {
+	all, err := p.compare(ctx, "purchases whose allocations are counted", "purchases/s", []load{
+		p.counted(p.spread, "three silos, spread"), p.counted(p.released, "three silos of "+releases.Release),
+	})
+	if err != nil {
+		return err
+	}
+	spread, released := all[0], all[1]
+	allocations := func(t trade) float64 { return t.allocations }
+	p.Figure("allocations per purchase, spread", spread.median(allocations))
+	p.AtMost("the same ÷ "+releases.Release+" (goal: 0.4)", spread.median(allocations)/released.median(allocations), 0.7)
+	return nil
+}
+
 // counted is a load of purchases that also counts the allocations of the silos.
 func (p *placement) counted(s *store, name string) load {
 	return load{name, func(ctx context.Context) (trade, error) {
@@ -139,8 +156,8 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	all, err := p.compare(ctx, fmt.Sprintf("purchases of %d items by %d clients", items, peerClients), "purchases/s", []load{
 		p.alone.buying("one silo", peerClients, items, p.turn), peers[0], peers[1],
 		p.placed.buying("three silos, with the ledger", peerClients, items, p.turn),
-		p.counted(p.spread, "three silos, spread"),
-		p.counted(p.released, "three silos of "+releases.Release),
+		p.spread.buying("three silos, spread", peerClients, items, p.turn),
+		p.released.buying("three silos of "+releases.Release, peerClients, items, p.turn),
 	})
 	if err != nil {
 		return err
@@ -152,9 +169,6 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	p.AtMost("p99, with the ledger ÷ PostgreSQL with two standbys", ratio(placed.samples(), standbys.samples(), p99), 1)
 	p.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
 	p.AtLeast("purchases, spread ÷ "+releases.Release+" (goal: 1)", faster(spread, released), leastOfRelease)
-	allocations := func(t trade) float64 { return t.allocations }
-	p.Figure("allocations per purchase, spread", spread.median(allocations))
-	p.AtMost("the same ÷ "+releases.Release+" (goal: 0.4)", spread.median(allocations)/released.median(allocations), 0.7)
 	p.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
 	return nil
 }
