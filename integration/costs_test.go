@@ -49,8 +49,8 @@ func TestWhatAPurchaseCosts(t *testing.T) {
 		kinds []grains.Kind
 		most  costs
 	}{
-		"spread":          {shop.Grains(), costs{4.5, 3.2, 520}},
-		"with the ledger": {shop.WithLedger(), costs{0.1, 3.2, 430}},
+		"spread":          {shop.Grains(), costs{4.5, 3.2, 450}},
+		"with the ledger": {shop.WithLedger(), costs{0.1, 3.2, 395}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

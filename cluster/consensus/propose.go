@@ -1,9 +1,9 @@
 package consensus
 
 import (
-	"runtime"
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
