@@ -178,6 +178,19 @@ func (n *Node) Notify(to string, s Service, payload []byte) error {
 // NotifyPeer is [Node.Notify] to one particular node: with to.Silo or to.Store the
 // notification is lost where another node is at the address.
 func (n *Node) NotifyPeer(peer Peer, s Service, payload []byte) error {
+	return n.notify(peer, s, new(Envelope), payload)
+}
+
+// NotifyCopy is [Node.Notify] with a copy of payload. It costs one allocation in all if payload has at most 40 bytes.
+func (n *Node) NotifyCopy(to string, s Service, payload []byte) error {
+	both := new(struct {
+		env  Envelope
+		room [40]byte
+	})
+	return n.notify(Peer{Addr: to}, s, &both.env, append(both.room[:0], payload...))
+}
+
+func (n *Node) notify(peer Peer, s Service, env *Envelope, payload []byte) error {
 	to := peer.Addr
 	if limit := n.cfg.limit(s.Channel()); len(payload) > limit {
 		return &TooLarge{Size: len(payload), Limit: limit}
@@ -185,10 +198,9 @@ func (n *Node) NotifyPeer(peer Peer, s Service, payload []byte) error {
 	if n.left.Load() {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "this node has stopped"}
 	}
-	err := n.transport.send(outgoing{to: to, peer: n.known(to), silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: &Envelope{
-		Codec: codec, Kind: Kind_KIND_NOTIFY, Service: uint32(s),
-		Sender: n.addr, SenderIncarnation: n.cfg.Incarnation, Payload: payload,
-	}})
+	env.Codec, env.Kind, env.Service = codec, Kind_KIND_NOTIFY, uint32(s)
+	env.Sender, env.SenderIncarnation, env.Payload = n.addr, n.cfg.Incarnation, payload
+	err := n.transport.send(outgoing{to: to, peer: n.known(to), silo: peer.Silo || n.cfg.SilosOnly, store: peer.Store, env: env})
 	if err != nil {
 		return &CallError{To: to, Service: s, Fate: ErrNotExecuted, Reason: "not sent", Cause: err}
 	}

@@ -390,7 +390,9 @@ func TestAReadOfAFileThatWasJustDroppedIsNoDamage(t *testing.T) {
 	l, err := openLog(on, "log", 1<<16, hclog.NewNullLogger())
 	require.NoError(t, err)
 	defer l.Close()
-	require.NoError(t, l.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}))
+	for i := range len(l.recent) + 1 { // the first is no longer in memory then
+		require.NoError(t, l.StoreLog(&raft.Log{Index: uint64(i + 1), Term: 1, Type: raft.LogNoop}))
+	}
 	dropped.Store(true)
 	require.NoError(t, l.GetLog(1, new(raft.Log)))
 	require.False(t, dropped.Load())

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -73,6 +74,10 @@ type raftLog struct {
 
 	form     func(entry []byte) int // Config.Form
 	identity *Store                 // nil: nobody notes forms
+
+	// recent has the last entries, by their index modulo its size. Raft reads each entry again to send it, to send the next,
+	// and to apply it. raft.LogCache is not used, because it hides the types of errors.
+	recent [4]atomic.Pointer[raft.Log]
 
 	mu     sync.Mutex
 	failed error
@@ -202,6 +207,10 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 	if first, err := l.FirstIndex(); err == nil && index < first {
 		return raft.ErrLogNotFound // raft-wal goes on showing what was dropped from its last file
 	}
+	if cached := l.slotOf(index).Load(); cached != nil && cached.Index == index {
+		*entry = *cached
+		return nil
+	}
 	err := l.WAL.GetLog(index, entry)
 	if errors.Is(err, fs.ErrClosed) { // raft-wal has dropped the file meanwhile
 		err = l.WAL.GetLog(index, entry)
@@ -210,6 +219,10 @@ func (l *raftLog) GetLog(index uint64, entry *raft.Log) error {
 		return err
 	}
 	return l.stop(err)
+}
+
+func (l *raftLog) slotOf(index uint64) *atomic.Pointer[raft.Log] {
+	return &l.recent[index%uint64(len(l.recent))]
 }
 
 // StoreLog implements raft.LogStore.
@@ -221,12 +234,21 @@ func (l *raftLog) StoreLogs(entries []*raft.Log) error {
 		if err := l.require(entries); err != nil {
 			return err
 		}
-		return l.WAL.StoreLogs(entries)
+		if err := l.WAL.StoreLogs(entries); err != nil {
+			return err
+		}
+		for _, entry := range entries {
+			l.slotOf(entry.Index).Store(entry)
+		}
+		return nil
 	})
 }
 
 // DeleteRange implements raft.LogStore.
 func (l *raftLog) DeleteRange(first, last uint64) error {
+	for i := range l.recent {
+		l.recent[i].Store(nil)
+	}
 	return l.write(func() error { return l.WAL.DeleteRange(first, last) })
 }
 

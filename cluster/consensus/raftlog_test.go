@@ -50,3 +50,15 @@ func TestEntriesAreReadBackAsTheyWereStoredLast(t *testing.T) {
 	store(end, end, 3, large)
 	check(end, end, 3, large)
 }
+
+func TestDeletedEntriesLeaveTheCache(t *testing.T) {
+	l, err := openLog(disk.OS, t.TempDir(), segmentOnOS, hclog.NewNullLogger())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, l.Close()) })
+	require.NoError(t, l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}, {Index: 3, Term: 1}, {Index: 4, Term: 1}}))
+	require.NoError(t, l.DeleteRange(4, 4))
+	require.ErrorIs(t, l.GetLog(4, new(raft.Log)), raft.ErrLogNotFound)
+	require.NoError(t, l.DeleteRange(1, 1))
+	require.ErrorIs(t, l.GetLog(1, new(raft.Log)), raft.ErrLogNotFound)
+	require.NoError(t, l.GetLog(3, new(raft.Log)))
+}

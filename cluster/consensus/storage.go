@@ -116,8 +116,7 @@ func (s *storage) open(cfg Config, logger hclog.Logger) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("consensus: opening the snapshots: %w", diskError(cfg.Dir, err)), log.Close())
 	}
-	s.log, _ = raft.NewLogCache(cachedEntries, log) // it fails only without a capacity
-	s.stable, s.snapshots, s.disk, s.keep = log, snapshots, log, snapshots.keep
+	s.log, s.stable, s.snapshots, s.disk, s.keep = log, log, snapshots, log, snapshots.keep
 	log.form, log.identity = cfg.Form, cfg.Identity
 	s.closers = []io.Closer{log}
 	return nil
@@ -362,7 +361,3 @@ func (s *memorySink) Cancel() error {
 	s.ended = true
 	return nil
 }
-
-// cachedEntries is how many of the last entries of a log on disk stay in memory. Raft reads each entry again to send it, to
-// send the next, and to apply it.
-const cachedEntries = 4

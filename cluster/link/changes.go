@@ -23,9 +23,10 @@ import (
 // what it did itself, and what came back from the calls that it made. So a block sees its own changes, in their order.
 type changes struct {
 	mu   sync.Mutex
-	ops  []commit.Operation // by Order
-	last uint64             // the highest Order
-	read map[wire.ID]uint64 // for each variable, the ledger position of the state that the attempt has read last
+	ops  []commit.Operation  // by Order
+	room [1]commit.Operation // memory for the first of them
+	last uint64              // the highest Order
+	read map[wire.ID]uint64  // for each variable, the ledger position of the state that the attempt has read last
 	// checks has the positions of [Branch.Check].
 	checks    map[wire.ID]uint64
 	unsettled bool          // see [Branch.Settled]
@@ -48,6 +49,9 @@ func (b *Branch) Changed(o commit.Operation) commit.Operation {
 	}
 	c.last++
 	o.Order = c.last
+	if c.ops == nil {
+		c.ops = c.room[:0]
+	}
 	c.ops = append(c.ops, o)
 	return o
 }

@@ -94,8 +94,11 @@ type senders struct {
 //
 // A leader is looked for during Patience, and then waited for as long. The proposal ends with wire.ErrNotExecuted if none
 // has taken it. It may be submitted again then.
-func (l *Leader) Submit(r *LeaderRequest) *Proposal {
-	p := &Proposal{Proposed: Proposed{Entry: r.Entry, Locked: r.Locked, Slack: r.Slack}, done: make(chan struct{})}
+func (l *Leader) Submit(r *LeaderRequest) *Proposal { return l.SubmitIn(new(Proposal), r) }
+
+// SubmitIn is [Leader.Submit] in the memory of an unused proposal. It returns p.
+func (l *Leader) SubmitIn(p *Proposal, r *LeaderRequest) *Proposal {
+	*p = Proposal{Proposed: Proposed{Entry: r.Entry, Locked: r.Locked, Slack: r.Slack}, done: make(chan struct{})}
 	ledger, s := r.Ledger, &l.senders
 	if r.Op != OpPropose || ledger < 0 || ledger > l.Ledgers.Count {
 		p.fail(fmt.Errorf("operation %d cannot be submitted to ledger %d of a cluster with %v: %w", r.Op, ledger, l.Ledgers, wire.ErrDenied))

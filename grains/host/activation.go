@@ -180,7 +180,6 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 	if err != nil {
 		return notRun, err
 	}
-	t.standing = standing
 	var impl any
 	if !r.withoutGrain {
 		impl, err = a.instance(t, r.name, began)
@@ -201,7 +200,7 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 		// The reply carries what the attempt has read and written here, also if the method has failed.
 		a.report(r.in)
 	}
-	if lost := a.mayReply(t); lost != nil {
+	if lost := a.mayReply(t, standing); lost != nil {
 		if r.in != nil { // its block has no effect: another attempt finds the grain where it is now
 			err := &wire.CallError{To: a.id(), Method: r.name, Cause: wire.ErrAborted, Detail: lost.Error()}
 			r.in.Doom(err)

@@ -152,9 +152,6 @@ func (a *activation) mayContinue(ctx context.Context) error {
 	if !own && a.gate.isLosing() { // ctx may belong to a goroutine that a lost turn has started
 		return fmt.Errorf("%s: it was lost, or a turn that has not ended yet has lost it: %w", a.id(), wire.ErrFenced)
 	}
-	if own && t.keepsSlot(a.host.ownership.clock()) {
-		return nil
-	}
 	err := a.checkGrant()
 	switch {
 	case err == nil:
@@ -178,24 +175,21 @@ func fenced(id wire.ID, why error) error {
 	return fmt.Errorf("%s: %v: %w", id, why, wire.ErrFenced)
 }
 
-// keepsSlot is a quick check that the silo may still serve t. A standing is immutable, so the one under which the turn began
-// still holds the slot.
-func (t *turn) keepsSlot(now time.Duration) bool {
-	standing := t.activation.host.Standing()
-	return standing == t.standing && standing.Leased(now)
-}
-
-// mayReply says why the reply of a turn must not leave.
-func (a *activation) mayReply(t *turn) error {
+// mayReply says why the reply of a turn must not leave. Began is the standing under which the turn began.
+func (a *activation) mayReply(t *turn, began *view.Standing) error {
 	if err := t.isLost(); err != nil {
 		return err
 	}
 	now := a.host.ownership.clock()
 	t.repliedAt = max(now, 0) // the clock is negative if leases are switched off
-	if a.isWorker() || t.keepsSlot(now) {
+	if a.isWorker() {
 		return nil
 	}
-	err := a.host.Standing().Reply(now, a.grant())
+	standing := a.host.Standing()
+	if standing == began && standing.Leased(now) { // it is immutable, so it still holds the slot
+		return nil
+	}
+	err := standing.Reply(now, a.grant())
 	if err == nil || a.host.faults.serveAnything.On() && isGrantLost(err) {
 		return nil
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
-	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -33,7 +32,6 @@ type turn struct {
 	after      uint32       // attempts of root that were made before
 	unanswered uint32       // how many ids of the caller, up to root, may lack an answer; 0: not known
 	method     wire.Handler
-	standing   *view.Standing              // under which the method has begun; nil before
 	opened     atomic.Pointer[link.Branch] // the block that is open in this turn
 
 	ownContext atomic.Pointer[cancellable]             // made when somebody asks for Done

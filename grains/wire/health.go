@@ -49,6 +49,7 @@ const (
 	AreaTimer       = "timer"
 	AreaService     = "service"
 	AreaSilo        = "silo"
+	AreaTransaction = "transaction"
 )
 
 // Figure is one value of a metric. Figures with the same Name and Labels are added up.

@@ -103,7 +103,7 @@ func (c *Coordinator) Examine(f *wire.Findings) {
 			next += "Put //grain:pipelined above its methods that are one transaction. "
 		}
 		f.Trouble(wire.Trouble{
-			Area: "transaction", Name: kind, What: "its transactions keep aborting each other", Since: w.since,
+			Area: wire.AreaTransaction, Name: kind, What: "its transactions keep aborting each other", Since: w.since,
 			Next:  next + "If they call grains on several silos, give each a plan with txn.Planned",
 			Cause: fmt.Sprintf("one silo retries %.0f attempts per second", w.rate),
 		})

@@ -288,9 +288,10 @@ type execution struct {
 
 // attemptMemory is what one attempt needs. Late calls may still use it during later attempts.
 type attemptMemory struct {
-	branch  link.Branch
-	running running
-	ticket  serialTicket
+	branch   link.Branch
+	running  running
+	ticket   serialTicket
+	proposal link.Proposal
 }
 
 // nextMemory returns the memory for another attempt.
@@ -379,7 +380,7 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 		x.prepareAfterDoom(branch, doom)
 	}
 	if err == nil && doom == nil && ctx.Err() == nil {
-		return x.submit(inside, branch)
+		return x.submit(inside, branch, &memory.proposal)
 	}
 	if doom != nil { // abandon releases the locks before the next attempt gets the serializer
 		defer x.leaveSerializer(errors.Is(doom, commit.ErrWounded))

@@ -35,7 +35,7 @@ func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err err
 
 // submit has the attempt decided. It returns when that is known, or when ctx ends: then the block is in
 // doubt for the caller, and goes on being looked after.
-func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verdict {
+func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *link.Proposal) commit.Verdict {
 	var reply []byte
 	var has bool
 	var err error
@@ -61,7 +61,7 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch) commit.Verd
 	s := submission{execution: x, branch: branch, release: x.release(branch, d), decision: x.completed(d)}
 	// A guest's decision must pass Guest.Check first, and several ledgers need the router. decide does both.
 	if x.guest == nil && !x.routes() {
-		s.send()
+		s.send(unused)
 	}
 	// While it waits for the commit, a planned block gives its turn up. Another block tells its opener whether the next turn
 	// may begin already: only if the locks are released, and no later turn can tell the decision from a committed one.
@@ -118,7 +118,7 @@ type submission struct {
 
 // send makes the first try, and does not wait. If Config.Check refuses the decision, it sends nothing, and decide reports
 // why.
-func (s *submission) send() {
+func (s *submission) send(unused *link.Proposal) {
 	if s.Check(s.decision) != nil {
 		return
 	}
@@ -130,7 +130,9 @@ func (s *submission) send() {
 	if s.Format() >= commit.ExactFormat { // the leader would copy the entry to raise its format: see commit.Exactly
 		entry[0] = max(entry[0], commit.ExactFormat)
 	}
-	s.proposal = s.Leader.Submit(&link.LeaderRequest{Op: link.OpPropose, Entry: entry, Locked: readsOthers(s.decision), Slack: s.slack(s.sent)})
+	s.proposal = s.Leader.SubmitIn(unused, &link.LeaderRequest{
+		Op: link.OpPropose, Entry: entry, Locked: readsOthers(s.decision), Slack: s.slack(s.sent),
+	})
 }
 
 // first waits for the result of the first try.

@@ -125,7 +125,7 @@ func (c *Coordinator) Operate(ctx context.Context, op commit.Operation, reads []
 	d.Ops, d.Reads, d.Writes = []commit.Operation{op}, reads, writes
 	s := submission{execution: x, branch: link.RootBranch(x.block, c.Addr, &x.blockMu), decision: d}
 	if !x.routes() {
-		s.send()
+		s.send(new(link.Proposal))
 	}
 	v := s.pursue(ctx)
 	if v.Action == commit.InDoubt {

@@ -166,7 +166,8 @@ func (t *table) remove(id wire.ID) {
 	}
 	v.lock()
 	defer v.mu.Unlock()
-	v.decoded, v.packed, v.unlogged, v.hashed, v.filled = nil, nil, nil, false, false
+	v.dropUnlogged()
+	v.decoded, v.packed, v.hashed, v.filled = nil, nil, false, false
 }
 
 // skipDeleted empties the entries of deleted variables. They are acknowledged, as if they had come before the deletion.

@@ -59,8 +59,9 @@ type unlogged struct {
 	omitted map[string]uint64 // likewise: by kind, the last position of a delta that this silo has left out
 }
 
-// add counts a delta that was put into a variable's list. The caller holds mu.
-func (u *unlogged) add(d *unloggedDelta) {
+// add counts a delta that was put into a variable's list. It gets a copy of the link, which the committer may have cleared
+// already. The caller holds mu.
+func (u *unlogged) add(d unloggedDelta) {
 	if u.bytes == 0 {
 		u.since = time.Now()
 	}
@@ -77,8 +78,8 @@ func (u *unlogged) delaysWriters() bool {
 // addJoined adds a delta that the variable's object has. It belongs to the goroutine that commits.
 func (u *unlogged) addJoined(v *variable, delta []byte) {
 	v.lock()
-	d := &unloggedDelta{v, delta, v.unlogged}
-	v.unlogged = d
+	d := unloggedDelta{v, delta, v.unlogged}
+	v.unlogged = new(d)
 	v.mu.Unlock()
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -146,11 +147,16 @@ func (u *unlogged) keep(at *placement, deltas []Delta) (n int) {
 	defer u.mu.Unlock()
 	for ; n < len(all) && len(u.watchers.all) == 0 && u.bytes < 2*tuning.Get().UnloggedBytes && !u.delaysWriters(); n++ {
 		d := &all[n]
-		if u.trails.of[d.variable.id] != nil || !d.variable.tryKeep(d) {
+		if u.trails.of[d.variable.id] != nil {
 			break
 		}
-		u.add(d)
+		kept, ok := d.variable.tryKeep(d)
+		if !ok {
+			break
+		}
+		u.add(kept)
 	}
+	clear(all[n:]) // they share their memory with links that are in use
 	if u.placement.Load() != at {
 		u.handoverDue.raise() // the view came in between
 	}
@@ -175,18 +181,28 @@ func (u *unlogged) variablesOf(at *placement, deltas []Delta) []unloggedDelta {
 	return all
 }
 
-// tryKeep puts a delta into the variable's list, unless the variable is in use or unloaded.
-func (v *variable) tryKeep(d *unloggedDelta) bool {
+// tryKeep puts a delta into the variable's list, unless the variable is in use or unloaded. It returns a copy of the link.
+func (v *variable) tryKeep(d *unloggedDelta) (kept unloggedDelta, ok bool) {
 	if !v.mu.TryLock() {
-		return false
+		return kept, false
 	}
 	defer v.mu.Unlock()
 	if v.unloaded.Load() {
-		return false
+		return kept, false
 	}
 	d.before, v.unlogged = v.unlogged, d
 	v.unjoined++
-	return true
+	return *d, true
+}
+
+// dropUnlogged empties the variable's list. Links share allocations, so one that is not cleared would keep its predecessors in
+// memory. The caller holds mu.
+func (v *variable) dropUnlogged() {
+	for v.unlogged != nil {
+		d := v.unlogged
+		v.unlogged, *d = d.before, unloggedDelta{}
+	}
+	v.unjoined = 0
 }
 
 // noteApplied keeps the deltas that all silos take from the ledger for the machine, which sends them to a silo that lags.
@@ -284,7 +300,7 @@ func (v *variable) takeUnlogged(room [][]byte) (records [][]byte, err error) {
 		n++
 	}
 	deltas := v.newest(room, n)
-	v.unlogged, v.unjoined = nil, 0
+	v.dropUnlogged()
 	return v.joinAll(deltas, true)
 }
 

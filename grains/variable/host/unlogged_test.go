@@ -264,3 +264,20 @@ func TestBlocksOverlookFewUnjoinedAdditions(t *testing.T) {
 		require.ErrorAs(t, err, new(*crdt.DecodeError))
 	})
 }
+
+// Links share allocations, so a link that is in use keeps others in memory, with all that those refer to.
+func TestWrittenLinksReferToNothing(t *testing.T) {
+	t.Parallel()
+	v, links := newVariable(theBag, kinds()[theBag.Kind()].Variable().Lattice), make([]unloggedDelta, 2)
+	for i := range links {
+		delta, _, err := v.lattice.Effect(crdt.Actor(i+1), nil, add("element"))
+		require.NoError(t, err)
+		links[i] = unloggedDelta{variable: v, delta: delta}
+		_, ok := v.tryKeep(&links[i])
+		require.True(t, ok)
+	}
+	records, err := v.takeUnlogged(nil)
+	require.NoError(t, err)
+	require.NotEmpty(t, records)
+	require.Equal(t, make([]unloggedDelta, 2), links)
+}

@@ -17,7 +17,8 @@ func (s *Hosts) tell(addr string, n link.Notice) {
 		return
 	}
 	// A receiver that misses a notice asks for the attempt's status.
-	_ = s.Self.Node.Notify(addr, link.ServiceBlocks, n.Append(nil))
+	var room [40]byte
+	_ = s.Self.Node.NotifyCopy(addr, link.ServiceBlocks, n.Append(room[:0]))
 }
 
 // Told takes a notice from the node at an address.
