@@ -1,6 +1,7 @@
 package host
 
 import (
+	"strings"
 	"errors"
 	"fmt"
 	"slices"
@@ -54,7 +55,7 @@ func (c *contention) roll() {
 }
 
 // noteRetry counts the attempt that has just ended, if it was wounded. A failover ends attempts with other errors.
-func (x *execution) noteRetry() {
+func noteRetry(x *execution) {
 	x.counts.again.Add(1)
 	kinds := make([]string, 0, 4)
 	x.blockMu.Lock()
@@ -86,7 +87,7 @@ func (x *execution) noteRetry() {
 }
 
 // Examine reports the kinds whose transactions keep aborting each other, with the directives that they lack.
-func (c *Coordinator) Examine(f *wire.Findings) {
+func Examine(c *Coordinator, f *wire.Findings) {
 	counted := &c.counts.contention
 	counted.mu.Lock()
 	defer counted.mu.Unlock()
@@ -95,17 +96,25 @@ func (c *Coordinator) Examine(f *wire.Findings) {
 		if counted.began.Sub(w.since) < contentionAfter {
 			continue
 		}
-		next, k := "", c.Kinds[kind].Grain()
-		if !k.WithLedger {
-			next += "Put //grain:place ledger above its implementation. "
-		}
-		if k.Pipelined == "" {
-			next += "Put //grain:pipelined above its methods that are one transaction. "
-		}
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaTransaction, Name: kind, What: "its transactions keep aborting each other", Since: w.since,
-			Next:  next + "If they call grains on several silos, give each a plan with txn.Planned",
-			Cause: fmt.Sprintf("one silo retries %.0f attempts per second", w.rate),
+			Next:  remedy(c.Kinds[kind].Grain(), c.routes()),
+			Cause: fmt.Sprintf("one of the silos retries %.0f attempts per second; the live page shows the hot grains", w.rate),
 		})
 	}
+}
+
+// remedy says what helps a contended kind. With several ledgers, neither directive nor a plan helps transactions that span them.
+func remedy(k *wire.GrainKind, severalLedgers bool) string {
+	var steps []string
+	if !k.WithLedger {
+		steps = append(steps, "Put //grain:place ledger above its implementation, which moves its grains to their ledger's leader")
+	}
+	if k.Pipelined == "" {
+		steps = append(steps, "Put //grain:pipelined above its methods that are one transaction")
+	}
+	if severalLedgers {
+		return strings.Join(append([]string{"First keep the grains of each transaction in one ledger, with //grain:group: see docs/ledgers.md"}, steps...), ". ")
+	}
+	return strings.Join(append(steps, "If the warning remains, give each transaction a plan with txn.Planned"), ". ")
 }

@@ -223,7 +223,7 @@ func (x *execution) execute(ctx context.Context) error {
 		return fmt.Errorf("txn.ReadAtomic: %w", ErrNoChecks)
 	}
 	for {
-		memory := x.nextMemory()
+		memory := x.first.nextMemory()
 		ticket, err := x.queue(ctx, &memory.ticket)
 		if err != nil {
 			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, err)
@@ -278,12 +278,14 @@ type execution struct {
 	reading
 	planning
 
-	// Most blocks have one attempt, which so needs no allocation of its own.
-	first struct {
-		block  commit.Block
-		memory attemptMemory
-		used   bool
-	}
+	first firstAttempt
+}
+
+// firstAttempt saves allocations, because most blocks have one attempt.
+type firstAttempt struct {
+	block  commit.Block
+	memory attemptMemory
+	used   bool
 }
 
 // attemptMemory is what one attempt needs. Late calls may still use it during later attempts.
@@ -295,12 +297,12 @@ type attemptMemory struct {
 }
 
 // nextMemory returns the memory for another attempt.
-func (x *execution) nextMemory() *attemptMemory {
-	if x.first.used {
+func (f *firstAttempt) nextMemory() *attemptMemory {
+	if f.used {
 		return new(attemptMemory)
 	}
-	x.first.used = true
-	return &x.first.memory
+	f.used = true
+	return &f.memory
 }
 
 // begin gives a block its id and its age. The first block of a call from outside takes the call's id, so that a retry of the
@@ -486,7 +488,7 @@ func (x *execution) answered(v commit.Verdict) error {
 // opener's turn up and gets it back, so that an older block which waits for the turn can go on.
 func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	x.tries++
-	x.noteRetry()
+	noteRetry(x)
 	x.after = max(x.after, v.After)
 	over := func(err error) error {
 		return fmt.Errorf("atomic block %v, after %d tries, the last ended by %w: %w: %w", x.id, x.tries, v.Err, wire.ErrAborted, err)

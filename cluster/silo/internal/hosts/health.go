@@ -18,7 +18,7 @@ func (s *Hosts) WatchHealth() {
 	s.Health.Watch(s.Flows.Examine)
 	s.Health.Watch(s.Variables.Examine)
 	s.Health.Watch(s.Grains.Examine)
-	s.Health.Watch(s.Blocks.Examine)
+	s.Health.Watch(func(f *wire.Findings) { blocks.Examine(s.Blocks, f) })
 	s.Health.Watch(s.Backfill.Examine)
 	s.Health.Watch(s.Backfill.States.Examine)
 	if log, ok := s.Events.(interface{ Examine(*wire.Findings) }); ok {
