@@ -1,10 +1,10 @@
 package host
 
 import (
-	"strings"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
