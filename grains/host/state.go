@@ -128,7 +128,7 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) error {
 	}
 	w := commit.Write{Key: c.key, Delete: true}
 	if !deletes {
-		w = c.write(&a.gate, d, in, a.host.Limit)
+		w = c.write(&a.gate, in, a.host.Limit)
 	}
 	if err := a.host.attempts.wrote(attempt, a, w); err != nil {
 		return a.doom(in, d, err)

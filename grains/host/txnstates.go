@@ -190,12 +190,8 @@ func (c *cell) takeDraft(g *gate, attempt commit.Attempt, d wire.Draft, deletes 
 }
 
 // write encodes the draft for the ledger: as a patch, if that is much smaller. Limit is Config.Limit.
-func (c *cell) write(g *gate, d wire.Draft, in *link.Branch, limit int) commit.Write {
-	room := []byte{} // an empty value is not nil
-	if d, ok := d.(interface{ Room() []byte }); ok {
-		room = d.Room()
-	}
-	w := commit.Write{Key: c.key, Value: c.AppendDraft(room)}
+func (c *cell) write(g *gate, in *link.Branch, limit int) commit.Write {
+	w := commit.Write{Key: c.key, Value: c.AppendDraft(make([]byte, 0, 64))}
 	g.lock()
 	base := c.base
 	if c.owner == in.Holder.Attempt {

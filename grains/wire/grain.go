@@ -269,11 +269,7 @@ type update[T any] struct {
 	value T      // the copy that the caller's function changes
 	made  T      // a copy of value, which becomes the draft
 	after uint32 // Slot.updates when the update began
-	room  [32]byte
 }
-
-// Room returns memory for the encoding of a small draft, which so needs no allocation of its own.
-func (u *update[T]) Room() []byte { return u.room[:0] }
 
 func (u *update[T]) Take() bool {
 	s := u.Slot
