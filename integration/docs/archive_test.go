@@ -50,8 +50,9 @@ func TestInstallFromAnArchive(t *testing.T) {
 	}
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "greet"), 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "greet", "greet.go"), []byte(greet), 0o600))
+	// The module cache was verified against go.sum. The checksum database would need the network, unless another test has cached its answers.
 	offline := []string{
-		"GOPROXY=file://" + proxy + ",file://" + filepath.Join(cache, "cache/download"), "GONOSUMDB=" + v.Path, "GOFLAGS=-modcacherw", "GOWORK=off",
+		"GOPROXY=file://" + proxy + ",file://" + filepath.Join(cache, "cache/download"), "GOSUMDB=off", "GOFLAGS=-modcacherw", "GOWORK=off",
 	}
 	command(t, dir, nil, "go", "mod", "init", "example.com/hello")
 	command(t, dir, offline, "go", "get", "-tool", v.Path+"/codegen/grainc@"+v.Version)
