@@ -417,7 +417,7 @@ part-first-hour:
 	$(MAKE) --no-print-directory test-first-hour RUN=$(if $(SLICE),$(word $(shell echo $$(($(SLICE) % 3 + 1))),Archives GitURL Colleague))
 
 .PHONY: release
-release: web-tools ## check and build what a tag would publish, into bin/release (VERSION=v0.2.0; default: that of the npm package)
+release: web-tools ## check and build what a tag would publish, into bin/release (VERSION=v0.5.0; default: that of the npm package)
 	rm -rf bin/release
 	$(GO) run ./integration/release -version '$(VERSION)' -o bin/release
 
