@@ -38,6 +38,13 @@ type FSM interface {
 	Restore(r io.Reader) error
 }
 
+// Halter is an FSM that may be unable to apply an entry, for example because that takes a newer build. The replica then
+// fails (see Config.Fatal). Its position does not advance, so no caller mistakes the outdated state for a current one.
+type Halter interface {
+	// Halted returns why the FSM has stopped applying entries, or nil. It is called after each batch and each restore.
+	Halted() error
+}
+
 // Capture is a state as it was. Its methods run concurrently with later calls of
 // Apply.
 type Capture interface {
@@ -66,7 +73,7 @@ type outcome struct {
 	term    uint64 // raft's term of the batch
 	index   uint64 // and its index
 	results [][]byte
-	err     error // *Corrupt or *DiskFailed; nothing of the batch was applied
+	err     error // the replica's failure; the batch was not applied here, or only in part
 }
 
 // logPoint is a point in the log, both as this package's position and as raft's index and term.
@@ -149,6 +156,9 @@ func (m *machine) Apply(log *raft.Log) any {
 	for i, entry := range entries {
 		out.results[i] = m.fsm.Apply(out.first+uint64(i), entry)
 	}
+	if err := m.failIfHalted(); err != nil {
+		return outcome{err: err}
+	}
 	m.advance(logPoint{position: at.position + uint64(len(entries)), index: log.Index, term: log.Term})
 	if m.shared == nil && m.checkpoints() { // no checkpoint yet: force one, or a restart would replay all that the FSM's files already hold
 		m.shared = new([]sharedFile)
@@ -156,6 +166,16 @@ func (m *machine) Apply(log *raft.Log) any {
 	}
 	m.due.add(len(log.Data))
 	return out
+}
+
+// failIfHalted fails the replica if its FSM has halted, and returns the reason.
+func (m *machine) failIfHalted() (err error) {
+	if h, ok := m.fsm.(Halter); ok {
+		if err = h.Halted(); err != nil {
+			m.fail(err)
+		}
+	}
+	return err
 }
 
 func (m *machine) checkpoints() bool { return m.checkpointer != nil && m.checkpointer.Checkpoints() }
@@ -357,6 +377,9 @@ func (m *machine) Restore(rc io.ReadCloser) error {
 			return fmt.Errorf("reading the members of position %d: %w", at.position, err)
 		}
 		m.configured(index, conf)
+	}
+	if m.failIfHalted() != nil {
+		return nil // the snapshot is intact, so raft must not try an older one
 	}
 	m.advance(at)
 	m.due.taken(whole.n, m.due.now())

@@ -120,7 +120,7 @@ type Config struct {
 	Segment int
 
 	// Fatal, if set, is called once, from any goroutine, when this replica cannot go on: its disk failed
-	// (*DiskFailed), what is on it is damaged (*Damaged), or the log holds what this build cannot read (*Corrupt).
+	// (*DiskFailed), what is on it is damaged (*Damaged), the log holds what this build cannot read (*Corrupt), or a Halter has halted.
 	// The group refuses everything from then on, and should be closed; the other replicas go on without it.
 	Fatal func(error)
 	// Halt, if set, ends when the owner finds that the replica cannot go on: its disk has stalled, say. The replica then

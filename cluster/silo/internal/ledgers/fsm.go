@@ -18,9 +18,9 @@ import (
 
 // The Raft group of a ledger calls these methods, one at a time. Apply passes an entry to the commit.Ledger. Then it drains
 // the ledger: it gives the resulting changes of variables to this silo's replicas of them. If the build cannot apply an
-// entry, the FSM halts: it ignores all later entries, and ends the silo.
+// entry, the FSM halts: it ignores all later entries, fails its replica of the log, and ends the silo.
 
-// FSM is the state machine of one ledger's Raft group. It implements consensus.FSM and consensus.Checkpointer.
+// FSM is the state machine of one ledger's Raft group. It implements consensus.FSM, consensus.Halter and consensus.Checkpointer.
 type FSM struct {
 	ledger  *commit.Ledger
 	apply   func(pos uint64, deltas []variables.Delta) error // what blocks did to variables at a position
@@ -36,7 +36,7 @@ type FSM struct {
 	eras      *eras.Eras
 
 	halted error // what follows requires another build
-	// stopped tells other goroutines that halted is set. The Raft group's position goes on then, and the ledger's does not.
+	// stopped tells other goroutines that halted is set.
 	stopped atomic.Bool
 	Gate    Gate
 	deltas  []variables.Delta // memory for drain; apply does not keep the list
@@ -88,6 +88,9 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	f.drain(false)
 	return result
 }
+
+// Halted implements consensus.Halter.
+func (f *FSM) Halted() error { return f.halted }
 
 // halts says whether what the ledger has just applied requires another build, or its store has failed. It ends the silo then.
 func (f *FSM) halts() bool {

@@ -139,11 +139,11 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if err == nil {
 			err = ledger.AwaitReads(ctx, r.Reads)
 		}
-		if err != nil {
-			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
-		}
 		if s.Ledgers.FSM.stopped.Load() || ledger.Halted() != nil {
 			return elsewhere()
+		}
+		if err != nil {
+			return &link.LeaderReply{Status: link.LeaderRefused, Detail: err.Error()}
 		}
 		if r.Op == link.OpTally {
 			return &link.LeaderReply{Status: link.LeaderOK, Result: ledger.Tallies().Append(nil)}
