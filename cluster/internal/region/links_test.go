@@ -83,7 +83,7 @@ func TestStatusShowsTheLag(t *testing.T) {
 	works := func() {
 		s := us.status(eu)
 		require.LessOrEqual(t, s.Silence, heartbeat+TickEvery)
-		require.Equal(t, Status{Region: "eu", Heard: true, Has: s.Has, Answered: true, Silence: s.Silence}, s)
+		require.Equal(t, Status{Region: "eu", Heard: true, Has: s.Has, Answered: true, CaughtUp: true, Silence: s.Silence}, s)
 	}
 	works()
 	w.Cut(eu.node, us.node)

@@ -31,6 +31,8 @@ type Status struct {
 	States bool
 	// Behind counts the entries that the other region has and this one lacks, and Ahead the reverse. Both go by its last frame.
 	Behind, Ahead uint64
+	// CaughtUp says that this region has had all that some frame told of, since the machine began.
+	CaughtUp bool
 	// Lag is how long ago the other region last had nothing that this one lacks now. It is 0 while a link works and is not behind.
 	// It grows during a partition, and counts from the start of the machine at most.
 	Lag time.Duration
@@ -46,14 +48,14 @@ func (m *Links) Status() []Status {
 		s := Status{
 			Region: l.name, Pause: l.pause, States: m.region.Stage.Sender == l.name,
 			Has: l.lag.newest.has, Answered: l.answered, Repaired: l.repair.done,
-			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.breaks >= stuckAfter,
+			PausedFor: m.now - l.workedAt, Heard: l.heard, Stuck: l.breaks >= stuckAfter, CaughtUp: l.lag.caughtUp.heard,
 			Behind: has.Lacks(l.lag.newest.has), Ahead: l.lag.newest.has.Lacks(has), Silence: m.now - l.lag.newest.at,
 		}
 		if len(l.queue) > 0 {
 			s.Doubtful = l.doubtful(l.queue[0].Import)
 		}
 		if s.Behind > 0 || s.Pause != nil {
-			s.Lag = m.now - l.lag.caughtUpAt
+			s.Lag = m.now - l.lag.caughtUp.at
 		}
 		all = append(all, s)
 	}
@@ -62,30 +64,32 @@ func (m *Links) Status() []Status {
 
 // lag measures by this silo's clock alone, from the times at which frames arrive. So it leaves out their time in transit.
 type lag struct {
-	caughtUpAt time.Duration // this region has all that the other had then
-	awaited    report        // the next report that this region has to catch up with
-	newest     report
+	caughtUp report // the last report that this region has all of
+	awaited  report // the next report that this region has to catch up with
+	newest   report
 }
 
 // report is the vector of another region at one time.
 type report struct {
-	at  time.Duration
-	has commit.Vector
+	at    time.Duration
+	has   commit.Vector
+	heard bool // false for the initial report, which is this region's own vector
 }
 
 func newLag(now time.Duration, has commit.Vector) lag {
-	return lag{now, report{now, has}, report{now, has}}
+	initial := report{at: now, has: has}
+	return lag{initial, initial, initial}
 }
 
-func (g *lag) hear(now time.Duration, has commit.Vector) { g.newest = report{now, has} }
+func (g *lag) hear(now time.Duration, has commit.Vector) { g.newest = report{now, has, true} }
 
 // note takes the vector of this region. A busy region may never have all of the newest report. So one report is awaited at a
-// time: when this region has all of it, its time becomes caughtUpAt, and the newest is awaited next.
+// time: when this region has all of it, it becomes caughtUp, and the newest is awaited next.
 func (g *lag) note(has commit.Vector) {
 	if has.Covers(g.newest.has) { // the awaited report may be of a cluster that was restored since
 		g.awaited = g.newest
 	}
 	if has.Covers(g.awaited.has) {
-		g.caughtUpAt, g.awaited = g.awaited.at, g.newest
+		g.caughtUp, g.awaited = g.awaited, g.newest
 	}
 }

@@ -221,3 +221,24 @@ func TestAnAdministratorReadsAndWritesGlobalVariables(t *testing.T) {
 		require.Equal(t, map[string]string{"wine0": `["corrected"]`, "imported": `["new"]`}, exported)
 	})
 }
+
+// A silo that has just begun to run a link has measured no lag yet, however many writes its region lacks.
+func TestALinkWorksOnlyOnceItHasCaughtUp(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1), w.start("us", 1)
+		us.awaitHealth()
+		w.cut("eu", "us")
+		eu.fill()
+		written := must(Total.On(eu).Value(w.ctx))
+		w.locked(func() { w.delay = 400 * time.Millisecond })
+		w.heal()
+		require.NoError(t, us.restart(0, func(*silo.Config) {}))
+		var states []string
+		w.eventually("the link works", func() bool {
+			states = append(states, us.status().Region.Links[0].State)
+			return states[len(states)-1] == "works"
+		})
+		require.Contains(t, states, "catching up")
+		require.Equal(t, written, must(Total.On(us).Value(w.ctx)))
+	})
+}

@@ -93,7 +93,7 @@ func (c *condition) noteLack(st *state) {
 		c.state, c.what = trouble.LinkCatchingUp, "this region may have lost replicas of global variables, and fetches its states to repair them"
 		c.next = "That passes by itself. If it lasts, see siloctl status in that region, and upgrade it if it runs an earlier release"
 	case c.state == trouble.LinkCatchingUp:
-	case slices.Contains(st.record.Awaited(&st.Region), c.Region), c.Behind > 0 && (c.Lag >= health.TroubleAfter || st.record.Waits(&st.Region)):
+	case slices.Contains(st.record.Awaited(&st.Region), c.Region), c.Behind > 0 && (!c.CaughtUp || c.Lag >= health.TroubleAfter || st.record.Waits(&st.Region)):
 		c.state, c.what, c.next = trouble.LinkCatchingUp, "this region fetches writes that it lacks", "That passes by itself. If it lasts, check the bandwidth between the regions"
 	}
 }
