@@ -55,6 +55,12 @@ func (e *SecondRestore) Error() string {
 
 // WrongBuild says that a silo was not started, because its build does not fit the data of the cluster. The data is as
 // it was.
+//
+// In these cases, the silo logs a warning and starts anyway:
+//
+//   - The build does not declare a kind that the cluster has. The data of that kind is kept.
+//   - The build is from before an integer was widened, as after a rollback.
+//   - The generated code has no schema, so its types cannot be checked. Run go generate.
 type WrongBuild struct {
 	// Kinds are those that do not fit, sorted.
 	Kinds []string

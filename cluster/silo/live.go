@@ -58,6 +58,16 @@ import (
 // counted over 3 seconds or more, and under load from one call in eight. The graph draws the 60 busiest links and all
 // faulty ones. A click on a silo shows its links alone, with their round trips.
 //
+// The graph does not draw Raft traffic. So a faulty Raft link appears only indirectly: as a lost lease, a missing leader,
+// or the health warning "network".
+//
+// Browsing a large data set is expensive in two cases:
+//
+//   - To list one page of a family of variables, or of states that are stored at a provider, the silo reads all keys of
+//     that kind.
+//   - Opening a view loads all its rows, and ignores their declared order. That includes a flow.StoreBy, whose rows
+//     otherwise stay on disk.
+//
 // /live/state.json has the figures. Ask it once a second, because the first answer has no rates. Its member "settled" is
 // false while a problem may not have shown yet. With Values, /live/values.json answers as siloctl list and get do, with
 // the same cost and limits:

@@ -50,7 +50,20 @@
 // panics, that build does not show the value. Nothing is lost, and siloctl get names the panic.
 //
 // A writer stores each value in its own version and all earlier ones, and a build reads the latest that it has. A rule
-// sees only that version. So a silo defers a value of a later version if a rule or a hook looks at the write.
+// sees only that version. So a silo defers a value of a later version if a rule or a hook looks at the write. If a
+// rule checks the values of a variable, a write is therefore handled as follows:
+//
+//   - If a new device writes through an old silo, the change waits until the silos are upgraded.
+//   - If the versions of the written value disagree, the change is rejected.
+//   - If a migration panics or returns a NaN for the value, the change waits for a build that fixes the migration.
+//
+// The reverse migration (//grain:migrate back) must be deterministic. For example, it must ignore the machine's time
+// zone. There is one exception: it may turn a Go map into a slice in any order, provided that the forward migration
+// ignores that order. Every build needs both functions, including the builds for devices. grainc warns if one lacks them.
+//
+// Before a variable's first migration, upgrade all silos and devices to the current release of Martinelli. Silos of
+// earlier releases do not check that the versions of a value agree. Devices of earlier releases may write back a
+// version that they cannot read.
 //
 // # Costs and errors
 //
