@@ -68,6 +68,9 @@ type PutResult struct {
 //
 // A difference that exceeds the silos' MaxMessage takes several writes, with the removals last. Readers may see a part of it,
 // and after a grains.ErrUnknown a part may remain. A record from [Catalog.Entries] changes only its own entry.
+//
+// In a map that merges by field, Put updates only the fields that differ. If it also adds or removes records, the silo makes
+// those changes in separate writes. With DropUnknown, Put replaces whole records instead of updating fields.
 func (d *Data) Put(ctx context.Context, r Record, o PutOptions) (PutResult, error) {
 	if r.Tag == "" {
 		return PutResult{}, errors.New("cluster: put: the record has no tag: get the state first")

@@ -98,6 +98,9 @@
 // rows above, or all its other cells are empty and there are several. Remove the row, or write an apostrophe before its
 // key. A repeated header and a comment in JSON Lines are refused too.
 //
+// With --entries, a field may be a pointer to a string, a number, a boolean or a time. An empty cell then means nil. To
+// point to an empty string, write an apostrophe and two double quotes: '"".
+//
 // # Export and import
 //
 // The memory of an export does not grow with the number of values. An import needs about 50 bytes of memory for each
@@ -108,8 +111,15 @@
 // request, and the silo reads the whole variable for each request. A silo of an earlier release cannot check an import. The
 // command then warns and goes on, but refuses --entries.
 //
-// If --kind stores JSON Lines under another kind, the tags are ignored, and the values must have the present version of
-// their own kind. A kind that the cluster does not know counts as an earlier name, with the same versions.
+// With --check, import prints the counts that a real import would have, and exits with 1 only on an error. Import accepts
+// a CSV file that has a header and no rows. It rejects a completely empty file, unless you pass --allow-empty.
+//
+// If a variable has values that are not migrated yet, export --backup writes the whole variable in the old version, with a
+// problem. An MVRegister is exported with all its concurrent values. Before you import it, remove all but one from the file.
+//
+// With --kind, import stores JSON Lines under that kind instead of the kind that the file names. The fields of both kinds
+// must have the same names. The tags are then ignored, and the values must have the present version of their own kind. A
+// kind that the cluster does not know counts as an earlier name, with the same versions.
 //
 // Before an import sends a line, it notes that in FILE.progress. A line is known there by its state and its value. When
 // the command is run again, it only compares those lines with their states, and keeps a state that the application has

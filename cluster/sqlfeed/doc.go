@@ -13,6 +13,8 @@
 // field whose name is taken gets "value." before it. A time is rounded to microseconds, and is null outside the years 1
 // to 9999. A nil pointer is null, so IS NULL finds it; inside a jsonb it is JSON's null.
 //
+// When a kind's schema changes, the feeder alters its views. If a report is using one of them, the feeder retries later.
+//
 // # What PostgreSQL cannot hold
 //
 //   - A zero byte, or a byte that is not UTF-8, becomes U+FFFD and two hex digits, in keys and values. If a text has such
@@ -30,7 +32,7 @@
 //
 // The feeder stores a refused row with a null value and PostgreSQL's reason in problem, warns, and goes on. The row gets
 // its value with its next change that fits. A B-tree on long_key can refuse the row even without its value, which stops
-// the feed.
+// the feed until you drop the index.
 //
 // # Transactions
 //

@@ -221,7 +221,8 @@ func allAmong(held iter.Seq[string], list []string) bool {
 }
 
 // An operation has no field for the mask, because earlier releases refuse unknown fields of operations. It repeats its first
-// removed element at the end instead, with the mask as a field of the element. Earlier releases skip that field.
+// removed element at the end instead, with the mask as field 536870911 (maskField) of the element. Earlier releases skip
+// that field.
 
 // mark returns the element that carries this build's mask; false if none is needed.
 func (s *elementType) mark(first string) (string, bool) {

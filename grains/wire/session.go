@@ -36,7 +36,7 @@ var ErrReset = errors.New("it has started again since it was read with this sess
 // SessionLimit is how many variables a session may use.
 const SessionLimit = 10_000
 
-// Stamp names a state that a replica had of a variable.
+// Stamp names a state that a replica had of a variable. The entries of a session token are stamps.
 type Stamp struct {
 	Silo        uint64 // the hash of its id
 	Run, Number uint64 // the silo's incarnation, and how many stamps that incarnation had made
@@ -49,7 +49,8 @@ const regionRun = 1 << 63
 
 // RegionStamp returns a stamp that stands for the writes of global variables that one origin has made, up to a number: see
 // commit.Serial. An origin is one region, from its founding or its last restore on. If its ledger goes back in time, it
-// gives the same numbers out again in another era. RegionStamp reuses the fields of a Stamp.
+// gives the same numbers out again in another era. RegionStamp reuses the fields of a Stamp: Silo identifies the origin, and
+// View holds its era. Run is 2⁶³, which no incarnation of a silo has, and so marks the stamp as that of a region.
 func RegionStamp(origin, number, era uint64) Stamp {
 	return Stamp{Silo: origin, Run: regionRun, Number: number, View: era}
 }

@@ -162,7 +162,10 @@ func (s *Keeper) followElections(ctx context.Context, number int, group *consens
 }
 
 // recall tells a silo that it is in a version of a ledger's members, so that it opens its replica. Version 0 instead asks
-// that silo, if it leads, to add this one as a visitor.
+// that silo, if it leads, to add this one as a visitor, which is a temporary replica. A former replica asks for that during
+// an erasure, so that the leader's entries overwrite the log that is left on its disk.
+//
+// The message is two varints: the number of the ledger, and the version of its member list.
 func (s *Set) recall(id view.SiloID, number int, version uint64) {
 	b := protowire.AppendVarint(protowire.AppendVarint(nil, uint64(number)), version)
 	_ = s.Self.Peers.With(link.ServiceRecall).Notify(id, b) // again until its replica answers
