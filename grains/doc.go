@@ -36,8 +36,12 @@
 // A call whose context has no deadline gets a timeout of 30 seconds when it leaves the node. On the same silo, such a
 // call waits at most 30 seconds for its turn. A running method is never interrupted, but if the call came from another
 // process, the method's context ends. That context may report context.Canceled where the caller's deadline has passed.
-// A call on the same silo returns when its method does. If the context ends while the method has given up its turn, the
-// method gets the next turn, ahead of queued calls.
+//
+// A call on the same silo returns when its method does, even after the deadline. Other calls can add to that delay. A
+// method gives up its turn between the attempts of its transaction, and a reentrant method also while it waits for a
+// call that it has made. Another call may take the turn meanwhile, and the method cannot return until that turn has
+// ended. If its context has ended, the method then gets the next turn, ahead of queued calls. Only a method with
+// //grain:pipelined (see package txn) returns without waiting for the turn.
 //
 // A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call
 // is unknown, the call is retried until its context ends. It is not retried inside a transaction. A transaction that an

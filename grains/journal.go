@@ -33,6 +33,9 @@ type Folded[S, E any] interface{ Fold(event E) S }
 // are kept for long. If Fold or S changes, each grain folds its events again when it is next activated.
 // It then saves a new snapshot. A long journal saves one every 64 segments, so a call that times out loses little of
 // that work.
+//
+// A state larger than silo.Config.MaxMessage gets no snapshot. Append still works, but activations become slower, and
+// the silo shows a health warning.
 type Journal[S Folded[S, E], E any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	journal[S, E]

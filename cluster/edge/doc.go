@@ -139,8 +139,15 @@
 // and the node's writes may lose.
 //
 // The clocks of a device and its peer may both be ahead. The peer then waits until the timestamp of the device's write
-// to a register or a map has been reached before it pushes that write. If the timestamp is more than an hour ahead, the
-// write is refused with [ErrLost].
+// to a register or a map has been reached before it pushes that write. The peer's later changes to that variable wait
+// too. If the write is part of a group, all the peer's later changes wait. If the timestamp is more than an hour ahead,
+// the write is refused with [ErrLost].
+//
+// If silos start from old copies of their directories, a device that has seen no newer data notices nothing, and
+// continues to push changes. It or a peer may have made a write while its clock was ahead. The silos have forgotten
+// that they had clamped that write's timestamp, so they clamp it again, now to a later time. The write can then win
+// over writes that were made after it. Restoring a backup avoids this, because the device then detects the restore,
+// and [Node.HandBack] does not resubmit such a write.
 //
 // # Copies of a database
 //

@@ -20,7 +20,8 @@
 //   - A struct that embeds grains.Implements[X] implements X, which may be another package's. Its fields
 //     of type grains.State[T] are its durable state, and those of type txn.State[T] its transactional state. If there is
 //     a function newUser for the struct user, it makes the grain, and its parameters become those of Grains: one for
-//     each name and type.
+//     each name and type. If several grains have constructors, Grains orders the parameters by where each grain's struct
+//     is declared: by file name, then by line. Parameters with the same name are merged.
 //   - An interface L that embeds grains.Observer is an observer interface. Its methods take a context first and return
 //     nothing.
 //   - A struct with //crdt:lattice directly above it is a lattice. Its fields must be lattices: types of package

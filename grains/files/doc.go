@@ -23,7 +23,10 @@
 //   - A read of a whole file checks its hash, and fails before the last bytes if that is wrong. A range read cannot
 //     check the hash. So a silo that has found a wrong hash checks the whole file before it sends any part of it over
 //     HTTP again.
-//   - A dropped store keeps its files, also in backups. To erase one of them, a silo must declare at least one store.
+//   - grainc refuses a change of a store's name or key type. //grain:dropped files NAME retires a store.
+//   - A dropped store keeps its files, also in backups. So leave silo.Config.Files set, because backups read the files
+//     from there. If the files are in a DataDir instead, the cluster remains limited to one silo. To erase one of them,
+//     a silo must declare at least one store.
 package files
 
 // For maintainers: this package has only handles. Each method finds the silo's seam.Host through the caller's engine, and passes
