@@ -33,6 +33,12 @@ type APIConfig = api.Config
 // Who returns the principal of each request, as for [Silo.Edges]. It must not read the body. Rules, hooks, quotas,
 // [Silo.Revoke] and [Silo.Recheck] treat the caller as a session.
 //
+// A silo may reject a request with an idempotency key before it looks up the key, because of a quota, a shutdown or overload.
+// The error then has the fate "unknown", because an earlier attempt may have run. Two kinds of clients get "not-run" instead,
+// because they track their own attempts: WebSocket clients, and release 0.4 of the TypeScript client. Silos recognize that
+// release by its keys: four long numbers joined by hyphens, sent from a browser or Node.js. If your own keys have that form,
+// "not-run" says nothing about earlier attempts. So use UUIDs, or include a letter.
+//
 // If an argument is wrong, the handler answers every request with status 500. The log and siloctl status say why.
 //
 // Event streams and sockets end when the silo stops. Shutdown of the HTTP server ends event streams too.

@@ -123,6 +123,10 @@
 // the changes that transactions and devices make to variables, dead letters, idempotency keys, the delivery progress of
 // ticks and events, placements, and the numbers of clients. States at another provider are in no ledger.
 //
+// Grains that are co-located by //grain:group normally run on one silo. They may run on different silos if their kinds
+// are hosted by different sets of silos: because of a placement label, or during an upgrade in which only some silos
+// have one of the kinds. Such grains still share a ledger.
+//
 // Replicas and leaders are spread evenly over the silos, whatever their labels. When a silo joins, leaves or dies, the
 // leader of each ledger replaces one replica at a time: it copies the ledger to the new silo, makes that replica a
 // voter, and removes the old replica. The old silo keeps its files in DataDir/ledger-N, and resumes from them if the
