@@ -20,6 +20,41 @@ import (
 //
 // A region is added by giving its address to the others, one silo after the other. It then catches up by itself. A name belongs to
 // the first cluster that answers under it, and to that cluster's restores. Any other cluster is refused.
+//
+// # Linking a running cluster
+//
+// Unlike a new region, a cluster that is already running stays ready when it is first linked. However, if it has no global
+// writes yet, reads and writes of its global variables wait until it has caught up with the other regions.
+//
+// # Full transfers
+//
+// A region that has fallen behind the retained log (see LogBytes) fetches the global variables in full. A region that may
+// have lost data does so too, from every other region. That happens in three cases:
+//
+//   - A partial backup was restored.
+//   - A variable may have lost all its replicas.
+//   - The region has received variables from a region where they were incomplete for one of these reasons.
+//
+// The sending region delays a transfer while all replicas of one of its variables may be down, or while it is itself
+// waiting for lost data from a third region. siloctl status names the cause.
+//
+// # Old copies of a region's disks
+//
+// A region that starts from old copies of its disks has lost writes that the other regions have, so they refuse it. To
+// recover, restore the refused region from a backup that is older than the copies. The region may have sent new writes after
+// it started from the copies. In that case, also restore each region that has received those writes.
+//
+// # While a region runs release 0.4
+//
+// These differences apply until all regions are upgraded:
+//
+//   - Logins and revocations stay within each region.
+//   - If two concurrent transactions write the same registers, some registers may keep the values of one transaction, and
+//     the rest those of the other.
+//   - Schemas and clocks are not compared with the region that runs 0.4.
+//   - A region that has lost data might not fetch it again from the region that runs 0.4.
+//   - A second cluster under a region's name goes unnoticed.
+//   - A session token whose writes are lost fails with variable.ErrBehind, not variable.ErrSessionLost.
 type Region struct {
 	// Name is that of this region, in the form of a Config.Zone. It can never change.
 	Name string

@@ -65,7 +65,11 @@ type AnyField[E any] interface{ pathIn(*E) string }
 func (f Field[E, T]) pathIn(*E) string { return f.path }
 
 // Words matches the rows in which each word of the search begins a word of one of the fields, whatever their case and accents.
-// So "cafe ro" finds "Café in Rome". In scripts without spaces, such as Chinese, Japanese and Thai, each letter begins a word.
+// So "cafe ro" finds "Café in Rome".
+//
+// Chinese, Japanese, Thai, Lao, Khmer and Burmese are written without spaces, so in these scripts a match can start at any
+// letter. The Arabic, Persian and Urdu forms of a letter match each other.
+//
 // Emoji are words too. Other symbols, such as € and +, count only in a search that has nothing else. All rows match a search
 // that is empty, or has only spaces and punctuation.
 //
