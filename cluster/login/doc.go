@@ -16,17 +16,30 @@
 // So a silo without a quorum still admits users who have used it within the last day. The ledger is written at the
 // first login, when a newer token has different claims, and otherwise once per hour.
 //
-// In linked regions the characters are derived from the issuer and subject under a key that the regions share, so a person
-// has one principal in all of them, even while they are cut off from each other. A principal that a region had before is
-// used by the others instead. A first login waits while the region's global variables do, and while another region is sharing
-// its principals.
+// # Linked regions
+//
+// In linked regions, a principal is not random. Its characters are derived from the issuer and subject under a key that
+// the regions share. So a person has one principal in all of them, even while they are cut off from each other. The key
+// is derived from the region secret once and then stored, so rotating the secret changes no principal. Roles are not
+// shared: each region reads them from the token.
+//
+// When you link regions, or upgrade them from release 0.4, existing principals are kept. Each region copies its
+// principals to the others, which use them instead of deriving new ones. While that copy is in progress, or while the
+// region's global variables are not ready, a person's first login in a region waits. If it is still waiting after eight
+// seconds, it fails with a retryable error. Logins do not wait for a region that has never answered or is cut off.
+//
+// A person who already has different principals in two regions keeps both. siloctl status then shows a health warning,
+// and the silos' logs list both principals. An erasure must name both.
 //
 // # Erasure
 //
 // The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL"
-// erases them, and the record that leads to the principal, and ends its sessions. For 30 days the ledger keeps the time
-// of the erasure under the hash. Meanwhile only a token whose auth_time is later, by the clocks of provider and silo,
-// creates a new principal. Linked regions all erase the login, and keep that time permanently.
+// erases them, and the record that leads to the principal, and ends its sessions. The person's open browser tabs are then
+// redirected to the provider.
+//
+// For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
+// by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time
+// permanently.
 //
 // Pages ask the provider for auth_time. If a token lacks that claim, iat is used instead, so a token refresh is
 // mistaken for a new login. With such a provider, first close the account there.

@@ -89,8 +89,12 @@
 // says whether the failure repeated, and gives the command that replays it. A seed repeats until the code, the build flags or
 // the version of Go change.
 //
-// Only the temporary test binary is linked with a patched copy of Go's runtime. If the patch does not know your version of Go,
-// or GOFLAGS has -race, test prints a warning, and runs without exact replay and slow disks.
+// Two things depend on the operating system. Tests run in the time zone UTC, except on Windows. Values that are read from
+// crypto/rand during package initialization are reproducible only on Linux.
+//
+// Only the temporary test binary is linked with a patched copy of Go's runtime. Your Go installation and your production
+// builds never contain the patch. If the patch does not know your version of Go, or GOFLAGS has -race, test prints a warning,
+// and runs without exact replay and slow disks.
 package main
 
 // For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go, dev.go or vendor.go. All work on a

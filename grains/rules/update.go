@@ -17,6 +17,12 @@ import (
 // Which runs only if the update changes a listed field. It sees the key and the changed fields, and not the rest of the record.
 // So put the owner into the key, or into a field that no rule lists. Updates merge after they were allowed, so no rule can
 // enforce a condition that spans two fields.
+//
+// A client with a newer or older build may change a field that the silos' build does not have, because the field was added
+// or dropped in between. No Update rule can allow such an update.
+//
+// The silos store an allowed update even if its record does not exist. It takes up storage until that key of the map is set
+// or removed. Quota.Written limits how much a principal can store in this way.
 func Update[K, M comparable, V any](v Declared[K, *variable.MapHandle[M, V]], who Who[K], fields []string, which ...Which[K, variable.Patch[M, V]]) Rule {
 	kind, _, _ := v.Declaration()
 	fields = slices.Clone(fields)
