@@ -14,6 +14,15 @@ import (
 //
 // There is one exception. If all replicas of a variable are down at once, other silos may replace them. A read at One then
 // lacks even the writes at All, until an earlier replica returns. A read at Majority or All fails instead.
+//
+// When a variable is reassigned to other silos, Majority and All also consult its previous replicas. Majority fails with
+// grains.ErrNotExecuted if a majority of those replicas is unreachable, and All fails if any is. A new or long-absent silo may
+// not know which silos were the previous replicas, and must then reach every silo. So these levels are only certain to work
+// once every silo that is down has returned or been removed.
+//
+// While all previous replicas are down, a transaction can fail with grains.ErrNotExecuted if it validates a read of the
+// variable, or replaces or removes something in it. That lasts until one of those replicas returns, or all are removed.
+// Transactions that only add to a counter or a set keep working.
 type Level = wire.Level
 
 // The levels.

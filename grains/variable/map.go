@@ -99,6 +99,16 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 //
 // The read and the write are atomic only under txn.Validate. Otherwise two increments of a field may count as one. On a device,
 // a refusal shows the record as the device has it, with the refused fields, and Redo writes those fields to that record.
+//
+// Update works offline, among friends, in transactions and between regions. Reads, watches, views and queries see whole records.
+//
+// The silos accept or refuse a device's Set and its later updates separately, unless the device makes them in one group. If
+// they refuse only the Set, the accepted updates have no record to apply to. Redo of the refused Set then restores the record
+// with those updates.
+//
+// Separate updates can add up to a record that is larger than MaxMessage. Such a record cannot be sent to a node that has no
+// copy of the map. So clients, and silos that are not replicas, cannot read or update it until a Set replaces it. Replicas and
+// devices still can.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
 	l, codec, err := h.open()
 	if err != nil {
