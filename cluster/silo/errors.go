@@ -59,7 +59,9 @@ func (e *SecondRestore) Error() string {
 // In these cases, the silo logs a warning and starts anyway:
 //
 //   - The build does not declare a kind that the cluster has. The data of that kind is kept.
-//   - The build is from before an integer was widened, as after a rollback.
+//   - The build lacks a state or a method of a kind. What is stored of it is kept.
+//   - The build is from before an integer was widened, and has run in this cluster before, as after a rollback.
+//   - The build does not fit a kind, but Config.AcceptSchemas lists that kind.
 //   - The generated code has no schema, so its types cannot be checked. Run go generate.
 type WrongBuild struct {
 	// Kinds are those that do not fit, sorted.

@@ -30,7 +30,9 @@ import (
 // later, removals too. convert is given each element, as graphs see it: that of a set, a flow.Entry of a map, the value of a
 // register or a counter. It must be pure, and stay the same for as long as the move is declared.
 //
-//	var move = dataflow.Move("notes-to-tasks", Notes, Tasks, func(note string) Task { return Task{Title: note} })
+//	var move = dataflow.Move("notes-to-tasks", Notes, Tasks, func(note string) flow.Entry[string, Task] {
+//		return flow.Entry[string, Task]{Key: note, Value: Task{Title: note}}
+//	})
 //
 // Each change is carried over once, whichever silos die, so the application may write to the new variable meanwhile:
 //
