@@ -47,7 +47,7 @@
 //
 // Such a value can be migrated: see docs/changing.md. A replica keeps the writer's bytes, and converts them in memory.
 // So a migration runs on every node that loads the value, and must be pure and quick. If it or its reverse migration
-// panics, that build does not show the value. Nothing is lost, and siloctl get names the panic.
+// panics or returns a NaN, that build does not show the value. Nothing is lost, and siloctl get says why.
 //
 // A writer stores each value in its own version and all earlier ones, and a build reads the latest that it has. A rule
 // sees only that version. So a silo defers a value of a later version if a rule or a hook looks at the write. If a
