@@ -21,7 +21,11 @@ import (
 // The timestamp of a Set cannot identify it. The ledger lowers the timestamp of a device whose clock is ahead, and raises that
 // of a transaction, after the writer may have updated the record. So a Set is identified by a hash, which does not change.
 
-// RecordID identifies the Set that has created a record of a merging map.
+// RecordID identifies the Set that has created a record of a merging map. Each update of a field carries it, so that the
+// update has no effect on a record that a later Set stores under the same key.
+//
+// The timestamp of the Set would not be enough, because the ledger may adjust it later, for example if a device's clock is
+// ahead. So the id also has a hash, which never changes.
 type RecordID struct {
 	// Timestamp is that of the Set, as the reader saw it.
 	Timestamp int64

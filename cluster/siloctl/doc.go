@@ -114,8 +114,11 @@
 // With --check, import prints the counts that a real import would have, and exits with 1 only on an error. Import accepts
 // a CSV file that has a header and no rows. It rejects a completely empty file, unless you pass --allow-empty.
 //
-// If a variable has values that are not migrated yet, export --backup writes the whole variable in the old version, with a
-// problem. An MVRegister is exported with all its concurrent values. Before you import it, remove all but one from the file.
+// Only a silo can migrate the values of a variable, and export --backup contacts no silo. So if a variable in the backup has
+// values that are not migrated yet, export writes the whole variable in the old version, with a problem. Import rejects a
+// variable that has a problem. To get a file that you can import, restore the backup, and export from the restored cluster.
+//
+// An MVRegister is exported with all its concurrent values. Before you import it, remove all but one from the file.
 //
 // With --kind, import stores JSON Lines under that kind instead of the kind that the file names. The fields of both kinds
 // must have the same names. The tags are then ignored, and the values must have the present version of their own kind. A

@@ -31,4 +31,7 @@
 // A number of places, four for each processor, bounds what it has queued at other silos and disks. A request takes one, and
 // keeps it for 10 ms at most; a read keeps it for 250 ms. A principal gets up to 16 times as many if more of them do not
 // make its requests slower, as when those wait for another service.
+//
+// So how much a principal is throttled depends on the CPU load, and on the latency of its own requests. The latency of other
+// principals does not count, because they could inflate it to get someone throttled.
 package quota

@@ -24,6 +24,7 @@ import (
 
 // markerKey is the record with the whole name of the cluster's marker: a small object that is stored before the first file. A
 // provider without it is not the one that has the files. A restored cluster inherits the record, and replaces it.
+// The record's value is the name as plain text.
 var markerKey = commit.StateKey{Grain: wire.NewID("martinelli.files", "marker"), State: wire.PlaceState}
 
 const markerText = "Silos recognise the place of their cluster's files by this marker.\n"

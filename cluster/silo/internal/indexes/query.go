@@ -45,7 +45,8 @@ type answer struct {
 	Leader   view.SiloID         `json:"leader"`
 }
 
-// pack encodes a question or an answer as JSON. Its rows follow as they are, because JSON would add a third.
+// pack encodes a question or an answer as JSON, prefixed with its length as a varint. Its rows follow as they are, because
+// JSON would add a third.
 func pack(head any, rows []byte) []byte {
 	b, _ := json.Marshal(head) // it has nothing that could fail
 	return append(protowire.AppendBytes(nil, b), rows...)
