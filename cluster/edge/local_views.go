@@ -21,6 +21,12 @@ import (
 // No rule is asked about the view, because the node may read all that goes into it. A view over an index of grains fails with
 // txn.ErrUnsupported. Variables are read and written at this place as at the node.
 //
+// Page of dataflow.In works only on sorted views. To read one key's sum or count from a SumBy or CountBy view, call Page of
+// query.In(n.Local(), view, key), and take its only item.
+//
+// If you read a view at the node itself instead of at this place, a silo computes the view, so it omits pending changes. There
+// is one exception. The node computes the view itself if it holds every source of the view, and no source belongs to a family.
+//
 // The first read of a view computes it, and the node keeps its operators in memory until Close. From then on a change costs what it
 // costs the operators, however many variables are held.
 func (n *Node) Local() variable.Place { return wire.NewPlace((*engine)(n).LocalEngine()) }

@@ -121,7 +121,8 @@
 // changes, and stops exchanging that variable with friends until a signed state arrives.
 //
 // When another device of its principal sends one, the device waits five seconds. Then it ignores that variable and all
-// groups from that peer, until a signed state has caught up. Status.Waits reports this.
+// groups from that peer, until a signed state has caught up. Status.Waits reports this. A peer that calls only Hold for
+// the variable has an unsigned copy. So call Share on all of a principal's devices that hold the variable.
 //
 // # Costs and rare limits
 //
