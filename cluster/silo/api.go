@@ -39,6 +39,10 @@ type APIConfig = api.Config
 // release by its keys: four long numbers joined by hyphens, sent from a browser or Node.js. If your own keys have that form,
 // "not-run" says nothing about earlier attempts. So use UUIDs, or include a letter.
 //
+// POST /sagas/{name}/{id}/result calls the saga's Start and then its Wait. If APIConfig.Serve or the rules deny either method,
+// no run starts. An Authorize hook is asked about Wait only after the run has started, so the caller can get status 403 while
+// the run continues. Once the run has started, an error has the fate "run" or "unknown", never "not-run".
+//
 // If an argument is wrong, the handler answers every request with status 500. The log and siloctl status say why.
 //
 // Event streams and sockets end when the silo stops. Shutdown of the HTTP server ends event streams too.

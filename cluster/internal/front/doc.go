@@ -142,6 +142,12 @@
 // Unsupported, and so does a read if another part has the tag json:"-". Give that tag to all fields without a form, or call a
 // grain. In a struct of lattices of another package, the tag has no effect.
 //
+// # Updates of fields
+//
+// An update of a map that merges by field reads only the records that it names, so its cost does not depend on the map's size.
+// It fails with NoRecord if one of those records does not exist. It fails with BadRequest if it names an unknown field, repeats
+// a key, or is combined with put or delete, or if the map was declared without variable.MergeFields.
+//
 // # Fields that JSON leaves out
 //
 // The cursor of a page has fields with the tag json:"-" encrypted, and only silos accept that text. Elements of a view that
