@@ -90,7 +90,8 @@ type Config struct {
 	LeaderZone string
 	// DistantZones says that the zones are far apart, with round trips of up to 150 ms. The logs then allow for the distance, Lease
 	// has a longer default, and the silo uses the replicas of variables in its own zone first. It requires Zone. Set it on all
-	// silos: one by one is safe. See docs/regions.md. Default: the zones are within a few milliseconds.
+	// silos. Setting or clearing it one silo at a time is safe although their leases then differ, because a silo's grains fail
+	// over only after that silo's own lease has expired. See docs/regions.md. Default: the zones are within a few milliseconds.
 	DistantZones bool
 	// Region links the cluster with others, which share its global variables. Set it on all silos. Default: no link.
 	Region *Region

@@ -38,6 +38,14 @@ import (
 // The sending region delays a transfer while all replicas of one of its variables may be down, or while it is itself
 // waiting for lost data from a third region. siloctl status names the cause.
 //
+// # Session tokens during an outage
+//
+// Suppose that a global variable has three replicas, and that three silos of a region are down without having handed their
+// data over. All replicas of that variable may then be down, so the region cannot be sure that a caller would see its own
+// writes. A session token with global writes therefore fails there with variable.ErrBehind, even if the writes have reached
+// the region. Start the silos that are down, or remove them. The threshold is the smallest number of replicas that any
+// global variable declares.
+//
 // # Old copies of a region's disks
 //
 // A region that starts from old copies of its disks has lost writes that the other regions have, so they refuse it. To

@@ -17,6 +17,17 @@
 // package of their source, or import this package there with a blank name. Without the schema, a query fails with
 // txn.ErrUnsupported, even in package graintest.
 //
+// # Shared copies
+//
+// On each node, the queries of a variable share one copy of its rows. The node keeps that copy for five seconds after
+// its last reader. However, a query loads its own copy of the whole source, which costs memory and network traffic,
+// if it:
+//
+//   - uses a consistency level or a session token
+//   - runs in a grain
+//   - runs on a mesh node
+//   - runs in a Go client that connects over WebSocket
+//
 // # A query is data
 //
 // A [Query] is a string that contains its JSON form, which docs/queries.md describes. So a variable or an argument can

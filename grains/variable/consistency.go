@@ -48,7 +48,8 @@ func WithLevel(ctx context.Context, l Level) context.Context {
 var ErrBehind = wire.ErrBehind
 
 // ErrSessionLost says that a read or a write in a session was not made, because the session has used the variable before the
-// cluster was restored from a backup. Trying again does not help: start a new session. It is an [ErrBehind] too.
+// cluster was restored from a backup. With linked regions, it also says that no region has the session's global writes any
+// more. Trying again does not help: start a new session. It is an [ErrBehind] too.
 var ErrSessionLost = wire.ErrSessionLost
 
 // Session remembers what was read and written, in about 30 bytes and the name of each variable, for up to 10,000 variables.
