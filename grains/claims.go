@@ -20,7 +20,8 @@ type Claims = wire.Claims
 // interceptor, a hook or a rule. Calls that a grain makes with that context keep the claims.
 //
 // Claims are personal data, and an erasure could not find copies of them. So they are never stored with work: durable calls,
-// steps of sagas and subscribers have the [Origin], and zero claims. Pass what those need as an argument.
+// steps of sagas and subscribers have the [Origin], and zero claims. Pass them the principal, and look up
+// what they need there. A name or an e-mail address in their arguments would survive an erasure too.
 //
 // Claims are also zero for a client at the silos' port, and after a call has passed through a silo of an earlier release.
 func ClaimsOf(ctx context.Context) Claims { return wire.ClaimsOf(ctx).Copy() }
