@@ -26,7 +26,13 @@ import (
 // trips, and rules then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
 //
 // Linked regions do the same when their links deliver the revocation, which follows this region's earlier global writes.
-// Revoke does not wait for them, but requires a majority of this region's silos.
+// Revoke does not wait for them, but requires a majority of this region's silos. A user in another region may still see
+// writes that were made after the revocation, in two cases:
+//
+//   - The write and the revocation reach that region together. A replica there may then send the write to the user before
+//     the user's own silo has processed the revocation.
+//   - This region cannot send revocations yet, because it is new or restored and still waits for the other regions, or
+//     because no other region has ever answered. It stores the revocation and sends it later, so later writes can arrive first.
 //
 // Call it for a lost device. To refuse the login is not enough, because at the start of a session the silo does not know
 // whose login it refuses.
