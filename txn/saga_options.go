@@ -156,6 +156,8 @@ func Ref[T any](name string) SagaOf[T] { return SagaOf[T]{sagaDeclaration{name: 
 // InRound returns the signal for one round of a loop. An [Await] inside a loop takes no other, so a signal that is repeated never
 // counts for the next round. Take the number from [SignalOf.Round] in the step that asks for the signal, or from
 // [Status.Round] while the run awaits it.
+//
+// A round begins as soon as the run loops back. Signals for it are accepted from then on, even while its first step sleeps.
 func (s SignalOf[V]) InRound(round int) SignalOf[V] {
 	s.round = round
 	return s
