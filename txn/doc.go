@@ -67,7 +67,7 @@
 // entry, because a retry of the call must not run the method again.
 //
 // In a cluster with several ledgers, a transaction that spans them uses two-phase commit, and keeps its locks until it
-// is decided.
+// is decided, but for one second at most.
 //
 // # Busy grains
 //
