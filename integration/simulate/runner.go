@@ -100,6 +100,8 @@ func memoryOf(run plan.Run) (int, error) {
 	}
 	least := replay.DefaultMemory
 	switch {
+	case p.On("logins") && p.On("late-region") && p.Value("silos") > 4:
+		least *= 4
 	case p.On("regions") && p.On("logins"):
 		least *= 3
 	case p.On("regions") && p.On("region-builds"):

@@ -88,7 +88,8 @@ func TestLongPlansGetMoreMemory(t *testing.T) {
 	t.Parallel()
 	for overrides, want := range map[string]int{
 		"regions=0 seconds=15 stretch=1": replay.DefaultMemory, "seconds=15 stretch=5": 8250,
-		"regions=1 region-builds=0 logins=1 stretch=1": 3 * replay.DefaultMemory, "regions=1 region-builds=1 logins=0 stretch=1": 2 * replay.DefaultMemory,
+		"regions=1 region-builds=0 logins=1 stretch=1 silos=3": 3 * replay.DefaultMemory, "regions=1 region-builds=1 logins=0 stretch=1": 2 * replay.DefaultMemory,
+		"regions=1 region-builds=0 revocation=0 late-region=1 logins=1 stretch=1 silos=6": 4 * replay.DefaultMemory,
 	} {
 		memory, err := memoryOf(plan.Run{Overrides: overrides})
 		require.NoError(t, err)
