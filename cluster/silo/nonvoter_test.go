@@ -1,6 +1,7 @@
 package silo
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -57,6 +58,27 @@ func TestAMajorityReadNeverMissesAWriteBehindAPartition(t *testing.T) {
 				require.EqualValues(c, 1, n, "key %d", key)
 			}
 		}
+	})
+}
+
+// The silo that is cut off does not learn that the others have replaced it.
+func TestAReadAtAllNeverMissesAWriteAtReplacedReplicas(t *testing.T) {
+	onCampus(t, func(c *campus) {
+		silos, all := c.withNonVoter(), variable.WithLevel(c.Context(), variable.All)
+		c.cutOff("d:1")
+		c.config.Network.Cut("c:1", "d:1")
+		time.Sleep(15 * time.Second)
+		for key := range someKeys {
+			require.NoError(c, onOneSilo.At(silos[0], fmt.Sprint(key)).Add(c.Context(), 1))
+		}
+		var reads sync.WaitGroup
+		errs := make([]error, someKeys)
+		for key := range errs {
+			reads.Go(func() { _, errs[key] = onOneSilo.At(silos[3], fmt.Sprint(key)).Value(all) })
+		}
+		reads.Wait()
+		require.NotContains(c, errs, nil)
+		require.ErrorContains(c, errors.Join(errs...), "may have replaced the replicas")
 	})
 }
 

@@ -194,6 +194,7 @@ func (s *run) found(ctx context.Context) error {
 		MayChange: s.builds.MayChange, MayApply: s.builds.MayApply, LedgerKeeps: ledger.Keeps, BlindWriters: s.config.AuthorizeRead != nil,
 		IdleAfter: s.config.IdleAfter, Short: func() bool { return grainhost.MemoryShort(s.config.MemoryLimit) },
 		OnTrial: s.self.Before.Number != 0 && !s.config.AcceptMixedCopies, Misfit: s.misfit(),
+		Leased: func() bool { return s.membership.Standing().Leased(s.membership.Now()) },
 	}); err != nil {
 		return fmt.Errorf("silo: %w", err)
 	}

@@ -79,6 +79,8 @@ type Config struct {
 	// Retired says that nobody needs to wait for the variables of a dead member: it has handed them over, or its store was
 	// removed. If it is nil, no member is retired.
 	Retired func(view.Member) bool
+	// Leased says that this silo holds its lease, so the others have not replaced it. If it is nil, they never have.
+	Leased func() bool
 	// FirstView returns the number of the view with which a restored cluster began, and else zero. It may be nil.
 	FirstView func() uint64
 	// Logger gets the errors that no caller can be told; default slog.Default.

@@ -172,8 +172,8 @@
 //
 // A level holds because the nearest replica first fetches what enough others have, and after a write waits until enough have
 // logged its state (level.go). After a change of the keepers it also asks the earlier replicas, and fails if a majority of them
-// is out of reach (history.go). A session token holds because a replica serves it only with the stamped states
-// (session.go).
+// is out of reach (history.go). All also requires the silo's lease. A session token holds because a replica serves it only
+// with the stamped states (session.go).
 //
 // A directory that is an old copy is noticed. Its store would use the names of lost writes again, and other replicas would
 // drop the new ones. So each batch notes how far the ledger and each store had come, and messages between replicas carry the

@@ -63,6 +63,15 @@ func (p *placement) checkStarted() error {
 	return nil
 }
 
+// checkNotReplaced fails if other silos may have replaced all replicas of a variable, and none of the replicas knows. Writes at
+// One go on there, so the level All would miss them. Writes at Majority wait for the earlier replicas.
+func (x *exchange) checkNotReplaced(t target) error {
+	if x.cfg.Leased == nil || x.cfg.Leased() || len(t.replicas()) == len(t.at.view.Keepers()) {
+		return nil
+	}
+	return fmt.Errorf("silo %s cannot reach a majority of the silos, which may have replaced the replicas. Try again when it can", x.cfg.Self)
+}
+
 // quorumCall is what a coordinator does with one other silo. It must make its requests through x.
 type quorumCall func(ctx context.Context, x *exchange, silo view.SiloID) error
 
@@ -162,6 +171,11 @@ func (x *exchange) fetchForLevel(ctx context.Context, t target, level wire.Level
 func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level) ([]view.SiloID, error) {
 	if err := t.at.checkStarted(); err != nil {
 		return nil, err
+	}
+	if level == wire.All {
+		if err := x.checkNotReplaced(t); err != nil {
+			return nil, err
+		}
 	}
 	var mu sync.Mutex
 	var equal []view.SiloID
