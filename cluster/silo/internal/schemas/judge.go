@@ -85,6 +85,8 @@ type Judge struct {
 	written atomic.Bool   // the ledger has replaced the record
 	changed chan struct{} // one: the copy may be out of date
 
+	applied atomic.Pointer[builds.Known] // the record at the position of this silo's replica of the ledger
+
 	mu   sync.Mutex
 	copy builds.Known
 	file []byte // its encoding
@@ -102,10 +104,15 @@ func (s *Judge) Kept() (builds.Known, []byte) {
 	return s.copy, s.file
 }
 
-// Ran returns the schemas of a kind that have run, as far as the copy knows.
+// Ran returns the schemas of a kind that have run, some of them twice. They include those of all builds that have made the
+// entries which the ledger has applied, or applies next. The copy alone would not do: it lags, and a new silo has none.
 func (s *Judge) Ran(kind string) []schema.Kind {
 	known, _ := s.Kept()
-	return known.Ran(kind)
+	all := known.Ran(kind)
+	if applied := s.applied.Load(); applied != nil {
+		all = append(all, applied.Ran(kind)...)
+	}
+	return all
 }
 
 // judge refuses a build that does not fit. Current says that k knows how far each backfill has come. Otherwise a
@@ -208,13 +215,19 @@ func (s *Judge) NoteWrites(writes []commit.Write) {
 	}
 }
 
-// ByLedger runs after each entry of ledger 0. Until the incarnation has entered the record, it judges by each newer record.
-// After an error the next entry must not be applied.
+// ByLedger runs after each entry of ledger 0, and keeps the record for [Judge.Ran]. Until the incarnation has entered the record,
+// it also judges by each newer one. After an error the next entry must not be applied.
 func (s *Judge) ByLedger(ledger *commit.Ledger) error {
-	if s.entered.Load() || !s.written.Swap(false) {
+	if !s.written.Swap(false) {
 		return nil
 	}
 	k, err := builds.Read(ledger.Get)
+	if err == nil {
+		s.applied.Store(&k)
+	}
+	if s.entered.Load() { // Record.Tend judges from then on, and reports the error.
+		return nil
+	}
 	if err != nil || k.Serial <= s.judged.Load() { // the log is replayed
 		return err
 	}
