@@ -2,5 +2,5 @@
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // The switches work only in a build with the tag faults. The tests of a package set a [Switch] of one machine or host.
-// The program chaos calls [Set] for a whole process.
+// The program chaos calls [Set] for a whole process. The simulator also compares the replicas of ledgers, with [WatchSteps].
 package faults

@@ -6,8 +6,11 @@ import (
 	"io"
 	"sync/atomic"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -23,6 +26,7 @@ import (
 // FSM is the state machine of one ledger's Raft group. It implements consensus.FSM, consensus.Halter and consensus.Checkpointer.
 type FSM struct {
 	ledger  *commit.Ledger
+	number  int
 	apply   func(pos uint64, deltas []variables.Delta) error // what blocks did to variables at a position
 	applied func(pos uint64)                                 // all up to there was given to apply
 	failed  func(error)
@@ -81,9 +85,17 @@ func (f *FSM) Apply(pos uint64, entry []byte) []byte {
 	if f.halted != nil {
 		return nil
 	}
+	watcher, step := faults.StepWatcher(), faults.Step{Ledger: f.number, Pos: pos}
+	if watcher != nil {
+		step.Cluster, step.Entry, step.Before = f.own.Cluster(), xxh3.Hash(entry), f.ledger.Hash()
+	}
 	result := f.ledger.Apply(pos, entry)
 	if f.halts() {
 		return nil
+	}
+	if watcher != nil {
+		step.After = f.ledger.Hash()
+		watcher(step)
 	}
 	f.drain(false)
 	return result

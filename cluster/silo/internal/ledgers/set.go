@@ -180,7 +180,7 @@ func (s *Set) openLedgers(ctx context.Context, founders []consensus.Server, seed
 // openReplica opens the replica of a ledger, and puts it into its holder. seed is nil except after a restore.
 func (s *Set) openReplica(ctx context.Context, number int, part *consensus.Store, seed *consensus.Seed) (err error) {
 	r := &Replica{Number: number, Ledger: s.Stores.Ledger(commit.Config{Number: number})}
-	r.FSM = &FSM{ledger: r.Ledger, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
+	r.FSM = &FSM{ledger: r.Ledger, number: r.Number, applied: r.news.applied, failed: s.Life.Fail, stores: s.Stores, own: s.Self.Store}
 	r.Ledger.Watch(wire.ReminderState, r.news.note)
 	c := s.Common
 	// Returns says that a store which was removed may be added again.

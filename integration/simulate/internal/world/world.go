@@ -86,6 +86,7 @@ func (w *world) run() {
 	w.faulty, endFaults = context.WithCancel(context.Background())
 	w.alive, endWatches = context.WithCancel(context.Background())
 	replay.Preempt(w.plan.Value("preempt"), 0)
+	w.compareReplicas()
 	w.bootstrap()
 
 	w.note("=== workloads and faults begin")
