@@ -276,7 +276,24 @@ func TestAnErasureReachesReplicasThatHaveMovedAway(t *testing.T) {
 		_, err := c.erase(keys)
 		require.NoError(t, err)
 		require.Empty(t, c.search("data", ada.texts()...))
-		require.Equal(t, before, removed(), "the visits end")
+		for began := time.Now(); !slices.Equal(before, removed()); {
+			require.Less(t, time.Since(began), 2*time.Minute, "the visits end")
+		}
+
+		// Another erasure visits the same ledgers before the last silo of each attempt.
+		data, err := c.operator.Data(t.Context())
+		require.NoError(t, err)
+		overlaps := 0
+		_, err = data.Erase(t.Context(), keys[:1], cluster.EraseOptions{Progress: func(step string) {
+			if step == "silo d:7000 replaces its files" {
+				overlaps++
+				time.Sleep(5 * time.Second)
+				_, err := c.erase(keys[1:2])
+				require.NoError(t, err)
+			}
+		}})
+		require.NoError(t, err)
+		require.Equal(t, 1, overlaps, "concurrent erasures must not make each other start over")
 	})
 }
 
