@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -217,5 +218,18 @@ func TestAPrincipalWhoseErasureWasNotSharedIsNeverAdoptedAgain(t *testing.T) {
 		again := must(subject.Adopt(s.Context(), accounts.Token{SignedIn: time.Now().Unix()}, accounts.Offer{Principal: erased}))
 		require.True(s, accounts.IsPrincipal(again))
 		require.NotEqual(s, erased, again)
+	})
+}
+
+// The deletion of a principal can reach a region before the time of its erasure.
+func TestAnErasureWithoutItsTimeLeavesOnePrincipalInAllRegions(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		erased := s.principal(0, s.token(ada))
+		offer := accounts.Offer{Principal: "user:" + strings.Repeat("a", 26), Erased: time.Now().Unix()}
+		time.Sleep(10 * time.Second)
+		require.NoError(s, accounts.Drop(s.Context(), s.Silo(0), erased, wire.Dropping{}))
+		time.Sleep(10 * time.Second)
+		subject := accounts.GetSubject(s.Silo(0), keyOf(issuer, "Ada"))
+		require.Equal(s, offer.Principal, must(subject.Adopt(s.Context(), accounts.Token{SignedIn: time.Now().Unix()}, offer)))
 	})
 }

@@ -15,7 +15,7 @@ type Lookup struct {
 
 // Dropping describes an erasure for [Lookup.Drop].
 type Dropping struct {
-	// At is its time in seconds since 1970, or 0 for now.
+	// At is its time in seconds since 1970, or 0 if that is not known. The present time then counts.
 	At int64
 	// Unshared says that the other regions are not told of it.
 	Unshared bool

@@ -76,7 +76,7 @@ type Subject interface {
 	//
 	//grain:idempotent
 	Adopt(ctx context.Context, t Token, o Offer) (string, error)
-	// Drop is Forget with the time of the erasure. It deletes the record of the User too.
+	// Drop is Forget with the time of the erasure, or 0 if that is not known yet. It deletes the record of the User too.
 	//
 	//grain:idempotent
 	Drop(ctx context.Context, principal string, at int64, unshared bool) error
@@ -91,6 +91,8 @@ type subject struct {
 	// unshared is the time of the last erasure of which linked regions could not be told. It stays, because the directory would
 	// offer the erased principal again.
 	unshared txn.State[int64]
+	// estimated equals erased if another region's erasure has arrived before its time, so that erased is the time of the arrival.
+	estimated txn.State[int64] //grain:expire 720h
 }
 
 // principalFor returns "" if there is none, and the token may make one.

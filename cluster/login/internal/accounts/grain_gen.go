@@ -370,6 +370,8 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 2, "erased", &impl.erased, codecInt64)
 			wire.ExpireSlot(&impl.erased, 2592000000000000 /* 720h0m0s */)
 			wire.Bind(at, 3, "unshared", &impl.unshared, codecInt64)
+			wire.Bind(at, 4, "estimated", &impl.estimated, codecInt64)
+			wire.ExpireSlot(&impl.estimated, 2592000000000000 /* 720h0m0s */)
 			return impl
 		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop),
 		wire.NewKind("login.User", wire.KindOptions{}, func(at *wire.Grain) *user {
@@ -394,6 +396,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "txn.State", Number: 1, Name: "principal", Types: []string{"string"}},
 				{Is: "txn.State", Number: 2, Name: "erased", Types: []string{"int64"}},
 				{Is: "txn.State", Number: 3, Name: "unshared", Types: []string{"int64"}},
+				{Is: "txn.State", Number: 4, Name: "estimated", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Find"},
 				{Is: "method", Number: 2, Name: "SignIn"},
 				{Is: "method", Number: 3, Name: "Forget"},

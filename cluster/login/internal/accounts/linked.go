@@ -51,6 +51,13 @@ func (s *subject) take(ctx context.Context, t Token, o Offer) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	estimated, err := s.estimated.Read(ctx)
+	if err != nil {
+		return "", err
+	}
+	if erased == estimated && o.Erased != 0 { // The directory has reported that erasure, and now has its true time.
+		erased = o.Erased
+	}
 	principal := o.Principal
 	if max(erased, unshared) > o.Erased {
 		principal = randomPrincipal()
@@ -66,8 +73,12 @@ func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared
 		if present, err := s.principal.Read(ctx); err != nil || present != principal {
 			return err
 		}
-		note := func(erased *int64) error { *erased = at; return nil }
+		when := cmp.Or(at, time.Now().Unix())
+		note := func(erased *int64) error { *erased = when; return nil }
 		err := s.erased.Update(ctx, note)
+		if err == nil && at == 0 {
+			err = s.estimated.Update(ctx, note)
+		}
 		if err == nil && unshared {
 			err = s.unshared.Update(ctx, note)
 		}
@@ -101,7 +112,7 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 	shared, offered, erased, err := d.AwaitOffer(ctx, key)
 	o := Offer{offered, erased}
 	if err == nil && principal != "" {
-		err = s.Drop(ctx, principal, cmp.Or(o.Erased, time.Now().Unix()), false)
+		err = s.Drop(ctx, principal, o.Erased, false)
 	}
 	if err != nil {
 		return "", err
@@ -119,7 +130,7 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 func Drop(ctx context.Context, c grains.Caller, principal string, how wire.Dropping) error {
 	r, err := GetUser(c, principal).Record(ctx)
 	if err == nil && r.Subject != "" {
-		err = GetSubject(c, r.Subject).Drop(ctx, principal, cmp.Or(how.At, time.Now().Unix()), how.Unshared)
+		err = GetSubject(c, r.Subject).Drop(ctx, principal, how.At, how.Unshared)
 	}
 	if err != nil {
 		return err
