@@ -469,7 +469,7 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
 
 .PHONY: bench-placement
-bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and release 0.3, against their bars (four minutes)
+bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and release 0.4, against their bars (four minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
 
 .PHONY: bench-zones
