@@ -60,6 +60,8 @@ type Directory struct {
 	Secrets   []string
 	IsDeleted func(wire.ID) bool
 	Delete    func(context.Context, wire.ID) error
+	// IsCurrent waits a moment until a variable shows all that this silo's ledger has applied, and says whether it does.
+	IsCurrent func(context.Context, wire.ID) bool
 
 	activity activity
 }
@@ -184,9 +186,9 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	ctx = variable.WithLevel(ctx, variable.Majority)
 	principal, e, err := s.current(ctx, subject)
 	// A deletion can arrive before the time of its erasure: a state transfer has its own order, and a log replaces the earlier
-	// changes of a deleted variable by the deletion.
+	// changes of a deleted variable by the deletion. Even within one entry of the ledger, deletions take effect first.
 	if err == nil && principal != s.next(subject) && e.after() == 0 {
-		if !s.Region.IsCaughtUp() {
+		if !s.Region.IsCaughtUp() || !s.IsCurrent(ctx, idOf(principal)) {
 			return "", 0, fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
 		}
 		principal, e, err = s.current(ctx, subject) // the transfer may have ended just now

@@ -13,11 +13,11 @@ import (
 
 type keeping struct {
 	Region
-	has bool
+	has, caughtUp bool
 }
 
-func (k keeping) Has(string) bool { return k.has }
-func (keeping) IsCaughtUp() bool  { return false }
+func (k keeping) Has(string) bool  { return k.has }
+func (k keeping) IsCaughtUp() bool { return k.caughtUp }
 
 func TestDroppingTheFamilyErasesNobody(t *testing.T) {
 	t.Parallel()
@@ -60,6 +60,11 @@ func TestAnOfferHasTheTimeOfAnErasureThatHasJustArrived(t *testing.T) {
 	require.EqualValues(t, 17, at)
 
 	s.Place = wire.NewPlace(lagging{Engine: wire.Of(wire.AtPlace{})}) // Only the deletion has arrived.
+	_, _, err = s.Offer(t.Context(), "ada")
+	require.ErrorIs(t, err, wire.ErrNotExecuted)
+
+	s.Region = keeping{has: true, caughtUp: true} // The ledger has the time, and its variable does not show it yet.
+	s.IsCurrent = func(context.Context, wire.ID) bool { return false }
 	_, _, err = s.Offer(t.Context(), "ada")
 	require.ErrorIs(t, err, wire.ErrNotExecuted)
 }

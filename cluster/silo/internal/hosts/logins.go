@@ -1,6 +1,8 @@
 package hosts
 
 import (
+	"context"
+
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -13,6 +15,12 @@ func (s *Hosts) Directory() *logins.Directory {
 	}
 	return &logins.Directory{
 		Region: s.Regions, Place: wire.NewPlace(&s.Engine), Secrets: s.Regions.Settings.Secrets,
-		IsDeleted: s.Variables.IsDeleted, Delete: s.DeleteVariable,
+		IsDeleted: s.Variables.IsDeleted, Delete: s.DeleteVariable, IsCurrent: s.isCurrent,
 	}
+}
+
+func (s *Hosts) isCurrent(ctx context.Context, variable wire.ID) bool {
+	pos := s.Ledgers.Ledger.Pos()
+	at, err := s.Variables.ReadAt(ctx, variable, pos, func(wire.Object) {})
+	return err == nil && at >= pos
 }
