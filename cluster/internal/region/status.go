@@ -73,7 +73,7 @@ type lag struct {
 type report struct {
 	at    time.Duration
 	has   commit.Vector
-	heard bool // false for the initial report, which is this region's own vector
+	heard bool // false for the initial report, which no frame has brought
 }
 
 func newLag(now time.Duration, has commit.Vector) lag {

@@ -67,8 +67,9 @@ type Admin struct {
 	// Deleter deletes accounts.
 	Deleter *deletions.Deleter
 
-	purging chan struct{} // one: a lock, held while files are replaced
-	swept   commit.Vector // the erasures of other regions for which FollowErasures has dropped the kept replies
+	purging   chan struct{}  // one: a lock, held while files are replaced
+	lastVisit lingeringVisit // guarded by purging
+	swept     commit.Vector  // the erasures of other regions for which FollowErasures has dropped the kept replies
 }
 
 // New returns the Admin of an incarnation. It starts nothing.

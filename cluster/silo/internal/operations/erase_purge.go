@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
@@ -70,28 +69,22 @@ func (e *erasing) advance(ctx context.Context, r *ledgers.Replica) error {
 	return r.Group.WaitApplied(ctx, pos)
 }
 
-// leastVisitLinger is how long a silo stays a visitor of its former ledgers after a purge, at least.
-const leastVisitLinger = 30 * time.Second
-
 // purge replaces the files of this silo that may have what was deleted.
-//
-// Its visits go on for about twice the time that all silos need. Otherwise a concurrent erasure would fetch those ledgers again and
-// change the stamp, and two erasures could make each other start over without end.
 func (e *erasing) purge(ctx context.Context) error {
-	began := time.Now()
-	visits, endVisits := context.WithCancel(e.Hosts.Life.Context())
-	stop := context.AfterFunc(ctx, endVisits)
-	defer func() {
-		stop()
-		time.AfterFunc(max(leastVisitLinger, 2*time.Duration(len(e.stores()))*time.Since(began)), endVisits)
-	}()
 	select {
 	case e.purging <- struct{}{}:
 		defer func() { <-e.purging }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	all, err := e.Ledgers.Visit(visits)
+	visit, endVisit := context.WithCancel(e.Hosts.Life.Context())
+	stop := context.AfterFunc(ctx, endVisit)
+	defer func() {
+		if stop() {
+			e.lastVisit.replace(endVisit)
+		}
+	}()
+	all, err := e.Ledgers.Visit(visit)
 	if err != nil {
 		return err
 	}

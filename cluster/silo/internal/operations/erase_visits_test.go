@@ -1,0 +1,30 @@
+package operations
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAVisitOutlastsTheIntervalOfRepeatedPurges(t *testing.T) {
+	t.Parallel()
+	for interval, want := range map[time.Duration]time.Duration{
+		time.Second: shortestLinger, 10 * time.Minute: 20 * time.Minute, 50 * time.Minute: longestLinger, 2 * time.Hour: shortestLinger,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var v lingeringVisit
+			first, endFirst := context.WithCancel(t.Context())
+			second, endSecond := context.WithCancel(t.Context())
+			v.replace(endFirst)
+			time.Sleep(interval)
+			v.replace(endSecond)
+			require.Error(t, first.Err())
+			began := time.Now()
+			<-second.Done()
+			require.Equal(t, want, time.Since(began), "after %v", interval)
+		})
+	}
+}
