@@ -45,8 +45,10 @@
 //
 // A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call
 // is unknown, the call is retried until its context ends. It is not retried inside a transaction. A transaction that an
-// idempotent method begins commits once if the call comes from outside any grain. If a grain makes the call, each
-// execution of the method may commit a transaction, so the method's transactions must be idempotent too.
+// idempotent method begins commits once if Go code makes the call from outside any grain. Such a call is not retried if its
+// node has not reached the ledger yet, which gives out the ids of calls. If a grain makes the call, or a TypeScript client
+// without an idempotency key, each execution of the method may commit a transaction, so the method's transactions must be
+// idempotent too.
 //
 // References may be arguments, results, and parts of them. Calls through a received reference are made as the
 // receiver.

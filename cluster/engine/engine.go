@@ -90,7 +90,7 @@ func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 	if !retry {
 		root, earlier = e.Blocks.NextCall(ctx), calling.None
 	}
-	err := earlier.Judge(e.Route(ctx, to, c, root, retry), to, c, root)
+	err := earlier.Judge(e.Route(calling.WithID(ctx, c.Traits(), root), to, c, root, retry), to, c, root)
 	earlier.Settle(e.Blocks, root, err)
 	return err
 }

@@ -3,9 +3,12 @@ package engine
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -41,4 +44,33 @@ func TestARepetitionThatWasNotMade(t *testing.T) {
 		require.True(t, ok)
 		require.Equal(t, id, again)
 	}
+}
+
+// idempotent is of a method with that directive.
+type idempotent struct{ wire.Invocation }
+
+func (idempotent) Traits() wire.Traits { return wire.Traits{Idempotent: true} }
+
+// Only its id keeps the transaction of a repeated call from committing twice.
+func TestAnIdempotentCallWithoutAnIDIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		blocks := host.New(host.Config{Leader: &link.Leader{
+			Peers: link.Peers{Views: &view.Holder{}}, Self: "silo", Hint: func() (link.LeaderAt, bool) { return link.LeaderAt{ID: "silo"}, true },
+			Local: func(context.Context, *link.LeaderRequest) *link.LeaderReply {
+				return &link.LeaderReply{Status: link.LeaderElsewhere}
+			},
+		}})
+		defer blocks.Stop()
+		to := wire.NewID("bank.Account", "ann")
+		var repeats []bool
+		e := &Engine{Blocks: blocks, Route: func(ctx context.Context, _ wire.ID, c wire.Invocation, _ wire.BlockID, _ bool) error {
+			repeats = append(repeats, link.Repeats(ctx, c))
+			require.True(t, link.Repeats(context.WithValue(ctx, wire.TurnKey{}, to), c), "a call that the method makes")
+			return nil
+		}}
+		require.NoError(t, e.Call(t.Context(), to, idempotent{}))
+		require.NoError(t, e.Call(txn.Retry(t.Context(), wire.BlockID{Client: 3, Seq: 7}), to, idempotent{}))
+		require.Equal(t, []bool{false, true}, repeats)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/remote/protocol"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -41,7 +42,7 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 	}
 	m := r.Method
 	inv := &relayed{args: r.Body, method: wire.Method[struct{}, struct{}]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: m.Of}}
-	err := c.silo.Router.Call(wire.WithValues(ctx, r.Values), c.silo.Self, r.To, inv, how)
+	err := c.silo.Router.Call(wire.WithValues(calling.WithID(ctx, m.Traits, how.Root), r.Values), c.silo.Self, r.To, inv, how)
 	// The method's own error goes on encoded: only the client may know its type.
 	if err != nil && err == inv.failure {
 		return protocol.Reply{Status: protocol.MethodError, Body: inv.result}

@@ -105,7 +105,7 @@ func (e *engine) deliver(ctx context.Context, c *call) (root wire.BlockID, _ err
 			return root, c.fail(ctx, err)
 		case errors.Is(err, wire.ErrNotExecuted): // Send it in the next session.
 		// It may have run, and a repetition does no harm.
-		case calling.Repeats(ctx, c.Method.Traits):
+		case calling.Repeats(calling.WithID(ctx, c.Method.Traits, c.ID), c.Method.Traits):
 			c.earlier, c.ID, c.Retry = calling.Again(c.Method.Traits, c.ID)
 		default:
 			return root, c.fail(ctx, err)

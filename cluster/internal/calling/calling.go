@@ -31,9 +31,22 @@ func HasID(ctx context.Context, t wire.Traits) bool {
 	return !t.Stream && !t.OneWay && wire.BlockOf(ctx) == nil
 }
 
+type lacksIDKey struct{}
+
+// WithID returns the context for a call from outside. The id is zero if the ledger could not be reached. An idempotent call is then
+// not repeated, because its transaction would commit again.
+func WithID(ctx context.Context, t wire.Traits, id wire.BlockID) context.Context {
+	if id.IsZero() && t.Idempotent && HasID(ctx, t) {
+		return context.WithValue(ctx, lacksIDKey{}, true)
+	}
+	return ctx
+}
+
 // Repeats says whether a call that may have run is sent again: outside of blocks, if that does no harm.
 func Repeats(ctx context.Context, t wire.Traits) bool {
-	return (t.Idempotent || t.ReadOnly) && wire.BlockOf(ctx) == nil
+	// The calls that a grain makes never have an id, but may inherit the context.
+	lacksID := ctx.Value(lacksIDKey{}) != nil && wire.TurnOf(ctx).IsZero()
+	return (t.Idempotent && !lacksID || t.ReadOnly) && wire.BlockOf(ctx) == nil
 }
 
 // Earlier says whether an earlier try of a call may have run.
