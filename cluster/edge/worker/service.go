@@ -55,7 +55,7 @@ func newService(app Config, node *edge.Node, kept *receipts, user string) *servi
 	s := &service{node: node, engine: wire.Of(node).(embedded.Node), receipts: kept}
 	s.data = front.Data{Engine: s.engine, Table: transcode.New(app.Schemas...), Shapes: front.Shapes{}}
 	for _, t := range app.Types {
-		s.data.Shapes[t.name] = t.shape
+		s.data.Shapes[t.name], _ = t.shape.(front.Shape) // a zero Type has none
 	}
 	if app.Friends != nil {
 		s.data.Friend, s.meetings = user, map[string]*edge.Meeting{}

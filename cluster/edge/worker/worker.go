@@ -31,51 +31,55 @@ type Schema = wire.Schema
 
 // Type is a type of variables that a worker can read and write as JSON.
 type Type struct {
-	name  string
-	shape front.Shape
+	name string
+	// shape is a front.Shape. With that type here, each compilation of a worker's main would instantiate the generic CRDTs that it
+	// refers to, which takes most of a second.
+	shape any
 }
 
+func newType(name string, shape front.Shape) Type { return Type{name, shape} }
+
 // Set is the type of variable.Set.
-func Set() Type { return Type{"Set", front.Set} }
+func Set() Type { return newType("Set", front.Set) }
 
 // RWSet is the type of variable.RWSet.
-func RWSet() Type { return Type{"RWSet", front.RWSet} }
+func RWSet() Type { return newType("RWSet", front.RWSet) }
 
 // GSet is the type of variable.GSet.
-func GSet() Type { return Type{"GSet", front.GSet} }
+func GSet() Type { return newType("GSet", front.GSet) }
 
 // Map is the type of variable.Map.
-func Map() Type { return Type{"Map", front.Map} }
+func Map() Type { return newType("Map", front.Map) }
 
 // MergingMap is the type of a variable.Map with the option variable.MergeFields.
-func MergingMap() Type { return Type{"MergingMap", front.MergingMap} }
+func MergingMap() Type { return newType("MergingMap", front.MergingMap) }
 
 // Counter is the type of variable.Counter.
-func Counter() Type { return Type{"Counter", front.Counter} }
+func Counter() Type { return newType("Counter", front.Counter) }
 
 // GCounter is the type of variable.GCounter.
-func GCounter() Type { return Type{"GCounter", front.GCounter} }
+func GCounter() Type { return newType("GCounter", front.GCounter) }
 
 // BoundedCounter is the type of variable.BoundedCounter.
-func BoundedCounter() Type { return Type{"BoundedCounter", front.BoundedCounter} }
+func BoundedCounter() Type { return newType("BoundedCounter", front.BoundedCounter) }
 
 // Register is the type of variable.Register.
-func Register() Type { return Type{"Register", front.Register} }
+func Register() Type { return newType("Register", front.Register) }
 
 // MVRegister is the type of variable.MVRegister.
-func MVRegister() Type { return Type{"MVRegister", front.MVRegister} }
+func MVRegister() Type { return newType("MVRegister", front.MVRegister) }
 
 // EWFlag is the type of variable.EWFlag.
-func EWFlag() Type { return Type{"EWFlag", front.EWFlag} }
+func EWFlag() Type { return newType("EWFlag", front.EWFlag) }
 
 // DWFlag is the type of variable.DWFlag.
-func DWFlag() Type { return Type{"DWFlag", front.DWFlag} }
+func DWFlag() Type { return newType("DWFlag", front.DWFlag) }
 
 // Text is the type of variable.Text.
-func Text() Type { return Type{"Text", front.Text} }
+func Text() Type { return newType("Text", front.Text) }
 
 // List is the type of variable.List.
-func List() Type { return Type{"List", front.List} }
+func List() Type { return newType("List", front.List) }
 
 // MovableList is the type of variable.MovableList.
-func MovableList() Type { return Type{"MovableList", front.MovableList} }
+func MovableList() Type { return newType("MovableList", front.MovableList) }
