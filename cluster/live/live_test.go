@@ -142,9 +142,9 @@ func TestProblems(t *testing.T) {
 		"a minority": {func(m *model) {
 			m.hung[2], m.hung[3], m.hung[4] = true, true, true
 			at(-1, func(f *live.Figures) { f.Leased = false })(m)
-		}, []string{"No majority: this silo reaches 2 of 5 voting silos. Grains and atomic blocks are refused on this side.", "Silos s2, s3 and s4 do not answer."}},
+		}, []string{"No majority: this silo reaches 2 of 5 voting silos. Calls and transactions are refused on this side.", "Silos s2, s3 and s4 do not answer."}},
 		"no leader": {at(-1, func(f *live.Figures) { f.KnowsLeader = false }), []string{"The membership log has no leader, so no silo can renew its lease."}},
-		"no ledger": {at(-1, func(f *live.Figures) { f.KnowsLedger = false }), []string{"The ledger has no leader, so no atomic block commits and no state is saved."}},
+		"no ledger": {at(-1, func(f *live.Figures) { f.KnowsLedger = false }), []string{"The ledger has no leader, so no transaction commits and no state is saved."}},
 		"no lease":  {at(4, func(f *live.Figures) { f.Leased, f.KnowsLeader = false, false }), []string{"Silo s4 is cut off from the majority."}},
 		"flows": {at(4, func(f *live.Figures) {
 			f.Outputs = []live.Output{{Name: "a", Lag: 0.5}, {Name: "b", Lag: 7}, {Name: "c", Failed: true}}
@@ -155,9 +155,9 @@ func TestProblems(t *testing.T) {
 			}
 		}), []string{"Trouble with provider states: it does not answer (for 7s, on 12 silos).", "Trouble with process bill: its runs fail (24 affected, for 1m30s, on 12 silos)."}},
 		"variables": {at(4, func(f *live.Figures) { f.Peers["5"] = live.Peer{Differing: 3} }), []string{"Variables diverge: s5 has not been up to date with s4 for 7 s."}},
-		"overload":  {at(4, func(f *live.Figures) { f.Refused = f.Calls }), []string{"Silo s4 is overloaded: 100 calls a second are refused."}},
-		"doubt":     {at(4, func(f *live.Figures) { f.Unknown = f.Committed }), []string{"10 atomic blocks a second end in doubt."}},
-		"retries":   {at(-1, func(f *live.Figures) { f.Retries = f.Calls }), []string{"Atomic blocks contend: there are 1200 retries a second, and 120 commits."}},
+		"overload":  {at(4, func(f *live.Figures) { f.Refused = f.Calls }), []string{"Silo s4 is overloaded: 100 calls per second are refused."}},
+		"doubt":     {at(4, func(f *live.Figures) { f.Unknown = f.Committed }), []string{"10 transactions per second have an unknown outcome."}},
+		"retries":   {at(-1, func(f *live.Figures) { f.Retries = f.Calls }), []string{"Transactions contend: there are 1200 retries and 120 commits per second."}},
 		"a disk":    {at(4, func(f *live.Figures) { f.DiskFull = 0.97 }), []string{"Silo s4 has less than 5 % of the disk left."}},
 		"a long call": {at(4, func(f *live.Figures) {
 			f.Longest = &live.Turn{Grain: live.Grain{Kind: "shop.Cart", Key: "ada"}, Method: "Pay", Seconds: 31}

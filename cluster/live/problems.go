@@ -104,13 +104,13 @@ func (s *Snapshot) checkMajority() (stopped bool) {
 	switch {
 	case len(missing) > 0 && 2*(voters-len(missing)) <= voters && (!leased || !led):
 		s.addProblem(Critical, missing, "Either the others are down, or this silo is cut off from them. Open the page of another silo to tell which.",
-			"No majority: this silo reaches %d of %d voting silos. Grains and atomic blocks are refused on this side.", voters-len(missing), voters)
+			"No majority: this silo reaches %d of %d voting silos. Calls and transactions are refused on this side.", voters-len(missing), voters)
 		return true
 	case !led:
 		s.addProblem(Critical, nil, logs, "The membership log has no leader, so no silo can renew its lease.")
 		return true
 	case len(s.addrsWithFigures(func(x *Silo) bool { return x.figures.KnowsLedger })) == 0:
-		s.addProblem(Critical, nil, logs, "The ledger has no leader, so no atomic block commits and no state is saved.")
+		s.addProblem(Critical, nil, logs, "The ledger has no leader, so no transaction commits and no state is saved.")
 	}
 	return false
 }
@@ -275,7 +275,7 @@ func (s *Snapshot) checkVariables() {
 func (s *Snapshot) checkLoad() {
 	if full := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Refused > 0 }); len(full) > 0 {
 		s.addProblem(Critical, full, "Look at the hot grains: one grain runs one call at a time.",
-			"%s overloaded: %s calls a second are refused.", subject(full, "is", "are"), number(s.Total.Refused))
+			"%s overloaded: %s calls per second are refused.", subject(full, "is", "are"), number(s.Total.Refused))
 	}
 	if stuck := s.addrsWithFigures(func(x *Silo) bool { return x.figures.Longest != nil && x.figures.Longest.Seconds >= stuckAfter }); len(stuck) > 0 {
 		var t Turn
@@ -289,11 +289,11 @@ func (s *Snapshot) checkLoad() {
 			"A call of %s has been running for %.0f s in %s on %s.", t.Method, t.Seconds, t.Grain, at)
 	}
 	if unsure := s.addrsWithFigures(func(x *Silo) bool { return x.Load.Unknown > 0 }); len(unsure) > 0 {
-		s.addProblem(Warning, unsure, "They may have committed. Their callers must look up the outcome.", "%s atomic blocks a second end in doubt.", number(s.Total.Unknown))
+		s.addProblem(Warning, unsure, "They may have committed. Their callers must look up the outcome.", "%s transactions per second have an unknown outcome.", number(s.Total.Unknown))
 	}
 	if t := s.Total; t.Retries >= contendedRetries && t.Retries > t.Committed {
 		s.addProblem(Warning, nil, "Look at the hot grains: transactions that use the same grains conflict with each other.",
-			"Atomic blocks contend: there are %s retries a second, and %s commits.", number(t.Retries), number(t.Committed))
+			"Transactions contend: there are %s retries and %s commits per second.", number(t.Retries), number(t.Committed))
 	}
 	if full := s.addrsWithFigures(func(x *Silo) bool { return x.figures.DiskFull >= diskFull }); len(full) > 0 {
 		s.addProblem(Warning, full, "A silo stops when its disk is full. Free some space, or enlarge the disk.", "%s less than 5 %% of the disk left.", subject(full, "has", "have"))

@@ -43,7 +43,7 @@ func drawFlow(r *cluster.Report) []byte {
 		paths = append(paths, l.connect(boxes[e.From], boxes[e.To], widthOf(edgeLines(e)), 2*lineHeight))
 	}
 	width, height := l.arrange()
-	notes := append(flowNotes(r), fmt.Sprintf("Dataflow of cluster %s. Above an edge: elements a second. Below it: lag.", r.Cluster))
+	notes := append(flowNotes(r), fmt.Sprintf("Dataflow of cluster %s. Above an edge: elements per second. Below it: lag.", r.Cluster))
 
 	var p picture
 	fmt.Fprintf(&p, `<svg xmlns="http://www.w3.org/2000/svg" width="%[1]d" height="%[2]d" viewBox="0 0 %[1]d %[2]d" font-family="monospace" font-size="%[3]d">

@@ -6,7 +6,7 @@ groups:
         expr: martinelli_ready == 0
         for: 2m
         labels: {severity: critical}
-        annotations: {summary: "Silo {{ $labels.instance }} does not serve. Its /readyz says why."}
+        annotations: {summary: "Silo {{ $labels.instance }} is not ready. Its /readyz says why."}
       - alert: LogHasNoLeader
         expr: sum by (job, log) (martinelli_log_leads) == 0
         for: 1m
@@ -21,7 +21,7 @@ groups:
         expr: martinelli_replication_lag_seconds > 10
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "Silo {{ $labels.to }} does not take changes of variables. Run siloctl status."}
+        annotations: {summary: "Silo {{ $labels.to }} is not acknowledging changes to variables. Run siloctl status."}
       - alert: DiskIsAlmostFull
         expr: martinelli_disk_free_bytes < 5e9
         for: 5m
@@ -42,11 +42,11 @@ groups:
       - alert: BackgroundWorkFails
         expr: max by (job, area, name) (martinelli_trouble_seconds{area!="dead letter"}) > 300
         labels: {severity: warning}
-        annotations: {summary: "Trouble with {{ $labels.area }} {{ $labels.name }}. The command siloctl status has the cause and the next step."}
+        annotations: {summary: "Health warning for {{ $labels.area }} {{ $labels.name }}. The command siloctl status has the cause and the next step."}
       - alert: DeadLetters
         expr: sum by (job, source, name) (martinelli_dead_letters) > 0
         labels: {severity: warning}
-        annotations: {summary: "Work for {{ $labels.name }} was given up. List it with siloctl dead-letters, then retry or drop it."}
+        annotations: {summary: "There are dead letters for {{ $labels.name }}. List them with siloctl dead-letters, then retry or drop them."}
       - alert: StreamLags
         expr: max by (job, stream, method) (martinelli_stream_lag_seconds) > 600
         for: 5m
@@ -55,7 +55,7 @@ groups:
       - alert: EventsExpiredUnread
         expr: sum by (job, stream, method) (increase(martinelli_stream_expired_total[1h])) > 0
         labels: {severity: critical}
-        annotations: {summary: "Events of {{ $labels.stream }} expired before {{ $labels.method }} had them. Raise the stream's limits, or speed the method up."}
+        annotations: {summary: "Events of {{ $labels.stream }} expired before {{ $labels.method }} received them. Raise the stream's limits, or speed the method up."}
   - name: martinelli-regions
     rules:
       - alert: RegionLinkDown

@@ -49,14 +49,14 @@ func (s *Reporter) Measure(out Sink) {
 	out.Gauge("martinelli_reminders", "Reminders that this silo has in memory: those that are nearly due, or whose ticks fail.", float64(due.Reminders))
 	out.Gauge("martinelli_durable_calls_pending", "Durable calls that this silo makes and that have not succeeded yet.", float64(due.Calls+due.Sleeping))
 	out.Gauge("martinelli_durable_calls_in_memory", "Pending durable calls that this silo has in memory.", float64(due.Calls))
-	out.Gauge("martinelli_background_overdue_seconds", "For how long the oldest tick or durable call here has been due.", due.Overdue.Seconds())
+	out.Gauge("martinelli_background_overdue_seconds", "How long the oldest tick or durable call here has been due.", due.Overdue.Seconds())
 	b := s.Record.BlockCounts()
-	const blocks = "Atomic blocks that were begun here and have ended, by outcome. Unknown: they may have committed."
+	const blocks = "Finished transactions that began on this silo, by outcome. Those with the outcome unknown may have committed."
 	out.Counter("martinelli_blocks_total", blocks, b.Committed, "outcome", "committed")
 	out.Counter("martinelli_blocks_total", blocks, b.Aborted, "outcome", "aborted")
 	out.Counter("martinelli_blocks_total", blocks, b.Unknown, "outcome", "unknown")
-	out.Counter("martinelli_block_retries_total", "Further attempts of atomic blocks, because others were in their way.", b.Again)
-	out.Counter("martinelli_block_lane_total", "Attempts of atomic blocks that ran one after another, because blocks collided.", b.InLane)
+	out.Counter("martinelli_block_retries_total", "Retries of transactions after conflicts.", b.Again)
+	out.Counter("martinelli_block_lane_total", "Transaction attempts that ran serially because of conflicts.", b.InLane)
 	s.measureFlows(out)
 	s.measureHealth(out)
 }
@@ -81,10 +81,10 @@ func (s *Reporter) measureFlows(out Sink) {
 
 func (s *Reporter) measureCalls(out Sink) {
 	load, survey := s.Hosts.Grains.Stats(), s.Hosts.Grains.Survey(1)
-	out.Counter("martinelli_calls_total", "Calls that have reached grains here, those too that were refused or gave up waiting.", s.Hosts.Grains.Arrived())
+	out.Counter("martinelli_calls_total", "Calls that have reached grains here, including those that were refused or timed out in the queue.", s.Hosts.Grains.Arrived())
 	out.Gauge("martinelli_calls_active", "Calls that run or wait here.", float64(load.Calls))
 	out.Gauge("martinelli_calls_waiting", "Calls that wait here for their turn.", float64(load.Waiting))
-	out.Gauge("martinelli_queue_longest", "Calls that wait at the grain here at which the most wait.", float64(survey.Queue))
+	out.Gauge("martinelli_queue_longest", "Length of the longest queue of calls at one grain here.", float64(survey.Queue))
 	longest := time.Duration(0)
 	if len(survey.Turns) > 0 {
 		longest = survey.Turns[0].For
@@ -108,7 +108,7 @@ func (s *Reporter) measureCalls(out Sink) {
 		out.Gauge("martinelli_hottest_grain_calls_per_second", "Calls that the busiest grain of this kind here gets, estimated from a sample. The live page can name it.", calls, "kind", kind)
 	}
 	for reason, n := range map[string]uint64{"idle": load.Collected.Idle, "memory": load.Collected.Memory, "requested": load.Collected.Requested} {
-		out.Counter("martinelli_deactivations_total", "Grains that have left memory though they did not move, by reason.", n, "reason", reason)
+		out.Counter("martinelli_deactivations_total", "Deactivations of grains that did not move to another silo, by reason.", n, "reason", reason)
 	}
 	one := s.Hosts.Grains.OneWay()
 	out.Gauge("martinelli_oneway_pending", "One-way calls that are on their way, or wait for their turn here.", float64(one.Pending))
@@ -120,7 +120,7 @@ func (s *Reporter) measureOneWay(out Sink, one grains.OneWayCounts) {
 	for became, n := range map[string]uint64{
 		"delivered": one.Delivered, "failed": one.Failed, "undelivered": one.Undelivered, "unknown": one.Unknown, "refused": one.Refused,
 	} {
-		out.Counter("martinelli_oneway_calls_total", "One-way calls, by what became of them.", n, "became", became)
+		out.Counter("martinelli_oneway_calls_total", "One-way calls, by outcome.", n, "became", became)
 	}
 }
 
@@ -150,7 +150,7 @@ func (s *Reporter) measureLedgers(out Sink) {
 	out.Gauge("martinelli_ledgers", "Ledgers among which the cluster divides transactional state (Config.Ledgers).", float64(s.Ledgers.Layout.Count))
 	for _, l := range s.Ledgers.Report() {
 		log, current := ledgers.PartOf(l.Number), 0
-		out.Gauge("martinelli_ledger_prepares", "Atomic blocks over several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)
+		out.Gauge("martinelli_ledger_prepares", "Transactions across several ledgers that are prepared in this one and not decided yet.", float64(l.Prepares), "log", log)
 		for _, r := range l.Replicas {
 			out.Gauge("martinelli_ledger_replica_votes", "The replicas of a ledger, by store, and whether each votes: 1 or 0.", Truth(r.Voter), "log", log, "store", string(r.ID))
 			if r.Voter && r.Current {
@@ -158,7 +158,7 @@ func (s *Reporter) measureLedgers(out Sink) {
 			}
 		}
 		if l.Leads {
-			out.Gauge("martinelli_ledger_replicas_current", "Voting replicas of a ledger that answer and are up to date. Only its leader tells.", float64(current), "log", log)
+			out.Gauge("martinelli_ledger_replicas_current", "Voting replicas of a ledger that answer and are up to date. Only its leader reports this.", float64(current), "log", log)
 		}
 	}
 }
@@ -202,7 +202,7 @@ func (s *Reporter) measureMigrations(out Sink) {
 		out.Gauge("martinelli_migration_done", "Whether no old value is left in the cluster: 1 or 0. Version 0 is a move to another provider.",
 			Truth(m.Phase == link.MigrationDone), labels...)
 		out.Gauge("martinelli_migration_progress_ratio", "The share of the cluster's slots that the backfill has finished.", float64(m.Percent)/100, labels...)
-		out.Gauge("martinelli_migration_failed_values", "Values in the cluster that failed at their last try. The command siloctl migrations names them.",
+		out.Gauge("martinelli_migration_failed_values", "Values in the cluster that failed at their last attempt. The command siloctl migrations names them.",
 			float64(m.Failed), labels...)
 	}
 }
@@ -223,13 +223,13 @@ func (s *Reporter) measureQuotas(out Sink) {
 // measureHealth tells the troubles, and the figures of background work.
 func (s *Reporter) measureHealth(out Sink) {
 	all, figures := s.Health.Examine()
-	out.Gauge("martinelli_troubles", "Troubles here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
+	out.Gauge("martinelli_troubles", "Health warnings here: background work that has been failing for five seconds or longer. The command siloctl status describes them.", float64(len(all)))
 	told := map[[2]string]bool{}
 	for _, t := range all {
 		// Prometheus takes one value for each set of labels, so only the first trouble of an area and name is told.
 		if of := [2]string{t.Area, t.Name}; !told[of] {
 			told[of] = true
-			out.Gauge("martinelli_trouble_seconds", "How long the oldest trouble of this area and name has lasted here.", t.Seconds, "area", t.Area, "name", t.Name)
+			out.Gauge("martinelli_trouble_seconds", "How long the oldest health warning of this area and name has lasted here.", t.Seconds, "area", t.Area, "name", t.Name)
 		}
 	}
 	order := func(a, b wire.Figure) int {
