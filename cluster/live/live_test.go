@@ -153,7 +153,7 @@ func TestProblems(t *testing.T) {
 			f.Troubles = []trouble.Trouble{
 				{Area: "process", Name: "bill", What: "its runs fail", Count: 2, Seconds: 90}, {Area: "provider", Name: "states", What: "it does not answer", Seconds: 7},
 			}
-		}), []string{"Trouble with provider states: it does not answer (for 7s, on 12 silos).", "Trouble with process bill: its runs fail (24 affected, for 1m30s, on 12 silos)."}},
+		}), []string{"Health warning for provider states: it does not answer (for 7s, on 12 silos).", "Health warning for process bill: its runs fail (24 affected, for 1m30s, on 12 silos)."}},
 		"variables": {at(4, func(f *live.Figures) { f.Peers["5"] = live.Peer{Differing: 3} }), []string{"Variables diverge: s5 has not been up to date with s4 for 7 s."}},
 		"overload":  {at(4, func(f *live.Figures) { f.Refused = f.Calls }), []string{"Silo s4 is overloaded: 100 calls per second are refused."}},
 		"doubt":     {at(4, func(f *live.Figures) { f.Unknown = f.Committed }), []string{"10 transactions per second have an unknown outcome."}},

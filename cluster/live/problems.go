@@ -212,13 +212,13 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 		case t.Area == trouble.AreaNetwork: // the page's own probes have usually found the fault already
 			named := func(p Problem) bool { return slices.Contains(p.Silos, t.Unreached()) }
 			if !slices.ContainsFunc(s.Problems, named) {
-				s.addProblem(Critical, append([]string{t.Unreached()}, t.Silos...), t.Advice(), "Trouble with %s.", t.Headline())
+				s.addProblem(Critical, append([]string{t.Unreached()}, t.Silos...), t.Advice(), "Health warning for %s.", t.Headline())
 			}
 		case t.Area == "provider" && (t.Name == "states" || t.Name == "streams"): // all of the storage, not one kind
-			s.addProblem(Critical, t.Silos, t.Advice(), "Trouble with %s.", t.Headline())
+			s.addProblem(Critical, t.Silos, t.Advice(), "Health warning for %s.", t.Headline())
 		default:
 			if said++; said <= troublesNamed {
-				s.addProblem(Warning, t.Silos, t.Advice(), "Trouble with %s.", t.Headline())
+				s.addProblem(Warning, t.Silos, t.Advice(), "Health warning for %s.", t.Headline())
 			}
 		}
 	}

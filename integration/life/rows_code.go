@@ -112,7 +112,7 @@ func (t *trial) showsTrouble(ctx context.Context, area string) error {
 	}
 	return errors.Join(
 		t.anyPage(ctx, "/metrics", fmt.Sprintf("martinelli_trouble_seconds{area=%q", area)),
-		t.anyPage(ctx, "/live/state.json", "Trouble with", r.Troubles[i].Name))
+		t.anyPage(ctx, "/live/state.json", "Health warning for", r.Troubles[i].Name))
 }
 
 func (t *trial) showsDown(ctx context.Context, m *member) error {
