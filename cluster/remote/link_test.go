@@ -225,3 +225,37 @@ func TestARetryThatFindsNoRoomStaysUnknown(t *testing.T) {
 	require.NotErrorIs(t, err, wire.ErrNotExecuted)
 	require.True(t, wire.AsksAbout(err, id))
 }
+
+// idempotentPoke is a poke of a method with that directive.
+type idempotentPoke struct{ poke }
+
+func (idempotentPoke) Traits() wire.Traits       { return wire.Traits{Idempotent: true} }
+func (idempotentPoke) DecodeResult([]byte) error { return nil }
+
+// Only its id keeps the transaction of a repeated call from committing twice.
+func TestAnIdempotentCallIsRepeatedOnlyWithAnID(t *testing.T) {
+	t.Parallel()
+	call := func(ledger protocol.Reply) (_ int32, err error) {
+		var attempts atomic.Int32
+		synctest.Test(t, func(t *testing.T) {
+			l := keep(t, &server{prepare: func(s *session.Session) {
+				s.Handle(session.ServiceLedger, func(context.Context, []byte) ([]byte, error) { return ledger.Append(nil), nil })
+				s.Handle(session.ServiceCalls, func(context.Context, []byte) ([]byte, error) {
+					if attempts.Add(1) == 1 {
+						s.Close(nil) // The reply is lost.
+					}
+					return new(protocol.Reply).Append(nil), nil
+				})
+			}}, Config{})
+			err = l.Engine().Call(t.Context(), someGrain, idempotentPoke{})
+		})
+		return attempts.Load(), err
+	}
+	attempts, err := call(protocol.Reply{Error: wire.ErrNoLease})
+	require.ErrorIs(t, err, wire.ErrUnknown)
+	require.EqualValues(t, 1, attempts)
+
+	attempts, err = call(protocol.Reply{Number: 7})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, attempts)
+}
