@@ -104,7 +104,7 @@ func memoryOf(run plan.Run) (int, error) {
 		least *= 4
 	case p.On("regions") && p.On("logins"):
 		least *= 3
-	case p.On("regions") && p.On("region-builds"):
+	case p.On("regions") && (p.On("region-builds") || p.On("accounts")):
 		least *= 2
 	}
 	return max(least, 110*p.Value("seconds")*p.Value("stretch")), nil
