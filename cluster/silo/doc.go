@@ -88,7 +88,8 @@
 //
 // The variables, the membership log and each ledger write about two files at once, in synced pieces of 8 MiB. So each
 // needs 1.2 MB/s to stay within the default Config.DiskTimeout. When a disk has stalled, the silo closes its connections,
-// and [Run] returns without waiting for the disk.
+// and [Run] returns without waiting for the disk. The stalled directory stays locked until the silo's process has
+// exited, and Linux may keep that process alive until the disk responds.
 //
 // The snapshots of a ledger share their tables with DataDir/states by hard links. On a file system without hard links,
 // each snapshot and each start copies all states. So does a copy of the directory that does not keep links. The

@@ -49,6 +49,10 @@ function ended(): MartinelliError {
  * So writers that merge at the same time lose nothing. When the small elements have half the size of the largest, all are
  * merged, and deleted content leaves the variable. Yjs keeps some bytes for each deleted range.
  *
+ * With the offline node, the silos accept or refuse a write only later, and the provider cannot tell whether a refused write
+ * was a merge. As a precaution, it stops merging after any refusal, until you dismiss the refusal. It still writes edits
+ * meanwhile.
+ *
  * One transaction may have about 750 KB. So may what a document has and its variable lacks, at the start or after a loss.
  * Beyond that, saving fails with `TooLarge` until enough is deleted, also from the history of undo.
  *
