@@ -82,6 +82,9 @@ func (s *State[T]) Update(ctx context.Context, f func(*T) error) error {
 // Delete makes the state what it was before its first update: it reads as the zero T, the ledger has no record of it, and an
 // index has no row. Like an update, that takes effect if the block commits. Errors: those of Read, ErrReadOnly, and
 // ErrUnsupported while a silo, or the client that began the block, runs an older release.
+//
+// Do not delete a contended state each time it becomes zero. The next transaction on that state must wait for a deletion to
+// commit, but need not wait for an update to commit.
 func (s *State[T]) Delete(ctx context.Context) error { return wire.DeleteSlot(ctx, s) }
 
 // Atomic runs f as an atomic block at c; inside a grain, c is the grain itself. Inside another block it joins
