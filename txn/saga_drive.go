@@ -187,10 +187,8 @@ func (d *sagaDriver) change(ctx context.Context, work func(context.Context) erro
 		// A new round begins in a new turn, or a loop of Steps would keep Cancel and Status out for ever.
 		now := time.Now()
 		idle = !r.due(now) || !slices.Equal(r.Rounds, d.seen.Rounds)
-		if at, ok := r.next(); ok && idle {
-			err = d.remind(ctx, later(at, now))
-		} else if !ok && r.Queued != "" {
-			err = d.remind(ctx, now.Add(queuedReminder))
+		if at, ok := r.reminder(now); ok && idle {
+			err = d.remind(ctx, at)
 		}
 		return r, err
 	})

@@ -321,6 +321,15 @@ func (r *sagaRecord) next() (at time.Time, ok bool) {
 	return at, ok
 }
 
+// reminder returns the time for which an idle run sets its reminder. ok is false if it needs none.
+func (r *sagaRecord) reminder(now time.Time) (at time.Time, ok bool) {
+	at, ok = r.next()
+	if latest := now.Add(queuedReminder); r.Queued != "" && (!ok || latest.Before(at)) {
+		return latest, true
+	}
+	return later(at, now), ok
+}
+
 // due says whether there is something to do now.
 func (r *sagaRecord) due(now time.Time) bool {
 	at, ok := r.next()
