@@ -296,7 +296,15 @@ func TestScheduleSavesTheRestWhileTheStorageOfFilesIsDown(t *testing.T) {
 	}
 }
 
-func TestScheduleGoesOnAfterAFileIsLostAndKeepsItsLastCopy(t *testing.T) {
+// album is a real silo with one file, which the mock's schedule backs up.
+type album struct {
+	*mock
+	network *silo.Network
+	path    string // of the file's bytes
+	delete  func(context.Context) error
+}
+
+func onAlbum(t *testing.T, test func(*album)) {
 	onMock(t, func(m *mock) {
 		photos, bucket, network, quiet := files.Of("photos", files.Limits{}), t.TempDir(), silo.NewNetwork(), slog.New(slog.DiscardHandler)
 		s, err := silo.Start(m.Context(), silo.Config{
@@ -310,26 +318,72 @@ func TestScheduleGoesOnAfterAFileIsLostAndKeepsItsLastCopy(t *testing.T) {
 		}
 		info, err := photos.At(s, "ada").Put(m.Context(), strings.NewReader("a portrait"), files.Options{})
 		require.NoError(m, err)
-		backUp := func() { // by a restart when one is due
-			m.stop()
-			network.Advance(time.Hour + time.Minute)
-			m.start()
-			pass(5 * time.Second)
-		}
-		backUp()
 		paths, err := filepath.Glob(filepath.Join(bucket, "*", info.Tag))
 		require.NoError(m, err)
-		require.NoError(m, os.Remove(paths[0]))
-		for range 3 {
-			backUp()
-		}
-		m.start()
-		pass(time.Second)
-		m.has("0101 0303 0404", "the last backup lacks files whose bytes are lost")
+		test(&album{m, network, paths[0], func(ctx context.Context) error { return photos.At(s, "ada").Delete(ctx) }})
+	})
+}
 
-		require.NoError(m, photos.At(s, "ada").Delete(m.Context()))
-		backUp()
-		m.has("0404 0505")
+// backUp restarts the schedule when a backup is due.
+func (a *album) backUp() {
+	a.stop()
+	a.network.Advance(time.Hour + time.Minute)
+	a.start()
+	pass(5 * time.Second)
+}
+
+func TestScheduleGoesOnAfterAFileIsLostAndKeepsItsLastCopy(t *testing.T) {
+	onAlbum(t, func(a *album) {
+		a.backUp()
+		require.NoError(a, os.Remove(a.path))
+		for range 3 {
+			a.backUp()
+		}
+		a.start()
+		pass(time.Second)
+		a.has("0101 0303 0404", "the last backup lacks files whose bytes are lost")
+
+		require.NoError(a, a.delete(a.Context()))
+		a.backUp()
+		a.has("0404 0505")
+	})
+}
+
+// degraded is a cluster of which a silo is down, and perhaps the storage of files too.
+type degraded struct {
+	backups.Operator
+	storageDown bool
+}
+
+func (d degraded) Backup(ctx context.Context, dir string, o cluster.BackupOptions) (*cluster.Backup, error) {
+	switch {
+	case !o.Partial:
+		return nil, cluster.ErrIncomplete
+	case d.storageDown && !o.WithoutFiles:
+		return nil, files.ErrStorage
+	}
+	return d.Operator.Backup(ctx, dir, o)
+}
+
+func TestTheLastCopyOfALostFileIsKeptWhileTheStorageIsDown(t *testing.T) {
+	onAlbum(t, func(a *album) {
+		healthy := a.operate
+		backUp := func(storageDown bool) string {
+			a.stop()
+			a.operate = func(ctx context.Context) (backups.Operator, error) {
+				o, err := healthy(ctx)
+				return degraded{o, storageDown}, err
+			}
+			a.backUp()
+			names := strings.Fields(namesIn(a.T, a.dir))
+			return names[len(names)-1]
+		}
+		withFile := backUp(false)
+		require.NoError(a, os.Remove(a.path))
+		withOtherFiles := backUp(false)
+		backUp(true)
+		newest := backUp(true)
+		require.Equal(a, []string{withFile, withOtherFiles, newest}, strings.Fields(namesIn(a.T, a.dir)))
 	})
 }
 

@@ -202,13 +202,14 @@ func (d Directory) prune(kind, clusterID string, newest stored, keep int) error 
 // lastCopies returns the paths of the newest backups that have the files which a backup lacks. all has the newest first.
 func lastCopies(all []stored, of backup.Stored) map[string]bool {
 	paths := map[string]bool{}
-	keepFirst := func(has func(stored) bool) {
+	keepFirst := func(has func(stored) bool) (first stored) {
 		if i := slices.IndexFunc(all, has); i >= 0 {
-			paths[all[i].path] = true
+			first, paths[all[i].path] = all[i], true
 		}
+		return first
 	}
-	if of.LeftOut {
-		keepFirst(func(b stored) bool { return !b.files.LeftOut })
+	if of.LeftOut { // The newest backup with files takes its place, and may lack some itself.
+		of = keepFirst(func(b stored) bool { return !b.files.LeftOut }).files
 	}
 	for _, name := range of.Lost {
 		keepFirst(func(b stored) bool { return backup.HoldsFile(b.path, name) })
