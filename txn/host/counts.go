@@ -7,7 +7,7 @@ type Counts struct {
 	Committed uint64
 	Aborted   uint64 // by their function, by their context, or because the ledger could not be reached
 	Unknown   uint64 // may have committed
-	Again     uint64 // attempts after the first, because other blocks were in the way
+	Again     uint64 // attempts after the first, for example after a conflict or a failover
 	InLane    uint64 // attempts that ran one after another, because blocks collided
 }
 

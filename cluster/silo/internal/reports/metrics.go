@@ -55,7 +55,7 @@ func (s *Reporter) Measure(out Sink) {
 	out.Counter("martinelli_blocks_total", blocks, b.Committed, "outcome", "committed")
 	out.Counter("martinelli_blocks_total", blocks, b.Aborted, "outcome", "aborted")
 	out.Counter("martinelli_blocks_total", blocks, b.Unknown, "outcome", "unknown")
-	out.Counter("martinelli_block_retries_total", "Retries of transactions after conflicts.", b.Again)
+	out.Counter("martinelli_block_retries_total", "Retries of transactions, for example after conflicts or failovers.", b.Again)
 	out.Counter("martinelli_block_lane_total", "Transaction attempts that ran serially because of conflicts.", b.InLane)
 	s.measureFlows(out)
 	s.measureHealth(out)
