@@ -72,7 +72,7 @@ func TestDescriptionsFitTheGoldenBytes(t *testing.T) {
 			d.parse(dir, name, columns[1][1:])
 		}
 	}
-	require.Empty(t, slices.Sorted(maps.Keys(d.unmet)), "no golden bytes have these fields: see docs/formats.md")
+	require.Empty(t, slices.Sorted(maps.Keys(d.unmet)), "no golden bytes have these fields: see integration/README.md")
 }
 
 type described struct {
