@@ -249,6 +249,7 @@ func TestAnUploadKeepsItsDeadlineWhileTheLedgerIsSlow(t *testing.T) {
 		require.Equal(t, time.Second+graceTime, time.Since(began))
 
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		require.Contains(t, w.values, photo, "the commit goes on")
 		require.Empty(t, h.InUse(slices.Collect(maps.Keys(w.bytes))))
 	})
