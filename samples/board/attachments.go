@@ -12,7 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/variable"
 )
 
-// This file shows how to use files. Files need a connection and are not live, so a variable lists them. The page first
+// This file shows how to use files. Files are not live, so a variable lists them. The page first
 // writes the entry in Attachments, then uploads the file, and then adds the upload's tag to the entry.
 
 // Attachment describes a file on a card. It is zero after Detach.
