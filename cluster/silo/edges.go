@@ -57,7 +57,7 @@ func (s *Silo) Edges(who func(*http.Request) (principal string, err error), opti
 // warnUnguarded logs a warning if a handler is made without rules, and without one of the two hooks.
 func (s *server) warnUnguarded(handler, caller string) {
 	if writes, reads := s.config.Authorize != nil, s.config.AuthorizeRead != nil; s.rules == nil && (!writes || !reads) {
-		s.log.Warn(handler+": set both Config.Authorize and Config.AuthorizeRead; a missing hook allows every "+caller+" everything",
+		s.log.Warn(handler+": set Config.Rules, or both Config.Authorize and Config.AuthorizeRead; a missing hook allows every "+caller+" everything",
 			"writes_checked", writes, "reads_checked", reads)
 	}
 }
