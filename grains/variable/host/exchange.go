@@ -111,7 +111,7 @@ func (x *exchange) equalise(ctx context.Context, silo view.SiloID, kind string, 
 }
 
 // awaitDisk returns when all that a silo has joined is durable there. It sends an empty opDiffer, which the silo answers only
-// then.
+// then. A silo that has begun its last handover refuses.
 func (x *exchange) awaitDisk(ctx context.Context, silo view.SiloID, kind string) error {
 	_, err := x.bulk.ask(ctx, silo, x.epoch.encode(request{op: opDiffer, kind: kind}))
 	return err
@@ -124,7 +124,12 @@ func (x *exchange) serveDiffer(ctx context.Context, r request) (answer reply, er
 			answer.items = answer.items.with(item{key: i.key})
 		}
 	}
-	return answer, x.queue.durable(ctx)
+	err = x.queue.durable(ctx)
+	// After awaitDisk, the asker relies on the copy here. That is safe only if this silo's own handover is still to come.
+	if err == nil && len(r.items) == 0 && x.queue.handingOver.Load() {
+		err = errHandingOver
+	}
+	return answer, err
 }
 
 // give has a silo log what it lacks of a variable.

@@ -19,7 +19,8 @@ import (
 // was cut off, or the view came before it had sent them. The machine no longer shares these variables. So the handover's
 // goroutine gives one present replica what that lacks, and waits until it is durable there; that replica spreads it. The
 // giving silo drives all of this, whatever views the others have seen, and goes on after a restart. A silo that stops calls
-// HandOver, which does the same for all its variables.
+// HandOver, which does the same for all its variables. From then on it confirms no handover of another silo, because its own
+// may already be over.
 
 // handOverPause is the time between two tries to hand over what could not be.
 const handOverPause = time.Second
@@ -147,7 +148,7 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 		case hash == before[id]:
 			handed[id] = hash
 		default:
-			to, some := receiver(at, id, k.Replicas, choice)
+			to, some := ho.receiver(at, id, k.Replicas, choice)
 			if to == "" {
 				if some && left == nil {
 					left = fmt.Errorf("no replica of %s is up", id)
@@ -201,34 +202,42 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 	return handed, left
 }
 
-// receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. to is "" if none
-// is up; some says that the variable has other replicas than this silo.
+// receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. Those that leave
+// come last. to is "" if there is no receiver; some says that the variable has other replicas than this silo.
 //
-// A silo that has left stays a replica while it has a vote. If no other replica is up, it hands the variable to the silo that
-// is next in line. That silo serves the variable once this store is removed, and hands it back if this silo returns.
-func receiver(at *placement, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
+// A silo that has left stays a replica while it has a vote, so all replicas may be leaving or gone. A silo that stops then also
+// tries the active silo that is next in line. That silo passes the variable on to a replica, or soon becomes one.
+func (ho *handover) receiver(at *placement, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
 	all := slices.DeleteFunc(at.view.Replicas(id, replicas), func(m view.Member) bool { return m.ID == at.self })
 	some = len(all) > 0
 	all = slices.DeleteFunc(all, func(m view.Member) bool { return !m.Alive() })
-	if len(all) == 0 {
-		return nextInLine(at, id, replicas), some
-	}
 	slices.SortStableFunc(all, func(a, b view.Member) int { return cmp.Compare(a.Since, b.Since) })
+	leaves := func(m view.Member) bool { return m.State == view.Leaving }
+	staying := slices.DeleteFunc(slices.Clone(all), leaves)
+	all = append(staying, slices.DeleteFunc(all, func(m view.Member) bool { return !leaves(m) })...)
+	if len(staying) == 0 && ho.queue.handingOver.Load() {
+		if next, ok := nextInLine(at, id); ok {
+			all = slices.Insert(all, min(1, len(all)), next)
+		}
+	}
+	if len(all) == 0 {
+		return "", some
+	}
 	return all[choice%len(all)].ID, true
 }
 
-// nextInLine is the first silo that would be a replica without those that are down; "" unless this silo is a replica.
-func nextInLine(at *placement, id wire.ID, replicas int) view.SiloID {
-	all := at.view.Replicas(id, wire.Everywhere)
-	i := slices.IndexFunc(all, func(m view.Member) bool { return m.ID != at.self && m.State == view.Active })
-	if i < 0 || !at.view.IsReplica(id, replicas, at.self) {
-		return ""
+// nextInLine returns the first other silo that would be a replica if only active silos counted.
+func nextInLine(at *placement, id wire.ID) (view.Member, bool) {
+	for _, m := range at.view.Replicas(id, wire.Everywhere) {
+		if m.ID != at.self && m.State == view.Active {
+			return m, true
+		}
 	}
-	return all[i].ID
+	return view.Member{}, false
 }
 
-// isLeavingReplica says whether a silo is a replica that leaves or has left. What it hands over is taken: see receiver.
-func (p *placement) isLeavingReplica(silo view.SiloID, k *wire.VariableKind, id wire.ID) bool {
+// isLeaving says whether a silo leaves or has left. What it hands over is taken: see receiver.
+func (p *placement) isLeaving(silo view.SiloID) bool {
 	m, ok := memberOf(p.view, silo)
-	return ok && m.State != view.Active && isReplica(p.view, k, id, silo)
+	return ok && m.State != view.Active
 }

@@ -146,6 +146,62 @@ func TestTheOnlyReplicaHandsOverBeforeItsStoreIsRemoved(t *testing.T) {
 	})
 }
 
+// Two silos are drained at once. The only copy must not end up with the one that has already handed over.
+func TestSilosThatLeaveTogetherHandOverToOneThatStays(t *testing.T) {
+	t.Parallel()
+	for name, seenAs := range map[string]view.State{"the other is leaving": view.Leaving, "the other is gone": view.Dead} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, 3, func(t *testing.T, w *world) {
+				id := wire.NewID("test.Lone", "k")
+				line := w.views.Current().Replicas(id, wire.Everywhere)
+				holder, heir, stays := w.index(line[0].ID), w.index(line[1].ID), w.index(line[2].ID)
+				require.NoError(t, w.host(holder).Mutate(t.Context(), id, add("a")))
+				require.NoError(t, w.host(heir).HandOver(t.Context()))
+
+				v := w.views.Current()
+				silos := slices.Clone(v.Members)
+				silos[holder].State, silos[holder].Voter = view.Dead, false
+				silos[heir].State, silos[heir].Voter = seenAs, true
+				w.views.Set(view.Frozen(v.Number+1, nil, silos...))
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				require.NoError(t, w.host(holder).HandOver(ctx))
+
+				w.close(holder)
+				w.close(heir)
+				w.die(heir)
+				w.serves(w.host(stays), id, "a")
+			})
+		})
+	}
+}
+
+// Each replica finds the write at the other, but neither is going to stay.
+func TestTwoReplicasDoNotHandOverToEachOther(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		id := wire.NewID("test.Bags", "k")
+		line := w.views.Current().Replicas(id, wire.Everywhere)
+		first, second, stays := w.index(line[0].ID), w.index(line[1].ID), w.index(line[2].ID)
+		require.NoError(t, w.host(first).Mutate(t.Context(), id, add("a")))
+		v := w.views.Current()
+		silos := slices.Clone(v.Members)
+		silos[first].State, silos[second].State = view.Leaving, view.Leaving
+		w.views.Set(view.Frozen(v.Number+1, nil, silos...))
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		require.NoError(t, w.host(first).HandOver(ctx))
+		require.NoError(t, w.host(second).HandOver(ctx))
+
+		w.close(first)
+		w.close(second)
+		w.die(first)
+		w.die(second)
+		w.serves(w.host(stays), id, "a")
+	})
+}
+
 // What a silo that leaves has acknowledged is with others before it has gone.
 func TestALeavingSiloHandsOver(t *testing.T) {
 	t.Parallel()

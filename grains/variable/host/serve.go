@@ -144,9 +144,9 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		return h.replicator.since(from, id, r.body)
 	}
 	at := h.placer.replicaBy(k, id)
-	// A silo gives this one a variable. That is taken if this silo holds it or is catching up with it, or if the giver is a
-	// replica that leaves and may have nobody else to give it to.
-	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.isLeavingReplica(from, k, id)) {
+	// A silo gives this one a variable. That is taken if this silo holds it or is catching up with it, or if the giver
+	// leaves and may have nobody else to give it to.
+	if (r.op == opDigest || r.op == opTake) && from != "" && (at.takes(k, id) || at.isLeaving(from)) {
 		if r.op == opTake {
 			return reply{}, h.exchange.take(ctx, from, k, id, r.body)
 		}
