@@ -107,14 +107,15 @@ func (ho *handover) beforeStop(ctx context.Context) error {
 	return nil
 }
 
-// receivers is how many replicas of a variable HandOver tries. The first may be cut off, and a silo that stops gets no new view.
+// receivers is how many replicas of a variable HandOver tries at once. The first may be cut off, and a silo that stops gets no new view.
 const receivers = 2
 
-// untilDone hands each variable to one of its replicas: see receiver for choice. It is false if ctx ends first.
+// untilDone hands each variable to another silo: see receiver for choice. What is left after a round goes to the next choice.
+// It is false if ctx ends first.
 func (ho *handover) untilDone(ctx context.Context, choice int) bool {
 	all := func(*wire.VariableKind, wire.ID) bool { return true }
 	var handed map[wire.ID]uint64
-	for {
+	for ; ; choice++ {
 		var left error
 		if handed, left = ho.round(ctx, ho.placement.Load(), choice, handed, all); left == nil {
 			return ctx.Err() == nil
@@ -203,10 +204,10 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 }
 
 // receiver chooses one of the replicas that are up. Choice 0 has been up for longest, so it lacks the least. Those that leave
-// come last. to is "" if there is no receiver; some says that the variable has other replicas than this silo.
+// come last. to is "" if there is no receiver; some says that the variable needs one.
 //
 // A silo that has left stays a replica while it has a vote, so all replicas may be leaving or gone. A silo that stops then also
-// tries the active silo that is next in line. That silo passes the variable on to a replica, or soon becomes one.
+// tries the silo that is next in line. That silo passes the variable on to a replica, or soon becomes one.
 func (ho *handover) receiver(at *placement, id wire.ID, replicas, choice int) (to view.SiloID, some bool) {
 	all := slices.DeleteFunc(at.view.Replicas(id, replicas), func(m view.Member) bool { return m.ID == at.self })
 	some = len(all) > 0
@@ -216,6 +217,7 @@ func (ho *handover) receiver(at *placement, id wire.ID, replicas, choice int) (t
 	staying := slices.DeleteFunc(slices.Clone(all), leaves)
 	all = append(staying, slices.DeleteFunc(all, func(m view.Member) bool { return !leaves(m) })...)
 	if len(staying) == 0 && ho.queue.handingOver.Load() {
+		some = len(at.view.Members) > 1
 		if next, ok := nextInLine(at, id); ok {
 			all = slices.Insert(all, min(1, len(all)), next)
 		}
@@ -226,11 +228,13 @@ func (ho *handover) receiver(at *placement, id wire.ID, replicas, choice int) (t
 	return all[choice%len(all)].ID, true
 }
 
-// nextInLine returns the first other silo that would be a replica if only active silos counted.
+// nextInLine returns the first other silo that would be a replica if only active silos counted. If the whole cluster is
+// stopping, it returns one that has not left yet.
 func nextInLine(at *placement, id wire.ID) (view.Member, bool) {
-	for _, m := range at.view.Replicas(id, wire.Everywhere) {
-		if m.ID != at.self && m.State == view.Active {
-			return m, true
+	line := at.view.Replicas(id, wire.Everywhere)
+	for _, state := range []view.State{view.Active, view.Leaving} {
+		if i := slices.IndexFunc(line, func(m view.Member) bool { return m.ID != at.self && m.State == state }); i >= 0 {
+			return line[i], true
 		}
 	}
 	return view.Member{}, false

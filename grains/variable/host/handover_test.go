@@ -177,6 +177,51 @@ func TestSilosThatLeaveTogetherHandOverToOneThatStays(t *testing.T) {
 	}
 }
 
+func TestTheOnlyReplicaNeedsAReceiverWhileTheClusterStops(t *testing.T) {
+	t.Parallel()
+	simulate(t, 2, func(t *testing.T, w *world) {
+		id := wire.NewID("test.Lone", "k")
+		holder := w.index(w.views.Current().Replicas(id, 1)[0].ID)
+		require.NoError(t, w.host(holder).Mutate(t.Context(), id, add("a")))
+		handOverTo := func(last view.State) error {
+			v := w.views.Current()
+			silos := slices.Clone(v.Members)
+			silos[holder].State, silos[holder].Voter = view.Dead, true
+			silos[1-holder].State, silos[1-holder].Voter = last, true
+			w.views.Set(view.Frozen(v.Number+1, nil, silos...))
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			return w.host(holder).HandOver(ctx)
+		}
+		require.ErrorIs(t, handOverTo(view.Dead), context.DeadlineExceeded)
+		require.NoError(t, handOverTo(view.Leaving))
+		w.close(holder)
+		w.die(holder)
+		w.serves(w.host(1-holder), id, "a")
+	})
+}
+
+// The silo that refuses is the first choice for some variables, and the second for others.
+func TestAHandoverTriesAllReceiversOfEachVariable(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, w *world) {
+		const holder, refuses = 0, 1
+		for n := range 20 {
+			require.NoError(t, w.host(holder).Mutate(t.Context(), wire.NewID("test.Bags", fmt.Sprint(n)), add("a")))
+		}
+		require.NoError(t, w.host(holder).Mutate(t.Context(), wire.NewID("test.Count", "n"), plus(1)))
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		require.NoError(t, w.host(refuses).HandOver(ctx))
+		v := w.views.Current()
+		silos := slices.Clone(v.Members)
+		silos[holder].State, silos[holder].Voter = view.Dead, true
+		silos[refuses].State = view.Leaving
+		w.views.Set(view.Frozen(v.Number+1, nil, silos...))
+		require.NoError(t, w.host(holder).HandOver(ctx))
+	})
+}
+
 // Each replica finds the write at the other, but neither is going to stay.
 func TestTwoReplicasDoNotHandOverToEachOther(t *testing.T) {
 	t.Parallel()
