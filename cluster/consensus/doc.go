@@ -45,7 +45,7 @@
 //   - segment: one file of raft-wal. Only the last, the tail, is appended to. A full one ends with an index and is sealed.
 //   - idle period: simulated time that a test lets pass while periodic work is suspended ([Config.Lull]).
 //   - the first release: the oldest release of Martinelli. Its data directories must still open. It is release 0.1, and
-//     the previous release is 0.4.
+//     the previous release is 0.5.
 //
 // # Inside a replica
 //

@@ -11,7 +11,7 @@ import (
 // store.json. A build that does not know the form then refuses to open the store. The first release knows form 1.
 
 // newestForm is the newest form of entries that this build knows.
-const newestForm = 7
+const newestForm = 8
 
 // NewerBuild says that a data directory holds entries of a form that this build does not know.
 type NewerBuild struct {

@@ -30,7 +30,7 @@
 //   - leaders' zone: the zone in which the silos are configured to have the leaders of the logs ([Table.LeaderZone]).
 //   - weight: mix(seedOf(id), x), a hash of a store and a slot, a ledger or a variable. In rendezvous hashing the store
 //     with the highest weight wins.
-//   - format: the version of what a build writes ([Format]). Release 0.4 has format 7.
+//   - format: the version of what a build writes ([Format]). Release 0.5 has format 7.
 //   - hooks, faults: switches with which tests turn a safety check off. On is false in a normal build.
 //
 // # What a table holds
@@ -185,8 +185,7 @@
 //
 // # Older releases
 //
-// A silo whose build is before [Oldest] is refused in the handshake, and not by the leader: it could vote, and as the
+// A silo of a release before 0.5 is refused in the handshake, and not by the leader: it could vote, and as the
 // leader let itself in. The membership cannot say who runs, because after a stop of all silos it still lists them.
-// Silos of release 0.4 do let one of 0.3 in while it is still a member, so a new silo does not start beside them during
-// that time. The check is in cluster/silo/internal/identity.
+// The check is in cluster/silo/internal/identity.
 package view

@@ -20,10 +20,15 @@ import (
 //	5: blocks validate reads of variables, and write large states by difference
 //	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
 //	7: ledgers count the blocks that they share; an erasure drops the reasons of denials; slots rest before they move by load; grains are placed with their ledgers
-const Format = 7
+//	8: writes of processes are fenced; background work carries the position of its commit; maps have more operations
+const Format = 8
 
-// Oldest is the Format of the last release. Silos run only beside those whose builds know it. What older ones have stored
-// still opens, so a table may list members with any format.
+// CausalFormat is the [Format] from which processes fence their writes, background work carries the position of the commit
+// that caused it, and maps have the operations that update fields. Silos of release 0.5 cannot read these.
+const CausalFormat = 8
+
+// Oldest is the Format of the last release. Silos run only beside those that state at least this format in the handshake.
+// Release 0.4 has it too, but states none. What older ones have stored still opens, so a table may list members with any format.
 const Oldest = 7
 
 // OldestVersion is the version by which a member shows that it runs beside no build with a format before Oldest.
@@ -31,11 +36,11 @@ const Oldest = 7
 // Deprecated: Members no longer show it. A silo states its format in the handshake.
 func OldestVersion() Pair { return Pair{"oldest", strconv.Itoa(Oldest)} }
 
-// TooOld says that a silo has a build with a format before Oldest.
+// TooOld says that a silo has a release before the last one.
 type TooOld struct{ Addr string }
 
 func (e *TooOld) Error() string {
-	return "silo " + e.Addr + " has a release before 2c29b50, and this release does not run beside it: upgrade to 2c29b50 first, or stop all silos. If the others have this release already, stop only that silo"
+	return "silo " + e.Addr + " has a release before 630e351e, and this release does not run beside it: upgrade to 630e351e first, or stop all silos. If the others have this release already, stop only that silo"
 }
 
 // FormatVersion is the version by which a member shows its Format.

@@ -23,7 +23,7 @@ type Command interface {
 	body(b []byte) []byte
 }
 
-// An entry of a ledger's log is one byte, its format from 1 to 7, and then this message. The commands are applied in the order of
+// An entry of a ledger's log is one byte, its format from 1 to 8, and then this message. The commands are applied in the order of
 // their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
 // Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a counter cannot hold.
 // Format 7 adds the commands from 17 on.
@@ -98,8 +98,9 @@ const (
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete
 	formatV7 = 7 // ledgers count the blocks that span them, an erasure drops reasons, and regions are linked
+	formatV8 = 8 // adds nothing to entries: see view.CausalFormat
 
-	newestFormat = formatV7
+	newestFormat = formatV8
 
 	tagRegister = 1
 	tagDecision = 2

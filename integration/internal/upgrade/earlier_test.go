@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
 
-const advice = "upgrade to 2c29b50 first, or stop all silos"
+const advice = "upgrade to 630e351e first, or stop all silos"
 
 // house is a cluster of theatre processes. It has addresses for two silos more than have founded it.
 type house struct {
