@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // machine adapts the caller's FSM to raft. Raft calls its Apply, StoreConfiguration, Snapshot and Restore from one
@@ -120,7 +121,8 @@ type waiter struct {
 }
 
 func newMachine(fsm FSM) *machine {
-	return &machine{fsm: fsm, due: newSnapshotSchedule(snapshotAfter), waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
+	due := newSnapshotSchedule(tuning.Get().SnapshotAfter)
+	return &machine{fsm: fsm, due: due, waiters: map[*waiter]struct{}{}, caughtUp: make(chan struct{})}
 }
 
 // follow makes the machine tell roster of configurations. Called before raft runs.

@@ -136,8 +136,6 @@ type Config struct {
 	uncalled bool
 }
 
-const snapshotAfter = 16 << 20
-
 func (c Config) withDefaults() Config {
 	if c.Heartbeat == 0 {
 		c.Heartbeat = 400 * time.Millisecond
@@ -158,13 +156,13 @@ func (c Config) withDefaults() Config {
 		c.MaxEntry = 4 << 20
 	}
 	if c.SnapshotAfter == 0 {
-		c.SnapshotAfter = snapshotAfter
+		c.SnapshotAfter = tuning.Get().SnapshotAfter
 	}
 	if c.Segment == 0 {
 		c.Segment = segmentOnOS
 	}
 	if c.TrailingLogs == 0 {
-		c.TrailingLogs = 64
+		c.TrailingLogs = tuning.Get().TrailingLogs
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()

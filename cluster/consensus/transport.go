@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // Two layers connect the replicas. stream makes and accepts the connections. Each passes Config.Guard and then the greeting,
@@ -117,7 +118,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 		})
 	}
 	t.NetworkTransport, t.serving = over(dialing{s, make(chan struct{})}), over(s)
-	t.unused = time.AfterFunc(keptUnused, func() {
+	t.unused = time.AfterFunc(tuning.Get().UnusedTime, func() {
 		if !t.idleClock.During() { // else a leader would dial anew after each idle period
 			t.CloseStreams()
 		}

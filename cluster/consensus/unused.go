@@ -2,9 +2,10 @@ package consensus
 
 import (
 	"net"
-	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 // This file closes idle outgoing connections. Raft keeps a connection to each peer that it has ever led or asked for a vote,
@@ -12,12 +13,9 @@ import (
 // transport has two NetworkTransports: one only dials, and one only accepts. A timer closes the connections of the first,
 // unless heartbeats or requests for votes keep resetting it.
 
-// keptUnused is how long a replica that neither leads nor stands for election keeps the connections that it has dialled.
-const keptUnused = 10 * time.Second
-
-// used keeps the dialled connections for another keptUnused.
+// used keeps the dialled connections for another tuning.Values.UnusedTime.
 func (t *transport) used() {
-	t.unused.Reset(keptUnused)
+	t.unused.Reset(tuning.Get().UnusedTime)
 	select {
 	case <-t.quit: // Close may have stopped the timer already
 		t.unused.Stop()

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
 
 func TestFormerLeadersKeepNoConnections(t *testing.T) {
@@ -17,7 +19,7 @@ func TestFormerLeadersKeepNoConnections(t *testing.T) {
 			c.propose(former, "entry")
 			require.NoError(t, c.groups[former].StepDown())
 			leader := c.leader(former)
-			time.Sleep(2 * keptUnused)
+			time.Sleep(2 * tuning.Get().UnusedTime)
 			synctest.Wait()
 			require.Equal(t, leader, c.leader())
 			for i, g := range c.groups {

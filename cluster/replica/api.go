@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/machine"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -100,7 +101,7 @@ func (c Config) withDefaults() Config {
 		c.Retry = 500 * time.Millisecond
 	}
 	if c.AntiEntropy == 0 {
-		c.AntiEntropy = 10 * time.Second
+		c.AntiEntropy = tuning.Get().AntiEntropy
 	}
 	return c
 }

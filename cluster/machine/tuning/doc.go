@@ -1,4 +1,4 @@
-// Package tuning, which is internal, has the durations, thresholds and switches of the commit path.
+// Package tuning, which is internal, has the durations, thresholds and switches of the commit path, and some long timeouts.
 // It is an engine, and not for applications: see docs/stability.md.
 //
 // No result depends on them, and nodes need not agree on them.
@@ -12,6 +12,8 @@
 //   - The sizes of messages and buffers, and commit.CutLife and link.MaxSlack, which bound fields of messages. Of the
 //     caches, only that of states has a field: StateCache=4000 leaves room for about 16 states.
 //   - How much a ledger keeps for quiet clients and for one principal.
+//   - Grace periods on which a guarantee depends, such as how long a former replica of a variable keeps the ledger's deltas.
+//     The simulator lets a cluster age instead.
 //   - The timeout and the pause with which a silo tells the ledger what it has stored.
 //   - The caps of growing pauses and streaks, the size from which a value gets a patch, and the heartbeat, which the time
 //     of an election bounds.

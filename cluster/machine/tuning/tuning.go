@@ -182,6 +182,31 @@ type Values struct {
 	UntoldBytes int `try:"0 100 10000000"`
 	// StateCache is the default of silo.Config.StateCache, which saves reads of the disk. The disk has the same states.
 	StateCache int `try:"4000 400000"`
+
+	// Snapshots.
+
+	// SnapshotAfter is the default of consensus.Config.SnapshotAfter, and the most that a silo sets for a ledger. A snapshot and
+	// the log that it replaces give the same state.
+	SnapshotAfter int64 `try:"262144"`
+	// TrailingLogs is the default of consensus.Config.TrailingLogs, which saves transfers. A replica that is further behind gets
+	// a snapshot.
+	TrailingLogs uint64 `try:"2"`
+
+	// Long timeouts. A short simulation would never see them expire.
+
+	// ZoneTime is how long a log waits at least for a lost zone, which saves copying it. Then it replaces its voters there, one
+	// at a time.
+	ZoneTime time.Duration `try:"2s"`
+	// UnusedTime is how long a replica of a log that neither leads nor stands for election keeps the connections that it has
+	// dialled. It dials again when it needs one.
+	UnusedTime time.Duration `try:"2s"`
+	// AntiEntropy is the default of replica.Config.AntiEntropy. It only picks how often replicas of variables compare them.
+	AntiEntropy time.Duration `try:"2s"`
+	// TrailTime is how long a replica keeps the latest changes of a variable after a watcher's last request. A watcher that
+	// comes later reads the whole state.
+	TrailTime time.Duration `try:"6s"`
+	// DeletionTime is how long the feed of an index keeps a deletion at least. A follower that comes later starts over.
+	DeletionTime time.Duration `try:"1s"`
 }
 
 var usual = Values{
@@ -212,4 +237,9 @@ var usual = Values{
 
 	KeepWorkers: true, DeepStacks: true, UntoldBytes: 128 << 10, StateCache: 128 << 20,
 	TrayTime: 20 * time.Millisecond,
+
+	SnapshotAfter: 16 << 20, TrailingLogs: 64,
+
+	ZoneTime: 30 * time.Second, UnusedTime: 10 * time.Second, AntiEntropy: 10 * time.Second, TrailTime: time.Minute,
+	DeletionTime: time.Minute,
 }

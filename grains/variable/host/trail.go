@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -19,8 +20,6 @@ import (
 const (
 	// tailTime is how long a request waits for a novelty.
 	tailTime = 5 * time.Second
-	// trailTime is how long a trail is kept after its last request.
-	trailTime = time.Minute
 	// trailBytes bounds one trail, trailsBytes all together. A novelty counts noveltyBytes more than its length.
 	trailBytes, trailsBytes, noveltyBytes = 1 << 20, 64 << 20, 32
 	// maxTrails is how many trails a silo keeps. Beyond it a random one goes, and its watchers read the state.
@@ -90,6 +89,7 @@ func (t *trail) add(novelty []byte, room int) {
 func (ts *trails) expire(now time.Time) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+	trailTime := tuning.Get().TrailTime
 	if now.Sub(ts.swept) < trailTime/4 {
 		return
 	}

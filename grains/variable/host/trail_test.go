@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	declare "github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -87,7 +88,7 @@ func TestASlowWatcherGetsSeveralChangesAsOne(t *testing.T) {
 
 		require.NoError(t, set.Remove(t.Context(), "a"))
 		require.NoError(t, set.Add(t.Context(), "b"))
-		time.Sleep(2 * trailTime)
+		time.Sleep(2 * tuning.Get().TrailTime)
 		synctest.Wait()
 		require.Empty(t, trails.of)
 		require.Zero(t, trails.bytes)

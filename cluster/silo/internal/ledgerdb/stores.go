@@ -14,6 +14,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -151,7 +152,9 @@ func (s *Stores) remove(gone openStore) {
 func (s *Stores) divide() { s.share.Store(int64(s.Cache / 2 / generations / max(1, len(s.open)))) }
 
 // LogLimit is how many bytes of a ledger's log make a snapshot due. A start applies that log, which is slower with a small cache.
-func (s *Stores) LogLimit() int64 { return int64(min(max(s.Cache/8, 1<<20), 16<<20)) }
+func (s *Stores) LogLimit() int64 {
+	return min(int64(max(s.Cache/8, 1<<20)), tuning.Get().SnapshotAfter)
+}
 
 func blockCache(s *Stores) *pebble.Cache {
 	s.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -169,7 +170,7 @@ func (f *feed) forget() {
 	if f.deleted == f.forgotten || f.filling || time.Now().Before(f.due) {
 		return
 	}
-	f.forgotten, f.aged, f.due = f.aged, f.deleted, time.Now().Add(deletionLife)
+	f.forgotten, f.aged, f.due = f.aged, f.deleted, time.Now().Add(tuning.Get().DeletionTime)
 	f.log = slices.DeleteFunc(f.log, func(e feedEntry) bool {
 		if e.Deleted && e.seq <= f.forgotten && f.newest[e.Key] == e.seq {
 			delete(f.newest, e.Key)
@@ -204,7 +205,7 @@ func (f *feed) page(after link.Cursor, room int) (*link.LeaderReply, <-chan stru
 	}
 	// Keep the deletions while a follower still reads all states. Otherwise a slow one would begin again for ever.
 	if reply.More && after.Seq < after.Began {
-		f.due = time.Now().Add(deletionLife)
+		f.due = time.Now().Add(tuning.Get().DeletionTime)
 	}
 	if len(reply.Changes) > 0 {
 		return reply, nil
@@ -220,8 +221,6 @@ const (
 	changeOverhead = 16
 	// followWait is how long a request waits for a change: less than link.Leader waits for an answer.
 	followWait = time.Second
-	// deletionLife is how long a feed keeps a deletion at least.
-	deletionLife = time.Minute
 	// idleFeed is after how long without a request a feed has no follower.
 	idleFeed = time.Minute
 )

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -127,7 +128,7 @@ func TestAnIndexDropsWhatWasDeleted(t *testing.T) {
 
 		write("b", true)
 		for range 2 {
-			time.Sleep(deletionLife)
+			time.Sleep(tuning.Get().DeletionTime)
 			write("d", false)
 		}
 		require.Len(t, f.newest, 2)

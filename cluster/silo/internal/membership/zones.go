@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -19,7 +20,8 @@ const HandOverAgain = 5 * time.Second
 // times, so that the other zones do not have to copy all of them at once. There are only twelve different times, because a
 // ledger of three replicas survives no further crash while it waits.
 func ZoneTime(ledger int) time.Duration {
-	return 30*time.Second + time.Duration(ledger%12)*5*time.Second
+	shortest := tuning.Get().ZoneTime
+	return shortest + time.Duration(ledger%12)*shortest/6
 }
 
 // noteDeaths remembers since when each member is dead, as far as this silo has seen. It keeps nothing in a cluster without
