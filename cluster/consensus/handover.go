@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // A leader hands over by itself (Ongaro's dissertation, section 3.10): it holds entries back, waits until a voter has its
@@ -68,6 +69,7 @@ func (g *Group) handOver(eligible func(raft.ServerID) bool) error {
 	select {
 	case s := <-ready:
 		cancel()
+		faults.Pause("raft/successor-caught-up")
 		return g.yield(s, term)
 	case <-g.closed:
 		return ErrClosed

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // snapshotSchedule decides when the next snapshot is due: when the log since the last snapshot takes as long to read as that
@@ -106,7 +108,9 @@ func (g *Group) takeSnapshots() {
 		if !g.machine.due.still() {
 			continue
 		}
+		faults.Pause("raft/snapshot-due")
 		if err := g.Snapshot(); err != nil { // raft has logged it
+			faults.Probe("raft/snapshot-failed")
 			select {
 			case <-time.After(snapshotAgain):
 			case <-g.closed:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/disk"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // This file streams a snapshot to another replica, and takes it in there (rosterSink.ReadFrom). A snapshot with files may
@@ -106,6 +107,7 @@ func (r *snapshotReader) Close() error {
 	r.of.mu.Lock()
 	// After a complete transfer, keep the log for twice as long as the transfer took.
 	if last, held := r.of.reading[r]; held && r.whole {
+		faults.Probe("raft/checkpoint-sent")
 		r.of.sent[r.about.Index] = time.Now().Add(max(catchUp, 2*last.Sub(r.opened)))
 	}
 	delete(r.of.reading, r)

@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -58,6 +59,7 @@ func (s *run) handOverAll(ctx context.Context) {
 			heard = s.self.Node.Clients()
 			backoff.Sleep(ctx, silenceTime)
 		}
+		faults.Pause("membership/left-before-handover")
 		var noting sync.WaitGroup
 		defer noting.Wait()
 		if s.handOverWrites(ctx, partingTime) {
@@ -67,6 +69,7 @@ func (s *run) handOverAll(ctx context.Context) {
 		s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
 		s.awaitClients(ctx, heard)
 	case s.membership.WasRemoved():
+		faults.Pause("membership/removed-before-handover")
 		if s.handOverWrites(ctx, removedPartingTime) {
 			s.noteHandedOver(ctx, removedPartingTime)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
@@ -38,6 +39,7 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
+	mutations.Pause("slots/sealed")
 	table := h.Standing().Table()
 	at := map[kindSlot]int{}
 	for i, r := range rows {
@@ -78,6 +80,7 @@ func (h *Host) seal(rows []view.Row, drained func([]view.Row)) {
 			return
 		}
 		if len(empty) > 0 {
+			mutations.Pause("slots/drained")
 			drained(empty)
 		}
 		if ends == 0 {
@@ -125,6 +128,7 @@ func (h *Host) finishOrDrop(stopping *sync.WaitGroup, a *activation, e ending) {
 		}
 	}
 	h.Logger.Warn("a turn keeps its grain from moving: it has no effect any more, and its caller is told that the outcome is unknown", "grain", a.id().String(), "after", time.Since(began))
+	mutations.Probe("slots/turn-outlasts-move")
 	a.drop(errTurnTooLong)
 }
 
@@ -149,6 +153,7 @@ var errDropped = errors.New("this incarnation of the silo was removed from the c
 // has published a standing without them before.
 func (h *Host) Drop() {
 	for _, a := range h.table.all() {
+		mutations.Probe("slots/activation-dropped")
 		a.drop(errDropped)
 	}
 }

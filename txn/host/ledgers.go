@@ -10,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
@@ -127,11 +128,13 @@ func (c *Coordinator) decideAmong(via *logs, d commit.Decision, beside []commit.
 // finish tells the ledgers that have prepared a block what its home has decided. They hold its states until then. So a
 // request whose answer is lost is sent again, for the tuning AskTime. After that, recovery (tend.go) finishes the prepare.
 func (c *Coordinator) finish(requests []commit.Request) {
+	mutations.Pause("commit/decided-before-finish")
 	via, began := &logs{leader: c.Leader, ctx: c.life}, time.Now()
 	for tries := 1; ; tries++ {
 		var lost []commit.Request
 		for i, reply := range via.Ask(requests...) {
 			if errors.Is(reply.Err, wire.ErrUnknown) {
+				mutations.Probe("commit/finish-lost")
 				lost = append(lost, requests[i])
 			}
 		}
@@ -239,7 +242,10 @@ func (l *logs) Ask(requests ...commit.Request) []commit.Reply {
 	replies := make([]commit.Reply, len(requests))
 	var others sync.WaitGroup
 	for i := 1; i < len(requests); i++ {
-		others.Go(func() { replies[i] = l.ask(ctx, requests[i]) })
+		others.Go(func() {
+			mutations.Pause("commit/one-ledger-asked-late")
+			replies[i] = l.ask(ctx, requests[i])
+		})
 	}
 	replies[0] = l.ask(ctx, requests[0])
 	others.Wait()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -213,6 +214,7 @@ func (s *submission) decide(ctx context.Context) (v commit.Verdict) {
 			break
 		}
 		cmd = v.Inquire
+		mutations.Pause("commit/outcome-lost")
 	}
 	return s.finish(v, applied)
 }
@@ -225,6 +227,7 @@ func (s *submission) finish(v commit.Verdict, applied uint64) commit.Verdict {
 	n := link.Notice{Attempt: s.decision.Attempt}
 	switch {
 	case v.Action == commit.InDoubt:
+		mutations.Probe("commit/outcome-given-up")
 		n.Kind = link.NoticeLost
 	case v.Action == commit.Answer && v.Committed:
 		n.Kind = link.NoticeCommitted

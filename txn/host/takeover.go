@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -31,6 +32,7 @@ func checkTakeover(ctx context.Context, x *execution, v commit.Verdict) commit.V
 	x.blockMu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, takeoverTimeout)
 	defer cancel()
+	mutations.Probe("commit/takeover-suspected")
 	r, err := x.propose(ctx, commit.Inquire{ID: abandoned.ID, N: abandoned.N})
 	if err != nil || r.Code == commit.Invalid {
 		return v

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -60,6 +61,7 @@ func (c *Coordinator) Tend(ctx context.Context, number int, replica *commit.Ledg
 		}
 		if overdue := recovery.Overdue(); leads() { // a follower counts too, so that it need not begin anew when it is elected
 			for home, questions := range overdue {
+				mutations.Pause("commit/prepare-recovered")
 				start(&asking[uint(home)%uint(len(asking))], func() { recovery.Recover(via, map[int][]commit.Command{home: questions}) })
 			}
 			start(&settling, func() { recovery.Settle(via) })

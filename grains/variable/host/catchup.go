@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -151,6 +152,7 @@ func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.Si
 		if err != nil {
 			return 0, err
 		}
+		faults.Pause("variables/catch-up-listed")
 		behind := make(map[wire.ID]uint64, len(lacks)) // filled before kc.mu is taken, because reads and writes wait for that lock
 		for _, one := range lacks {
 			behind[one.id] = one.hash
@@ -158,6 +160,7 @@ func (cu *catchUp) fetchFrom(ctx context.Context, kc *keeperChange, silo view.Si
 		kc.mu.Lock()
 		if known = kc.states[silo]; known != nil {
 			for id := range known.early {
+				faults.Probe("variables/catch-up-fetched-before-listing")
 				delete(behind, id)
 			}
 		}
@@ -260,6 +263,7 @@ func (cu *catchUp) fetchAll(ctx context.Context, kc *keeperChange, silo view.Sil
 				all = all[1:]
 			}
 			if len(left.ids) > 0 {
+				faults.Pause("variables/catch-up-fetches-batch")
 				if err := cu.fetch(ctx, silo, left); err != nil {
 					return 0, err
 				}
@@ -339,6 +343,7 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 		id := b.ids[n]
 		// The delta is too large, and the silo sends it in pieces. The variable stays behind, and is asked for again.
 		if i.coming {
+			faults.Probe("variables/catch-up-in-pieces")
 			b.pause = max(b.pause, comingPause)
 			continue
 		}
@@ -384,6 +389,7 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 				continue
 			}
 			all.Go(func() {
+				faults.Pause("variables/catch-up-for-a-caller")
 				b := &fetchBatch{kind: id.Kind(), ids: []wire.ID{id}}
 				err := cu.ask(ctx, m.ID, b, request{before: kc.from.Number, after: kc.to.Number, applied: applied})
 				if err == nil && len(b.fetched) > 0 {
@@ -405,9 +411,11 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 // up with what came before the asker's change.
 func (cu *catchUp) reached(ctx context.Context, r request, caughtUp func(*placement) bool) error {
 	if at := cu.placement.Load(); at.view == nil || at.view.Number < r.after || !caughtUp(at) {
+		faults.Probe("variables/earlier-replica-lacks-view")
 		return fmt.Errorf("silo %s has not reached version %d of the membership yet: %w", cu.cfg.Self, r.after, wire.ErrNotExecuted)
 	}
 	if !cu.position.await(ctx, r.applied) { // the asker has left out the ledger's deltas up to there
+		faults.Probe("variables/earlier-replica-lacks-commits")
 		return fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", cu.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
 	return cu.queue.durable(ctx) // the writes that this silo has accepted before that view

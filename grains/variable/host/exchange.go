@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -127,6 +128,7 @@ func (x *exchange) serveDiffer(ctx context.Context, r request) (answer reply, er
 	err = x.queue.durable(ctx)
 	// After awaitDisk, the asker relies on the copy here. That is safe only if this silo's own handover is still to come.
 	if err == nil && len(r.items) == 0 && x.queue.handingOver.Load() {
+		faults.Pause("variables/handover-refused")
 		err = errHandingOver
 	}
 	return answer, err

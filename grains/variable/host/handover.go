@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -46,6 +47,7 @@ func (ho *handover) run(ctx context.Context) {
 	for again := false; ; {
 		var retry <-chan time.Time
 		if again {
+			faults.Probe("variables/handover-repeated")
 			retry = time.After(handOverPause)
 		}
 		select {
@@ -82,6 +84,7 @@ func (ho *handover) beforeStop(ctx context.Context) error {
 		return nil
 	}
 	ho.queue.refuseWriters()
+	faults.Pause("variables/last-handover-begins")
 	if err := ho.queue.durable(ctx); err != nil { // a write that waits for the disk is acknowledged next
 		return fmt.Errorf("variables were not handed over: %w", err)
 	}
@@ -152,6 +155,7 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 			to, some := ho.receiver(at, id, k.Replicas, choice)
 			if to == "" {
 				if some && left == nil {
+					faults.Probe("variables/handover-without-receiver")
 					left = fmt.Errorf("no replica of %s is up", id)
 				}
 				continue
@@ -173,6 +177,7 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 			if err == nil && theirs[id.Key()] != hash {
 				v := ho.table.peek(id)
 				if err = ho.table.err(); err == nil && v != nil { // nil: it was deleted meanwhile
+					faults.Probe("variables/handover-gives-state")
 					err = ho.exchange.give(ctx, dest.to, v)
 				}
 			}
@@ -190,6 +195,7 @@ func (ho *handover) round(ctx context.Context, at *placement, choice int, before
 		}
 		// A replica has the hash of a delta before that delta is durable.
 		if err == nil {
+			faults.Pause("variables/handover-before-sync")
 			if err = ho.exchange.awaitDisk(ctx, dest.to, dest.kind); err != nil {
 				left = errors.Join(left, fmt.Errorf("%s to store %s: %w", dest.kind, dest.to, err))
 			}
@@ -219,6 +225,7 @@ func (ho *handover) receiver(at *placement, id wire.ID, replicas, choice int) (t
 	if len(staying) == 0 && ho.queue.handingOver.Load() {
 		some = len(at.view.Members) > 1
 		if next, ok := nextInLine(at, id); ok {
+			faults.Probe("variables/handover-to-next-in-line")
 			all = slices.Insert(all, min(1, len(all)), next)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -53,6 +54,7 @@ func (h *history) with(v *view.Table) *history {
 	}
 	next.epochs = newest(h.epochs, epoch{v.Number, v}, maxHistory)
 	if skipped || len(h.epochs) == maxHistory {
+		faults.Probe("variables/history-incomplete")
 		next.complete, next.collected = false, nil
 	}
 	return &next

@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -58,6 +59,7 @@ func (s *Keeper) confirm(ctx context.Context, at uint64) error {
 	if err := s.Variables.Durable(ctx); err != nil {
 		return err
 	}
+	faults.Pause("ledgers/deltas-confirmed")
 	_, err := s.Blocks.Leader.Do(ctx, &link.LeaderRequest{
 		Op: link.OpPropose, Entry: commit.EncodeEntry(commit.Logged{Silo: string(s.Self.ID), Pos: at}),
 	})

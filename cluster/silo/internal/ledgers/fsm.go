@@ -80,6 +80,7 @@ func (f *FSM) Watch(watcher func(deltas []variables.Delta, snapshot bool)) { f.w
 
 // Apply implements consensus.FSM.
 func (f *FSM) Apply(pos uint64, entry []byte) []byte {
+	faults.Pause("ledgers/entry-applied")
 	f.Gate.pass(pos)
 	defer f.Gate.passed()
 	if f.halted != nil {
@@ -231,6 +232,7 @@ func (f *FSM) afterRestore(err error) error {
 			return fmt.Errorf("snapshot: %w", err)
 		}
 	}
+	faults.Pause("ledgers/snapshot-restored")
 	f.drain(true)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -69,6 +70,7 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 		}
 		if id, ok := s.roster(members, wanted).Successor(); ok && time.Since(failed) > again {
 			to, _ := members.Find(string(id))
+			faults.Pause("ledgers/lead-handed-over")
 			if err := r.Group.HandTo(to.Server); err != nil {
 				failed = time.Now()
 				s.Self.Log.Info("the lead of a ledger could not be handed over", "ledger", r.Number, "to", to.ID, "error", err)

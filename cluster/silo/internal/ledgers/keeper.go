@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
@@ -78,6 +79,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 			}
 			s.Ledgers.arrivals.Add(r.Group.Restores()) // Arrivals counts only the restores of open replicas itself
 			at.open.Store(nil)
+			faults.Pause("ledgers/replica-closed")
 			if err := r.Group.Close(); err != nil {
 				return err
 			}
@@ -89,6 +91,7 @@ func (s *Keeper) hostLedger(ctx context.Context, number int) error {
 		}
 		select {
 		case version := <-at.recalled:
+			faults.Pause("ledgers/replica-recalled")
 			part, err := s.Self.Store.KeptPart(PartOf(number))
 			if err == nil {
 				err = part.Recall(consensus.PartOf(s.Ledgers.Cluster, PartOf(number)), version)
@@ -140,6 +143,7 @@ func (s *Keeper) awaitStray(ctx context.Context, r *Replica) bool {
 		asking, cancel := context.WithTimeout(ctx, strayEvery)
 		_, err := s.Blocks.Position(asking, r.Number)
 		if cancel(); err == nil && !isLed() {
+			faults.Probe("ledgers/stray-replica")
 			return true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // FSM is what the membership log applies its entries to.
@@ -19,6 +20,7 @@ type viewFSM struct{ membership *Membership }
 
 // Apply implements consensus.FSM.
 func (f viewFSM) Apply(_ uint64, entry []byte) []byte {
+	faults.Pause("membership/entry-applied")
 	result, err := f.membership.apply(entry)
 	if err != nil {
 		return []byte(err.Error())
@@ -41,6 +43,7 @@ func (f viewFSM) Restore(r io.Reader) error {
 	if end < 0 || binary.BigEndian.Uint64(b[end:]) != xxh3.Hash(b[:end]) {
 		return fmt.Errorf("snapshot of the membership: its %d bytes are not what was written, or more than %d", len(b), maxViews)
 	}
+	faults.Pause("membership/snapshot-restored")
 	if err := f.membership.restore(bytes.NewReader(b[:end])); err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -92,6 +93,7 @@ func (d *Driver) govern(ctx context.Context) {
 		}
 		if d.LedgerLog.IsLeader() {
 			if views, _ := d.MembershipLog.Members(); views.Self == consensus.Removed {
+				faults.Probe("membership/removed-silo-leads-ledger")
 				_ = d.LedgerLog.StepDown() // repeated until it works: the next leader removes this store from the ledger too
 				continue
 			}
@@ -166,6 +168,7 @@ func voteReports(table *view.Table, members consensus.Members) (reports []view.C
 func (d *Driver) recordDepartures(members consensus.Members) {
 	for _, id := range d.Departed() {
 		if _, member := members.Find(id); !member {
+			faults.Pause("membership/departure-recorded")
 			_, _ = d.LedgerLog.Submit(commit.EncodeEntry(commit.Left{Silo: id})) // again until it shows
 		}
 	}
@@ -197,6 +200,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 		e.Servers = append(e.Servers, view.Server{ID: id, Addr: s.Addr, Voting: s.Voter})
 	}
 	if c, ok := e.Next(); ok {
+		faults.Pause("membership/voter-change-decided")
 		if m.Change(ctx, group, c, members.Version) && group == d.MembershipLog && c.Op == view.RemoveServer {
 			d.warnOfLostWrites(e.Table, c.ID)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -44,6 +45,7 @@ func (m *Membership) Leave(ctx context.Context, logFailed <-chan struct{}) {
 		if m.Standing().Leased(m.now()) {
 			cutOff = 0
 		} else if cutOff++; time.Duration(cutOff)*m.tickEvery() > m.times.Wait() {
+			faults.Probe("membership/leaves-while-cut-off")
 			return
 		}
 		select {
@@ -86,6 +88,7 @@ func (m *Membership) allKnow(ctx context.Context) bool {
 				return // it has gone
 			}
 			if theirs, bad := view.DecodeTable(b); err != nil || bad != nil || theirs.Number < t.Number {
+				faults.Probe("membership/all-leave-and-one-lags")
 				behind.Store(true)
 			}
 		})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -74,6 +75,7 @@ func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e v
 	}
 	d.successors[group] = successor{tried: now}
 	to, _ := members.Find(string(id))
+	faults.Pause("membership/lead-handed-to-successor")
 	if err := group.HandTo(to.Server); err != nil {
 		d.Membership.log.Info("the lead could not be handed over", "group", group.ClusterID(), "to", to.ID, "error", err)
 	}
