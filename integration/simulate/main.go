@@ -27,17 +27,20 @@ type options struct {
 	duration                 time.Duration
 	keepGoing, shrink, twice bool
 	switches, cover, json    bool
+	revisit                  bool
 	binary, out              string
 }
 
 func parseFlags() (o options) {
-	flag.IntVar(&o.seeds, "seeds", 200, "the number of seeds to run")
+	flag.IntVar(&o.seeds, "seeds", 200, "the number of seeds to run, revisits included")
 	flag.Uint64Var(&o.from, "from", 0, "the first seed (default: a random one)")
 	flag.DurationVar(&o.duration, "for", 0, "search for this long, whatever --seeds says")
 	flag.Func("seed", "replay the seed with this `number`, which is 1 or more, and print its history", o.setSeed)
 	flag.StringVar(&o.run.Overrides, "set", "", `override draws, as in "silos=4 faults=0 partition=1"`)
 	flag.Uint64Var(&o.run.Schedule, "schedule", 0, "run the same plan with another timing")
 	flag.StringVar(&o.run.Without, "without", "", fmt.Sprint("switch one of these safety checks off: ", faults.All))
+	flag.StringVar(&o.run.Point, "point", "", "enable the pauses at the point with this `name`, in plans that have point-ms")
+	flag.BoolVar(&o.revisit, "revisit", true, "spend every fourth run on a plan that has reached a rare point")
 	flag.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "the number of seeds that run at once")
 	flag.BoolVar(&o.keepGoing, "keep-going", false, "go on after a failure, and shrink none")
 	flag.BoolVar(&o.shrink, "shrink", true, "look for a simpler plan that fails in the same way")
@@ -80,7 +83,17 @@ func (o options) validate() error {
 	case o.run.Without != "" && !slices.Contains(faults.All, faults.Fault(o.run.Without)):
 		return fmt.Errorf("there is no safety check %q; choose one of %v", o.run.Without, faults.All)
 	}
-	_, err := plan.Draw(o.run.Seed, o.run.Overrides)
+	if _, err := plan.Draw(o.run.Seed, o.run.Overrides); err != nil {
+		return err
+	}
+	if o.run.Point == "" || o.binary != "" { // A kept binary may have points that the source has lost.
+		return nil
+	}
+
+	points, err := listPoints()
+	if err == nil && !slices.Contains(points, o.run.Point) {
+		return fmt.Errorf("there is no point %q; choose one of %v", o.run.Point, points)
+	}
 	return err
 }
 

@@ -79,6 +79,9 @@ func (r *runner) command(f finished) string {
 	if f.Schedule != 0 {
 		args += fmt.Sprint(" --schedule ", f.Schedule)
 	}
+	if f.Point != "" {
+		args += " --point " + f.Point
+	}
 	if f.Without != "" {
 		args += " --without " + f.Without
 	}
@@ -183,6 +186,9 @@ func (r *runner) replay(ctx context.Context, run plan.Run) error {
 
 // announce saves the history of a failure, and says how to replay it.
 func (r *runner) announce(f finished, suffix string) error {
+	if f.Schedule != 0 { // A search may run a seed several times.
+		suffix = fmt.Sprint("-", f.Schedule, suffix)
+	}
 	file := filepath.Join(r.out, fmt.Sprint(f.Seed, suffix, ".txt"))
 	drawn, err := plan.Draw(f.Seed, f.Overrides)
 	progress("seed %d fails the checker %q: %.600s\n  plan:    %v\n  history: %s\n  replay:  %s", f.Seed, f.Checker, f.Detail, drawn, file, r.command(f))

@@ -20,13 +20,15 @@ type findings struct {
 	seeds    int
 	cpu      time.Duration
 	counts   map[string]int
+	points   *pointCoverage
 	failures []finished // without their histories
 }
 
-// search runs consecutive seeds, until endsAt accepts a failure. If ctx ends, it returns what it has found so far.
+// search does the runs of an agenda, until endsAt accepts a failure. If ctx ends, it returns what it has found so far.
 func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bool) (*findings, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	runs := &agenda{options: o, coverage: newPointCoverage()}
 	var next atomic.Uint64
 	var workers sync.WaitGroup
 	began, results, errs := time.Now(), make(chan finished), make([]error, o.jobs)
@@ -34,12 +36,11 @@ func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bo
 	for job := range o.jobs {
 		workers.Go(func() {
 			for i := next.Add(1) - 1; isDue(i); i = next.Add(1) - 1 {
-				one := o.run
-				one.Seed = o.from + i
-				f, err := r.run(ctx, one)
+				f, err := r.run(ctx, runs.next())
 				if ctx.Err() != nil {
 					return
 				}
+				runs.coverage.add(f)
 				if err == nil && f.failed() {
 					err = r.announce(f, "")
 				}
@@ -55,6 +56,7 @@ func (r *runner) search(ctx context.Context, o options, endsAt func(finished) bo
 		close(results)
 	}()
 	found := collect(results)
+	found.points = runs.coverage
 	return found, errors.Join(errs...)
 }
 
@@ -80,12 +82,18 @@ func collect(results <-chan finished) *findings {
 }
 
 func (r *runner) searchAndReport(ctx context.Context, o options, results *report.Report) error {
+	points, err := listPoints()
+	if err != nil {
+		return err
+	}
+
 	progress("searching from seed %d", o.from)
 	found, err := r.search(ctx, o, func(finished) bool { return !o.keepGoing })
 	if err != nil || found.seeds == 0 {
 		return cmp.Or(err, errors.New("no seed has run"))
 	}
 	reportCounts(found.counts, results)
+	found.points.report(points, results)
 	if o.cover {
 		if err := r.reportCoverage(results); err != nil {
 			return err

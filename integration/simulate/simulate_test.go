@@ -31,12 +31,15 @@ func TestSeedsReplay(t *testing.T) {
 	require.NoError(t, err)
 
 	traces := map[string]bool{}
-	for i, draws := range []string{"", "backup=1 files=1", "devices=1 preempt=20", "regions=1", "transactions=1 crash=1"} {
-		f, err := r.run(t.Context(), plan.Run{Seed: uint64(i + 1), Overrides: "stretch=1 seconds=8 " + draws})
+	for i, draws := range []string{
+		"", "backup=1 files=1", "devices=1 preempt=20", "regions=1", "theme=elections silos=3 ledgers=0 point-ms=300",
+	} {
+		f, err := r.run(t.Context(), plan.Run{Seed: uint64(i + 1), Overrides: "theme=none stretch=1 seconds=8 age-s=0 " + draws})
 		require.NoError(t, err)
 		require.NotEqual(t, "replay", f.Checker, "%s: %s", r.command(f), f.Detail)
 		if !f.failed() {
 			traces[f.Trace] = true
+			require.Positive(t, f.Points["ledgers/entry-applied"])
 		}
 	}
 	require.GreaterOrEqual(t, len(traces), 3, "most seeds pass, each with its own trace")
@@ -100,9 +103,35 @@ func TestLongPlansGetMoreMemory(t *testing.T) {
 
 func TestWrongOverridesAreRefused(t *testing.T) {
 	t.Parallel()
-	for overrides, want := range map[string]string{"silo=3": "there is no draw", "silos": "with a number", "silos=0": "at least 1", "keys=-1": "with a number"} {
+	for overrides, want := range map[string]string{"silo=3": "there is no draw", "silos": "with a number", "silos=0": "at least 1", "keys=-1": "with a number", "theme=1": "there is no theme"} {
 		_, err := plan.Draw(1, overrides)
 		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestAThemeNarrowsTheDrawsThatAreNotOverridden(t *testing.T) {
+	t.Parallel()
+
+	for seed := range uint64(50) {
+		drawn, err := plan.Draw(seed, "sales=0 theme=elections")
+		require.NoError(t, err)
+
+		require.Equal(t, []string{"transactions", "write-once"}, drawn.Chosen(plan.Workloads))
+		require.True(t, drawn.On("snapshot-kb"))
+		require.False(t, drawn.On("sales") || drawn.On("backup"))
+	}
+}
+
+func TestThemesAddNoDraws(t *testing.T) {
+	t.Parallel()
+
+	plain, err := plan.Draw(1, "theme=none")
+	require.NoError(t, err)
+
+	for seed := range uint64(200) {
+		drawn, err := plan.Draw(seed, "")
+		require.NoError(t, err)
+		require.Len(t, drawn, len(plain), "a theme has misspelled a name: %v", drawn)
 	}
 }
 

@@ -15,6 +15,9 @@ import (
 // switchSeeds is within how many seeds the lack of a safety check must be noticed.
 const switchSeeds = 300
 
+// plainCluster turns off the draws that cost time, and that no safety check needs.
+const plainCluster = "theme=none workloads=0 faults=0 silos=3 ledgers=0 stretch=1 permanent=0 age-s=0 snapshot-kb=0 short-timeouts=0 point-ms=0"
+
 // steering has, for each safety check, the draws that need it, and the checkers that may notice its lack.
 var steering = map[faults.Fault]struct{ draws, checkers string }{
 	faults.Lease:     {"activations=1 partition=1 keys=8 lease-ms=1500 silence-ms=600 distant-zones=0 seconds=15", "activations"},
@@ -35,7 +38,7 @@ func (r *runner) testCheckers(ctx context.Context, o options, results *report.Re
 			continue
 		}
 		progress("searching without the check %q", check)
-		draws := "workloads=0 faults=0 silos=3 ledgers=0 stretch=1 permanent=0 " + steering[check].draws + " " + o.run.Overrides
+		draws := plainCluster + " " + steering[check].draws + " " + o.run.Overrides
 		isExpected := func(f finished) bool { return slices.Contains(strings.Fields(steering[check].checkers), f.Checker) }
 		found, err := r.search(ctx, options{
 			run: plan.Run{Without: string(check), Overrides: strings.TrimSpace(draws)}, from: o.from, seeds: switchSeeds, jobs: o.jobs,

@@ -36,6 +36,9 @@ var Settings = map[string][]int{
 	"region-log":      {0, 0, 4000},         // a short log makes regions catch up by states
 	"placed-percent":  {0, 0, 100, 100, 66}, // the share of processes that obey //grain:place ledger
 	"tunings":         {0, 0, 0, 1},         // random values of package tuning
+	"short-timeouts":  {0, 1},               // long timeouts of package tuning are short
+	"snapshot-kb":     {0, 0, 0, 16, 128},   // how much of a log makes a snapshot due
+	"age-s":           {0, 0, oldAge},       // how long the cluster is idle before the workloads begin
 
 	// The machines. Each duration is the upper bound of a random one.
 	"latency-us": {0, 300, 2000, 10_000},
@@ -43,6 +46,7 @@ var Settings = map[string][]int{
 	"sync-us":    {0, 500, 5000, 20_000},
 	"preempt":    {0, 20, 200, 2000},    // a goroutine yields at one in this many allocations and channel operations
 	"preempt-ms": {0, 0, 0, 1, 30, 100}, // some of those that yield also sleep
+	"point-ms":   {0, 0, 20, 300, 2000}, // pauses at some calls of faults.Pause
 
 	// The load.
 	"keys":            {2, 4, 8},
@@ -75,11 +79,15 @@ var Settings = map[string][]int{
 	"permanent": {0, 0, 0, 0, 0, 0, 0, 0, 0, 1}, // a last fault that does not heal
 }
 
+// oldAge, in seconds, exceeds the grace periods after a start. During the longest, which is one minute, a silo keeps the ledger's
+// deltas for variables that it has held in any view. That hides what a later change of the replicas loses.
+const oldAge = 65
+
 // Workloads are the names of all workloads. One that is listed twice is drawn twice as often.
 var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
-	"workflows", "holds", "accounts",
+	"workflows", "holds", "accounts", "write-once", "write-once",
 }
 
 // Faults are the names of all kinds of fault.
@@ -90,23 +98,23 @@ var Faults = []string{
 }
 
 // Draw returns the plan of a seed. Overrides such as "silos=4 faults=0 crash=1" replace some draws, from left to right, and
-// leave the others as they are. The names "workloads" and "faults" stand for all of their kind.
+// leave the others as they are. The names "workloads" and "faults" stand for all of their kind. "theme=moves" chooses the
+// theme within which the seed draws, wherever it stands.
 func Draw(seed uint64, overrides string) (Plan, error) {
-	p := Plan{}
-	for name, values := range Settings {
-		p[name] = values[source(seed, name).IntN(len(values))]
+	theme, err := drawTheme(seed, overrides)
+	if err != nil {
+		return nil, err
 	}
-	// A few kinds of fault that happen often find more than many kinds that happen once.
-	groups := map[string][]string{"workloads": Workloads, "faults": Faults}
-	for group, names := range groups {
-		p.set(0, names...)
-		random := source(seed, group)
-		for range 2 + random.IntN(4) {
-			p[names[random.IntN(len(names))]] = 1
-		}
-	}
+
+	p := theme.draw(seed)
 	p.stayWithinGuarantees() // Turning one draw off must not bring back those that it has excluded.
+
+	groups := map[string][]string{"workloads": Workloads, "faults": Faults}
 	for word := range strings.FieldsSeq(overrides) {
+		if strings.HasPrefix(word, themePrefix) {
+			continue
+		}
+
 		name, text, _ := strings.Cut(word, "=")
 		value, err := strconv.Atoi(text)
 		_, known := p[name]
@@ -116,7 +124,7 @@ func Draw(seed uint64, overrides string) (Plan, error) {
 		case groups[name] != nil:
 			p.set(value, groups[name]...)
 		case !known:
-			return nil, fmt.Errorf("there is no draw %q; choose workloads, faults, %s", name, strings.Join(p.names(), ", "))
+			return nil, fmt.Errorf("there is no draw %q; choose theme, workloads, faults, %s", name, strings.Join(p.names(), ", "))
 		case value == 0 && Simplest(name) > 0:
 			return nil, fmt.Errorf("%s must be at least 1", name)
 		default:
@@ -154,6 +162,7 @@ func (p Plan) stayWithinGuarantees() {
 				p[name] = 0
 			}
 		}
+		p["point-ms"] = min(p["point-ms"], 300) // Longer pauses could use up the time of a handover.
 	}
 	if p.On("regions") && p.On("logins") { // Erasures replace the files of all silos, which outgrows the memory of a long run.
 		p["stretch"] = 1

@@ -9,6 +9,7 @@ type Run struct {
 	Overrides string `json:"set,omitempty"`      // see Draw
 	Schedule  uint64 `json:"schedule,omitempty"` // chooses another timing for the same plan
 	Without   string `json:"without,omitempty"`  // a safety check of package faults that is switched off
+	Point     string `json:"point,omitempty"`    // a call of faults.Pause that is enabled, whatever the seed draws
 }
 
 // ResultPrefix begins the last line that a process prints. Its [Result] follows, as JSON.
@@ -23,4 +24,5 @@ type Result struct {
 	Detail  string         `json:"detail,omitempty"`
 	Trace   string         `json:"trace"`  // a hash of the history and of the schedule
 	Counts  map[string]int `json:"counts"` // how often operations, faults and rare states occurred
+	Points  map[string]int `json:"points"` // how often each call of faults.Probe or faults.Pause was reached
 }

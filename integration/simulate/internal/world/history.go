@@ -21,8 +21,9 @@ import (
 //
 // It writes with the builtin print, which does not pass through the scheduler. So a slow reader cannot change the schedule.
 type history struct {
-	began time.Time
-	ticks atomic.Int64
+	began  time.Time
+	ticks  atomic.Int64
+	points *points
 
 	mu     sync.Mutex
 	trace  uint64
@@ -31,7 +32,9 @@ type history struct {
 
 var traceTable = crc64.MakeTable(crc64.ISO)
 
-func newHistory() *history { return &history{began: time.Now(), counts: map[string]int{}} }
+func newHistory(p *points) *history {
+	return &history{began: time.Now(), points: p, counts: map[string]int{}}
+}
 
 // tick returns a new number. Ticks order events in real time, even those of one simulated instant, and serve as ids.
 func (h *history) tick() int64 { return h.ticks.Add(1) }
@@ -92,6 +95,7 @@ func (h *history) exit(checker, detail string) {
 	replay.Preempt(0, 0)
 	h.mu.Lock() // Nothing is printed after the result.
 	result := plan.Result{Checker: checker, Detail: detail, Trace: fmt.Sprintf("%016x-%d", h.trace, replay.Steps()), Counts: h.counts}
+	result.Points = h.points.counts()
 	text, err := json.Marshal(result)
 	if err != nil {
 		panic(err)

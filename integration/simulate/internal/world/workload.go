@@ -44,6 +44,7 @@ var workloads = map[string]func(*world) workload{
 	"erasure":      startErasure,
 	"accounts":     startAccounts,
 	"regions":      startRegions,
+	"write-once":   startWriteOnce,
 }
 
 func (w *world) startWorkloads() (running []workload) {

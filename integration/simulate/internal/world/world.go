@@ -53,24 +53,41 @@ type world struct {
 func Simulate(t *testing.T, run plan.Run) {
 	drawn, err := plan.Draw(run.Seed, run.Overrides)
 	require.NoError(t, err)
-	if drawn.On("tunings") {
-		require.NoError(t, tuning.Set(randomTunings(run.Seed, drawn)))
-	}
+	require.NoError(t, tuning.Set(tuningsOf(run.Seed, drawn)))
 	t.Setenv(faults.Variable, faults.Consent)
 	require.NoError(t, faults.Set(faults.Fault(run.Without)))
-	if !replay.Exact() { // Go's own runtime stops the clock while a goroutine waits for a mutex, so no disk can take time.
+	if !replay.Exact() { // Go's own runtime stops the clock while a goroutine waits for a mutex, so no disk or point can take time.
 		drawn["sync-us"], drawn["stall-disk"], drawn["crash-at-file"] = 0, 0, 0
+		drawn["point-ms"] = 0
 	}
 	replay.Test(t, run.Seed+run.Schedule<<40, func(*testing.T) {
 		require.NoError(t, os.Chdir(os.TempDir()))
-		w := &world{history: newHistory(), plan: drawn, bucket: newBucket()}
+		w := &world{history: newHistory(newPoints(run.Point)), plan: drawn, bucket: newBucket()}
 		w.note("plan: %v", drawn)
 		w.run()
 		w.exit("", "")
 	})
 }
 
-// randomTunings returns the choice for tuning.Set. A plan with a permanent fault keeps the product's timeout for a ledger's
+// shortTimeouts lets the long timeouts of package tuning expire within a run.
+const shortTimeouts = "ZoneTime=2s UnusedTime=2s TrailTime=6s DeletionTime=1s OverFor=1s FollowTime=1s QuietTime=3s WritersTime=2s"
+
+// tuningsOf returns the choice for tuning.Set.
+func tuningsOf(seed uint64, p plan.Plan) string {
+	var words []string
+	if p.On("tunings") {
+		words = append(words, randomTunings(seed, p))
+	}
+	if p.On("short-timeouts") {
+		words = append(words, shortTimeouts)
+	}
+	if p.On("snapshot-kb") {
+		words = append(words, fmt.Sprint("TrailingLogs=2 SnapshotAfter=", p.Value("snapshot-kb")<<10))
+	}
+	return strings.Join(words, " ")
+}
+
+// randomTunings draws all tunings. A plan with a permanent fault keeps the product's timeout for a ledger's
 // leader. The shortest random one is below the latency of a slow link, so every request over that link would time out for as
 // long as the fault lasts. The status reports only the links that are too slow for the product's own timeouts.
 func randomTunings(seed uint64, p plan.Plan) string {
@@ -87,13 +104,17 @@ func (w *world) run() {
 	w.alive, endWatches = context.WithCancel(context.Background())
 	replay.Preempt(w.plan.Value("preempt"), 0)
 	w.compareReplicas()
+	w.watchPoints()
 	w.bootstrap()
+	time.Sleep(time.Duration(w.plan.Value("age-s")) * time.Second)
 
 	w.note("=== workloads and faults begin")
 	replay.Preempt(w.plan.Value("preempt"), w.millis("preempt-ms"))
+	w.points.pauseUpTo(w.millis("point-ms"))
 	running := w.startWorkloads()
 	time.AfterFunc(w.stretched(time.Duration(w.plan.Value("seconds"))*time.Second), endFaults)
 	w.causeFaults()
+	w.points.pauseUpTo(0)
 	replay.Preempt(w.plan.Value("preempt"), 0)
 
 	w.note("=== faults end")

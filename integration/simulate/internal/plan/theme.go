@@ -1,0 +1,130 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// theme narrows the draws to one protocol, so that many of its rare events meet in one run.
+type theme struct {
+	workloads []string         // all of them run; if there are none, some are drawn from Workloads
+	faults    []string         // some are drawn; if there are none, from Faults
+	settings  map[string][]int // these replace their entries in Settings
+}
+
+// noTheme is the name of the theme that narrows nothing. Half of the seeds have it.
+const noTheme = "none"
+
+var themes = map[string]theme{
+	noTheme: {},
+
+	// Slots and processes move from silo to silo, while their inputs change.
+	"moves": {
+		workloads: []string{"sets", "background", "write-once"},
+		faults:    []string{"stop", "stop", "drain", "join", "crash", "pause", "partition", "slow-link"},
+		settings: map[string][]int{
+			"silos": {3, 3, 4, 5}, "views": {1}, "processes": {1}, "balance-ms": {0, 500},
+			"lease-ms": {1500}, "silence-ms": {600}, "gap-ms": {700, 2000},
+		},
+	},
+
+	// The replicas of variables change. A silo that has no vote is replaced as soon as it is down.
+	"replicas": {
+		workloads: []string{"write-once", "sets"},
+		faults:    []string{"stop", "drain", "drain", "join", "crash", "partition", "one-way", "slow-link", "stall-disk"},
+		settings: map[string][]int{
+			"silos": {4, 4, 5, 6}, "replica-counts": {1}, "age-s": {0, oldAge, oldAge},
+			"lease-ms": {0, 1500}, "silence-ms": {0, 600}, "gap-ms": {700, 2000},
+		},
+	},
+
+	// Silos leave for good, and others join.
+	"departures": {
+		workloads: []string{"write-once"},
+		faults:    []string{"remove", "remove", "remove", "join"},
+		settings: map[string][]int{
+			"silos": {4, 5, 6}, "replica-counts": {0, 1, 1}, "age-s": {0, oldAge, oldAge}, "gap-ms": {700, 2000},
+		},
+	},
+
+	// Ledgers change their leaders during commits, and replicas that have fallen behind get snapshots.
+	"elections": {
+		workloads: []string{"transactions", "write-once"},
+		faults:    []string{"crash-leader", "crash-leader", "crash-at-file", "power-cut", "stop", "partition", "one-way", "pause"},
+		settings: map[string][]int{
+			"silos": {3, 3, 4, 5}, "ledgers": {0, 2, 3}, "snapshot-kb": {16, 64}, "sales": {1}, "gap-ms": {700, 2000},
+		},
+	},
+
+	// Background work moves to silos whose logs lag behind the commits that have caused it.
+	"background": {
+		workloads: []string{"transactions", "background", "messages", "sagas"},
+		faults:    []string{"stop", "drain", "crash", "crash-leader", "one-way", "slow-link", "stall-disk"},
+		settings: map[string][]int{
+			"silos": {3, 4, 5}, "ledgers": {0, 0, 2}, "sales": {1}, "deferred": {1}, "point-ms": {300, 2000}, "gap-ms": {700, 2000},
+		},
+	},
+}
+
+// themePrefix begins the override that chooses a theme.
+const themePrefix = "theme="
+
+// drawTheme returns the theme that the overrides name last, or else that of the seed.
+func drawTheme(seed uint64, overrides string) (theme, error) {
+	names := slices.Sorted(maps.Keys(themes))
+	narrowing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == noTheme })
+
+	name := noTheme
+	if random := source(seed, "theme"); random.IntN(2) == 0 {
+		name = narrowing[random.IntN(len(narrowing))]
+	}
+
+	for word := range strings.FieldsSeq(overrides) {
+		if chosen, ok := strings.CutPrefix(word, themePrefix); ok {
+			name = chosen
+		}
+	}
+
+	t, ok := themes[name]
+	if !ok {
+		return t, fmt.Errorf("there is no theme %q; choose %s", name, strings.Join(names, ", "))
+	}
+	return t, nil
+}
+
+// draw returns the plan of a seed within the theme.
+func (t theme) draw(seed uint64) Plan {
+	p := Plan{}
+	for name, values := range Settings {
+		if narrowed := t.settings[name]; narrowed != nil {
+			values = narrowed
+		}
+		p[name] = values[source(seed, name).IntN(len(values))]
+	}
+
+	p.set(0, Workloads...)
+	p.set(1, t.workloads...)
+	if t.workloads == nil {
+		p.set(1, drawSome(seed, "workloads", Workloads)...)
+	}
+
+	faults := t.faults
+	if faults == nil {
+		faults = Faults
+	}
+	p.set(0, Faults...)
+	p.set(1, drawSome(seed, "faults", faults)...)
+
+	return p
+}
+
+// drawSome draws two to five names. A few kinds of fault that happen often find more than many kinds that happen once.
+func drawSome(seed uint64, group string, names []string) (drawn []string) {
+	random := source(seed, group)
+	for range 2 + random.IntN(4) {
+		drawn = append(drawn, names[random.IntN(len(names))])
+	}
+	return drawn
+}

@@ -1,0 +1,81 @@
+package world
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+)
+
+// points counts the calls of faults.Probe and faults.Pause, and delays some of the latter.
+type points struct {
+	favoured string // a point that pauses whatever the seed draws, or ""
+
+	mu           sync.Mutex
+	reached      map[string]int
+	longestPause time.Duration // zero outside of the faults
+	pausing      map[string]*pausingPoint
+}
+
+// pausingPoint is the state of one faults.Pause.
+type pausingPoint struct {
+	enabled    bool
+	restsUntil time.Time
+}
+
+// longestRest bounds the time after a pause in which the same point does not pause again. So a rare point pauses at every other
+// visit, and a frequent one does not stop all work.
+const longestRest = 3 * time.Second
+
+func newPoints(favoured string) *points {
+	return &points{favoured: favoured, reached: map[string]int{}, pausing: map[string]*pausingPoint{}}
+}
+
+// watchPoints lets points pause until the faults end, at the latest.
+func (w *world) watchPoints() {
+	faults.WatchPoints(func(name string, mayDelay bool) {
+		if pause := w.points.visit(name, mayDelay); pause > 0 {
+			w.note("* a goroutine pauses at %s for %v", name, pause)
+			w.hold(pause)
+		}
+	})
+}
+
+// pauseUpTo sets the longest pause. Zero turns pauses off.
+func (p *points) pauseUpTo(longest time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.longestPause = longest
+}
+
+// visit counts that a point was reached, and returns how long it pauses. A run enables one point in four.
+func (p *points) visit(name string, mayDelay bool) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.reached[name]++
+	if !mayDelay || p.longestPause == 0 {
+		return 0
+	}
+
+	point := p.pausing[name]
+	if point == nil {
+		point = &pausingPoint{enabled: name == p.favoured || oneIn(4)}
+		p.pausing[name] = point
+	}
+	if !point.enabled || time.Now().Before(point.restsUntil) || oneIn(2) {
+		return 0
+	}
+
+	pause := upTo(p.longestPause)
+	point.restsUntil = time.Now().Add(pause + upTo(longestRest))
+	return pause
+}
+
+// counts returns how often each point was reached.
+func (p *points) counts() map[string]int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.reached)
+}
