@@ -283,6 +283,12 @@ func Connect(ctx context.Context, c Config) (_ *Client, err error) {
 		}
 		return cl.observers.Serve(ctx, b)
 	})
+	cl.node.Handle(link.ServiceChanges, func(ctx context.Context, from actor.Peer, b []byte) ([]byte, error) {
+		if !from.Silo {
+			return nil, actor.Refuse("only silos fetch the changes of a transaction")
+		}
+		return cl.router.ServeChanges(ctx, b)
+	})
 	cl.node.HandleNotify(link.ServiceBlocks, cl.notice)
 	cl.node.Handle(link.ServiceStatus, cl.serveStatus)
 	cl.node.HandleNotify(link.ServiceDataflow, func(from actor.Peer, b []byte) {

@@ -59,7 +59,7 @@ func ReadAtomic[T any](ctx context.Context, c grains.Caller, f func(context.Cont
 // A grain that is called under it has its reads checked too, and so may be all later reads of the block. A read fails with
 // ErrNoBlock outside a block. It may fail with ErrUnsupported.
 //
-// Views and the Keys of a family are not checked, so a key that a block has just added may be missing.
+// Views and the Keys of a family are not checked, so a key that another block has just added may be missing.
 func Validate(ctx context.Context) context.Context {
 	return wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Validated = true })
 }

@@ -18,7 +18,8 @@ import (
 
 // The Engine, and the Door in front of it. Both run on the goroutine of the application's code. Outside an atomic block, the
 // Engine passes a read or a change of a variable straight on. Inside one, a change becomes an operation of the block's
-// link.Branch, and a read sees the block's earlier changes. checks.go has the reads that are validated.
+// link.Branch, and a read sees the block's earlier changes. checks.go has the reads that are validated, latest.go those
+// that must include all earlier commits, and keys.go the keys of a family.
 
 // Variables is what a node does for variables: a silo's host of replicas, or a client's.
 type Variables interface {
@@ -136,12 +137,31 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	case in.Copies != nil && wire.ConsistencyOf(ctx).Tail == nil:
 		return e.readCopy(ctx, in, variable, use)
 	}
+
+	at, err := e.readChanged(ctx, in, variable, in.After, use)
+	if err != nil {
+		return err
+	}
+
+	in.Read(variable, at)
+	if checked {
+		in.Check(commit.Check{Variable: variable, At: at})
+	}
+	return nil
+}
+
+// readChanged reads a variable with the changes of a block. after and at are those of Variables.ReadAt.
+func (e *Engine) readChanged(ctx context.Context, in *link.Branch, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
+	if err := in.Fetch(ctx, variable); err != nil {
+		return 0, err
+	}
 	if len(in.Changes(variable)) > 0 { // read the whole state: a replica's answer to a question would lack the block's changes
 		ctx = wire.WithQuestion(ctx, nil)
 	}
+
 	var wrong error
 	// A position above 0 tells the replica that the one which it reports matters.
-	at, err := e.Variables.ReadAt(ctx, variable, max(in.After, 1), func(o wire.Object) {
+	at, err = e.Variables.ReadAt(ctx, variable, max(after, 1), func(o wire.Object) {
 		if changes := in.Changes(variable); len(changes) > 0 {
 			if l, ok := e.Kinds[variable.Kind()].Variable().Lattice.(wire.LateLattice); ok {
 				if o, wrong = l.With(o, changes); wrong != nil {
@@ -154,18 +174,7 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	if err == nil && wrong != nil {
 		err = fmt.Errorf("variable %s, as the block has changed it: %w", variable, wrong)
 	}
-	if err == nil {
-		in.Read(variable, at)
-	}
-	if err == nil && checked {
-		in.Check(commit.Check{Variable: variable, At: at})
-	}
-	return err
-}
-
-// Keys implements wire.Engine.
-func (e *Engine) Keys(ctx context.Context, family string) ([]string, error) {
-	return e.Variables.Keys(ctx, family)
+	return at, err
 }
 
 // Follow implements wire.Engine.

@@ -3,6 +3,7 @@ package link
 import (
 	"bytes"
 	"cmp"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,9 +16,10 @@ import (
 // Package engine calls Changed for each write. For a read, it applies Changes to what a replica has, and then calls Read.
 //
 // Each operation gets a number, its Order. The Router sends the known operations along with each call (passed), and the
-// receiver adds them to its branch (Learn). Operations made there come back in the records of the reply. Calls that run at
-// the same time may give out the same Order, so has compares the contents too. An operation's At is the ledger position
-// that the replica which prepared it had applied.
+// receiver adds them to its branch (Learn). If they are too large for that, the receiver fetches those that it reads: see
+// changes_fetch.go. Operations made there come back in the records of the reply. Concurrent calls of one grain learn of each
+// other's operations at that grain (Inherit). An operation's At is the ledger position that the replica which prepared it had
+// applied.
 
 // changes is what an attempt did to variables, as far as a node knows: what was done before the call that it serves,
 // what it did itself, and what came back from the calls that it made. So a block sees its own changes, in their order.
@@ -29,15 +31,20 @@ type changes struct {
 	read map[wire.ID]uint64  // for each variable, the ledger position of the state that the attempt has read last
 	// checks has the positions of [Branch.Check].
 	checks    map[wire.ID]uint64
-	unsettled bool          // see [Branch.Settled]
-	refused   bool          // see [Branch.Refuse]
-	validated atomic.Bool   // see [Branch.Calls]
-	firsts    commit.Firsts // see [Branch.Admit]
+	unsettled bool           // see [Branch.Settled]
+	refused   bool           // see [Branch.Refuse]
+	validated atomic.Bool    // see [Branch.Calls]
+	firsts    commit.Firsts  // see [Branch.Admit]
+	latest    atomic.Uint64  // see [Branch.Latest]
+	caller    *callerChanges // nil unless the caller has operations that it did not send; set before the branch is used
 }
 
-// passedBytes bounds how much of its changes a block sends along with each of its calls. Of a variable whose changes
-// are larger, grains on other silos see what replicas have.
+// passedBytes bounds how much of its changes a block sends along with each of its calls.
 const passedBytes = 64 << 10
+
+// maxOrderStep bounds the random step between two Orders away from the coordinator. Concurrent calls start from the same
+// Order, and may make equal operations, such as two increments. With equal Orders, Learn would take them for one.
+const maxOrderStep = 1 << 40
 
 // Changed notes an operation that the attempt did last, and numbers it.
 func (b *Branch) Changed(o commit.Operation) commit.Operation {
@@ -47,8 +54,13 @@ func (b *Branch) Changed(o commit.Operation) commit.Operation {
 	if at, ok := c.read[o.Variable]; ok {
 		o.At = min(o.At, at) // it may have been made of what was read
 	}
+
 	c.last++
+	if b.block == nil {
+		c.last += rand.Uint64N(maxOrderStep)
+	}
 	o.Order = c.last
+
 	if c.ops == nil {
 		c.ops = c.room[:0]
 	}
@@ -56,7 +68,7 @@ func (b *Branch) Changed(o commit.Operation) commit.Operation {
 	return o
 }
 
-// Changes returns the attempt's operations on a variable.
+// Changes returns the attempt's operations on a variable. Away from the coordinator, call [Branch.Fetch] first.
 func (b *Branch) Changes(variable wire.ID) (ops [][]byte) {
 	c := &b.changes
 	c.mu.Lock()
@@ -80,21 +92,73 @@ func (b *Branch) Read(variable wire.ID, at uint64) {
 	c.read[variable] = at
 }
 
-// passed returns the operations to send along with a call, or none if they exceed passedBytes. last is the highest Order in
-// either case.
-func (b *Branch) passed() (ops []commit.Operation, last uint64) {
+// ChangedKeys returns the sorted keys of the variables of a family that the attempt has changed. Away from the coordinator,
+// call [Branch.FetchFamily] first.
+func (b *Branch) ChangedKeys(family string) []string {
+	var keys []string
+	ops, _ := b.known()
+	for _, o := range ops {
+		if o.Variable.Kind() == family {
+			keys = append(keys, o.Variable.Key())
+		}
+	}
+
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// Latest returns a position of the ledger that includes every commit from before the attempt. It calls ask only until that
+// has succeeded once.
+func (b *Branch) Latest(ask func() (uint64, error)) (uint64, error) {
+	if position := b.changes.latest.Load(); position > 0 {
+		return position, nil
+	}
+
+	b.Waits()
+	position, err := ask()
+	if err != nil {
+		return 0, err
+	}
+
+	b.changes.latest.Store(position)
+	return position, nil
+}
+
+// known returns the operations that this node knows, which must not be changed, and the highest Order.
+func (b *Branch) known() (ops []commit.Operation, last uint64) {
 	c := &b.changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	size := 0
-	for _, o := range c.ops {
-		size += len(o.Op) + len(o.Variable.Key())
-	}
-	if size <= passedBytes {
-		ops = slices.Clip(c.ops)
-	}
-	return ops, c.last
+	return slices.Clip(c.ops), c.last
 }
+
+// passedChanges is what a call says about the operations of its attempt. See the fields of [CallRequest].
+type passedChanges struct {
+	ops  []commit.Operation
+	last uint64
+	// partial says that the attempt may have more operations than ops. The callee fetches them from addr, with ticket.
+	partial bool
+	addr    string
+	ticket  uint64
+}
+
+// passed returns the operations to send along with a call, or none if they exceed passedBytes.
+func (b *Branch) passed() passedChanges {
+	ops, last := b.known()
+
+	size := 0
+	for _, o := range ops {
+		size += len(o.Op) + len(o.Variable.Key())
+		if size > passedBytes {
+			return passedChanges{last: last, partial: true}
+		}
+	}
+
+	return passedChanges{ops: ops, last: last, partial: b.changes.caller != nil}
+}
+
+// Inherit adds the operations that another branch of the same attempt knows.
+func (b *Branch) Inherit(other *Branch) { b.Learn(other.known()) }
 
 // Learn adds the operations that the attempt has made elsewhere, unless they are known. last is the highest Order there,
 // also of operations that were not sent, or 0.
@@ -113,7 +177,7 @@ func (b *Branch) Learn(ops []commit.Operation, last uint64) {
 		c.last = max(c.last, o.Order)
 	}
 	if len(fresh) > 0 {
-		c.ops = slices.Concat(c.ops, fresh) // a new slice: callers of passed may still read the old one
+		c.ops = slices.Concat(c.ops, fresh) // a new slice: callers of known may still read the old one
 		slices.SortStableFunc(c.ops, byOrder)
 	}
 	c.last = max(c.last, last)

@@ -21,7 +21,9 @@ func TestChangesOfABlockKeepTheirOrder(t *testing.T) {
 
 	var req CallRequest
 	req.Block, req.Coordinator = root.Holder, root.Coordinator
-	req.Changes, req.Changed = root.passed()
+	passed := root.passed()
+	req.Changes = passed.ops
+	req.Changed = passed.last
 	there, err := DecodeCallRequest(req.Append(nil))
 	require.NoError(t, err)
 	callee := NewBranch(there.Block, there.Coordinator)

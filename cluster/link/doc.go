@@ -7,7 +7,8 @@
 // routing themselves.
 //
 // Each silo and each client that dials silos has a [Router] (router.go) and a [Leader] (lead.go, submit.go). The hosts of
-// grains and of blocks share a [Branch] for each attempt (branch.go, changes.go, checks.go). Most other files declare the
+// grains and of blocks share a [Branch] for each attempt (branch.go, changes.go, changes_fetch.go, checks.go).
+// Most other files declare the
 // services of a silo (services.go) and their messages. The codecs in format_gen.go are generated from the pb tags and
 // directives.
 //

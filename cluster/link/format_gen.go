@@ -359,6 +359,97 @@ func takeBackupReply(b []byte, v *BackupReply) (err error) {
 	return err
 }
 
+func putChangesRequest(b []byte, v *changesRequest) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.ticket))
+	b = wire.AppendString(b, 2, string(v.variable.Kind()))
+	b = wire.AppendString(b, 3, string(v.variable.Key()))
+	b = wire.AppendBool(b, 4, v.family)
+	b = wire.AppendUint(b, 5, uint64(v.from))
+	return b
+}
+
+func takeChangesRequest(b []byte, v *changesRequest) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.ticket = uint64(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.variable = wire.NewID(string(raw), v.variable.Key())
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.variable = wire.NewID(v.variable.Kind(), string(raw))
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.family = bool(raw)
+		case 5:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.from = uint64(raw)
+		}
+	}
+	return err
+}
+
+func putChangesReply(b []byte, v *changesReply) []byte {
+	for i := range v.ops {
+		b = append(b, 0x0a, 0)
+		b = wire.Sealed(putOperation(b, &v.ops[i]), len(b))
+	}
+	b = wire.AppendBool(b, 2, v.more)
+	return b
+}
+
+func takeChangesReply(b []byte, v *changesReply) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			if v.ops, err = wire.Roomy(v.ops, b, f); err != nil {
+				return err
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x commit.Operation
+			err = takeOperation(raw, &x)
+			v.ops = append(v.ops, x)
+		case 2:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.more = bool(raw)
+		}
+	}
+	return err
+}
+
 func putObserverCalls(b []byte, v *observerCalls) []byte {
 	b = protowire.AppendVarint(append(b, 0x08), uint64(v.number))
 	for i := range v.calls {
@@ -1144,6 +1235,12 @@ func putCallRequest(b []byte, v *CallRequest) []byte {
 		b = append(b, 0xea, 0x01, 0)
 		b = wire.Sealed(putClaims(b, v.Claims), len(b))
 	}
+	if v.inBlock() {
+		b = wire.AppendString(b, 35, string(v.ChangesAt))
+	}
+	if v.inBlock() {
+		b = wire.AppendUint(b, 36, uint64(v.ChangesTicket))
+	}
 	return b
 }
 
@@ -1363,6 +1460,16 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 			var x wire.Claims
 			err = takeClaims(raw, &x)
 			v.Claims = new(x)
+		case 35:
+			var x string
+			x, err = nameOf(f)
+			v.ChangesAt = x
+		case 36:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.ChangesTicket = uint64(raw)
 		}
 	}
 	return err

@@ -14,6 +14,8 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "BackupReply", (*BackupReply).Append, DecodeBackupReply)
 	decodetest.Golden(t, "CallRequest", (*CallRequest).Append, DecodeCallRequest)
 	decodetest.Golden(t, "CallReply", (*CallReply).Append, DecodeCallReply)
+	decodetest.Golden(t, "ChangesRequest", putChangesRequest, takeChangesRequest)
+	decodetest.Golden(t, "ChangesReply", putChangesReply, takeChangesReply)
 	decodetest.Golden(t, "Grant", AppendGrant, DecodeGrant)
 	for op := OpPropose; op <= OpForgo; op++ {
 		decodetest.Golden(t, "LeaderRequest", func(r LeaderRequest) []byte { r.Op = op; return r.Append(nil) }, DecodeLeaderRequest)

@@ -41,6 +41,10 @@ type CallRequest struct {
 	// the last of all.
 	Changes []commit.Operation `pb:"19,if=v.inBlock(),limit=passedBytes,roomy"`
 	Changed uint64             `pb:"20,if=v.inBlock()"`
+	// ChangesAt is the caller's address if Changes may be incomplete. ServiceChanges there has the rest, for whoever names
+	// ChangesTicket. Only silos are believed.
+	ChangesAt     string `pb:"35,if=v.inBlock(),get=nameOf"`
+	ChangesTicket uint64 `pb:"36,if=v.inBlock()"`
 	// By is the grant of the grain that calls, under which it was activated; its Kind is "" where no grain
 	// calls. Only silos are believed.
 	By view.Grant `pb:"13,if=len(v.By.Kind)>0"`

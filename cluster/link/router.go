@@ -52,6 +52,7 @@ type Router struct {
 
 	workers workers // the kinds that each silo serves
 	tries   tries   // of background work, that are under way
+	offers  offers  // of the changes that calls under way did not take along
 
 	retryUnknown faults.Switch // a fault for tests: what may have run is made again
 	everPatient  bool          // another: calls are made again until their contexts end
@@ -78,8 +79,9 @@ type Calling struct {
 	// For is the client that a silo makes the call for; nil for a call of its own. Here is not used then.
 	For *Relay
 
-	try    uint64       // CallRequest.Try; 0 unless the call is background work
-	series *wire.Series // that travels with the try
+	try     uint64        // CallRequest.Try; 0 unless the call is background work
+	series  *wire.Series  // that travels with the try
+	changes passedChanges // of In
 }
 
 // Relay says how a silo makes a call for a client that cannot route it. The call travels as one that was sent on, so
@@ -129,6 +131,14 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 	j := &routedCall{Router: r, ctx: ctx, to: to, inv: inv, c: c}
 	if c.Unsure {
 		j.again()
+	}
+	if c.In != nil {
+		j.c.changes = c.In.passed()
+	}
+	if j.c.changes.partial {
+		j.c.changes.addr = r.Peers.Node.Addr()
+		j.c.changes.ticket = r.offers.add(c.In)
+		defer r.offers.remove(j.c.changes.ticket)
 	}
 	j.payload = encode(ctx, to, inv, &j.c)
 	var refused error
@@ -213,7 +223,10 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	req := CallRequest{To: to, Method: method.Number, Args: *args, Root: c.Root, Retry: c.Retry, Answered: c.Answered, Within: c.Within, Chain: c.Chain, By: c.By, Values: wire.ValuesOf(ctx), OneWay: inv.Traits().OneWay}
 	if c.In != nil {
 		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.passedMode(ctx)
-		req.Changes, req.Changed = c.In.passed()
+		req.Changes = c.changes.ops
+		req.Changed = c.changes.last
+		req.ChangesAt = c.changes.addr
+		req.ChangesTicket = c.changes.ticket
 	}
 	req.Claims = req.Values.Claims()
 	if c.For != nil {

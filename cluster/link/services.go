@@ -43,6 +43,7 @@ const (
 	ServiceSignals   = actor.OnCalls | 23         // what edge nodes tell each other to connect by WebRTC
 	ServiceRecall    = actor.OnControl | 26       // that a silo is to open its replica of one of several ledgers
 	ServicePlans     = actor.OnCalls | 28         // places in the lines of grains, for a block with a plan
+	ServiceChanges   = actor.OnCalls | 35         // the changes of variables that were too large to go with a call
 	ServicePast      = actor.OnControl | 37       // whether the cluster has all that a client has seen
 	ServiceUptime    = actor.OnControl | 38       // for how long some silo of the cluster has always been up
 	ServiceSeen      = actor.OnControl | 39       // on which states of the ledger and of other stores a silo's variables depend

@@ -154,7 +154,14 @@ func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
 	}
 	r := &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, ""), Stamps: wire.ConsistencyOf(ctx).Session.RegionStamps()}
 	r.Session = len(r.Stamps) > 0
-	reply, err := e.ask(ctx, session.ServiceVariables, session.Changes, r, true)
+
+	var reply *protocol.Reply
+	in, err := e.attemptOf(ctx)
+	if in != nil {
+		reply, err = in.ask(ctx, session.ServiceVariables, session.Changes, r)
+	} else if err == nil {
+		reply, err = e.ask(ctx, session.ServiceVariables, session.Changes, r, true)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("keys of %s: %w", family, err)
 	}

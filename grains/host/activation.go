@@ -180,6 +180,9 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 	if err != nil {
 		return notRun, err
 	}
+	if r.in != nil {
+		a.host.attempts.beginTurn(r.in, a)
+	}
 	var impl any
 	if !r.withoutGrain {
 		impl, err = a.instance(t, r.name, began)

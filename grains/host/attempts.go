@@ -62,7 +62,8 @@ type attempt struct {
 type visit struct {
 	at       *activation
 	record   commit.Record
-	reported bool // the record has been given to the attempt's branch
+	reported bool         // the record has been given to the attempt's branch
+	branch   *link.Branch // of the attempt's last call that had the turn
 }
 
 // expect notes an attempt that may be wounded here though it has visited no grain.
@@ -122,6 +123,34 @@ func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation
 	return nil
 }
 
+// beginTurn gives a branch the operations on variables that the attempt's previous call of the activation knew. The caller
+// may not have had them yet, if it has made both calls concurrently.
+func (p *attemptTable) beginTurn(in *link.Branch, at *activation) {
+	var previous *link.Branch
+	p.mu.Lock()
+	if t := p.attempts[in.Holder.Attempt]; t != nil {
+		if v := t.visitOf(at); v != nil {
+			previous = v.branch
+			v.branch = in
+		}
+	}
+	p.mu.Unlock()
+
+	if previous != nil && previous != in {
+		in.Inherit(previous)
+	}
+}
+
+// visitOf returns the attempt's visit of an activation, or nil.
+func (t *attempt) visitOf(at *activation) *visit {
+	for _, v := range t.visits {
+		if v.at == at {
+			return v
+		}
+	}
+	return nil
+}
+
 // Over notes that the coordinator at that address has aborted an attempt.
 func (h *Host) Over(coordinator string, a commit.Attempt) { h.attempts.noteOver(coordinator, a) }
 
@@ -146,10 +175,8 @@ func (p *attemptTable) age() {
 
 // visit returns the attempt's visit of an activation, which it adds if there is none. p.mu is held.
 func (p *attemptTable) visit(t *attempt, at *activation) *visit {
-	for _, v := range t.visits {
-		if v.at == at {
-			return v
-		}
+	if v := t.visitOf(at); v != nil {
+		return v
 	}
 	// If an attempt was taken for lost and comes back, what it did here before is forgotten. Its coordinator sees that,
 	// because the visit has another number.

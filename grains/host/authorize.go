@@ -31,6 +31,9 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 		if !req.Block.IsPlain() {
 			req.Coordinator, req.Block.Timestamp = client.Addr, req.Block.Bounded(time.Now())
 		}
+		if req.ChangesAt != "" {
+			req.ChangesAt = client.Addr
+		}
 	case !req.Forwarded:
 		req.Origin, req.Principal = link.OriginSilo, ""
 	case req.Origin == link.OriginClient && !req.Values.Origin().Direct:

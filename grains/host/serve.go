@@ -235,11 +235,11 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background,
 	}
 	if !req.Block.IsPlain() {
-		// The branch collects what this call and the calls that it makes do for the attempt. Learn gives it the attempt's
+		// The branch collects what this call and the calls that it makes do for the attempt. It also gets the attempt's
 		// earlier operations on variables.
 		r.in = link.NewBranch(req.Block, req.Coordinator)
 		r.in.After, r.in.Mode = req.After, req.Mode
-		r.in.Learn(req.Changes, req.Changed)
+		h.Router.ReceiveChanges(r.in, req, h.Limit)
 		ctx = r.in.Enter(ctx)
 	} else {
 		r.inheritRoot(req.Within)

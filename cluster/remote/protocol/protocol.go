@@ -30,7 +30,7 @@ const (
 )
 
 // Reads says whether the operation is a read. Of ServiceAtomic it says that the block may change nothing.
-func (o Op) Reads() bool { return o == Read || o == Validate }
+func (o Op) Reads() bool { return o == Read || o == Validate || o == Keys }
 
 // Slack is by how much the arguments of a call, or an operation, may exceed the silo's MaxMessage.
 const Slack = 32 << 10

@@ -49,6 +49,7 @@ func (s *Server) Handle() {
 	s.Self.Node.Handle(link.ServiceCalls, s.serveCall)
 	s.Self.HandleForSilos(link.ServiceHandover, s.Hosts.Grains.ServeHandover)
 	s.Self.HandleForSilos(link.ServiceTries, s.Hosts.Grains.ServeTry)
+	s.Self.HandleForSilos(link.ServiceChanges, s.Hosts.Grains.Router.ServeChanges)
 	s.Self.HandleForSilos(link.ServiceLoad, s.Hosts.Grains.ServeLoad)
 	s.Self.HandleForSilos(link.ServiceObservers, s.Hosts.Observers.Serve)
 	s.Self.HandleForSilos(link.ServiceKnown, s.Hosts.ServeKnown)
