@@ -43,6 +43,24 @@ func (m *RegisterMap[K, V]) Record(k K) (id RecordID, ok bool) {
 	return RecordID{e.stamp.at, e.history.hash}, true
 }
 
+// SummarizeRecords returns a merging map with only the ids and values of m's records. It leaves out removals, the timestamps
+// of fields, and all updates that readers do not see. trim may leave fields out of each value. The result is for reading, and
+// must not be joined with a replica's state.
+func SummarizeRecords(m *RegisterMap[string, string], trim func(value string) string) *RegisterMap[string, string] {
+	summary := m.like()
+	for k, e := range m.entries.all {
+		if !e.live || e.history == nil {
+			continue
+		}
+
+		e.value = plain(trim(e.value.v))
+		e.history = &recordHistory{hash: e.history.hash}
+		summary.put(k, e)
+	}
+
+	return summary
+}
+
 // merger is what a merging map does with entries that have a history. Only NewMergingMap and DecodeMergingMapOp name its
 // implementation, so a program with plain maps links none of that code.
 type merger[V any] interface {

@@ -138,7 +138,12 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 		return e.readCopy(ctx, in, variable, use)
 	}
 
-	at, err := e.readChanged(ctx, in, variable, in.After, use)
+	var at uint64
+	if !checked && e.needsLatest(ctx, variable) { // A checked read that misses a commit fails its check.
+		at, err = e.readLatest(ctx, in, variable, use)
+	} else {
+		at, err = e.readChanged(ctx, in, variable, in.After, use)
+	}
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 
 // Update allows updating the listed fields of the records in a map with variable.MergeFields. fields has their names in Go, and
 // a silo refuses to start if the struct lacks one. An update is refused unless each field that it changes is allowed, by this
-// rule or another. The method Update of a handle also requires [Read].
+// rule or another. A handle's Patch changes each field that it names. Its Update and Patch also require [Read].
 //
 // Which runs only if the update changes a listed field. It sees the key and the changed fields, and not the rest of the record.
 // So put the owner into the key, or into a field that no rule lists. Updates merge after they were allowed, so no rule can

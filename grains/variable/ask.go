@@ -33,7 +33,7 @@ const (
 	askTextEnd question = 10 // of a text: the probe at its end
 	askListEnd question = 11 // of a list: likewise
 
-	askRecord question = 12 // of a merging map: the entries of some keys, as a state
+	askRecord question = 12 // of a merging map: the records of some keys, as a state
 )
 
 // inquiry is a question with its arguments, as it is sent to a replica.
@@ -41,10 +41,13 @@ type inquiry struct {
 	question  question `pb:"1"`
 	arguments [][]byte `pb:"2,counted"`
 	mask      string   `pb:"3,max=maxMask"` // the fields that the caller's build knows: see mask.go
+	// With partial, askRecord requires only these fields of each record. Older replicas send all.
+	partial bool     `pb:"4"`
+	fields  []uint32 `pb:"5,limit=maxAskedFields"`
 }
 
 func (q question) encode(arguments [][]byte, mask string) []byte {
-	return putInquiry(nil, &inquiry{q, arguments, mask})
+	return putInquiry(nil, &inquiry{question: q, arguments: arguments, mask: mask})
 }
 
 // answers is a type's function that answers a question about a state. mask is that of the caller's build.

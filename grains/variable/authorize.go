@@ -196,7 +196,7 @@ func decoded(codec wire.Codec[encoding], written []string) (all []encoding, err 
 }
 
 // Entries returns what the write of a [Map] sets and removes. Give it the context of Config.Authorize. It fails for a
-// write of [MapHandle.Update], so ask [Patches] first if the map has [MergeFields].
+// write of [MapHandle.Update] or [MapHandle.Patch], so ask [Patches] first if the map has [MergeFields].
 func Entries[K comparable, V any](ctx context.Context) (set []flow.Entry[K, V], removed []K, err error) {
 	a, some := judgedWrite(ctx)
 	l, codec, ok := engineAs[mapEngine, entryCodec[K, V]](some)

@@ -222,7 +222,7 @@ package variable
 //
 //	declarations, handles   variable.go, of.go, handles.go, and a file for each of set, map, register, counters, text, list
 //	typed to encoded        encoding.go, the files *_engine.go, values.go, mask.go
-//	merging by field        map_update.go, map_refused.go
+//	merging by field        map_update.go, map_patch.go, map_record.go, map_refused.go
 //	the replica's end       lattice.go, operations.go, drafts.go, admit.go, naming.go, restamp.go
 //	reads                   ask.go, watch.go, changes.go, await.go, consistency.go
 //	texts and lists         sequence.go, pens.go, editor.go

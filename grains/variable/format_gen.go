@@ -14,6 +14,10 @@ func putInquiry(b []byte, v *inquiry) []byte {
 		b = protowire.AppendBytes(append(b, 0x12), v.arguments[i])
 	}
 	b = wire.AppendString(b, 3, string(v.mask))
+	b = wire.AppendBool(b, 4, v.partial)
+	for i := range v.fields {
+		b = protowire.AppendVarint(append(b, 0x28), uint64(v.fields[i]))
+	}
 	return b
 }
 
@@ -56,6 +60,24 @@ func takeInquiry(b []byte, v *inquiry) (err error) {
 				return f.Errorf("%d bytes, of %d at most", len(raw), maxMask)
 			}
 			v.mask = string(raw)
+		case 4:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.partial = bool(raw)
+		case 5:
+			if len(v.fields) >= maxAskedFields {
+				return f.Errorf("more than %d fields", maxAskedFields)
+			}
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(uint32(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.fields = append(v.fields, uint32(raw))
 		}
 	}
 	return err

@@ -71,7 +71,8 @@ type mapEngine interface {
 	judgedWrite(ctx context.Context, a *wire.Asked) (set []encodedEntry, removed []encoding, err error)
 
 	// The remaining methods are for maps with MergeFields: see map_update.go.
-	record(ctx context.Context, h base, key encoding) (readRecord, error)
+	record(ctx context.Context, h base, key encoding, wanted selection) (readRecord, error)
+	patch(ctx context.Context, h base, key, value encoding, names []string) error
 	update(ctx context.Context, h base, r readRecord, changed encoding) error
 	// judgedUpdates is [Patches].
 	judgedUpdates(a *wire.Asked) ([]encodedPatch, error)
@@ -93,9 +94,17 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // Update reads the record of k, calls change once with a copy, and writes the fields that then differ. It requires
 // [MergeFields], and returns [ErrNoRecord] if k has no value. If nothing differs, it writes nothing.
 //
+// Outside a transaction, the copy comes from the nearest replica, which may lag. If that copy already has a field's new value,
+// the field is not written, and an earlier write that the copy lacks wins. Use [MapHandle.Patch] for values that do not depend
+// on the old ones.
+//
+// In a transaction, the copy includes every commit from before that transaction began. This takes one request to the ledger's
+// leader per transaction, and one more for each call to another silo that updates. It does not conflict with concurrent
+// transactions, so the copy may lack their writes. The changed fields go to the record that the key has at the commit.
+//
 // Concurrent updates of different fields are all kept, and for one field the later timestamp wins. A slice, a map or a nested
 // struct is one field. The update has no effect if another Set or a Remove wins over the record that it has read, whichever
-// clock is later. In a transaction it applies to the record that earlier commits have left.
+// clock is later.
 //
 // The read and the write are atomic only under txn.Validate. Otherwise two increments of a field may count as one. On a device,
 // a refusal shows the record as the device has it, with the refused fields, and Redo writes those fields to that record.
@@ -107,14 +116,14 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // with those updates.
 //
 // Separate updates can add up to a record that is larger than MaxMessage. Such a record cannot be sent to a node that has no
-// copy of the map. So clients, and silos that are not replicas, cannot read or update it until a Set replaces it. Replicas and
-// devices still can.
+// copy of the map. So clients, and silos that are not replicas, cannot call Get or Update for it. Replicas and devices still
+// can. Patch and updates by HTTP work everywhere, and can shorten the record.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
 	l, codec, err := h.open()
 	if err != nil {
 		return err
 	}
-	r, err := l.record(ctx, h.base, encode(codec.key, k))
+	r, err := l.record(ctx, h.base, encode(codec.key, k), selection{})
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,8 @@ func Replicas(n int) Option { return Option{replicas: max(n, 1)} }
 // //grain:dropped comment in all regions, and run siloctl drop-global. That deletes its data, and its name cannot be used again.
 var Global = Option{global: true}
 
-// MergeFields makes the values of a [Map] merge by field, and enables [MapHandle.Update]. The values must be structs. They can
+// MergeFields makes the values of a [Map] merge by field, and enables [MapHandle.Patch] and [MapHandle.Update].
+// The values must be structs. They can
 // gain, lose and rename fields, but cannot have migrations. Only a new variable can have this option, and it keeps it.
 var MergeFields = Option{mergeFields: true}
 
@@ -162,7 +163,8 @@ func (f Family[K, H]) At(p Place, k K) H { return f.bind(p, wire.NewID(f.Name, f
 
 // Keys yields the keys of the variables that hold anything (a set with an element, a counter that is not 0, a
 // register that was set), in the order of their texts. Before it yields the first, it asks all silos that may hold
-// some, in parallel. An error ends the sequence. The keys are never a part of an atomic block's conflict check.
+// some, in parallel. An error ends the sequence. In a transaction the keys reflect its own writes, at the cost of one read
+// per changed key. They are never a part of its conflict check.
 func (f Family[K, H]) Keys(ctx context.Context, p Place) iter.Seq2[K, error] {
 	return allKeys(ctx, p, f.Name, f.keys)
 }

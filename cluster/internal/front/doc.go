@@ -145,6 +145,7 @@
 // # Updates of fields
 //
 // An update of a map that merges by field reads only the records that it names, so its cost does not depend on the map's size.
+// It writes each named field whatever the record has in it, and also works on a record that has outgrown MaxMessage.
 // It fails with NoRecord if one of those records does not exist. It fails with BadRequest if it names an unknown field, repeats
 // a key, or is combined with put or delete, or if the map was declared without variable.MergeFields.
 //

@@ -17,7 +17,7 @@ var noRecord = Class{"NoRecord", 404}
 
 // updater is the lattice of a map.
 type updater interface {
-	BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string) (updates []crdt.RegisterMapUpdate[string], values []string, err error)
+	BeginUpdates(ctx context.Context, e wire.Engine, id wire.ID, keys []string, fields []uint32) (updates []crdt.RegisterMapUpdate[string], values []string, err error)
 }
 
 // fieldUpdate writes some fields of one record. key and value are encoded.
@@ -93,6 +93,23 @@ func (w *write) updates() (all []fieldUpdate) {
 	return all
 }
 
+// inheritingFields returns the updated fields whose old values are needed: a nested struct keeps the fields of other builds that
+// the old one has (unknown.go). The rest of a record is not read, because it may be larger than a message.
+func (w *write) inheritingFields(all []fieldUpdate) (numbers []uint32) {
+	if !w.keepsUnknown() {
+		return nil
+	}
+
+	for _, f := range w.types[1].Fields {
+		updates := func(u fieldUpdate) bool { return slices.Contains(u.fields, f.Number) }
+		if hasFields(f.Type) && slices.ContainsFunc(all, updates) {
+			numbers = append(numbers, f.Number)
+		}
+	}
+
+	return numbers
+}
+
 // updateOp returns the operation of some updates, or nil if they name no field. If one finds no record, none is made.
 func (w *write) updateOp(all []fieldUpdate) []byte {
 	if w.check() != nil {
@@ -102,19 +119,19 @@ func (w *write) updateOp(all []fieldUpdate) []byte {
 	for i, u := range all {
 		keys[i] = u.key
 	}
-	begun, before, err := w.lattice.(updater).BeginUpdates(w.ctx, w.Engine, w.id, keys)
+	inheriting := w.inheritingFields(all)
+	begun, before, err := w.lattice.(updater).BeginUpdates(w.ctx, w.Engine, w.id, keys, inheriting)
 	if w.unread = err; err != nil {
 		return nil
 	}
 	var op crdt.RegisterMapOp[string, string]
-	keepsUnknown := w.keepsUnknown()
 	for i, u := range all {
 		if begun[i].Record == (crdt.RecordID{}) {
 			p := Refuse(noRecord, "%s has no record with the key %.100s. It may have been removed. Use put to create it", w.id.Kind(), w.element(u.key))
 			p.Field, w.unread = u.path+".key", p
 			return nil
 		}
-		if keepsUnknown { // A nested struct keeps the fields of other builds that the old one has (unknown.go).
+		if len(inheriting) > 0 {
 			u.value = succeed(w.types[1], u.value, before[i])
 		}
 		if begun[i].Fields = crdt.PickFields([]byte(u.value), u.fields); len(u.fields) > 0 {
