@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -100,6 +101,29 @@ func TestOutageIsTheLongestPauseAfterTheKill(t *testing.T) {
 	require.Equal(t, 4*time.Second, m.outage(at(3900)))
 	require.Equal(t, 1500*time.Millisecond, (&market{times: []time.Time{at(100), at(4500)}}).outage(at(3000)))
 	require.Zero(t, m.outage(at(9000)), "nothing was bought after it")
+}
+
+func TestASlowFailoverWarnsBeforeItFails(t *testing.T) {
+	t.Parallel()
+	for outage, want := range map[time.Duration]struct{ ok, warns bool }{
+		0:                        {ok: false}, // nothing was bought after the kill
+		5 * time.Second:          {ok: true},
+		5200 * time.Millisecond:  {ok: true, warns: true},
+		15 * time.Second:         {ok: true, warns: true},
+		15100 * time.Millisecond: {ok: false},
+	} {
+		died := time.Unix(100, 0)
+		r := &report{}
+		r.bought(&market{times: []time.Time{died, died.Add(outage)}}, died, 0)
+		require.Equal(t, want.ok, r.ok(), outage)
+
+		var text, asJSON bytes.Buffer
+		require.NoError(t, r.print(&text, false))
+		require.NoError(t, r.print(&asJSON, true))
+		require.Equal(t, want.warns, strings.Contains(text.String(), "\nwarning: purchases resumed after"), outage)
+		require.Equal(t, want.warns, strings.Contains(asJSON.String(), `"warnings"`), outage)
+		require.True(t, strings.HasSuffix(text.String(), r.line()+"\n"), "the outcome stays the last line")
+	}
 }
 
 func TestReportOfAFailure(t *testing.T) {

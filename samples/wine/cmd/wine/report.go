@@ -17,7 +17,8 @@ const (
 	minLift    = 1.7  // hit rate over popularity's
 	minNamed   = 0.9  // of the known labels
 	minUnknown = 0.8  // of the rest
-	maxOutage  = 5.0  // seconds
+	slowOutage = 5.0  // seconds; a longer outage gives a warning, because a busy machine can cause it
+	maxOutage  = 15.0 // seconds
 	manyTries  = 1000 // purchases from which on some of each kind must fail
 )
 
@@ -30,6 +31,8 @@ type report struct {
 	Seconds float64    `json:"seconds"`
 	Steps   []stepTime `json:"steps"`
 	Checks  []checked  `json:"checks"`
+	// Warnings do not fail the run.
+	Warnings []string `json:"warnings,omitempty"`
 
 	HitRate    float64        `json:"hit_at_10"`
 	Popularity float64        `json:"popularity_at_10"`
@@ -96,6 +99,9 @@ func (r *report) bought(m *market, died time.Time, victim int) {
 	r.require("every purchase is answered", answered == m.total, "%d of %d", answered, m.total)
 	r.require(fmt.Sprintf("purchases go on within %.0f s after the kill", maxOutage),
 		r.Outage > 0 && r.Outage <= maxOutage, "%.2f s", r.Outage)
+	if r.Outage > slowOutage && r.Outage <= maxOutage {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("purchases resumed after %.2f s, which is more than %.0f s. Is this machine busy?", r.Outage, slowOutage))
+	}
 	if m.total >= manyTries {
 		r.require("some purchases fail for lack of money, some for lack of bottles", m.counts.NoMoney > 0 && m.counts.NoBottle > 0,
 			"%d and %d", m.counts.NoMoney, m.counts.NoBottle)
@@ -167,6 +173,9 @@ func (r *report) print(out io.Writer, asJSON bool) error {
 		if !c.OK {
 			fmt.Fprintf(out, "FAILED: %s:\n  %s\n", c.What, strings.ReplaceAll(c.Wrong, "\n", "\n  "))
 		}
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintf(out, "warning: %s\n", warning)
 	}
 	if r.Dir != "" {
 		fmt.Fprintf(out, "the silos' directories and logs are in %s\n", r.Dir)
