@@ -417,7 +417,7 @@ part-first-hour:
 	$(MAKE) --no-print-directory test-first-hour RUN=$(if $(SLICE),$(word $(shell echo $$(($(SLICE) % 3 + 1))),Archives GitURL Colleague))
 
 .PHONY: release
-release: web-tools ## check and build what a tag would publish, into bin/release (VERSION=v0.5.0; default: that of the npm package)
+release: web-tools ## check and build what a tag would publish, into bin/release (VERSION=v0.6.0; default: that of the npm package)
 	rm -rf bin/release
 	$(GO) run ./integration/release -version '$(VERSION)' -o bin/release
 
@@ -471,6 +471,10 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 .PHONY: bench-placement
 bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and release 0.4, against their bars (four minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
+
+.PHONY: bench-release
+bench-release: ## measure the CPU time of purchases, durable calls and sagas beside the last release, against their bars (four minutes; Linux)
+	$(GO) run ./integration/bench release $(ARGS)
 
 .PHONY: bench-zones
 bench-zones: ## test a cluster over three regions at length, then measure a purchase and the loss of the leaders' region, against their bars (three minutes; Linux)

@@ -39,6 +39,7 @@ var program = report.Program{
 	placementBenchmark,
 	zonesBenchmark,
 	sagasBenchmark,
+	releaseBenchmark,
 	tuningsBenchmark,
 	restBenchmark,
 	diskBenchmark,

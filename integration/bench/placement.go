@@ -6,15 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
-	"github.com/martinelli-go/martinelli/integration/internal/releases"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
@@ -24,17 +21,20 @@ import (
 // clusters take turns at purchases and at SmallBank's transfers. The last part kills the ledger's leader in two of them, and
 // compares the outages.
 
+// placementRelease is release 0.4, over which the bars require a gain.
+const placementRelease = "2c29b50"
+
 // placement is one run that compares equals: one silo with one PostgreSQL, and three with PostgreSQL and two standbys.
 type placement struct {
 	*bench
 	txnPlan
-	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of releases.Release.
+	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of placementRelease.
 	spread, placed, alone, released *store
 }
 
 var placementBenchmark = report.Benchmark{
 	Name: "bench placement", Results: "placement.json",
-	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + releases.Release + "; four minutes. It requires -tags faults.",
+	About: "Measures grains with the ledger beside spread grains, PostgreSQL and " + placementRelease + "; four minutes. It requires -tags faults.",
 	Parts: func(r *report.Run) []report.Part {
 		p := &placement{bench: newBench(r), txnPlan: txnPlan{rounds: report.Plan(r, 7, 1), turn: 1500 * time.Millisecond, accounts: fullTxn.accounts}}
 		return []report.Part{
@@ -51,7 +51,8 @@ func (p *placement) open(ctx context.Context) (err error) {
 	if err := errors.Join(tuning.Set("LaneTime=0"), tuning.Set("")); err != nil { // fails in a build without the tag
 		return err
 	}
-	if err := p.buildShopSilo(ctx); err != nil {
+	shopSilo, err := p.buildShopSilo(ctx, placementRelease)
+	if err != nil {
 		return err
 	}
 	p.Cleanup(func() {
@@ -69,35 +70,15 @@ func (p *placement) open(ctx context.Context) (err error) {
 	if p.alone, err = openStoreOf(ctx, p.Results, 1, tunedSilo(roleSilo, 0, "")); err != nil {
 		return err
 	}
-	p.released, err = openStoreOf(ctx, p.Results, silos, rig.Program([]string{p.shopSilo(), child.Serve}, "silo"))
+	p.released, err = openStoreOf(ctx, p.Results, silos, rig.Program([]string{shopSilo, child.Serve}, "silo"))
 	return err
-}
-
-func (p *placement) shopSilo() string { return filepath.Join(p.Results, "shopsilo-"+releases.Release) }
-
-// buildShopSilo builds the command shopsilo with the last release.
-func (p *placement) buildShopSilo(ctx context.Context) error {
-	const pkg = "./integration/bench/internal/shopsilo"
-	p.Say("building %s", releases.Release)
-	root, err := releases.Root()
-	if err != nil {
-		return err
-	}
-	if err := releases.Checkout(ctx, releases.Release, releases.Format, p.Dir); err != nil {
-		return err
-	}
-	to := filepath.Join(p.Dir, pkg)
-	if err := errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(filepath.Join(root, pkg)))); err != nil {
-		return err
-	}
-	return child.Build(ctx, p.Dir, pkg, p.shopSilo())
 }
 
 // allocations compares only two clusters. With more, each would be idle for long enough to pack its variables, and its turn
 // would count their unpacking.
 func (p *placement) allocations(ctx context.Context) error {
 	all, err := p.compare(ctx, "purchases whose allocations are counted", "purchases/s", []load{
-		p.counted(p.spread, "three silos, spread"), p.counted(p.released, "three silos of "+releases.Release),
+		p.counted(p.spread, "three silos, spread"), p.counted(p.released, "three silos of "+placementRelease),
 	})
 	if err != nil {
 		return err
@@ -105,7 +86,7 @@ func (p *placement) allocations(ctx context.Context) error {
 	spread, released := all[0], all[1]
 	allocations := func(t trade) float64 { return t.allocations }
 	p.Figure("allocations per purchase, spread", spread.median(allocations))
-	p.AtMost("the same ÷ "+releases.Release+" (goal: 0.4)", spread.median(allocations)/released.median(allocations), 0.7)
+	p.AtMost("the same ÷ "+placementRelease+" (goal: 0.4)", spread.median(allocations)/released.median(allocations), 0.7)
 	return nil
 }
 
@@ -157,7 +138,7 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 		p.alone.buying("one silo", peerClients, items, p.turn), peers[0], peers[1],
 		p.placed.buying("three silos, with the ledger", peerClients, items, p.turn),
 		p.spread.buying("three silos, spread", peerClients, items, p.turn),
-		p.released.buying("three silos of "+releases.Release, peerClients, items, p.turn),
+		p.released.buying("three silos of "+placementRelease, peerClients, items, p.turn),
 	})
 	if err != nil {
 		return err
@@ -168,7 +149,7 @@ func (p *placement) purchases(ctx context.Context) (err error) {
 	p.AtLeast("purchases, spread ÷ PostgreSQL with two standbys (goal: 1.5)", faster(spread, standbys), 0.95)
 	p.AtMost("p99, with the ledger ÷ PostgreSQL with two standbys", ratio(placed.samples(), standbys.samples(), p99), 1)
 	p.AtLeast("purchases, one silo ÷ one PostgreSQL (goal: 4)", faster(alone, postgres), 1.5)
-	p.AtLeast("purchases, spread ÷ "+releases.Release+" (goal: 1)", faster(spread, released), leastOfRelease)
+	p.AtLeast("purchases, spread ÷ "+placementRelease+" (goal: 1)", faster(spread, released), leastOfRelease)
 	p.Figure("purchases, three spread silos ÷ one PostgreSQL", faster(spread, postgres))
 	return nil
 }
@@ -206,7 +187,7 @@ func (p *placement) transfers(ctx context.Context) error {
 			p.transferring(stores[i], name+", uniform", 0, ""), p.transferring(stores[i], name+", Zipf 1.5", skew, ""))
 	}
 	loads = append(loads, p.transferring(p.spread, "spread, Zipf 1.5", skew, ""),
-		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, releases.Release+", uniform", 0, ""))
+		p.transferring(p.spread, "spread, uniform", 0, ""), p.transferring(p.released, placementRelease+", uniform", 0, ""))
 	all, err := p.compare(ctx, fmt.Sprintf("transfers without a plan, among %d accounts by %d clients", p.accounts, bankClients), "transfers/s", loads)
 	for i := 0; i < len(stores) && err == nil; i++ {
 		err = stores[i].checkAccounts(ctx, p.accounts)
@@ -220,7 +201,7 @@ func (p *placement) transfers(ctx context.Context) error {
 		p.AtMost(name+": Zipf 1.5, tries", 1+skewed.median(trade.aborts), 1.1)
 	}
 	p.Figure("spread: Zipf 1.5 ÷ uniform", faster(all[6], all[7]))
-	p.AtLeast("uniform transfers, spread ÷ "+releases.Release+" (goal: 1.5)", faster(all[7], all[8]), 1.15)
+	p.AtLeast("uniform transfers, spread ÷ "+placementRelease+" (goal: 1.5)", faster(all[7], all[8]), 1.15)
 	return nil
 }
 

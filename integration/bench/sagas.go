@@ -57,20 +57,32 @@ type sagaBench struct {
 	runs, paid atomic.Int64
 }
 
-// open starts the silos, and gives the store a client that knows the sagas.
 func (b *sagaBench) open(ctx context.Context) (err error) {
-	if b.store, err = openStoreOf(ctx, b.Results, silos, rig.Role(roleErrands, "")); err != nil {
+	if b.store, err = openErrands(ctx, b.Results, rig.Role(roleErrands, "")); err != nil {
 		return err
 	}
 	b.Cleanup(b.store.discard)
+	return nil
+}
+
+// openErrands starts silos that host package errands too, and gives the store a client that knows the sagas.
+func openErrands(ctx context.Context, results string, launch rig.Launch) (*store, error) {
+	s, err := openStoreOf(ctx, results, silos, launch)
+	if err != nil {
+		return nil, err
+	}
+
 	client, err := cluster.Connect(ctx, cluster.Config{
-		Silos: b.store.Silos[0].Ready, Grains: slices.Concat(shop.Shared(), errands.Shared()), Logger: rig.Quiet,
+		Silos: s.Silos[0].Ready, Grains: slices.Concat(shop.Shared(), errands.Shared()), Logger: rig.Quiet,
 	})
 	if err != nil {
-		return err
+		s.discard()
+		return nil, err
 	}
-	client, b.store.client = b.store.client, client
-	return client.Close()
+
+	_ = s.client.Close() // All its calls have returned.
+	s.client = client
+	return s, nil
 }
 
 // running is the load of one saga. It checks the accounts after each turn.

@@ -33,19 +33,21 @@ import (
 	fifth "github.com/martinelli-go/martinelli/integration/compat/testdata/format5/theatre"
 	sixth "github.com/martinelli-go/martinelli/integration/compat/testdata/format6/theatre"
 	seventh "github.com/martinelli-go/martinelli/integration/compat/testdata/format7/theatre"
+	seventhB "github.com/martinelli-go/martinelli/integration/compat/testdata/format7b/theatre"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/releases"
 )
 
-// programs are those of all formats, by format: what each does with the silo that has opened its directory.
-var programs = map[int]func(ctx context.Context, dir string) error{
-	1: readAndTouch(theatre.Grains(), theatre.Read, theatre.Touch),
-	2: readAndTouch(second.Grains(), second.Read, second.Touch),
-	3: third.Check,
-	4: fourth.Check,
-	5: fifth.Check,
-	6: sixth.Check,
-	7: seventh.Check,
+// programs are those of all folders, by the name after "format": what each does with the silo that has opened its directory.
+var programs = map[string]func(ctx context.Context, dir string) error{
+	"1":  readAndTouch(theatre.Grains(), theatre.Read, theatre.Touch),
+	"2":  readAndTouch(second.Grains(), second.Read, second.Touch),
+	"3":  third.Check,
+	"4":  fourth.Check,
+	"5":  fifth.Check,
+	"6":  sixth.Check,
+	"7":  seventh.Check,
+	"7b": seventhB.Check,
 }
 
 func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.Caller) error) func(context.Context, string) error {
@@ -61,7 +63,10 @@ func readAndTouch(kinds []grains.Kind, read, touch func(context.Context, grains.
 // What a release stored is read whole by this build, written on, and read again.
 func TestStoredDirectoriesOpen(t *testing.T) {
 	t.Parallel()
-	require.Len(t, programs, releases.Format, "each format of a release has a program: see the package comment")
+	for format := 1; format <= releases.Format; format++ {
+		require.Contains(t, programs, fmt.Sprint(format), "each format of a release has a program: see the package comment")
+	}
+
 	for format, use := range programs {
 		t.Run(fmt.Sprint("format", format), func(t *testing.T) {
 			t.Parallel()
@@ -171,19 +176,19 @@ func TestTheAPIListSaysWhatIsComparable(t *testing.T) {
 }
 
 var (
-	makeFormat = flag.Int("make", 0, "make what a format's folder holds besides its program")
+	makeFormat = flag.String("make", "", "make what a format's folder holds besides its program")
 	makeCommit = flag.String("commit", releases.Release, "the release that writes that format")
 )
 
 func TestMake(t *testing.T) {
-	if *makeFormat == 0 {
+	if *makeFormat == "" {
 		t.Skip("nothing is to be made: see the package comment")
 	}
 	ctx, dir := t.Context(), t.TempDir()
 	root, err := releases.Root()
 	require.NoError(t, err)
-	require.NoError(t, releases.Checkout(ctx, *makeCommit, *makeFormat, dir))
-	program := releases.Program(*makeFormat)
+	program := "integration/compat/testdata/format" + *makeFormat
+	require.NoError(t, releases.CheckoutWith(ctx, *makeCommit, program, dir))
 	lines, err := API(dir)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(root, program, "api.txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))

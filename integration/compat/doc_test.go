@@ -7,7 +7,7 @@
 //	theatre/          a program of that time, with the code that was generated then; it is never changed
 //	cmd/              its command
 //	directory.tar.gz  what it stored, by "theatre store", with snapshots of the logs
-//	api.txt           what the last release of that format promised: see [API]. From format 7 on it has the engines too
+//	api.txt           what the release promised: see [API]. From format 7 on it has the engines too
 //
 // To add the folder of a release that writes a new format, copy the newest one without its directory.tar.gz, let the
 // program use what is new, and run
@@ -16,7 +16,7 @@
 //
 // which generates its code, stores the directory and writes api.txt, all by the release itself. Then add the program to
 // the tests of this package, add Release of package releases to Earlier, and let Release and Format name the new one.
-// A release that writes no new format gets its api.txt by the same command, in the folder that there is.
+// A release that writes no new format gets a folder with a letter, by the same steps: format7b is that of release 0.5.
 //
 // The types of the npm package are recorded and checked by cluster/web/test/api.test.ts.
 package compat

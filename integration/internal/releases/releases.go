@@ -23,12 +23,12 @@ import (
 
 // Release is the commit of the last release, and Format what it writes.
 const (
-	Release = "2c29b50"
+	Release = "630e351e"
 	Format  = 7
 )
 
 // Earlier are the commits of the releases before it. Their silos have to stop before one of this build starts.
-var Earlier = []string{"ea1da76", "2d1121a", "811117a"}
+var Earlier = []string{"ea1da76", "2d1121a", "811117a", "2c29b50"}
 
 // Wanted says whether tests may build releases, which takes minutes. If not, they skip with [NotWanted].
 func Wanted() bool { return os.Getenv("MARTINELLI_RELEASES") == "1" }
@@ -56,6 +56,11 @@ func Program(format int) string { return fmt.Sprintf("integration/compat/testdat
 
 // Checkout puts a commit's files into dir, with the program of a format as this checkout has it.
 func Checkout(ctx context.Context, commit string, format int, dir string) error {
+	return CheckoutWith(ctx, commit, Program(format), dir)
+}
+
+// CheckoutWith is [Checkout] with the program in a folder below the module's root.
+func CheckoutWith(ctx context.Context, commit, program, dir string) error {
 	root, err := Root()
 	if err != nil {
 		return err
@@ -71,12 +76,11 @@ func Checkout(ctx context.Context, commit string, format int, dir string) error 
 	if err := errors.Join(unpack.Start(), archive.Run(), unpack.Wait()); err != nil {
 		return fmt.Errorf("unpack commit %s: %w", commit, err)
 	}
-	program := filepath.Join(dir, Program(format))
-	if err := os.RemoveAll(program); err != nil {
+	if err := os.RemoveAll(filepath.Join(dir, program)); err != nil {
 		return err
 	}
 	for _, part := range []string{"theatre", "cmd"} {
-		if err := copyGo(filepath.Join(root, Program(format), part), filepath.Join(program, part)); err != nil {
+		if err := copyGo(filepath.Join(root, program, part), filepath.Join(dir, program, part)); err != nil {
 			return err
 		}
 	}
@@ -123,14 +127,14 @@ func Build(ctx context.Context, commit string) (string, error) {
 	return build(ctx, commit, "./"+Program(rolling)+"/cmd", "theatre", fmt.Sprintf("-%x", program[:6]))
 }
 
-// Sample returns the paths of a sample's command, such as ./samples/comments/cmd/comments, as the last release and as this
-// checkout build it. The first is cached like that of [Build], and the second is built into dir.
-func Sample(ctx context.Context, pkg, dir string) (released, current string, err error) {
+// Sample returns the paths of a sample's command, such as ./samples/comments/cmd/comments, as a release and as this checkout
+// build it. The first is cached like that of [Build], and the second is built into dir.
+func Sample(ctx context.Context, commit, pkg, dir string) (released, current string, err error) {
 	root, err := Root()
 	if err != nil {
 		return "", "", err
 	}
-	if released, err = build(ctx, Release, pkg, path.Base(pkg), ""); err != nil {
+	if released, err = build(ctx, commit, pkg, path.Base(pkg), ""); err != nil {
 		return "", "", err
 	}
 	current = filepath.Join(dir, path.Base(pkg))

@@ -253,15 +253,41 @@ func (r *linkedRegion) overflow() (token string) {
 	return token
 }
 
-// Both regions begin with the last release, and eu is upgraded first. Then us is upgraded one silo at a time, and is rolled back.
-// At last eu is rolled back too. A session token of either build must be good in the other.
-func TestLinkedRegionsOfTheLastRelease(t *testing.T) {
-	turn(t)
-	release, this, err := releases.Sample(t.Context(), "./samples/comments/cmd/comments", t.TempDir())
+// firstWithRegions is release 0.4. Its silos cannot run beside this build, but its regions can.
+const firstWithRegions = "2c29b50"
+
+// commentsOf returns the sample's command as a release and as this checkout build it.
+func commentsOf(t *testing.T, commit string) (release, this string) {
+	release, this, err := releases.Sample(t.Context(), commit, "./samples/comments/cmd/comments", t.TempDir())
 	if errors.Is(err, releases.ErrNoHistory) && os.Getenv("CI") == "" {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
+	return release, this
+}
+
+// upgradeInOneStep stops all silos, and starts them with another build.
+func (r *linkedRegion) upgradeInOneStep(exe string) {
+	var all []int
+	for i := range r.running {
+		r.stop(i)
+		all = append(all, i)
+	}
+	r.start(exe, all...)
+}
+
+func TestLinkedRegionsOfEarlierReleases(t *testing.T) {
+	t.Parallel()
+	for _, commit := range []string{firstWithRegions, releases.Release} {
+		t.Run(commit, func(t *testing.T) { upgradeLinkedRegions(t, commit) })
+	}
+}
+
+// upgradeLinkedRegions begins with a release in both regions, and upgrades eu first. If it is the last release, us is then upgraded
+// one silo at a time, with a rollback in between. A session token of either build must be good in the other.
+func upgradeLinkedRegions(t *testing.T, commit string) {
+	turn(t)
+	release, this := commentsOf(t, commit)
 	w := newLinkedRegions(t)
 	eu, us := w.eu, w.us
 
@@ -286,18 +312,24 @@ func TestLinkedRegionsOfTheLastRelease(t *testing.T) {
 	us.requireAll(token)
 	w.replicateBothWays("the release has fetched the variables from this build")
 
-	for _, step := range []struct{ exe, what string }{{this, "upgraded"}, {release, "rolled back"}} {
-		for i := range us.running {
+	replace := func(exe, what string, some ...int) {
+		for _, i := range some {
 			us.stop(i)
 			eu.comment(0, "while a silo of us is down")
-			us.start(step.exe, i)
-			w.replicateBothWays(fmt.Sprintf("silo %d of us is %s", i, step.what))
+			us.start(exe, i)
+			w.replicateBothWays(fmt.Sprintf("silo %d of us is %s", i, what))
 		}
 	}
-	eu.stop(0)
-	eu.start(release, 0)
-	w.replicateBothWays("eu is rolled back")
-	for _, name := range builtInVariables { // The release would warn of each that a ledger has taken.
+	if commit == releases.Release {
+		replace(this, "upgraded", 0, 1)
+		replace(release, "rolled back", 0, 1)
+		replace(this, "upgraded again", 0, 1, 2)
+	} else {
+		us.upgradeInOneStep(this)
+		w.replicateBothWays("us is upgraded")
+	}
+
+	for _, name := range builtInVariables { // Release 0.4 would warn of each that a ledger has taken.
 		for _, r := range []*linkedRegion{eu, us} {
 			require.ErrorContains(t, r.operator().DropGlobal(t.Context(), name), "has had no global variable of that name")
 		}

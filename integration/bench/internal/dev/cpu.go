@@ -15,7 +15,10 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
 )
 
-// CPU makes the same edits in the same application, once with the last release and once with this checkout.
+// baseRelease is release 0.4, over which the bars require a gain.
+const baseRelease = "2c29b50"
+
+// CPU makes the same edits in the same application, once with baseRelease and once with this checkout.
 var CPU = report.Benchmark{
 	Name: "bench dev-cpu", Results: "dev-cpu.json",
 	About: "Measures the CPU time of a new method under martinelli dev, and of a second build, beside release 0.4; five minutes after the first build.",
@@ -37,12 +40,12 @@ type costs struct{ method, answer, build float64 }
 
 // prepare unpacks the release. Its path is the same in each run, so that Go's build cache serves the next.
 func (c *comparison) prepare(ctx context.Context) error {
-	c.released = filepath.Join(os.TempDir(), fmt.Sprintf("martinelli-%s-%d", releases.Release, os.Getuid()))
+	c.released = filepath.Join(os.TempDir(), fmt.Sprintf("martinelli-%s-%d", baseRelease, os.Getuid()))
 	if err := errors.Join(adoptOrphans(), os.RemoveAll(c.released), os.Mkdir(c.released, 0o700)); err != nil {
 		return err
 	}
 	c.Cleanup(func() { _ = os.RemoveAll(c.released) })
-	return releases.Checkout(ctx, releases.Release, releases.Format, c.released)
+	return releases.Checkout(ctx, baseRelease, releases.Format, c.released)
 }
 
 func (c *comparison) release(ctx context.Context) (err error) {

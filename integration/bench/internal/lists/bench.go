@@ -1,4 +1,4 @@
-// Package lists measures what the watchers and queries of one large map cost a node, beside the last release.
+// Package lists measures what the watchers and queries of one large map cost a node, beside release 0.4.
 //
 // The program in testdata/tasks is built in both checkouts. Each of its runs is a new process that measures one scenario. The
 // two builds take turns, and a ratio is the median of the rounds' ratios.
