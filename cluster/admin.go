@@ -125,7 +125,7 @@ const (
 	orderEvery   = 200 * time.Millisecond // the pause between two polls or tries
 	// notNowLimit is how long silos may say that they cannot take an order now.
 	notNowLimit = 10 * time.Second
-	// handOverLimit is longer than a silo that has left tries to hand its variables over. Earlier releases do not report the end.
+	// handOverLimit is longer than a silo that has left tries to hand its variables over.
 	handOverLimit = 10 * time.Second
 )
 

@@ -298,8 +298,6 @@ func (b *backingUp) prepareAny(ctx context.Context) (failed error) {
 	for i := 0; i < len(b.addrs); {
 		reply, err := b.step(ctx, b.addrs[i], link.BackupRequest{Op: link.BackupPrepare})
 		switch {
-		case reply != nil && strings.Contains(reply.Detail, "is no step of a backup"): // as earlier releases say
-			i++
 		case errors.Is(err, ErrNotNow):
 			i, failed = i+1, err
 		case err != nil:

@@ -130,7 +130,6 @@ func (d *Data) Import(ctx context.Context, all []Record, o PutOptions) ([]PutRes
 // CheckImport returns what [Data.Import] would return now, and stores nothing. The silos check each record against their limits,
 // their migrations and the stored value. They cannot foresee what a provider of states refuses, or what changes before the
 // import. A grains.State counts as absent while //grain:place local or least-loaded has not chosen the slot of its grain.
-// The error is an errors.ErrUnsupported if a silo of an earlier release was asked.
 func (d *Data) CheckImport(ctx context.Context, all []Record, o PutOptions) ([]PutResult, error) {
 	return d.putAll(ctx, o.rule(false), all, true)
 }
@@ -198,9 +197,6 @@ func (d *Data) putBatch(ctx context.Context, rule records.Rule, checkOnly bool, 
 				request = records.Request{Check: order}
 			}
 			reply, err := d.ask(ctx, "put", all[indexes[0]].Kind, addr, request)
-			if err == nil && checkOnly && len(reply.Puts) == 0 {
-				err = fmt.Errorf("cluster: a silo of an earlier release cannot check an import: %w", errors.ErrUnsupported)
-			}
 			if err == nil && len(reply.Puts) != len(indexes) {
 				for _, i := range indexes {
 					all[i].Tag = Doubted

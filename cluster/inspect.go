@@ -107,7 +107,6 @@ type SiloReport struct {
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
 	restarting        bool // the process that answers is newer than the one in the membership
 	handedOver        bool // it is dead, and has given its variables to other silos
-	handoverUnknown   bool // handedOver means nothing, because earlier releases do not report it
 	ledgersToHandOver int  // ledgers in which it votes, and an active silo could take its place
 }
 
@@ -236,7 +235,6 @@ type inspection struct {
 	clocks  map[string]trouble.Clock
 	heard   map[string]time.Time // when each has answered
 	cluster string               // the first one's
-	table   *view.Table          // see askReleases
 }
 
 func newInspection(node *actor.Node, what Inspection) *inspection {
@@ -265,7 +263,6 @@ func (in *inspection) collect(ctx context.Context, seeds []string) error {
 	}
 	in.askAll(ctx)
 	in.catchUp(ctx)
-	in.askReleases(ctx)
 	return nil
 }
 
@@ -393,7 +390,7 @@ func (in *inspection) report() *Report {
 		s := SiloReport{
 			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
 			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
-			handedOver: in.hasHandedOver(m.ID, m.Incarnation), handoverUnknown: in.isHandoverUnknown(m.ID),
+			handedOver: in.hasHandedOver(m.ID, m.Incarnation),
 		}
 		switch m.Log {
 		case link.Voter:

@@ -22,11 +22,9 @@ func (in *inspection) checkVoters(out *Report, layout view.Ledgers) {
 	if slices.ContainsFunc(out.Silos, func(s SiloReport) bool { return s.Zone != "" }) {
 		most = 3
 	}
-	membership := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters })
-	out.requireVoters("the membership log", most, nil, func(s SiloReport) bool {
-		// Releases up to 2c29b50 report only whether a silo votes in either of the two logs.
-		return slices.Contains(membership, string(s.ID)) || membership == nil && s.Log == LogVoter
-	})
+	if membership := in.voters(out.Leader, func(r *link.Report) []string { return r.LogVoters }); membership != nil {
+		out.requireVoters("the membership log", most, nil, func(s SiloReport) bool { return slices.Contains(membership, string(s.ID)) })
+	}
 	if ledger := in.voters(out.LedgerLeader, func(r *link.Report) []string { return r.LedgerVoters }); ledger != nil {
 		name := "the ledger"
 		if layout.Count > 0 {

@@ -165,24 +165,16 @@ func TestAPartialBackupNeedsALivingSilo(t *testing.T) {
 	require.Equal(t, []string{"a"}, b.addrs, "the end of the backup still goes there")
 }
 
-func TestASiloThatAnEarlierReleaseHasDrainedIsNoProblem(t *testing.T) {
+func TestADeadSiloIsAProblemUnlessItHasHandedItsVariablesOver(t *testing.T) {
 	t.Parallel()
-	this, earlier := []view.Pair{view.FormatVersion()}, []view.Pair{view.FormatVersion(), {Name: "oldest", Value: "6"}}
-	for name, c := range map[string]struct {
-		living, dead []view.Pair
-		healthy      bool
-	}{
-		"both report handovers":    {this, this, false},
-		"the dead silo does not":   {this, earlier, true},
-		"the living silo does not": {earlier, this, true},
-	} {
+	for _, handedOver := range []bool{false, true} {
 		in := newInspection(nil, Inspection{})
 		in.silent["b"] = "refused"
-		in.reports["a"] = &link.Report{Silo: "a", Leads: true, Members: []link.ReportMember{
-			{ID: "a", Addr: "a", State: stateUp, Log: link.Voter}, {ID: "b", Addr: "b", State: stateDead, Log: link.NonVoter},
+		in.reports["a"] = &link.Report{Silo: "a", Leads: true, LeadsLedger: true, Members: []link.ReportMember{
+			{ID: "a", Addr: "a", State: stateUp, Log: link.Voter},
+			{ID: "b", Addr: "b", State: stateDead, Log: link.NonVoter, HandedOver: handedOver},
 		}}
-		in.table = view.Frozen(1, nil, view.Member{Run: view.Run{ID: "a"}, Versions: c.living}, view.Member{Run: view.Run{ID: "b"}, Versions: c.dead})
-		require.Equal(t, c.healthy, in.report().Healthy(), name)
+		require.Equal(t, handedOver, in.report().Healthy(), in.report().Problems)
 	}
 }
 
@@ -240,25 +232,6 @@ func TestALogThatLacksVotersIsAProblem(t *testing.T) {
 			require.Contains(t, problems[i], want, name)
 		}
 	}
-}
-
-func TestVotersAreCountedBesideSilosThatDoNotListThem(t *testing.T) {
-	t.Parallel()
-	in := newInspection(nil, Inspection{})
-	var members []link.ReportMember
-	for _, id := range []string{"a", "b", "c"} {
-		members = append(members, link.ReportMember{ID: view.SiloID(id), Addr: id, State: stateUp, Log: link.Voter})
-		in.reports[id] = &link.Report{Silo: view.SiloID(id), Leads: id == "a", LeadsLedger: id == "a"}
-	}
-	in.reports["a"].Members = members
-	require.Empty(t, in.report().Problems)
-
-	members[2].Log = link.NonVoter
-	require.Regexp(t, "the membership log has 2 of 3 voters", in.report().Problems)
-
-	members[2].Log = link.Voter
-	in.reports["b"].LogVoters, in.reports["b"].LedgerVoters = []string{"a", "b", "c"}, []string{"a", "b"}
-	require.Regexp(t, `^\[the ledger has 2 of 3 voters`, in.report().Problems)
 }
 
 func TestASiloThatKnowsNoMembersYetDoesNotStandForTheCluster(t *testing.T) {

@@ -42,6 +42,12 @@ func TestAnOldBuildIsNotAdmitted(t *testing.T) {
 		require.ErrorContains(t, apply(format), advice)
 	}
 	require.NoError(t, apply(view.Format))
+
+	// Release 0.4 applies with the format of the last release.
+	b, err := consensus.EncodeApplication(consensus.Application{Server: consensus.Server{ID: "four:1", Addr: "four:2"}, Format: view.Oldest})
+	require.NoError(t, err)
+	_, err = memberAt(t, network, "four:1", "", false).RequestPeer(ctx, actor.Peer{Addr: "a:1", Silo: true}, link.ServiceAdmit, append([]byte{1}, b...))
+	require.ErrorContains(t, err, advice)
 }
 
 // introduction is what a silo says when a connection begins.
@@ -51,9 +57,17 @@ func (i introduction) Introduce() actor.Introduction         { return actor.Intr
 func (introduction) Meet(actor.Introduction) ([]byte, error) { return nil, nil }
 func (introduction) Refused([]byte) error                    { return nil }
 
-// memberAt starts a node that introduces itself as a silo of a cluster: as one of 2c29b50, or as one of 2d1121a.
+// memberAt starts a node that introduces itself as a silo of a cluster: as one of the last release, or as one of release 0.4.
 func memberAt(t *testing.T, network *silo.Network, addr, cluster string, last bool) *actor.Node {
-	run, err := json.Marshal(consensus.Run{Store: addr, Number: 1, Addr: addr, KnowsZones: last})
+	said := struct {
+		consensus.Run
+		Format int `json:"format,omitempty"`
+	}{Run: consensus.Run{Store: addr, Number: 1, Addr: addr, KnowsZones: true}}
+	if last {
+		said.Format = view.Oldest
+	}
+
+	run, err := json.Marshal(said)
 	require.NoError(t, err)
 	n, err := actor.Start(actor.Config{
 		Addr: addr, Network: network.Messages, Silo: true, Identity: introduction{Cluster: cluster, Store: addr, Run: run}, Logger: slog.New(slog.DiscardHandler),

@@ -108,8 +108,7 @@
 // ten lines that were kept, and each that is in doubt.
 //
 // An export holds one whole variable in memory at a time. With --entries, an import sends up to 16,384 rows or 4 MiB in one
-// request, and the silo reads the whole variable for each request. A silo of an earlier release cannot check an import. The
-// command then warns and goes on, but refuses --entries.
+// request, and the silo reads the whole variable for each request.
 //
 // With --check, import prints the counts that a real import would have, and exits with 1 only on an error. Import accepts
 // a CSV file that has a header and no rows. It rejects a completely empty file, unless you pass --allow-empty.

@@ -409,12 +409,7 @@ func (in *importer) dryRun(ctx context.Context, progressPath string) error {
 	if !in.check || err != nil {
 		in.done = before
 	}
-	switch {
-	case errors.Is(err, errors.ErrUnsupported) && in.entries:
-		return errors.New("--entries requires a later release on the silos: upgrade all of them. Nothing was stored")
-	case errors.Is(err, errors.ErrUnsupported):
-		fmt.Fprintln(in.stderr, "siloctl: warning: a silo has an earlier release, so the file was only checked against the schemas, and not against limits or stored values")
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("%s: %w. Nothing was stored", in.words[0], err)
 	}
 	return nil

@@ -17,7 +17,7 @@ type Request struct {
 	Load *Load `json:"load,omitempty"`
 	Put  *Put  `json:"put,omitempty"`
 	Show *Show `json:"show,omitempty"`
-	// Check is a Put that writes nothing. An older silo answers as if it had been asked for the schemas.
+	// Check is a Put that writes nothing.
 	Check *Put `json:"check,omitempty"`
 
 	Erase *Erase       `json:"erase,omitempty"`
@@ -134,7 +134,7 @@ type Reply struct {
 	Outside []string `json:"outside,omitempty"`
 
 	Feed *FeedReply `json:"feed,omitempty"`
-	// Activity answers Requests and History. It is nil if the silo has no live page, or an earlier release.
+	// Activity answers Requests and History. It is nil if the silo has no live page.
 	Activity *activity.Report `json:"activity,omitempty"`
 }
 

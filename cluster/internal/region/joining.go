@@ -28,7 +28,7 @@ type Joining struct {
 	Serves bool `json:"serves,omitempty"`
 	// Answers has the regions that have answered.
 	Answers []Answer `json:"answers,omitempty"`
-	// Era is that of the ledger at the last review. It stays behind under a leader of an earlier release.
+	// Era is that of the ledger at the last review. It stays behind under a leader whose build has no global variables.
 	Era uint64 `json:"era,omitempty"`
 }
 

@@ -104,7 +104,7 @@ func TestSilosThatAreDeadOrKeepNoActivity(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, 4, func(i int, c *silo.Config) {
-			if i == 2 { // It reports no activity, like a silo of release 0.4.
+			if i == 2 { // It reports no activity.
 				c.Live = silo.Live{}
 			}
 		})

@@ -216,7 +216,7 @@ func TestTwoRestoredRegionsDoNotWaitForEachOther(t *testing.T) {
 	}
 }
 
-// A silo without global variables stands in for one of an earlier release, which leads the ledger and reviews nothing.
+// A silo without global variables leads the ledger, and reviews nothing.
 func TestNobodyWaitsForALeaderThatReviewsNothing(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		w.start("eu", 1, secrets(otherSecret))

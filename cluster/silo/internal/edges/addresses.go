@@ -10,7 +10,7 @@ import (
 )
 
 // The signed addresses of files (package api) rest on the same records as the tickets of peers: the cluster's key, and the epoch
-// of each principal. So whatever ends a principal's tickets ends its addresses, also on a silo of release 0.4 or in a linked region.
+// of each principal. So whatever ends a principal's tickets ends its addresses, also in a linked region.
 
 // Addresses implements api.Secrets.
 type Addresses struct{ *Edges }

@@ -128,7 +128,7 @@ func (s *Edges) TellRegions(ctx context.Context, order byte, about wire.ID) erro
 	return nil
 }
 
-// errNotShared says that this region is not ready, that no other has answered yet, or that a silo has release 0.4.
+// errNotShared says that this region is not ready, that no other has answered yet, or that a silo's build lacks the variable.
 var errNotShared = errors.New("revocations cannot be sent yet")
 
 // sendUntilDone repeats send until it succeeds or ctx ends. It returns errNotShared at once.

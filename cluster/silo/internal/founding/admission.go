@@ -84,7 +84,7 @@ func (s *Admission) serve(ctx context.Context, from actor.Peer, payload []byte) 
 		return nil, actor.Refuse(ownFiles)
 	}
 	// The applicant's build must be of the previous release at least, and must know the format that the cluster writes.
-	if a.Format < view.Oldest {
+	if a.Format < view.Oldest || s.Self.IsOldApplicant(a.ID) {
 		err := &view.TooOld{Addr: from.Addr}
 		if s.tooOld.Swap(a.ID) != a.ID { // it asks again and again
 			s.Self.Log.Warn("a silo is not let in", "error", err)

@@ -7,7 +7,7 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - 2c29b50, in this package's comments, is release 0.4, and 811117a is release 0.3.
+//   - The last release is 0.5, the oldest whose silos may run beside this build.
 //   - A mark is a note of how far an incarnation has come: a consensus.Run. The silo writes one into its store every two
 //     seconds, and tells the voters. A directory that lacks a mark which others know is an old copy.
 //   - The witnesses are the silos that the next start of this store asks about its marks.

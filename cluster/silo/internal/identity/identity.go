@@ -43,10 +43,10 @@ func (i identity) Meet(other actor.Introduction) (refusal []byte, err error) {
 	if len(other.Run) == 0 || json.Unmarshal(other.Run, &said) != nil || said.Store != other.Store {
 		return nil, nil // a tool, which has no store
 	}
-	if other.Cluster != "" { // a silo without a cluster is checked when it asks to be admitted
-		if err := i.releases.meet(said); err != nil {
-			return []byte("{}"), err // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
-		}
+	if other.Cluster == "" {
+		i.releases.meetApplicant(said)
+	} else if err := i.releases.meet(said); err != nil {
+		return []byte("{}"), err // the old silo reads {} as the mark of no store, and so does not take itself for an old copy
 	}
 	err = i.store.Meet(said.Run)
 	if old := (*consensus.OldCopy)(nil); errors.As(err, &old) {

@@ -2,58 +2,88 @@ package identity
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// This file keeps out silos whose release is older than view.Oldest. They are refused in the handshake, because a silo with a
+// This file keeps out silos whose release is older than the last one. They are refused in the handshake, because a silo with a
 // connection can vote, become the leader, and admit itself.
 //
-// A silo states its format when a connection begins. Releases 811117a and 2c29b50 do not, and their handshakes are identical,
-// so a silo of either is called ambiguous here. Once the cluster has reached format 7, such a silo must have 2c29b50, because
-// 811117a refuses the directories. Until then, this release runs beside neither.
+// The membership and the application for a log show format 7 for both release 0.4 and 0.5. Only the handshake tells a running
+// silo's release: from 0.5 on, a silo states its format there.
 
 // introduction is what a silo says about its incarnation when a connection begins.
 type introduction struct {
 	consensus.Run
-	Format int `json:"format,omitempty"` // view.Format of the silo's build; 0 up to 2c29b50
+	Format int `json:"format,omitempty"` // view.Format of the silo's build; 0 up to release 0.4
 }
+
+func (i introduction) isTooOld() bool { return i.Format < view.Oldest }
+
+// maxOldApplicants bounds releaseCheck.oldApplicants, which grows if an old silo keeps starting with an empty directory.
+const maxOldApplicants = 1000
 
 // releaseCheck decides which releases an incarnation accepts connections with. It is safe for concurrent use.
 type releaseCheck struct {
-	store      *consensus.Store
 	abortStart func(error) // does nothing once the start has succeeded
 	hasServed  bool
 
-	mu           sync.Mutex
-	metAmbiguous bool // a connection with an ambiguous silo has been accepted
-	hasOldMember bool // the membership listed a silo with an old format during the start
+	mu             sync.Mutex
+	oldApplicants  map[string]bool // the stores without a cluster whose last handshake was too old
+	metLastRelease bool            // a connection with a silo of the last release has been accepted
+	// oldMember is set if the start has found a member that is too old. It returns the address of one that still is, or "".
+	oldMember func() string
 }
 
-// upgraded reports whether the directory proves that the cluster has reached view.Oldest.
-func (c *releaseCheck) upgraded() bool { return c.store.Form() >= view.Oldest }
-
-// meet returns an error if the silo may have a release that is too old.
+// meet returns an error if this silo must not speak with a member of its cluster.
 func (c *releaseCheck) meet(other introduction) error {
-	switch {
-	case other.Format >= view.Oldest:
-		return nil
-	case other.Format > 0 || !other.KnowsZones: // no release before 811117a knows zones
+	if other.isTooOld() {
 		return c.tooOld(other.Addr)
-	case c.upgraded():
+	}
+	if other.Format >= view.Format {
 		return nil
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// A silo that has served has noted the cluster's format in its directory, so it need not wait for the membership.
-	if c.hasOldMember || c.hasServed {
-		return c.refuse(fmt.Errorf("%w. Silos of 2c29b50 are refused too, until all older ones have been upgraded or removed",
-			&view.TooOld{Addr: other.Addr}))
+
+	if c.oldMember != nil {
+		if addr := c.oldMember(); addr != "" {
+			return c.refuse(fmt.Errorf("%w. Silo %s has the last release, and is refused until all older ones have been upgraded or removed",
+				&view.TooOld{Addr: addr}, other.Addr))
+		}
 	}
-	c.metAmbiguous = true
+
+	c.metLastRelease = true
 	return nil
+}
+
+// meetApplicant records the release of a silo that has no cluster yet. It gets its connection in any case, so that it can be
+// told why it is not admitted.
+func (c *releaseCheck) meetApplicant(other introduction) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if !other.isTooOld() {
+		delete(c.oldApplicants, other.Store)
+		return
+	}
+
+	if c.oldApplicants == nil || len(c.oldApplicants) >= maxOldApplicants {
+		c.oldApplicants = map[string]bool{}
+	}
+	c.oldApplicants[other.Store] = true
+}
+
+// IsOldApplicant reports whether a store without a cluster has connected to this silo with a release before the last.
+func (s *Self) IsOldApplicant(store string) bool {
+	s.releases.mu.Lock()
+	defer s.releases.mu.Unlock()
+
+	return s.releases.oldApplicants[store]
 }
 
 // tooOld refuses the silo at addr, whose release is known to be too old.
@@ -68,34 +98,44 @@ func (c *releaseCheck) refuse(err error) error {
 	return err
 }
 
-// CheckUpgrade keeps a rolling upgrade from skipping a release. If a member last ran with a format before view.Oldest, it
-// returns a *view.TooOld, unless all silos met so far have this release or a later one. That is the case after a stop of all
-// silos, and ambiguous silos are then refused until the upgrade is finished.
+// CheckUpgrade keeps a rolling upgrade from skipping a release: silos of the last release would let an older member back in, and
+// could elect it. If a member last ran with a release before the last, CheckUpgrade returns a *view.TooOld, unless all silos met
+// so far have this release or a later one. That is the case after a stop of all silos, and the last release is then refused too,
+// until no such member is left.
 //
 // Call it after the logs have been replayed. hasCopy reports whether a store has a copy of ledger 0.
 func (s *Self) CheckUpgrade(hasCopy func(view.SiloID) bool) error {
-	var old string
-	for _, m := range s.Views.Current().Members {
-		isOld := m.Format() < view.Oldest && (m.Alive() || m.Voter || hasCopy(m.ID))
-		if isOld && (old == "" || m.ID != s.ID) { // the error is clearer if it names another silo
-			old = m.Addr
-		}
-	}
-	if old == "" {
-		return nil
-	}
-	return s.releases.foundOldMember(old)
+	return s.releases.checkMembers(func() string { return findOldMember(s.Views.Current(), s.ID, hasCopy) })
 }
 
-func (c *releaseCheck) foundOldMember(addr string) error {
-	if c.upgraded() { // the view is out of date
+func (c *releaseCheck) checkMembers(oldMember func() string) error {
+	addr := oldMember()
+	if addr == "" || c.hasServed {
 		return nil
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hasOldMember = true
-	if c.metAmbiguous {
+
+	c.oldMember = oldMember
+	if c.metLastRelease {
 		return &view.TooOld{Addr: addr}
 	}
 	return nil
 }
+
+// findOldMember returns the address of a member that last ran with a release before the last and may come back, or "". It
+// prefers another member to self, which makes the error clearer.
+func findOldMember(t *view.Table, self view.SiloID, hasCopy func(view.SiloID) bool) (addr string) {
+	for _, m := range t.Members {
+		isOld := m.Format() < view.Oldest || slices.Contains(m.Versions, shownByRelease04)
+		mayReturn := m.Alive() || m.Voter || hasCopy(m.ID)
+		if isOld && mayReturn && (addr == "" || m.ID != self) {
+			addr = m.Addr
+		}
+	}
+	return addr
+}
+
+// shownByRelease04 is the version by which the membership tells release 0.4 from 0.5.
+var shownByRelease04 = view.Pair{Name: "oldest", Value: "6"}

@@ -1,7 +1,7 @@
 package identity
 
 import (
-	"encoding/json"
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,42 +10,85 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// ambiguous is how silos of 811117a and of 2c29b50 introduce themselves.
-var ambiguous = introduction{Run: consensus.Run{Addr: "other:1", KnowsZones: true}}
+// These are the handshakes of release 0.4, of the last release and of this one.
+var (
+	release04   = introduction{Run: consensus.Run{Store: "other", Addr: "other:1", KnowsZones: true}}
+	lastRelease = introduction{Run: release04.Run, Format: view.Oldest}
+	thisRelease = introduction{Run: release04.Run, Format: view.Format}
+)
 
-func newCheck(t *testing.T) *releaseCheck {
-	store, err := consensus.OpenStore(t.TempDir())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, store.Close()) })
-	return &releaseCheck{store: store, abortStart: func(error) {}}
+func TestOnlyAFirstStartEndsAtASiloOfRelease04(t *testing.T) {
+	t.Parallel()
+	for _, hasServed := range []bool{false, true} {
+		aborted := false
+		c := &releaseCheck{hasServed: hasServed, abortStart: func(error) { aborted = true }}
+		require.NoError(t, c.meet(lastRelease))
+		require.NoError(t, c.meet(thisRelease))
+		require.False(t, aborted)
+
+		require.Equal(t, &view.TooOld{Addr: "other:1"}, c.meet(release04))
+		require.Equal(t, !hasServed, aborted)
+	}
 }
 
 func TestARollingUpgradeCannotSkipARelease(t *testing.T) {
 	t.Parallel()
-	c := newCheck(t)
-	require.NoError(t, c.meet(ambiguous), "the membership is not known yet")
-	require.Equal(t, &view.TooOld{Addr: "old:1"}, c.foundOldMember("old:1"))
+	oldMember := func() string { return "old:1" }
 
-	require.NoError(t, c.store.Require(view.Oldest))
-	require.NoError(t, c.foundOldMember("old:1"), "the directory is newer than the view")
+	starting := &releaseCheck{}
+	require.NoError(t, starting.meet(lastRelease), "the membership is not known yet")
+	require.Equal(t, &view.TooOld{Addr: "old:1"}, starting.checkMembers(oldMember))
+
+	rejoining := &releaseCheck{hasServed: true}
+	require.NoError(t, rejoining.meet(lastRelease))
+	require.NoError(t, rejoining.checkMembers(oldMember), "a stray old silo must not end one that has served")
+	require.NoError(t, rejoining.meet(lastRelease))
 }
 
-func TestAmbiguousSilosAreRefusedUntilTheUpgradeIsFinished(t *testing.T) {
+func TestTheLastReleaseIsRefusedWhileAnOlderMemberIsLeft(t *testing.T) {
 	t.Parallel()
-	for _, hasServed := range []bool{false, true} {
-		c, aborted := newCheck(t), false
-		c.hasServed, c.abortStart = hasServed, func(error) { aborted = true }
-		var current introduction
-		require.NoError(t, json.Unmarshal(identity{store: c.store}.Introduce().Run, &current))
-		require.NoError(t, c.meet(current))
-		if !hasServed {
-			require.NoError(t, c.foundOldMember("old:1"), "all silos were stopped")
-		}
-		require.ErrorAs(t, c.meet(ambiguous), new(*view.TooOld))
-		require.Equal(t, !hasServed, aborted)
-		require.NoError(t, c.meet(current))
+	oldMember := "old:1"
+	c := &releaseCheck{abortStart: func(error) {}}
+	require.NoError(t, c.meet(thisRelease))
+	require.NoError(t, c.checkMembers(func() string { return oldMember }), "all silos were stopped")
 
-		require.NoError(t, c.store.Require(view.Oldest))
-		require.NoError(t, c.meet(ambiguous), "a rollback to the previous release")
+	require.ErrorAs(t, c.meet(lastRelease), new(*view.TooOld))
+	require.NoError(t, c.meet(thisRelease))
+
+	oldMember = ""
+	require.NoError(t, c.meet(lastRelease))
+}
+
+func TestOldMembersAreFoundByTheirVersions(t *testing.T) {
+	t.Parallel()
+	format7 := view.Pair{Name: "format", Value: "7"}
+	for name, c := range map[string]struct {
+		versions []view.Pair
+		want     string
+	}{
+		"0.3":          {[]view.Pair{{Name: "format", Value: "6"}}, "b:1"},
+		"0.4":          {[]view.Pair{format7, {Name: "oldest", Value: "6"}}, "b:1"},
+		"0.5":          {[]view.Pair{format7}, ""},
+		"this release": {[]view.Pair{view.FormatVersion()}, ""},
+	} {
+		table := view.Frozen(1, nil,
+			view.Member{Run: view.Run{ID: "a"}, Addr: "a:1", Versions: c.versions},
+			view.Member{Run: view.Run{ID: "b"}, Addr: "b:1", Versions: c.versions})
+		require.Equal(t, c.want, findOldMember(table, "a", func(view.SiloID) bool { return true }), name)
 	}
+}
+
+func TestAnApplicantIsJudgedByItsLastHandshake(t *testing.T) {
+	t.Parallel()
+	s := &Self{releases: &releaseCheck{}}
+	s.releases.meetApplicant(release04)
+	require.True(t, s.IsOldApplicant("other"))
+
+	s.releases.meetApplicant(lastRelease)
+	require.False(t, s.IsOldApplicant("other"))
+
+	for i := range 2 * maxOldApplicants {
+		s.releases.meetApplicant(introduction{Run: consensus.Run{Store: fmt.Sprint(i)}})
+	}
+	require.LessOrEqual(t, len(s.releases.oldApplicants), maxOldApplicants)
 }

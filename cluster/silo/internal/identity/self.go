@@ -42,7 +42,7 @@ type Self struct {
 
 // Start starts a node that introduces itself as the incarnation.
 func Start(life *lifetime.Life, c Config, port actor.Config) (*Self, error) {
-	releases := &releaseCheck{store: c.Store, abortStart: life.Refuse, hasServed: c.HasServed}
+	releases := &releaseCheck{abortStart: life.Refuse, hasServed: c.HasServed}
 	port.Identity, port.FirstRelease = identity{c.Store, releases}, releases.tooOld
 	port.Advertise, port.Incarnation, port.Logger, port.Silo = c.Addr, c.Incarnation, c.Log, true
 	node, err := actor.Start(port)

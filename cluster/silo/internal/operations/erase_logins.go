@@ -78,7 +78,7 @@ func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
 	if how.Unshared = why != nil; how.Unshared {
 		e.Remains = append(e.Remains, fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
 	}
-	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A silo of release 0.4 cannot drop a login. Unlink does the rest.
+	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A build without that variable cannot drop a login. Unlink does the rest.
 		return nil
 	}
 	e.Deleted += len(e.order.Found)

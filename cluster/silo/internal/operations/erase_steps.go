@@ -66,9 +66,6 @@ func (s *Admin) stepAt(ctx context.Context, addr string, r records.Request) (rec
 	case reply.Refusal != "":
 		return records.Erased{}, refusal{errors.New(reply.Refusal)}
 	case reply.Status == link.AdminDenied || reply.Erased == nil:
-		if reply.Status == link.AdminDenied { // An older silo takes the request for an administrator's.
-			reply.Detail = ""
-		}
 		return records.Erased{}, errors.New(cmp.Or(reply.Detail, "its release cannot make this erasure. Finish the upgrade"))
 	}
 	return *reply.Erased, nil

@@ -27,8 +27,8 @@ import (
 const (
 	// newFor is how long after its bootstrap a cluster counts as new.
 	newFor = time.Minute
-	// unreviewedFor is how long a leader may leave the record of a waiting region alone. After that it counts as one of an
-	// earlier release.
+	// unreviewedFor is how long a leader may leave the record of a waiting region alone. After that it counts as one whose
+	// build has no global variables.
 	unreviewedFor = 15 * time.Second
 )
 
@@ -63,7 +63,7 @@ func (s *Regions) writeRecord(rec region.Record, version commit.Attempt) error {
 
 // keepRecord reviews the record while this silo runs the links, until the incarnation ends.
 //
-// A leader of an earlier release serves without a review, and would leave the other silos waiting for as long as it leads.
+// A leader whose build has no global variables serves without a review, and would leave the other silos waiting for as long as it leads.
 // They notice that by the era in the record, and then serve too.
 func (s *Regions) keepRecord() {
 	failing := s.Health.Chore("region-record", "the ledger does not take the record of the region, so a new region stays unready and lost data is not fetched",

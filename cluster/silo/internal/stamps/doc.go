@@ -8,7 +8,7 @@
 //
 // So the leader of ledger 0 rewrites the operations just before it appends them, when their place in the log is known. It chooses
 // a timestamp that is above the greatest one of the transaction, and so high that the ledger has nothing to raise. The result is
-// an ordinary entry, which silos of earlier releases apply alike. While such a silo leads, the writes keep their own timestamps.
+// an ordinary entry.
 //
 // The package keeps no state between batches. It reads the ledger's recent deltas, and the entries that are not applied yet.
 package stamps

@@ -168,7 +168,7 @@ func (s *Builds) guess(m *view.Member, kind string) (has, known bool) {
 // guessPairs is the number of variables and views up to which guess also tries to leave out two.
 const guessPairs = 100
 
-// KindNames returns the names whose hash a member shows. Each saga once had three views. Silos of 2c29b50 still count their
+// KindNames returns the names whose hash a member shows. Each saga once had three views. Silos of release 0.5 still count their
 // names, and the hashes of one application must be equal in both releases. For that reason the built-in
 // global variables do not count.
 func KindNames(kinds map[string]wire.Kind) (names []string) {

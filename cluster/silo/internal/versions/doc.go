@@ -7,7 +7,7 @@
 // # Terms
 //
 // The [glossary] defines the common terms. This package also uses these:
-//   - 2c29b50, in this package's comments, is release 0.4, and 811117a is release 0.3.
+//   - 811117a, in this package's comments, is release 0.3.
 //   - The versions of a member are the name-value pairs that it shows in the membership: view.Member.Versions. A setting is
 //     one of them.
 //   - A lattice is the CRDT type of a variable. A struct of lattices is a variable with several fields, each a CRDT. A path
