@@ -20,6 +20,7 @@ import (
 
 // Bind declares a process that keeps a set equal to the output of a node. The output is then stored and replicated like any
 // variable. Bind owns the set: it undoes what others write there. It costs O(change), and holds a copy of both on its silo.
+// It never writes an older output of the node than it has written before, on any silo.
 // While the node lacks variables that are out of reach, the set keeps its last value.
 //
 // The set also keeps its last value while an operator has failed. In both cases the silo logs the error.

@@ -42,8 +42,8 @@ func Round(d time.Duration) Option { return func(k *wire.ProcessKind) { k.Round 
 
 // ForEach declares a process that runs for each key of a family, on the silo that the key hashes to. It runs when the
 // key's variable changes, and when anything else changes that its last run has read. A run that returns an error is
-// repeated, after a longer pause each time. Runs for one key do not overlap on a silo, but they may while the key
-// moves to another silo. So repeating a run must do no harm.
+// repeated, after a longer pause each time. Runs for one key do not overlap on a silo. While the key moves, the
+// former silo may still be in a run, but replicas refuse its writes. Repeating a run must do no harm.
 func ForEach[K comparable, H any](name string, of variable.Family[K, H], f func(ctx context.Context, t *Turn, k K) error, options ...Option) Rule {
 	return rule(name, of.Name, options, func(ctx context.Context, t *Turn, key string) error {
 		k, err := of.ParseKey(key)

@@ -46,6 +46,18 @@ type Consistency struct {
 	// Derived says that a process, a bind or a move makes the write. Every region runs those itself, so they must write no
 	// global variable.
 	Derived bool
+	// Process is set for one read or write that a process makes on a silo.
+	Process *ProcessAccess
+}
+
+// ProcessAccess describes one read or write of a process.
+type ProcessAccess struct {
+	// Kind, Slot and Token are the grant under which the silo runs the process. Replicas refuse a write with an outdated token.
+	Kind  string
+	Slot  int
+	Token uint64
+	// CatchUp is from how many replicas the serving one first fetches the variable. It does not wait for those that are down.
+	CatchUp Level
 }
 
 // ConsistencyKey is the context key of a Consistency. A turn does not inherit its caller's: it must not matter whether the

@@ -14,9 +14,9 @@ func TestEachCheckIsNeeded(t *testing.T) {
 	t.Parallel()
 	for _, f := range faults.All {
 		_, ok := scenarioOf(f)
-		require.True(t, ok, "%s: nothing shows that the check is needed", f)
+		require.True(t, ok || slices.Contains(faults.Simulated, f), "%s: nothing shows that the check is needed", f)
 	}
-	require.Len(t, scenarios, len(faults.All))
+	require.Len(t, scenarios, len(faults.All)-len(faults.Simulated))
 }
 
 // A checker that never failed is not believed: with a safety check switched off it is sure to, where the check

@@ -24,8 +24,18 @@ const (
 	Turn      Fault = "turn"      // a turn is given up when its block is submitted, whatever the method and the block do
 )
 
+// The faults for which only the simulator has a checker.
+const (
+	ProcessInputs Fault = "process-inputs" // a process reads variables without catching up with what it has read before
+	ProcessViews  Fault = "process-views"  // likewise for views
+	ProcessWrites Fault = "process-writes" // replicas take the writes of a silo that has lost the process
+)
+
+// Simulated lists the faults for which only the simulator has a checker.
+var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites}
+
 // All lists the faults.
-var All = []Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order, Turn}
+var All = append([]Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order, Turn}, Simulated...)
 
 var on atomic.Value // Fault
 

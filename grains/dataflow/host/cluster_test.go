@@ -131,7 +131,8 @@ func newWorld(t *testing.T, silos int, seed uint64, more ...wire.Kind) *world {
 		rng: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]*node{},
 	}
 	for i := range silos {
-		w.view = append(w.view, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprintf("silo-%d", i)), Incarnation: 1}, State: view.Active, Voter: true, Addr: fmt.Sprintf("addr-%d", i)})
+		w.view = append(w.view, view.Member{Run: view.Run{ID: view.SiloID(fmt.Sprintf("silo-%d", i)), Incarnation: 1}, State: view.Active, Voter: true, Addr: fmt.Sprintf("addr-%d", i),
+			Versions: []view.Pair{view.FormatVersion()}})
 	}
 	w.setView()
 	for _, s := range w.view {

@@ -67,6 +67,9 @@
 // what each run has read (turn.go). A change of a variable queues the jobs that depend on it at once. Changes of views are
 // collected into rounds, and a value that the runs of a round share is computed once for the round (process.go).
 //
+// A job never reads older inputs than before, and its former silos can no longer write for it. catchup.go ensures that for
+// variables, and refresh.go for views.
+//
 // A process that assigns elements to a set notes them in its record first (outputs.go). There "output" means an element
 // that the process has written, not the output of an operator.
 //

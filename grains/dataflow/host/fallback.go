@@ -17,6 +17,7 @@ import (
 type fallback struct {
 	copy    *outputCopy
 	placed  *link
+	nearby  *link       // to the local instance; nil: there is none
 	leased  func() bool // whether this silo has a lease
 	standby frontiers   // of the placed instance, while the local one feeds the copy
 	drop    func()      // ends the link to the local instance; nil: there is none
@@ -37,6 +38,7 @@ func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 	c.switching.Lock()
 	defer c.switching.Unlock()
 	b := &fallback{copy: c, leased: f.leased}
+	c.links = b
 	if b.placed = f.open(ctx, f.target(c.node), fallbackSink{b, ctx, false}); b.placed == nil || !f.plan.everywhere[c.node] {
 		return
 	}
@@ -46,6 +48,18 @@ func (f *Follower) feed(ctx context.Context, c *outputCopy) {
 			b.look(ctx, f)
 		}
 	})
+}
+
+// feeding returns the link that feeds the copy now. It is nil while that is being opened, or if its Follower has stopped.
+func (f *outputCopy) feeding() *link {
+	f.switching.Lock()
+	defer f.switching.Unlock()
+
+	if f.local {
+		return f.links.nearby
+	}
+
+	return f.links.placed
 }
 
 // cutOff says whether the placed instance is out of reach. A silo without a lease assumes so, even if that instance is its
@@ -59,7 +73,7 @@ func (b *fallback) look(ctx context.Context, f *Follower) {
 	if b.settle(); b.drop == nil && (b.copy.local || b.cutOff()) && !f.hooks.neverLocal.On() {
 		life, drop := context.WithCancel(ctx)
 		b.drop = drop
-		f.open(life, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, life, true})
+		b.nearby = f.open(life, f.target(site{node: b.copy.node, local: true}.name()), fallbackSink{b, life, true})
 	}
 }
 
@@ -72,6 +86,7 @@ func (b *fallback) settle() {
 		return
 	}
 	b.drop()
+	b.nearby = nil
 	b.copy.local, b.drop, b.localFailure = false, nil, nil
 	b.showFailure()
 }

@@ -113,6 +113,15 @@ func (f fenced) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	return f.turn.Mutate(ctx, variable, op)
 }
 
+// Follow implements wire.Engine. A bind is a process like any other, but an action reads views as a grain does.
+func (f fenced) Follow(ctx context.Context, node string) (wire.Followed, error) {
+	if job := f.turn.job; job.p.kind.Stays {
+		return f.turn.s.host.followFresh(ctx, node, job.grant.Token)
+	}
+
+	return f.engine.Follow(ctx, node)
+}
+
 // Atomic implements wire.Engine.
 func (f fenced) Atomic(ctx context.Context, b wire.Closure) error {
 	run := b.Run

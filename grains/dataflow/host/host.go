@@ -356,8 +356,8 @@ func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.started.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
-	var ctx context.Context
-	ctx, s.end = context.WithCancel(h.life)
+	s.life, s.end = context.WithCancel(h.life)
+	ctx := s.life
 	if h.config.Mailbox != nil {
 		s.mailbox = &mailbox{post: h.config.Mailbox(ctx)}
 	}
@@ -462,6 +462,11 @@ func (h *Host) answer(ctx context.Context, from subscriber, m *message) *message
 			return refused(err)
 		}
 		return s.subscribe(ctx, from, m)
+	case askRefresh:
+		if !h.peers.isSilo(from.addr) {
+			return refusal("only silos refresh views")
+		}
+		return h.answerRefresh(ctx, m)
 	case askPage:
 		s := h.running(m)
 		if s == nil {

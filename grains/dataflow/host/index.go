@@ -29,6 +29,12 @@ type RemoteIndexes interface {
 	Await(ctx context.Context, x *wire.Index) error
 }
 
+// LaggingIndexes are Indexes that may lack the latest commits.
+type LaggingIndexes interface {
+	// CatchUp returns when Watch has told of all that was committed before the call.
+	CatchUp(ctx context.Context, x *wire.Index) error
+}
+
 // indexOrigin is the origin of an index.
 type indexOrigin struct {
 	Indexes

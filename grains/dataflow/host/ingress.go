@@ -119,6 +119,8 @@ type origin interface {
 	gathered(ctx context.Context) bool
 	// awaitWhole waits until this silo has something of all keys that there are; false if ctx has ended.
 	awaitWhole(ctx context.Context) bool
+	// catchUp is gathered for a refresh. It fails if the result may lack what another silo has shown.
+	catchUp(ctx context.Context) error
 	// all calls join with the state of every key here.
 	all(ctx context.Context, q *changeQueue, join func(key string, state []byte)) error
 }
@@ -142,6 +144,8 @@ func (s *operatorInstance) beginIngress(ctx context.Context) error {
 		s.source, from = v.NewFeed(), variableOriginOf(s)
 	}
 	s.sourceAt(0) // the feed hashes from now on
+	s.origin = from
+	s.drain = make(chan chan struct{})
 	h.work.TryGo(func() {
 		if err := s.ingress(ctx, from); err != nil && ctx.Err() == nil {
 			s.mu.Lock()
@@ -238,6 +242,12 @@ func (s *operatorInstance) ingress(ctx context.Context, from origin) error {
 			clear(late) // the output begins with what there is
 		case <-completed:
 			whole, again = true, true // the queue may not have all of it yet
+		case drained := <-s.drain:
+			err = learn(q.take())
+			if err == nil {
+				close(drained)
+			}
+			continue
 		case <-q.wake:
 		}
 		items, missed := q.takeDue(ctx)

@@ -28,6 +28,7 @@ type operatorInstance struct {
 	key     string  // in Host.instances
 	relay   *target // what it passes on for readers of another build; nil: it computes
 	mailbox *mailbox
+	life    context.Context
 	end     context.CancelFunc
 	ready   chan struct{} // closed at the first output
 	failed  chan struct{} // closed when the instance is given up; failure says why
@@ -40,6 +41,10 @@ type operatorInstance struct {
 	unread    unreadableKeys
 	lacking   wire.Failing // while it is partial
 
+	refresher refresher
+	origin    origin             // of a source
+	drain     chan chan struct{} // the ingress closes what it receives, once it has taken in all queued changes
+
 	mu      sync.Mutex
 	out     publisher
 	source  flow.Feed      // set for a source
@@ -51,6 +56,8 @@ type operatorInstance struct {
 	ended   bool
 	failure error
 	news    chan struct{} // closed, and made anew, when the failure of an input has changed
+
+	refreshed wire.Frontier // the position of the output at the end of the last refresh
 }
 
 // port is an input of an operator, or one part of an input that is split.

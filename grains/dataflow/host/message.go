@@ -28,6 +28,7 @@ const (
 	askReach                 // request: whether the instance is Cut
 	askQuery                 // request: Part entries of a group, from the entry Batch on, or after it if Last
 	answerQuery              // Entries; To is the size of the group, and Last says that none follows
+	askRefresh               // request of a silo: see refresh.go. In its answerCurrent, Incarnation and To are a position
 )
 
 // message is everything that hosts say to each other: few types share many fields.

@@ -29,6 +29,9 @@ type outputCopy struct {
 
 	switching sync.Mutex // comes before mu; see fallback.go
 	local     bool       // a local instance feeds it
+	links     *fallback  // the links that feed it now
+
+	refresher refresher
 
 	mu       sync.RWMutex
 	copy     wire.Materialized
@@ -39,6 +42,7 @@ type outputCopy struct {
 	orphaned *wire.BuildError    // no silo has the build of the copy
 	news     chan struct{}       // closed, and made anew, when failure or orphaned has changed
 	watchers follow.Watchers
+	fresh    freshness
 }
 
 func newCopy(node string, kind *wire.NodeKind, stopped <-chan struct{}, end, changed func()) *outputCopy {

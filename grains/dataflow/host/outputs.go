@@ -35,7 +35,7 @@ func OutputsKind() wire.Kind { return record.Kind() }
 // Outputs implements wire.Recorder. It reads the record anew, keeps all its entries in job.outputs, and returns the elements
 // of one variable.
 func (t *turn) Outputs(ctx context.Context, variable wire.ID) (written, doubtful map[string]struct{}, err error) {
-	all, err := record.Read(ctx, t.engine, t.job.p.name, t.job.key)
+	all, err := record.Read(ctx, t.records(), t.job.p.name, t.job.key)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -95,5 +95,5 @@ func (t *turn) RecordOutputs(ctx context.Context, variable wire.ID, c wire.Outpu
 	}
 	// If Change fails, job.outputs may differ from the record. The next Assign begins with Outputs, which reads it again.
 	t.job.outputs = now
-	return record.At(t.engine, t.job.p.name, t.job.key).Change(ctx, added, removed)
+	return record.At(t.records(), t.job.p.name, t.job.key).Change(ctx, added, removed)
 }

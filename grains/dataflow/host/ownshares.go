@@ -45,10 +45,16 @@ func (s *scheduler) refollow(p *process) {
 	p.own.mu.Lock()
 	defer p.own.mu.Unlock()
 	table := s.host.config.Standing().Table()
+	var newestToken uint64
 	slots := view.SlotsWhere(func(slot int) bool {
 		row, ok := table.OfSlot(p.name, slot)
-		return ok && row.Holder.ID == s.host.config.Self
+		held := ok && row.Holder.ID == s.host.config.Self
+		if held {
+			newestToken = max(newestToken, row.Token)
+		}
+		return held
 	})
+	p.newestToken.Store(newestToken)
 	if slots == p.own.slots {
 		return
 	}

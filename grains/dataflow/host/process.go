@@ -29,7 +29,8 @@ type process struct {
 	lastRound time.Time
 	timer     bool // a timer will begin a round
 
-	own ownShares
+	own         ownShares
+	newestToken atomic.Uint64 // of the slots that this silo holds
 
 	shared  map[string]*shared // the values of dataflow.Shared, by name
 	failing map[*job]struct{}  // whose last run failed
@@ -63,6 +64,8 @@ type job struct {
 
 	read  reads // what the last whole run read, and what was read since
 	fresh reads // what the present run has read so far
+
+	caughtUp caughtUp
 }
 
 // reads are what a run depends on.
@@ -80,7 +83,8 @@ type shared struct {
 	value   any
 	err     error
 	views   map[string]struct{}
-	changed bool // one of the views has changed since
+	changed bool   // one of the views has changed since
+	token   uint64 // jobs with a fencing token up to this one may use it
 }
 
 // Progress says how far the processes of a silo are.

@@ -44,6 +44,7 @@ type scheduler struct {
 	rounds    int
 	logged    map[string]bool    // processes whose failure has been logged
 	began     map[*job]time.Time // of the runs that workers are at
+	takeovers takeovers
 
 	// The indexes: the jobs that depend on each variable, family or view. See reads.
 	byVariable map[wire.ID]map[*job]struct{}
@@ -138,6 +139,8 @@ func (s *scheduler) moved() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	standing := s.host.config.Standing()
+	s.takeovers.add(standing.Table().Number, standing.Left(s.host.config.Now()))
 	for _, p := range s.processes {
 		for _, j := range p.jobs {
 			if !s.owns(j) {
@@ -340,6 +343,7 @@ func (s *scheduler) ended(j *job, err error, inRound bool) {
 	if j.failure.Note(err); err == nil {
 		s.forget(j, j.read, j.fresh)
 		j.read, j.failures = j.fresh, 0
+		j.caughtUp.endRun()
 		if delete(p.failing, j); len(p.failing) == 0 {
 			delete(s.logged, p.name)
 		}

@@ -47,6 +47,7 @@ func (f *outputCopy) advance(to frontiers) {
 		f.earlier = append(f.earlier[max(0, len(f.earlier)+1-maxEarlier):], f.frontier.position())
 	default:
 		f.earlier = nil
+		f.fresh.invalidate()
 	}
 	f.frontier = to
 }

@@ -46,7 +46,7 @@ func (t *turn) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
 	if err := t.may(); err != nil {
 		return fmt.Errorf("process %s writes variable %s: %w", t.job.p.name, variable, err)
 	}
-	err := t.engine.Mutate(ctx, variable, op)
+	err := t.write(ctx, variable, op)
 	if k := t.job.p.kind; errors.Is(err, wire.ErrDeleted) && (!k.Acts || k.Progress != "") {
 		return nil // a deleted variable needs no derived value. Only an action has to know
 	}
@@ -86,12 +86,11 @@ func (t *turn) Read(ctx context.Context, variable wire.ID, use func(wire.Object)
 	if err != nil {
 		return fmt.Errorf("variable %s, for process %s: %w", variable, t.job.p.name, err)
 	}
-	// A process with an action reads the silo's own copy, unless it asks for a level. Any other read has Followed set, so
-	// that it shows the change because of which the job runs.
+	// A process with an action reads the silo's own copy, unless it asks for a level.
 	if t.job.p.kind.Acts && how.Level == wire.One {
 		return t.s.host.variables.ReadCopy(variable, use)
 	}
-	return t.engine.Read(wire.WithConsistency(ctx, func(c *wire.Consistency) { c.Followed = true }), variable, use)
+	return t.read(ctx, variable, use)
 }
 
 // Keys implements wire.Engine.
@@ -104,7 +103,11 @@ func (t *turn) Keys(ctx context.Context, family string) ([]string, error) {
 	}
 	// The list could lack keys whose replicas are all down, and the process would take those for removed (whole.go).
 	reached := t.s.host.reachable(family, 0)
-	keys, err := t.engine.Keys(ctx, family)
+	var keys []string
+	err := t.access(ctx, subject{family: family}, func(ctx context.Context) (err error) {
+		keys, err = t.engine.Keys(ctx, family)
+		return err
+	})
 	if err == nil && !(reached && t.s.host.reachable(family, 0)) {
 		return nil, fmt.Errorf("keys of %s, for process %s: %w", family, t.job.p.name, outOfReach(family))
 	}
@@ -116,7 +119,7 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}
-	f, err := t.engine.Follow(ctx, node)
+	f, err := t.s.host.followFresh(ctx, node, t.job.grant.Token)
 	if err != nil {
 		return nil, err
 	}
@@ -132,9 +135,10 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	p := t.job.p
 	t.s.mu.Lock()
 	v := p.shared[name]
-	first := v == nil
+	// A value from before the job has moved here may be older than what its former silo had.
+	first := v == nil || v.token < t.job.grant.Token
 	if first {
-		v = &shared{done: make(chan struct{}), views: map[string]struct{}{}}
+		v = &shared{done: make(chan struct{}), views: map[string]struct{}{}, token: max(p.newestToken.Load(), t.job.grant.Token)}
 		p.shared[name] = v
 	}
 	t.s.mu.Unlock()
@@ -222,7 +226,7 @@ func (t *sharedTurn) Follow(ctx context.Context, node string) (wire.Followed, er
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}
-	f, err := t.engine.Follow(ctx, node)
+	f, err := t.s.host.followFresh(ctx, node, t.of.token)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -139,7 +140,7 @@ func (s *operatorInstance) completion(ctx context.Context, from origin) chan str
 	return completed
 }
 
-// UseWhole is Use, unless the copy may lack what is out of reach.
+// UseWhole is Use for a process. It fails if the copy may lack what is out of reach, or has gone back since its last refresh.
 func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -151,6 +152,9 @@ func (f *outputCopy) UseWhole(use func(materialized any)) error {
 	}
 	if lacking != "" {
 		return fmt.Errorf("view %s: %w", f.node, outOfReach(lacking))
+	}
+	if !f.fresh.valid && !faults.Is(faults.ProcessViews) {
+		return fmt.Errorf("view %s: %w", f.node, errRestarted)
 	}
 	use(f.copy.Typed())
 	return nil

@@ -59,19 +59,24 @@ type strangerKey struct{}
 type admission struct {
 	crdt.Admission
 	target
+	grant view.Grant // zero unless a process makes the write
 }
 
 // admitter decides whether a write fits the state of a variable here.
 type admitter struct {
 	cfg       *Config
 	placement *placementPointer
+	fence     *fence
 
 	promises promises
 }
 
 // admission returns the check of a write that will take effect in the name of maker.
 func (ad *admitter) admission(ctx context.Context, t target, maker crdt.Actor) *admission {
-	a := &admission{crdt.Admission{Maker: maker, InBlock: maker == ledger}, t}
+	a := &admission{Admission: crdt.Admission{Maker: maker, InBlock: maker == ledger}, target: t}
+	if grant, ok := ctx.Value(grantKey{}).(view.Grant); ok {
+		a.grant = grant
+	}
 	if ctx.Value(strangerKey{}) != nil {
 		a.Stranger, a.Member = true, ad.isMember
 	}
@@ -94,6 +99,9 @@ func (ad *admitter) isMember(actor crdt.Actor) bool {
 func (ad *admitter) prepare(o wire.Object, op []byte, a *admission) ([]byte, error) {
 	if !a.Handed {
 		a.Now = ad.cfg.Now().UnixNano()
+	}
+	if err := ad.fence.admit(a.grant); err != nil {
+		return nil, err
 	}
 	admitting, ok := o.(admittingObject)
 	switch {
@@ -361,7 +369,7 @@ func (h *Host) admitEach(t target, r request, minted uint64, sure bool) (answer 
 			answer.more, answer.at = true, uint64(i)
 			break
 		}
-		a := &admission{crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.admitter.isMember, Minted: minted, Earlier: &earlier}, t}
+		a := &admission{Admission: crdt.Admission{Maker: ledger, Now: int64(r.amount), Stranger: true, Handed: true, Member: h.admitter.isMember, Minted: minted, Earlier: &earlier}, target: t}
 		var op []byte
 		var refusal error
 		if err := h.readHere(t.kind, t.id, func(o wire.Object) { op, refusal = h.admitter.prepare(o, change.delta, a) }); err != nil {

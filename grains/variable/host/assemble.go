@@ -47,9 +47,10 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 	h.auditor = &auditor{cfg: cfg, placement: h.placement, table: h.table, bulk: bulk, exchange: h.exchange}
 
 	// What follows the membership.
+	h.fence = &fence{cfg: cfg}
 	h.announcer = &announcer{cfg: cfg, placement: h.placement, remote: h.remote, due: newSignal()}
 	h.placer = &placer{
-		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due,
+		cfg: cfg, lifetime: h.lifetime, queue: h.queue, replicator: h.replicator, handoverDue: handoverDue, announce: h.announcer.due, fence: h.fence,
 		placement: h.placement, settled: settled, keepersChanged: newSignal(), installed: newSignal(), wanted: make(chan wire.ID, maxWanted),
 	}
 	h.handover = &handover{
@@ -75,7 +76,7 @@ func assemble(config Config, store storeRef, settled *view.Table, past *history,
 		exchange: h.exchange, replicator: h.replicator, committer: h.committer,
 		to: map[view.SiloID]*unvouched{}, by: map[machine.NodeID][]vouched{},
 	}
-	h.admitter = &admitter{cfg: cfg, placement: h.placement}
+	h.admitter = &admitter{cfg: cfg, placement: h.placement, fence: h.fence}
 	h.writer = &writer{cfg: cfg, store: store, table: h.table, queue: h.queue, receipts: h.receipts, admitter: h.admitter}
 	h.lender = &lender{cfg: cfg, table: h.table, queue: h.queue, remote: h.remote, exchange: h.exchange, writer: h.writer}
 	h.lister = &lister{cfg: cfg, placement: h.placement, table: h.table, position: h.position, remote: h.remote, handover: h.handover}

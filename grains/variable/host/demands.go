@@ -25,6 +25,10 @@ type demands struct {
 	// validated says that a transaction relies on the position of the ledger that the read reports. Earlier releases ignore it.
 	validated bool
 
+	// These are those of a wire.ProcessAccess. Earlier releases ignore them.
+	grant   view.Grant
+	catchUp wire.Level
+
 	// These are not sent.
 	of  *wire.Session
 	pin *string // the silo that may have served the request; once it is set, no other is asked
@@ -62,6 +66,10 @@ func (d demands) served(id wire.ID, stamps []wire.Stamp) {
 // demandsOf returns the demands of a caller's context for one variable.
 func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
 	d.level, d.validated = c.Level, c.Validated
+	if p := c.Process; p != nil {
+		d.grant = view.Grant{Kind: p.Kind, Slot: p.Slot, Token: p.Token}
+		d.catchUp = p.CatchUp
+	}
 	if c.Once != nil {
 		d.once, d.again, d.pin = c.Once.ID, c.Once.Silo != "", &c.Once.Silo
 	}
@@ -95,10 +103,14 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, err
 	}
+	if err := h.catchUpForProcess(ctx, t, d); err != nil {
+		return nil, err
+	}
 	equal, err := h.satisfy(ctx, t, d)
 	if err != nil {
 		return nil, err
 	}
+	ctx = withGrant(ctx, d.grant)
 	var delta []byte
 	if t.kind.Global {
 		err = h.writeGlobal(ctx, t, d, op)
@@ -135,6 +147,9 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, re
 		} else if err != nil {
 			at = min(at, 1) // An operation that a transaction derives from this state has missed everything.
 		}
+	}
+	if err := h.catchUpForProcess(ctx, t, d); err != nil {
+		return nil, at, err
 	}
 	if _, err := h.satisfy(ctx, t, d); err != nil {
 		return nil, at, err

@@ -85,6 +85,7 @@
 //	unloader      unload.go       takes unused variables out of memory
 //	committer     commit.go       writes batches, and compacts the logs of variables
 //	sessions      session.go      the stamps that this silo has made, and those that others have vouched for
+//	fence         fence.go        the newest fencing tokens of processes; process.go has their reads
 //	admitter      admit.go        admits writes; the amounts that it has promised to strangers
 //	writer        writer.go       turns operations into queued deltas
 //	lender        rights.go       borrows, lends and reclaims (reclaim.go) rights to bounded counters
@@ -174,6 +175,8 @@
 // logged its state (level.go). After a change of the keepers it also asks the earlier replicas, and fails if a majority of them
 // is out of reach (history.go). All also requires the silo's lease. A session token holds because a replica serves it only
 // with the stamped states (session.go).
+//
+// A process never reads an older state than before (process.go), and a silo that has lost it cannot write for it (fence.go).
 //
 // A directory that is an old copy is noticed. Its store would use the names of lost writes again, and other replicas would
 // drop the new ones. So each batch notes how far the ledger and each store had come, and messages between replicas carry the

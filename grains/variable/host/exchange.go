@@ -28,8 +28,9 @@ type exchange struct {
 	remote *Client
 	bulk   *Client // for what is large
 
-	epoch   viewRange // set only in the copy that makes the requests of a level
-	applied uint64    // set only in the copy of fetchCommitted: a consulted silo first applies the ledger up to here
+	epoch   viewRange  // set only in the copy that makes the requests of a level
+	applied uint64     // set only in the copy of fetchCommitted: a consulted silo first applies the ledger up to here
+	grant   view.Grant // set only in the copy of catchUpForProcess: a consulted silo raises its fence to this token
 }
 
 // consult fetches and logs what another silo has of a variable and this one lacks. hash is that of the state here; equal
@@ -42,7 +43,7 @@ func (x *exchange) consult(ctx context.Context, t target, silo view.SiloID, leve
 
 // consultForReply is consult, and returns the silo's reply to opConsult.
 func (x *exchange) consultForReply(ctx context.Context, t target, silo view.SiloID, level wire.Level, hash uint64, stamps ...wire.Stamp) (reply, error) {
-	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, applied: x.applied, demands: demands{level: level, stamps: stamps}}
+	r := request{op: opConsult, kind: t.id.Kind(), key: t.id.Key(), hash: hash, applied: x.applied, demands: demands{level: level, stamps: stamps, grant: x.grant}}
 	answer, err := x.remote.ask(ctx, silo, x.epoch.encode(r))
 	// more says that the silo has another hash. Only then is the digest made.
 	if err != nil || !answer.more {

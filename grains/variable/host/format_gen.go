@@ -55,6 +55,10 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendBool(b, 26, v.stranger)
 	b = wire.AppendBool(b, 27, v.emptied)
 	b = wire.AppendBool(b, 28, v.demands.validated)
+	b = wire.AppendString(b, 40, string(v.demands.grant.Kind))
+	b = wire.AppendUint(b, 41, uint64(v.demands.grant.Slot))
+	b = wire.AppendUint(b, 42, uint64(v.demands.grant.Token))
+	b = wire.AppendUint(b, 43, uint64(v.demands.catchUp))
 	return b
 }
 
@@ -247,6 +251,36 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			v.demands.validated = bool(raw)
+		case 40:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.demands.grant.Kind = string(raw)
+		case 41:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(int(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.demands.grant.Slot = int(raw)
+		case 42:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.demands.grant.Token = uint64(raw)
+		case 43:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(wire.Level(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.demands.catchUp = wire.Level(raw)
 		}
 	}
 	return err

@@ -53,6 +53,7 @@ type Host struct {
 	unloader     *unloader
 	committer    *committer
 	sessions     *sessions
+	fence        *fence
 	admitter     *admitter
 	writer       *writer
 	lender       *lender

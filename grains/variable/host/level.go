@@ -257,6 +257,9 @@ func (h *Host) serveConsult(ctx context.Context, t target, r request) (reply, er
 	if !h.position.await(ctx, r.applied) {
 		return reply{}, fmt.Errorf("silo %s has not applied the ledger up to %d yet: %w", h.cfg.Self, r.applied, wire.ErrNotExecuted)
 	}
+	if err := h.fence.observe(r.grant); err != nil {
+		return reply{}, err
+	}
 	if r.level != wire.One {
 		if err := h.placer.serves(t); err != nil {
 			return reply{}, err

@@ -77,7 +77,7 @@ type request struct {
 	items       []item   `pb:"15,roomy"` // of opSinceMany: keys and digests
 	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead, opConsult: the position of the ledger that the replica has applied first
 
-	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated"`
+	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
 	hash    uint64       `pb:"21"`                 // of opConsult
 	actor   crdt.Actor   `pb:"22"`                 // of opBorrow: who lacks
 	amount  uint64       `pb:"23"`                 // that many rights

@@ -26,6 +26,7 @@ type placer struct {
 	lifetime   *lifetime
 	queue      *queue
 	replicator *replicator
+	fence      *fence
 
 	placement *placementPointer
 	settled   *view.Table // who kept variables when this silo had last caught up; under replicator.mu
@@ -48,6 +49,7 @@ func (pl *placer) onView(v *view.Table) {
 	if old.view != nil && v.Number <= old.view.Number {
 		return
 	}
+	pl.fence.onView(v)
 	next := *old
 	next.view, next.theirs = v, maps.Clone(old.theirs)
 	for _, s := range v.Members {

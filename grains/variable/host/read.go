@@ -46,13 +46,24 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 			return h.tailAt(ctx, target{by, k, id}, r, func() (reply, error) { return h.trails.tail(ctx, id, r, tailTime) })
 		}, read)
 	}, func() (err error) {
-		at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+		t, served := target{h.placement.Load(), k, id}, false
+		if how.Process != nil {
+			at, served, err = h.readForProcess(ctx, t, after, d, use)
+		} else {
+			at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+		}
+		if served {
+			return err
+		}
 		if ctx.Err() != nil && h.remote.recent.of(id) > 0 { // the copy here may lack the commit that the replica was waiting for
 			return err
 		}
 		// No replica has served the read. No write waits for a follower's copy, not even one at the level All. So the copy will
 		// only do for a process, which runs again when the copy changes, and only if it demands no level and no session.
 		if err != nil && how.Followed && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
+			if err := h.catchUpForProcess(ctx, t, d); err != nil {
+				return err
+			}
 			return h.readHere(k, id, use)
 		}
 		return err

@@ -82,6 +82,9 @@ func Refused(err error) []byte { return reply{err: err}.append(nil) }
 // serve dispatches a request: first those that need no kind, then those about a kind, then those about one variable.
 // message.go lists the operations.
 func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, error) {
+	if from == "" && (r.grant != view.Grant{} || r.catchUp != wire.One) {
+		return reply{}, fmt.Errorf("request %d to a host of variables: %w: only members of the cluster run processes", r.op, wire.ErrNotExecuted)
+	}
 	switch r.op {
 	case opFollowing, opConsult, opDiffer, opVouch, opBorrow, opLacks, opNews, opAudit, opAuditOne, opMend, opLost, opAdmit, opPrefix, opReadNow, opApplied:
 		if from == "" {

@@ -140,7 +140,13 @@ func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return h.remote.keys(ctx, family, h.cfg.Self, h.lister.keysHere)
+
+	keys, err := h.remote.keys(ctx, family, h.cfg.Self, h.lister.keysHere)
+	if process := wire.ConsistencyOf(ctx).Process; err == nil && process != nil {
+		return h.keysForProcess(ctx, family, keys, process.CatchUp)
+	}
+
+	return keys, err
 }
 
 // RemoteHashes returns what Hashes of another silo does.

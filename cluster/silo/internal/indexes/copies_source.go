@@ -127,6 +127,19 @@ func (s source) Await(ctx context.Context, x *wire.Index) error {
 	return ctx.Err()
 }
 
+// CatchUp implements dataflow.LaggingIndexes.
+func (s source) CatchUp(ctx context.Context, x *wire.Index) error {
+	if err := s.Leaders.CatchUp(ctx); err != nil {
+		return err
+	}
+
+	if lagging, ok := s.ledgers.(dataflow.LaggingIndexes); ok {
+		return lagging.CatchUp(ctx, s.inLedger(x))
+	}
+
+	return nil
+}
+
 // Snapshot implements dataflow.Indexes.
 func (s source) Snapshot(ctx context.Context, x *wire.Index, each func(key string, state []byte)) error {
 	if err := s.check(x); err != nil {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -60,8 +61,9 @@ type watcher = func(iter.Seq2[string, []byte])
 type indexCopy struct {
 	stop    func()
 	follows sync.WaitGroup
-	failing []wire.Failing // by the ledger's number less 1
-	whole   chan struct{}  // closed when every ledger has told all that it had
+	failing []wire.Failing  // by the ledger's number less 1
+	polls   []atomic.Uint64 // likewise: how often the ledger has told all that it had
+	whole   chan struct{}   // closed when every ledger has told all that it had
 
 	mu       sync.Mutex
 	states   []map[string][]byte // by the ledger's number less 1
@@ -80,6 +82,7 @@ func (g *remoteIndexes) Watch(x *wire.Index, changed watcher) (cancel func()) {
 	if c == nil {
 		ctx, stop := context.WithCancel(context.Background())
 		c = &indexCopy{stop: stop, whole: make(chan struct{}), states: make([]map[string][]byte, g.ledgers), lacking: g.ledgers, failing: make([]wire.Failing, g.ledgers)}
+		c.polls = make([]atomic.Uint64, g.ledgers)
 		for ledger := 1; ledger <= g.ledgers; ledger++ {
 			c.follows.Go(func() { g.follow(ctx, x, ledger, c) })
 		}
@@ -128,6 +131,29 @@ func (g *remoteIndexes) Await(ctx context.Context, x *wire.Index) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// CatchUp implements dataflow.LaggingIndexes, for the ledgers from 1.
+func (g *remoteIndexes) CatchUp(ctx context.Context, x *wire.Index) error {
+	c := g.copyOf(x)
+	if c == nil {
+		return nil
+	}
+
+	goals := make([]uint64, len(c.polls))
+	for i := range goals {
+		goals[i] = c.polls[i].Load() + 2 // The next poll to end may have begun before this call.
+	}
+
+	for i, goal := range goals {
+		for c.polls[i].Load() < goal {
+			if !backoff.Sleep(ctx, tuning.Get().FollowPause) {
+				return fmt.Errorf("waiting for ledger %d: %w", i+1, context.Cause(ctx))
+			}
+		}
+	}
+
+	return nil
 }
 
 // Snapshot implements dataflow.Indexes.
@@ -191,6 +217,7 @@ func (g *remoteIndexes) follow(ctx context.Context, x *wire.Index, ledger int, c
 				continue
 			}
 			c.take(ledger, news, all)
+			c.polls[ledger-1].Add(1)
 			news, all = map[string][]byte{}, false
 		}
 		backoff.Sleep(ctx, pause)

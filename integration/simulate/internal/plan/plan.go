@@ -85,7 +85,7 @@ const oldAge = 65
 
 // Workloads are the names of all workloads. One that is listed twice is drawn twice as often.
 var Workloads = []string{
-	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "texts", "counters", "stock", "deletions",
+	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "inflation", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
 	"workflows", "holds", "accounts", "write-once", "write-once",
 }

@@ -94,6 +94,9 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 	if w.plan.On("workflows") {
 		all = append(all, workflows.Grains(&service{w})...)
 	}
+	if w.plan.On("inflation") {
+		all = append(all, w.inflation.kinds()...)
+	}
 	if catalog != nil {
 		all = append(all, catalog.kinds()...)
 	}

@@ -28,6 +28,7 @@ var workloads = map[string]func(*world) workload{
 	"records":      startRecords,
 	"texts":        startTexts,
 	"counters":     startCounters,
+	"inflation":    startInflation,
 	"stock":        startStock,
 	"deletions":    startDeletions,
 	"activations":  startActivations,

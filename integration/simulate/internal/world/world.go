@@ -36,10 +36,11 @@ type world struct {
 	alive  context.Context // ends before the silos shut down
 	work   sync.WaitGroup  // the goroutines that end with faulty
 
-	bucket   *bucket
-	turns    list[register.Turn]
-	attempts list[*callAttempt] // of the Calls of the workload workflows
-	backups  list[backup]       // the complete ones
+	inflation *inflation
+	bucket    *bucket
+	turns     list[register.Turn]
+	attempts  list[*callAttempt] // of the Calls of the workload workflows
+	backups   list[backup]       // the complete ones
 	// diskLostAt is the tick at which a disk was lost for good, or 0. At most one is lost.
 	diskLostAt  atomic.Int64
 	diskAtRisk  atomic.Bool // a fault has chosen that disk
@@ -63,6 +64,7 @@ func Simulate(t *testing.T, run plan.Run) {
 	replay.Test(t, run.Seed+run.Schedule<<40, func(*testing.T) {
 		require.NoError(t, os.Chdir(os.TempDir()))
 		w := &world{history: newHistory(newPoints(run.Point)), plan: drawn, bucket: newBucket()}
+		w.inflation = &inflation{w: w, seen: map[string]map[int64]int64{}}
 		w.note("plan: %v", drawn)
 		w.run()
 		w.exit("", "")

@@ -1,0 +1,159 @@
+package host
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// A job may have run on another silo before. This file makes it continue from there, as far as variables are concerned
+// (refresh.go does that for views). Each read and write carries the job's grant, so replicas refuse the late writes of its former
+// silo. The job's first use of a variable also asks the replica to catch up with the others. So it reads at least what the former
+// silo has read, and its writes replace those of that silo. Package variable/host has the other end.
+
+const (
+	// takeoverTime is for how long after a slot has moved its jobs catch up with all replicas that are up. After that a majority
+	// suffices, so that one broken link does not stop a process. By then each replica with a lease knows the new token, and
+	// replication has spread what the former silo had read.
+	takeoverTime = 30 * time.Second
+	// takeoverLeases extends takeoverTime in a cluster with long leases.
+	takeoverLeases = 4
+	// rememberedRuns is for how many runs a job remembers that it has caught up with a variable which it has not used since.
+	rememberedRuns = 16
+)
+
+// takeovers knows which fencing tokens are recent. A token is the number of the membership version that has moved the slot. The
+// scheduler's lock guards it.
+type takeovers struct {
+	settled uint64 // the tokens up to this one are older than takeoverTime
+	recent  []takeover
+}
+
+type takeover struct {
+	token     uint64
+	settledAt time.Time
+}
+
+// add notes that this silo has just learned of a membership version. leaseLeft is what remains of its lease.
+func (t *takeovers) add(version uint64, leaseLeft time.Duration) {
+	t.expire()
+
+	wait := max(takeoverTime, takeoverLeases*leaseLeft)
+	t.recent = append(t.recent, takeover{version, time.Now().Add(wait)})
+}
+
+func (t *takeovers) expire() {
+	for len(t.recent) > 0 && time.Now().After(t.recent[0].settledAt) {
+		t.settled = t.recent[0].token
+		t.recent = t.recent[1:]
+	}
+}
+
+// level returns with how many replicas a job catches up under a token.
+func (t *takeovers) level(token uint64) wire.Level {
+	t.expire()
+
+	if token > t.settled {
+		return wire.All
+	}
+
+	return wire.Majority
+}
+
+// subject is what a job catches up with: a variable, or the list of a family's keys.
+type subject struct {
+	variable wire.ID
+	family   string
+}
+
+// caughtUp has the subjects with which a job has caught up on this silo. The scheduler's lock guards it.
+type caughtUp struct {
+	runs    int
+	lastUse map[subject]int // the value of runs
+}
+
+func (c *caughtUp) has(what subject) bool {
+	_, known := c.lastUse[what]
+	return known
+}
+
+func (c *caughtUp) use(what subject) {
+	if c.lastUse == nil {
+		c.lastUse = map[subject]int{}
+	}
+
+	c.lastUse[what] = c.runs
+}
+
+// endRun forgets what the job has stopped using.
+func (c *caughtUp) endRun() {
+	c.runs++
+	maps.DeleteFunc(c.lastUse, func(_ subject, run int) bool { return c.runs-run > rememberedRuns })
+}
+
+// access calls do with the context for one read or write of a subject.
+//
+// Binds, moves and processes with an action do not catch up here. Each has its own way to continue where another silo has
+// stopped, and an action may use any number of variables.
+func (t *turn) access(ctx context.Context, what subject, do func(context.Context) error) error {
+	s, j := t.s, t.job
+	process := &wire.ProcessAccess{Kind: j.grant.Kind, Slot: j.grant.Slot, Token: j.grant.Token}
+	if s.host.hooks.unfenced.On() {
+		process = &wire.ProcessAccess{}
+	}
+	catchesUp := !j.p.kind.Acts && !j.p.kind.Stays
+
+	s.mu.Lock()
+	if catchesUp && !j.caughtUp.has(what) {
+		process.CatchUp = s.takeovers.level(j.grant.Token)
+	}
+	s.mu.Unlock()
+
+	err := do(wire.WithConsistency(ctx, func(c *wire.Consistency) {
+		c.Process = process
+		c.Followed = true
+	}))
+	if err != nil || !catchesUp {
+		return err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	j.caughtUp.use(what)
+
+	return nil
+}
+
+// read reads a variable that this silo follows. The result includes the change because of which the job runs.
+func (t *turn) read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+	return t.access(ctx, subject{variable: variable}, func(ctx context.Context) error { return t.engine.Read(ctx, variable, use) })
+}
+
+// write changes a variable under the job's grant.
+func (t *turn) write(ctx context.Context, variable wire.ID, op []byte) error {
+	return t.access(ctx, subject{variable: variable}, func(ctx context.Context) error { return t.engine.Mutate(ctx, variable, op) })
+}
+
+// recordEngine is the engine through which a run uses the record of its outputs. A read there does not make the job run again.
+type recordEngine struct {
+	engine
+	turn *turn
+}
+
+func (t *turn) records() wire.Engine { return recordEngine{t.engine, t} }
+
+// Read implements wire.Engine.
+func (r recordEngine) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+	return r.turn.read(ctx, variable, use)
+}
+
+// Mutate implements wire.Engine.
+func (r recordEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) error {
+	return r.turn.write(ctx, variable, op)
+}
+
+// MaxChange is for wire.MaxChangeOf.
+func (r recordEngine) MaxChange() int { return wire.MaxChangeOf(r.engine) }

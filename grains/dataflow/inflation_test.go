@@ -1,0 +1,313 @@
+package dataflow_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// highWater records the values that jobs read from inputs that only grow, and counts those that are lower than an earlier one.
+type highWater struct {
+	mu      sync.Mutex
+	highest map[string]int
+	falls   int
+}
+
+func (h *highWater) note(job string, value int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	if h.highest == nil {
+		h.highest = map[string]int{}
+	}
+	if value < h.highest[job] {
+		h.falls++
+	}
+	h.highest[job] = max(h.highest[job], value)
+}
+
+// await waits until so many jobs have read a value.
+func (h *highWater) await(t *testing.T, jobs, value int) {
+	t.Helper()
+
+	require.Eventually(t, func() bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+
+		reached := 0
+		for _, highest := range h.highest {
+			if highest == value {
+				reached++
+			}
+		}
+
+		return reached == jobs
+	}, 20*time.Second, 50*time.Millisecond)
+}
+
+func (h *highWater) requireNoFall(t *testing.T) {
+	t.Helper()
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	require.Zero(t, h.falls, "runs that have read an older input than an earlier run")
+}
+
+// inParallel calls write for all keys at once.
+func inParallel(t *testing.T, keys []string, write func(key string) error) {
+	var writers sync.WaitGroup
+	for _, key := range keys {
+		writers.Go(func() { assert.NoError(t, write(key)) })
+	}
+	writers.Wait()
+}
+
+var (
+	readers  = variable.By[string](variable.Set[string]("readers"))
+	invoices = variable.By[string](variable.Set[string]("invoices"))
+	drafts   = variable.By[string](variable.Set[string]("drafts"))
+	invoiced = flow.Map("invoiced", flow.Each(invoices), func(e flow.Entry[string, string]) string { return e.Key })
+)
+
+func invoiceKinds(more ...grains.Kind) []grains.Kind {
+	return append(more,
+		variable.SetKindBy(readers, textCodec), variable.SetKindBy(invoices, textCodec), variable.SetKindBy(drafts, textCodec),
+		wire.NewNode(invoiced, textCodec, 1),
+	)
+}
+
+// A silo misses writes, and gets jobs back before its replicas and its views have caught up.
+func TestAProcessNeverReadsAnOlderInput(t *testing.T) {
+	t.Parallel()
+
+	keys := numbered("k", 24)
+	viewLen := func(ctx context.Context, turn *dataflow.Turn) (int, error) {
+		return dataflow.On(turn, invoiced).Len(ctx)
+	}
+	inputs := map[string]struct {
+		read  func(ctx context.Context, turn *dataflow.Turn, key string) (int, error)
+		final int
+	}{
+		"own key": {func(ctx context.Context, turn *dataflow.Turn, key string) (int, error) {
+			return invoices.At(turn, key).Len(ctx)
+		}, 1},
+		"other key": {func(ctx context.Context, turn *dataflow.Turn, _ string) (int, error) {
+			return invoices.At(turn, keys[0]).Len(ctx)
+		}, 1},
+		"emptied keys": {func(ctx context.Context, turn *dataflow.Turn, _ string) (int, error) {
+			emptied := len(keys)
+			for _, err := range drafts.Keys(ctx, turn) {
+				if err != nil {
+					return 0, err
+				}
+				emptied--
+			}
+
+			return emptied, nil
+		}, len(keys)},
+		"view": {func(ctx context.Context, turn *dataflow.Turn, _ string) (int, error) {
+			return viewLen(ctx, turn)
+		}, len(keys)},
+		"shared value": {func(ctx context.Context, turn *dataflow.Turn, _ string) (int, error) {
+			return dataflow.Shared(ctx, turn, "invoiced", viewLen)
+		}, len(keys)},
+	}
+
+	absences := map[string]struct{ begin, end func(c *graintest.Cluster) }{
+		"restart": {
+			begin: func(c *graintest.Cluster) { c.Kill(2) },
+			end:   func(c *graintest.Cluster) { slowDown(c, 2); c.Restart(2) },
+		},
+		"partition": {
+			begin: func(c *graintest.Cluster) { c.Partition(2) },
+			end:   func(c *graintest.Cluster) { c.Heal(); slowDown(c, 2) },
+		},
+	}
+
+	for inputName, input := range inputs {
+		for absenceName, absence := range absences {
+			t.Run(inputName+" after a "+absenceName, func(t *testing.T) {
+				inBubble(t, func(t *testing.T) {
+					var seen highWater
+					output := variable.By[string](variable.Register[string]("output"))
+					process := dataflow.ForEach("reader", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+						value, err := input.read(ctx, turn, key)
+						if err == nil {
+							err = output.At(turn, key).Set(ctx, fmt.Sprint(value))
+						}
+						if err == nil {
+							seen.note(key, value)
+						}
+
+						return err
+					})
+
+					c := graintest.Start(t, 3, invoiceKinds(process.Kind(), variable.RegisterKindBy(output, textCodec)))
+					here := c.Silo(0)
+					everywhere := variable.WithLevel(t.Context(), variable.All)
+					inParallel(t, keys, func(key string) error { return drafts.At(here, key).Add(everywhere, "draft") })
+					inParallel(t, keys, func(key string) error { return readers.At(here, key).Add(everywhere, "reader") })
+					seen.await(t, len(keys), 0)
+
+					absence.begin(c)
+					time.Sleep(8 * time.Second)
+					inParallel(t, keys, func(key string) error {
+						majority := variable.WithLevel(t.Context(), variable.Majority)
+						return errors.Join(drafts.At(here, key).Remove(majority, "draft"), invoices.At(here, key).Add(majority, "paid"))
+					})
+					seen.await(t, len(keys), input.final)
+
+					absence.end(c)
+					time.Sleep(15 * time.Second)
+					seen.requireNoFall(t)
+
+					// The jobs that have returned run too.
+					require.True(t, slices.ContainsFunc(keys, func(key string) bool { return holder(c, "reader", key) == 2 }))
+					seen.mu.Lock()
+					clear(seen.highest)
+					seen.mu.Unlock()
+					inParallel(t, keys, func(key string) error { return readers.At(here, key).Add(everywhere, "again") })
+					seen.await(t, len(keys), input.final)
+				})
+			})
+		}
+	}
+}
+
+// slowDown delays the messages that a silo gets from the two others.
+func slowDown(c *graintest.Cluster, silo int) {
+	c.Delay((silo+1)%3, silo, 300*time.Millisecond)
+	c.Delay((silo+2)%3, silo, 300*time.Millisecond)
+}
+
+// The writes of a silo are held up until its jobs have run elsewhere, on newer inputs.
+func TestLateWritesOfAProcessDoNotCount(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var (
+			source = variable.By[string](variable.Register[string]("source", variable.Everywhere))
+			mirror = variable.By[string](variable.Register[string]("mirror"))
+		)
+		process := dataflow.ForEach("mirror-source", source, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+			value, _, err := source.At(turn, key).Value(ctx)
+			if err != nil {
+				return err
+			}
+
+			time.Sleep(10 * time.Millisecond)
+
+			return mirror.At(turn, key).Set(ctx, value)
+		})
+
+		c := graintest.Start(t, 5, []grains.Kind{variable.RegisterKindBy(source, textCodec), variable.RegisterKindBy(mirror, textCodec), process.Kind()})
+		keys := numbered("k", 100)
+		setAll := func(value string) {
+			inParallel(t, keys, func(key string) error { return source.At(c.Silo(1), key).Set(t.Context(), value) })
+		}
+
+		setAll("first")
+		time.Sleep(5 * time.Second)
+		setAll("second")
+		time.Sleep(5 * time.Millisecond)
+		c.Pause(0)
+		time.Sleep(6 * time.Second)
+		setAll("third")
+		time.Sleep(2 * time.Second)
+		c.Resume(0)
+		time.Sleep(300 * time.Millisecond)
+		c.Kill(0)
+		time.Sleep(20 * time.Second)
+
+		for _, key := range keys {
+			value, _, err := mirror.At(c.Silo(1), key).Value(variable.WithLevel(t.Context(), variable.Majority))
+			require.NoError(t, err)
+			require.Equal(t, "third", value, key)
+		}
+	})
+}
+
+func TestBindNeverWritesAnOlderView(t *testing.T) {
+	t.Parallel()
+
+	for away := range 3 {
+		t.Run(fmt.Sprint("silo ", away), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				kinds := invoiceKinds()
+				var bound []variable.Var[*variable.SetHandle[string]]
+				for _, name := range numbered("bound", 8) {
+					set := variable.Set[string](name)
+					bound = append(bound, set)
+					kinds = append(kinds, variable.SetKind(set, textCodec), dataflow.Bind("bind-"+name, invoiced, set).Kind())
+				}
+
+				c := graintest.Start(t, 3, kinds)
+				here := c.Silo((away + 1) % 3)
+				var removed atomic.Int64
+				for _, set := range bound {
+					go func() {
+						for change := range set.On(here).Watch(t.Context(), nil) {
+							removed.Add(int64(len(change.Removed)))
+						}
+					}()
+				}
+				becomes(t, dataflow.On(c.Silo(away), invoiced).All)
+
+				c.Partition(away)
+				time.Sleep(6 * time.Second)
+				keys := numbered("k", 10)
+				inParallel(t, keys, func(key string) error {
+					return invoices.At(here, key).Add(variable.WithLevel(t.Context(), variable.Majority), "paid")
+				})
+				time.Sleep(5 * time.Second)
+				c.Heal()
+				slowDown(c, away)
+				time.Sleep(20 * time.Second)
+				require.Zero(t, removed.Load())
+
+				require.NoError(t, invoices.At(here, "last").Add(t.Context(), "paid"))
+				for _, set := range bound {
+					becomes(t, set.On(here).All, append(keys, "last")...)
+				}
+			})
+		})
+	}
+}
+
+// A link between two silos stays broken. New keys have nothing to catch up with there.
+func TestProcessesOutliveABrokenLink(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var seen highWater
+		process := dataflow.ForEach("reader", invoices, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+			n, err := invoices.At(turn, key).Len(ctx)
+			seen.note(key, n)
+
+			return err
+		})
+
+		c := graintest.Start(t, 3, invoiceKinds(process.Kind()))
+		time.Sleep(time.Minute)
+		c.Drop(1, 2)
+		c.Drop(2, 1)
+
+		began := time.Now()
+		keys := numbered("k", 60)
+		inParallel(t, keys, func(key string) error { return invoices.At(c.Silo(0), key).Add(t.Context(), "paid") })
+		seen.await(t, len(keys), 1)
+		require.Less(t, time.Since(began), time.Second)
+	})
+}

@@ -1,0 +1,143 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file makes the reads of a process inflationary: no run sees an older state than an earlier run, on any silo. Three steps
+// work together.
+//
+//  1. A state that a process reads is on a replica, because the read is served there (see also followedStamp).
+//  2. When a job first uses a variable on a silo, the serving replica fetches what the other replicas have (catchUpForProcess).
+//     That includes whatever the job has read or written on its former silos.
+//  3. What a job reads at another silo is then joined into this silo's copy (readForProcess). Each later read includes that
+//     copy, whichever replica serves it.
+
+// catchUpForProcess fetches a variable from other silos if a process demands it, and shows them the token of the process. The
+// error is a wire.ErrNotExecuted.
+func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error {
+	if d.catchUp == wire.One || faults.Is(faults.ProcessInputs) {
+		return nil
+	}
+	if t.at.view == nil || CheckID(t.id) != nil || h.IsDeleted(t.id) { // There is nothing to fetch.
+		return nil
+	}
+	if err := h.fence.observe(d.grant); err != nil {
+		return fmt.Errorf("variable %v: %w", t.id, err)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, spreadTime)
+	defer cancel()
+
+	x := *h.exchange
+	x.grant = d.grant
+
+	for {
+		err := x.fetchFromLiving(ctx, t, d.catchUp)
+		if err == nil {
+			return nil
+		}
+		if !errors.Is(err, errOtherEpoch) {
+			return fmt.Errorf("variable %v: silo %s cannot catch up with the other replicas (%v): %w", t.id, h.cfg.Self, err, wire.ErrNotExecuted)
+		}
+
+		t.at = h.placement.Load()
+	}
+}
+
+// fetchFromLiving consults as many replicas as a level requires, but does not wait for those that are down.
+func (x *exchange) fetchFromLiving(ctx context.Context, t target, level wire.Level) error {
+	isDown := func(m view.Member) bool { return !m.Alive() }
+
+	replicas := t.replicas()
+	silos := slices.DeleteFunc(slices.Clone(replicas), isDown)
+	required := min(level.Of(len(replicas)), len(silos))
+
+	// A write may also be on a former replica, or on a silo that has followed a replica which is down now.
+	if level == wire.All && (len(silos) < len(replicas) || !t.isSettled()) {
+		silos = slices.DeleteFunc(slices.Clone(t.at.view.Members), isDown)
+		required = len(silos)
+	}
+
+	enough := func(consulted []view.SiloID) bool { return len(consulted) >= required }
+	_, err := x.callUntil(ctx, t, silos, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
+		_, err := x.consult(ctx, t, silo, wire.One, x.table.hash(t.id))
+		if answered(err) && errors.Is(err, wire.ErrNoSuchKind) { // Its build does not have the variable.
+			return nil
+		}
+
+		return err
+	})
+
+	return err
+}
+
+// readForProcess reads a variable at another silo, and makes this silo's copy include what was read. served reports whether
+// the reader has been given a state, even if there is an error.
+func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d demands, use func(wire.Object)) (at uint64, served bool, err error) {
+	how := wire.ConsistencyOf(ctx)
+	d.stamps = slices.Concat(d.stamps, h.followedStamp(how, t.id))
+	d.pin = new(string)
+
+	// The replica may answer a question in place of sending the state. Then only it can compare the two.
+	sameAsCopy := false
+	compareAndUse := func(o wire.Object) {
+		sameAsCopy = how.Raw == nil && h.table.has(t.id, o.Hash())
+		use(o)
+	}
+
+	at, err = h.remote.readState(ctx, t.id, after, d, compareAndUse, h.cfg.Self)
+	if err != nil {
+		return 0, false, err
+	}
+	if sameAsCopy || h.IsDeleted(t.id) {
+		return at, true, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, spreadTime)
+	defer cancel()
+
+	if _, err := h.exchange.consult(ctx, t, d.pinned(), wire.One, h.table.hash(t.id)); err != nil {
+		return 0, true, fmt.Errorf("variable %v: copying it from silo %s (%v): %w", t.id, d.pinned(), err, wire.ErrNotExecuted)
+	}
+
+	return at, true, nil
+}
+
+// keysForProcess returns the keys of a family for a process whose silo follows it. listed are the keys that any silo has. A
+// lagging silo may list a key that was emptied, so the result comes from this silo's copies, after they have caught up.
+func (h *Host) keysForProcess(ctx context.Context, family string, listed []string, catchUp wire.Level) ([]string, error) {
+	own := h.lister.keysHere(family)
+	missing := slices.DeleteFunc(listed, func(key string) bool { return containsSorted(own, key) })
+	if len(missing) == 0 && catchUp == wire.One {
+		return own, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, spreadTime)
+	defer cancel()
+
+	unheard := h.Gather(ctx, family, func(id wire.ID) bool { return catchUp != wire.One || containsSorted(missing, id.Key()) })
+
+	neverArrived := func(key string) bool {
+		id := wire.NewID(family, key)
+		return h.table.has(id, 0) && !h.IsDeleted(id)
+	}
+	tooFew := catchUp == wire.All && unheard > 0 || catchUp == wire.Majority && unheard > 1
+	if tooFew || slices.ContainsFunc(missing, neverArrived) {
+		return nil, fmt.Errorf("keys of %s: silo %s has not caught up with the other replicas yet: %w", family, h.cfg.Self, wire.ErrNotExecuted)
+	}
+
+	return h.lister.keysHere(family), nil
+}
+
+func containsSorted(keys []string, key string) bool {
+	_, found := slices.BinarySearch(keys, key)
+	return found
+}

@@ -1,0 +1,296 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/dataflow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn"
+)
+
+// The workload inflation adds elements to sets, and never removes one. So no run of a process may miss an element that an
+// earlier run has seen, and none may leave a bound set. The checkers record each step backwards when it happens, because a
+// later run repairs the outputs.
+
+var (
+	growing      = variable.By[int64](variable.Set[int64]("growing"))
+	growingUnion = flow.Map("growing-union", flow.Each(growing), func(e flow.Entry[int64, int64]) int64 { return e.Value })
+
+	// lastRuns has, for each job, the tick at which its last run began.
+	lastRuns = variable.Map[string, int64]("last-runs")
+
+	// There are several binds and readers of the view, so that a move concerns some of them.
+	boundSets = []variable.Var[*variable.SetHandle[int64]]{
+		variable.Set[int64]("bound-0"), variable.Set[int64]("bound-1"), variable.Set[int64]("bound-2"),
+	}
+)
+
+// promptWrite is the time within which a write must succeed for the checkers to rely on it. A slower one may have been only on
+// a silo that was down or cut off, which the manual excuses.
+const promptWrite = 500 * time.Millisecond
+
+// inflation has what the processes of the workload have seen.
+type inflation struct {
+	w *world
+
+	replicated sync.Map     // by element: the *operation that has promptly written it to a majority
+	manyDownAt atomic.Int64 // the last tick at which a majority of some variable's replicas may have been down
+	losses     list[loss]
+
+	mu   sync.Mutex
+	seen map[string]map[int64]int64 // by job and element: the tick at which the first read that showed it ended
+}
+
+// loss says that an element was missing after it had been seen.
+type loss struct {
+	element int64
+	where   string
+}
+
+// kinds returns the variables and processes of the workload.
+func (in *inflation) kinds() []grains.Kind {
+	numbers := wire.IntCodec[int64]()
+	all := []grains.Kind{
+		variable.SetKindBy(growing, numbers),
+		variable.MapKind(lastRuns, wire.StringCodec[string](), numbers),
+		wire.NewNode(growingUnion, numbers, 1),
+		dataflow.ForEach("read-growing", growing, in.readVariable).Kind(),
+	}
+
+	for i, set := range boundSets {
+		name := fmt.Sprint("read-union-", i)
+		read := func(ctx context.Context, t *dataflow.Turn) error { return in.readView(ctx, t, name, i == 0) }
+
+		all = append(all,
+			variable.SetKind(set, numbers),
+			dataflow.Bind(fmt.Sprint("bind-union-", i), growingUnion, set).Kind(),
+			dataflow.Process(name, read, dataflow.Round(200*time.Millisecond)).Kind(),
+		)
+	}
+
+	return all
+}
+
+func (in *inflation) readVariable(ctx context.Context, t *dataflow.Turn, key int64) error {
+	return in.run(ctx, t, fmt.Sprint("read-growing/", key), func() (iter.Seq[int64], error) { return growing.At(t, key).All(ctx) })
+}
+
+func (in *inflation) readView(ctx context.Context, t *dataflow.Turn, job string, shared bool) error {
+	read := func(ctx context.Context, t *dataflow.Turn) (iter.Seq[int64], error) {
+		return dataflow.On(t, growingUnion).All(ctx)
+	}
+
+	return in.run(ctx, t, job, func() (iter.Seq[int64], error) {
+		if shared {
+			return dataflow.Shared(ctx, t, "union", read)
+		}
+
+		return read(ctx, t)
+	})
+}
+
+// run is one run of a job. It counts only if its write succeeds, because a silo that has lost the job may still read.
+func (in *inflation) run(ctx context.Context, t *dataflow.Turn, job string, read func() (iter.Seq[int64], error)) error {
+	began := in.w.tick()
+	all, err := read()
+	if err != nil {
+		return err
+	}
+
+	elements := slices.Sorted(all)
+	ended := in.w.tick()
+
+	if err := lastRuns.On(t).Set(ctx, job, began); err != nil {
+		return err
+	}
+
+	in.compare(job, elements, began, ended)
+
+	return nil
+}
+
+// compare records the elements that a read lacks although an earlier read of the same job has shown them.
+func (in *inflation) compare(job string, elements []int64, began, ended int64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	if in.seen[job] == nil {
+		in.seen[job] = map[int64]int64{}
+	}
+	seen := in.seen[job]
+
+	for _, element := range slices.Sorted(maps.Keys(seen)) {
+		if _, found := slices.BinarySearch(elements, element); !found && seen[element] < began {
+			in.lose(element, fmt.Sprintf("the run #%d of %s, although a run had seen it at #%d", began, job, seen[element]))
+		}
+	}
+
+	for _, element := range elements {
+		if seen[element] == 0 {
+			seen[element] = ended
+		}
+	}
+}
+
+func (in *inflation) lose(element int64, where string) {
+	in.w.note("the element %d is missing in %s", element, where)
+	in.losses.add(loss{element, where})
+}
+
+func startInflation(w *world) workload {
+	in := w.inflation
+
+	w.repeat(3, 150*time.Millisecond, in.addElement)
+	go in.watchMembership()
+	go in.watchOutputs()
+	for _, set := range boundSets {
+		go in.watchBound(set)
+	}
+
+	return workload{check: in.check}
+}
+
+// addElement writes to a majority of the replicas, or in a transaction.
+func (in *inflation) addElement() {
+	key := rand.Int64N(4 * int64(in.w.plan.Value("keys")))
+	o := in.w.begin("grow %d", key)
+	began := time.Now()
+
+	succeeded := in.w.do(o, func(ctx context.Context, c grains.Caller) error {
+		if oneIn(3) {
+			return txn.Atomic(ctx, c, func(ctx context.Context) error { return growing.At(c, key).Add(ctx, o.id) })
+		}
+
+		return growing.At(c, key).Add(variable.WithLevel(ctx, variable.Majority), o.id)
+	})
+
+	if succeeded && time.Since(began) < promptWrite {
+		in.replicated.Store(o.id, o)
+	}
+}
+
+// watchMembership notes when two silos may have been down at once. Of three silos that is impossible while any runs a process.
+func (in *inflation) watchMembership() {
+	before := in.w.main.client.Membership()
+
+	for backoff.Sleep(in.w.alive, 100*time.Millisecond) {
+		now := in.w.main.client.Membership()
+
+		// The client may have missed versions, but a silo that was down returns as another incarnation.
+		down := 0
+		for _, m := range before.Members {
+			later, known := now.Member(m.ID)
+			if !m.Alive() || !known || !later.Alive() || later.Run != m.Run {
+				down++
+			}
+		}
+		if down >= 2 && len(now.Members) > 3 {
+			in.manyDownAt.Store(in.w.tick())
+		}
+
+		before = now
+	}
+}
+
+// watchOutputs fails if the write of a run replaces that of a later run.
+func (in *inflation) watchOutputs() {
+	latest := map[string]int64{}
+
+	for cursor := new(variable.Cursor); backoff.Sleep(in.w.alive, 300*time.Millisecond); {
+		for change, err := range lastRuns.On(in.w.main.client).Watch(in.w.alive, cursor) {
+			if err != nil {
+				break
+			}
+
+			for _, entry := range change.Added {
+				if entry.Value < latest[entry.Key] {
+					in.w.fail("late-outputs", "the output of the run #%d of %s has replaced that of #%d", entry.Value, entry.Key, latest[entry.Key])
+				}
+				latest[entry.Key] = entry.Value
+			}
+		}
+	}
+}
+
+// watchBound records the elements that leave a bound set.
+func (in *inflation) watchBound(set variable.Var[*variable.SetHandle[int64]]) {
+	for cursor := new(variable.Cursor); backoff.Sleep(in.w.alive, 300*time.Millisecond); {
+		for change, err := range set.On(in.w.main.client).Watch(in.w.alive, cursor) {
+			if err != nil {
+				break
+			}
+
+			for _, element := range change.Removed {
+				in.lose(element, "the set "+set.Name+", which had it")
+			}
+		}
+	}
+}
+
+func (in *inflation) check() {
+	w := in.w
+
+	// The processes must catch up in the end, or they could satisfy the other checks by never running.
+	w.eventually("inflation", in.haveCaughtUp)
+
+	for _, lost := range in.losses.all() {
+		write, replicated := in.replicated.Load(lost.element)
+		if replicated && lost.element > in.manyDownAt.Load() && !w.mayBeLost(write.(*operation)) {
+			w.fail("inflation", "the element of %v is missing in %s", write, lost.where)
+		}
+	}
+}
+
+// haveCaughtUp returns an error unless each job and each bound set has all elements that were promptly written.
+func (in *inflation) haveCaughtUp(ctx context.Context) error {
+	var wanted []int64
+	for element, write := range in.replicated.Range {
+		if !in.w.mayBeLost(write.(*operation)) {
+			wanted = append(wanted, element.(int64))
+		}
+	}
+	slices.Sort(wanted)
+
+	for _, set := range boundSets {
+		all, err := set.On(in.w.main.client).All(ctx)
+		if err != nil {
+			return err
+		}
+
+		bound := slices.Collect(all)
+		if i := slices.IndexFunc(wanted, func(element int64) bool { return !slices.Contains(bound, element) }); i >= 0 {
+			return fmt.Errorf("the set %s lacks the element %d", set.Name, wanted[i])
+		}
+	}
+
+	in.mu.Lock()
+	defer in.mu.Unlock()
+
+	// One job reads the element's variable, and each reader of the view has it too.
+	for _, element := range wanted {
+		jobs := 0
+		for _, seen := range in.seen {
+			if seen[element] != 0 {
+				jobs++
+			}
+		}
+
+		if jobs != 1+len(boundSets) {
+			return fmt.Errorf("%d jobs have seen the element %d, not %d", jobs, element, 1+len(boundSets))
+		}
+	}
+
+	return nil
+}
