@@ -210,6 +210,8 @@
 //
 // # Background work
 //
+// Background work, and the grains that it calls, see the writes of the transaction that has caused it: see package txn.
+//
 // //grain:timeout limits one attempt of a durable, reminder or subscribed method. The default is 24 hours. The timeout
 // starts when the method gets its turn, on whichever silo that is. A declared timeout is the deadline of the method's
 // context, so the calls that the method makes may take as long. With the default, each of those calls keeps its limit

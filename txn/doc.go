@@ -115,6 +115,20 @@
 // operations. Likewise, a transaction removes from a set only what that replica has seen. An element that has not
 // arrived there counts as added concurrently, and stays.
 //
+// For five seconds after a commit, the committing node's reads and writes of the changed variables require that commit. They
+// wait half a second for the nearest replica, and then up to a second for any other. If none has the commit, they use the
+// older state, so that variables stay available during a partition.
+//
+// Work that a transaction causes sees all its writes to variables. That holds for durable calls, reminders, subscribers in
+// grains, the actions of triggers and invariants, and saga steps. The causes of a step are the run's start, its signals, its
+// earlier steps, its parent and its collected children. The guarantee extends to the grains that the work calls with its
+// context, on any silo, also by one-way calls. It covers reads, the keys of a family, and writes that depend on the state,
+// such as removals. It does not cover views, clients that read events, or other linked regions. Nor does it cover an event
+// that an external NATS server has kept, after a restore has dropped its transaction.
+//
+// Such work never gets an older value. It waits for a replica that has the commit, and may need an answer from the leader of
+// ledger 0. After 30 seconds, or when its context ends, the operation fails with grains.ErrNotExecuted.
+//
 // # Outcomes
 //
 // [Atomic] returns nil (committed), an error of the function or one that wraps [ErrAborted] (no effect), or an

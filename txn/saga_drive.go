@@ -31,7 +31,7 @@ const errLeaving = sagaError("the run's grain leaves this silo")
 // advance is the method of the run's reminder. It does what is due, until the run has to wait. If it returns nil, the silo
 // clears the reminder that has fired. So it returns nil only after a block that has set the next reminder, or has seen that
 // the run needs none.
-func (g *sagaGrain) advance(ctx context.Context) error {
+func (g *sagaGrain) advance(ctx context.Context, tick wire.Tick) error {
 	if g.calling != nil {
 		if running, err := g.checkRunningCall(ctx); running || err != nil {
 			return err
@@ -43,8 +43,8 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 	}
 	defer func() { g.driverToken <- struct{}{} }()
 	d := sagaDriver{sagaGrain: g}
-	var err error
-	if d.seen, err = g.begin(ctx); err != nil {
+	err := d.begin(ctx, tick)
+	if err != nil {
 		return err
 	}
 	for !d.idle && err == nil {
@@ -62,15 +62,24 @@ func (g *sagaGrain) advance(ctx context.Context) error {
 	return errors.Join(err, d.panicked, d.stuck)
 }
 
-// begin returns the record from which advance goes on. If the run was just started and begins with a Step, begin saves a
-// read and returns the record that Start has written. That Start may not have committed. This is safe because the Step's own
-// block checks the record. A Call would act before any such check.
-func (g *sagaGrain) begin(ctx context.Context) (sagaRecord, error) {
-	if r := g.started; r != nil {
-		g.started = nil
-		return *r, nil
+// begin finds the record from which advance goes on. If the run was just started and begins with a Step, begin saves a read
+// and takes the record that Start has written. This is safe because the Step's own block checks the record. A Call would act
+// before any such check. A tick from before that Start belongs to an earlier run, and does not show that the Start has committed.
+func (d *sagaDriver) begin(ctx context.Context, tick wire.Tick) (err error) {
+	started := d.started
+	d.started = nil
+
+	if started == nil || tick.Due.Before(d.startedAt) {
+		d.seen, err = AtomicValue(ctx, d.sagaGrain, d.run.Read)
+		return err
 	}
-	return AtomicValue(ctx, g, g.run.Read)
+
+	d.seen = *started
+	if cause := wire.CauseOf(ctx); cause != nil {
+		d.position = cause.Position()
+	}
+
+	return nil
 }
 
 // longestCallCheck bounds the time between two calls of checkRunningCall.
@@ -102,8 +111,11 @@ func (g *sagaGrain) checkRunningCall(ctx context.Context) (bool, error) {
 // sagaDriver is the state of one call of advance.
 type sagaDriver struct {
 	*sagaGrain
-	seen sagaRecord // as the last block has committed it, or as begin has returned it
+	seen sagaRecord // as the last block has committed it, or as begin has found it
 	idle bool       // that block has found nothing due, and has set the reminder if the run needs one
+	// position is a position of ledger 0 that covers the commit of seen, or 0 if none is known. It is the wire.Cause of the next
+	// try, which therefore sees the writes of the run's Start, its signals, its children and its earlier steps.
+	position uint64
 	// triedMove says that this turn has tried to move the run.
 	triedMove bool
 	lead      time.Duration // for the next limiter.Request
@@ -174,12 +186,13 @@ func (d *sagaDriver) next(ctx context.Context) error {
 // and then apply, which changes the record. work may be nil, or both. If nothing is due afterwards, the block sets the
 // reminder. After a commit, change updates d.seen and d.idle.
 func (d *sagaDriver) change(ctx context.Context, work func(context.Context) error, apply func(*sagaRecord, time.Time) error) error {
-	var idle bool
+	var idle, applied bool
 	r, err := AtomicValue(ctx, d.sagaGrain, func(ctx context.Context) (r sagaRecord, err error) {
 		if r, err = d.run.Read(ctx); err != nil {
 			return r, err
 		}
-		if apply != nil && r.isAt(&d.seen) {
+		applied = apply != nil && r.isAt(&d.seen)
+		if applied {
 			if r, err = d.applyChange(ctx, r, work, apply); err != nil {
 				return r, err
 			}
@@ -192,10 +205,29 @@ func (d *sagaDriver) change(ctx context.Context, work func(context.Context) erro
 		}
 		return r, err
 	})
-	if err == nil {
-		d.seen, d.idle = r, idle
+	if err != nil {
+		return err
 	}
-	return err
+
+	// Only a block that has changed the record surely has an entry in the log, after all that it has read.
+	d.position = 0
+	if applied && !r.isAt(&d.seen) {
+		d.position = commitPosition(d.sagaGrain)
+	}
+	d.seen = r
+	d.idle = idle
+
+	return nil
+}
+
+// commitPosition returns a position of ledger 0 that covers the last commit of a grain and all commits before it, or 0.
+func commitPosition(g *sagaGrain) uint64 {
+	silo, ok := wire.Of(g).(interface{ CommitPosition() uint64 })
+	if !ok {
+		return 0
+	}
+
+	return silo.CommitPosition()
 }
 
 // applyChange is the part of change that calls work and apply, and stores the record.
@@ -449,8 +481,8 @@ func (d *sagaDriver) action(s *sagaStep) sagaAction {
 	return s.do
 }
 
-// tryContext returns the context for an action: with the values of the run's Start, the idempotency key, the Try and the
-// dependencies.
+// tryContext returns the context for an action: with the values of the run's Start, the idempotency key, the cause, the Try and
+// the dependencies.
 func (d *sagaDriver) tryContext(ctx context.Context, s *sagaStep) context.Context {
 	t := Try{Saga: d.program.name, Run: d.GrainID().Key(), Step: s.name, Key: d.seen.keyOf(s.name), Failed: d.seen.Tries, Round: int(s.roundIn(&d.seen))}
 	key := t.Key
@@ -463,7 +495,8 @@ func (d *sagaDriver) tryContext(ctx context.Context, s *sagaStep) context.Contex
 	if d.program.dependencies != nil {
 		ctx = context.WithValue(ctx, dependenciesKey{}, d.program.dependencies)
 	}
-	return context.WithValue(withCallKey(ctx, d.seen.Values, key), tryKey{}, t)
+	ctx = wire.WithCause(withCallKey(ctx, d.seen.Values, key), d.position)
+	return context.WithValue(ctx, tryKey{}, t)
 }
 
 // withCallKey sets the value that grains.CallKey reads.

@@ -33,6 +33,7 @@ type sagaGrain struct {
 	end         *sagaEnd      // nil until a Wait needs it
 	calling     *runningCall  // the call that is under way, or nil
 	started     *sagaRecord   // what Start has just written, or nil: see begin
+	startedAt   time.Time     // when Start wrote it
 }
 
 // sagaEnd is how advance tells the turns that serve Wait that the run has finished.
@@ -147,14 +148,14 @@ func (op sagaOp) reminder() *wire.Method[wire.Tick, struct{}] {
 			Append: func(b []byte, _ wire.Tick) []byte { return b },
 			Decode: func([]byte) (wire.Tick, error) { return wire.Tick{}, nil },
 		},
-		Do: func(ctx context.Context, impl any, _ wire.Tick) (struct{}, error) {
+		Do: func(ctx context.Context, impl any, tick wire.Tick) (struct{}, error) {
 			switch {
 			case inPage: // A page hosts no run, so it need not contain the driver.
 				return struct{}{}, wire.ErrUnsupported
 			case op == opAdmit:
 				return struct{}{}, impl.(*sagaGrain).admit(ctx)
 			}
-			return struct{}{}, impl.(*sagaGrain).advance(ctx)
+			return struct{}{}, impl.(*sagaGrain).advance(ctx, tick)
 		},
 	}
 }
@@ -232,6 +233,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 		if at, ok := r.next(); ok && op == opStart && g.calling == nil { // no Call has to be cancelled and nobody waits, so wake only when a step is due
 			if r.Begun && sortOf(r.Step) == blockStep {
 				g.started = &r
+				g.startedAt = now
 			}
 			return sagaReply{}, g.remind(ctx, later(at, now))
 		}

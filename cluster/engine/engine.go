@@ -229,9 +229,9 @@ func (d *Door) Close() {
 	d.sharedCopies().Close(why)
 }
 
-// Copies is for copies.Of. It returns nil while the door refuses reads.
-func (d *Door) Copies(context.Context) *copies.Set {
-	if _, err := d.enter(); err != nil {
+// Copies is for copies.Of. It returns nil while the door refuses reads, and for background work, whose cause a shared copy may lack.
+func (d *Door) Copies(ctx context.Context) *copies.Set {
+	if _, err := d.enter(); err != nil || wire.CauseOf(ctx) != nil {
 		return nil
 	}
 	return d.sharedCopies()

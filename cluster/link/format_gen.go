@@ -1235,6 +1235,8 @@ func putCallRequest(b []byte, v *CallRequest) []byte {
 		b = append(b, 0xea, 0x01, 0)
 		b = wire.Sealed(putClaims(b, v.Claims), len(b))
 	}
+	b = wire.AppendBool(b, 32, v.Caused)
+	b = wire.AppendUint(b, 33, uint64(v.CausePosition))
 	if v.inBlock() {
 		b = wire.AppendString(b, 35, string(v.ChangesAt))
 	}
@@ -1460,6 +1462,18 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 			var x wire.Claims
 			err = takeClaims(raw, &x)
 			v.Claims = new(x)
+		case 32:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Caused = bool(raw)
+		case 33:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.CausePosition = uint64(raw)
 		case 35:
 			var x string
 			x, err = nameOf(f)

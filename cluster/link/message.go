@@ -57,6 +57,9 @@ type CallRequest struct {
 	Values *wire.Values `pb:"15,once,put=.Append,get=wire.DecodeValues,type=wire.Values"`
 	// Claims are those of the origin in Values, nil for none. Only silos are believed.
 	Claims *wire.Claims `pb:"29,once"`
+	// Caused says that Values have a wire.Cause, and CausePosition is its position. Only silos are believed.
+	Caused        bool   `pb:"32"`
+	CausePosition uint64 `pb:"33"`
 	// OneWay says that the caller wants to know that the call was taken in, and no more.
 	OneWay bool `pb:"17"`
 	// Of is the interface as the caller knows it, but for its Kind; zero where that is not known.

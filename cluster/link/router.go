@@ -229,6 +229,10 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 		req.ChangesTicket = c.changes.ticket
 	}
 	req.Claims = req.Values.Claims()
+	if cause := req.Values.Cause(); cause != nil {
+		req.Caused = true
+		req.CausePosition = cause.Position()
+	}
 	if c.For != nil {
 		req.Forwarded, req.Origin, req.Principal, req.Claims = true, OriginClient, c.For.Principal, c.For.Claims
 		req.Values = req.Values.FromSession(wire.Origin{Principal: c.For.Principal, Client: true, Session: true, Direct: true}, c.For.Written)

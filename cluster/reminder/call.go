@@ -100,7 +100,7 @@ func (s *Service) isOutage(e *entry, err error, before *view.Table) bool {
 // deliver calls the method of a reminder.
 func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	h := s.method(e)
-	try := wire.Background{Timeout: wire.LimitsOf(h).Timeout}
+	try := wire.Background{Timeout: wire.LimitsOf(h).Timeout, Position: s.source.causePosition()}
 	if !s.isEvent(e) && !e.isSaga() { // else the host need not check that the work is wanted: nobody withdraws an event, and a saga checks its own record
 		try.Keeper, try.ID = e.grain, e.ID
 	}
@@ -256,7 +256,7 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 		kept, err := r.keeps(ctx, e.grain, e.ID)
 		return kept && !s.Finished(e.grain, e.ID), err
 	}
-	pos, err := s.position(ctx)
+	pos, err := s.Blocks.SharedPosition(ctx)
 	if err != nil || pos == 0 { // the leader of an old format tells no position
 		return false, err
 	}

@@ -130,7 +130,7 @@ func (s *Service) catchUp(ctx context.Context) error {
 	if r, is := s.source.(*remote); is {
 		return r.catchUp(ctx)
 	}
-	pos, err := s.position(ctx)
+	pos, err := s.Blocks.SharedPosition(ctx)
 	if err != nil {
 		return err
 	}

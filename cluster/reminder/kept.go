@@ -3,7 +3,6 @@ package reminder
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/deadletter"
@@ -35,7 +34,7 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	if wants == nil {
 		key, wants = remindersOf(b.Keeper), func(value []byte) bool { return has(value, b.ID) }
 	}
-	pos, err := s.position(ctx)
+	pos, err := s.Blocks.SharedPosition(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -86,56 +85,4 @@ func has(value []byte, id uint64) (found bool) {
 		})
 	})
 	return found || err != nil // what cannot be read is not gone
-}
-
-// positions asks the leader of ledger 0 for its position. Callers that come while a request is under way share the next
-// request.
-type positions struct {
-	mu     sync.Mutex
-	next   *question // has not been sent
-	asking bool
-}
-
-// question is one such request. pos and err are set when done is closed.
-type question struct {
-	done chan struct{}
-	pos  uint64
-	err  error
-}
-
-// position returns a position of the ledger that is not before anything that was committed before the call.
-func (s *Service) position(ctx context.Context) (uint64, error) {
-	p := &s.positions
-	p.mu.Lock()
-	if p.next == nil {
-		p.next = &question{done: make(chan struct{})}
-	}
-	q := p.next
-	if !p.asking {
-		p.asking = true
-		go s.ask() // it ends when nobody waits, and soon after the service
-	}
-	p.mu.Unlock()
-	select {
-	case <-q.done:
-		return q.pos, q.err
-	case <-ctx.Done():
-		return 0, context.Cause(ctx)
-	}
-}
-
-func (s *Service) ask() {
-	for p := &s.positions; ; {
-		p.mu.Lock()
-		q := p.next
-		p.next, p.asking = nil, q != nil
-		p.mu.Unlock()
-		if q == nil {
-			return
-		}
-		ctx, cancel := context.WithTimeout(s.life, latest)
-		q.pos, q.err = s.Blocks.Position(ctx, 0)
-		cancel()
-		close(q.done)
-	}
 }

@@ -148,6 +148,9 @@ func (r *remote) missed() func(wire.ID) bool {
 	return func(grain wire.ID) bool { return gaps[r.of(grain).number-1] }
 }
 
+// causePosition implements source. Work that another ledger has stored does not say when ledger 0 has decided its transaction.
+func (*remote) causePosition() uint64 { return 0 }
+
 func (r *remote) read(ctx context.Context, l *followedLedger, q link.ReadRequest) (link.ReadReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

@@ -81,7 +81,6 @@ type Service struct {
 	sleepingCalls sleepingCalls
 	warnings      warnings
 	finished      finished
-	positions     positions
 	// What fails of the service's own writes.
 	noting, sweeping wire.Failing
 

@@ -18,6 +18,8 @@ type source interface {
 	prefetch(grains []wire.ID)
 	// missed says which grains were meant by the calls of noteChange with the zero ID, since the last call of missed.
 	missed() func(wire.ID) bool
+	// causePosition returns a position of ledger 0 that covers the commits of all work loaded so far, or 0 if it knows none.
+	causePosition() uint64
 }
 
 // prefetched is how many grains a source hears of at once.
@@ -41,6 +43,8 @@ func (r replica) load(_ context.Context, grain wire.ID) (commit.Attempt, []byte,
 }
 
 func (r replica) list(q commit.ListQuery) (commit.ListPage, error) { return r.List(q) }
+
+func (r replica) causePosition() uint64 { return r.Pos() }
 
 func (replica) prefetch([]wire.ID) {}
 

@@ -44,7 +44,8 @@ func CrossingOf(ctx context.Context) Crossing {
 //
 // Each crossing is recorded in the replicated log before its action runs, so actions wait while there is no majority. An action
 // runs again, with the same [Crossing], if it returned an error, or if its silo lost the key before the success was recorded. Calls
-// and writes through c fail on a silo that has lost the key. The context of an action ends after a minute.
+// and writes through c fail on a silo that has lost the key. The context of an action ends after a minute. The action and the
+// grains that it calls see all writes of the transactions that have led to the crossing.
 //
 // A variable also crosses again after a time below its threshold, unless that time was too short to be noticed. A
 // variable that was never written does not cross, even at a threshold of 0. Counting goes on while actions wait.
@@ -59,7 +60,7 @@ func Invariant[K comparable, H variable.Growing, L Limit[K]](name string, of var
 		fenced := t.engine.(wire.Fenced)
 		return enforce(ctx, fenced, amount, limitOf(threshold, t, k), func(c Crossing) error {
 			c.ID = fmt.Sprintf("%s/%s/%d", escape(name), escape(t.key), c.Number) + c.ID
-			return action(context.WithValue(ctx, crossingKey{}, c), wire.NewCaller(fenced.Caller()), k)
+			return action(context.WithValue(wire.WithCause(ctx, 0), crossingKey{}, c), wire.NewCaller(fenced.Caller()), k)
 		})
 	})
 	r.kind.Acts = true

@@ -18,8 +18,9 @@ import (
 //
 // One run may stand for several changes, and a run may be repeated. So the action, or the grain that it calls, reads the
 // variable and acts on what it finds. All replicas that are up have the change before the action runs. If one is down, the
-// action runs once more when that is back or removed. So the last run sees the change at any level. A new trigger runs once
-// for each variable that was ever written.
+// action runs once more when that is back or removed. So the last run sees the change at any level. If a transaction has
+// made the change, the action and the grains that it calls see all its writes. A new trigger runs once for each variable that
+// was ever written.
 //
 // An action that fails is repeated until it succeeds. Its context ends after a minute, so leave long work to a durable method.
 // Actions wait while the silos have no majority. Calls and writes through c fail on a silo that has lost the key.
@@ -35,7 +36,7 @@ import (
 // and when it gets the key. So it misses no change after a death, a move or a restore.
 func TriggerEach[K comparable, H any](name string, of variable.Family[K, H], action func(ctx context.Context, c grains.Caller, k K) error) Rule {
 	r := ForEach(name, of, func(ctx context.Context, t *Turn, k K) error {
-		return trigger(ctx, t, wire.NewID(of.Name, t.key), func(c grains.Caller) error { return action(ctx, c, k) })
+		return trigger(ctx, t, wire.NewID(of.Name, t.key), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c, k) })
 	})
 	r.kind.Acts = true
 	return r
@@ -44,7 +45,7 @@ func TriggerEach[K comparable, H any](name string, of variable.Family[K, H], act
 // Trigger is [TriggerEach] for a single variable.
 func Trigger[H any](name string, of variable.Var[H], action func(ctx context.Context, c grains.Caller) error) Rule {
 	r := Process(name, func(ctx context.Context, t *Turn) error {
-		return trigger(ctx, t, wire.NewID(of.Name, ""), func(c grains.Caller) error { return action(ctx, c) })
+		return trigger(ctx, t, wire.NewID(of.Name, ""), func(c grains.Caller) error { return action(wire.WithCause(ctx, 0), c) })
 	})
 	r.kind.Acts, r.kind.Watches = true, of.Name
 	return r

@@ -19,13 +19,15 @@ import (
 type Client struct{ Addr, Principal string }
 
 // setOrigin notes who has made a call. Client is nil if a silo has sent it. Only silos are believed, so for a client it
-// clears the calling grain, the chain, the root of an outer call and the background work. It also makes the client the
+// clears the calling grain, the chain, the root of an outer call, the background work and the cause. It also makes the client the
 // coordinator of its block, and bounds the block's timestamp, which decides who wounds whom. A call that a silo has
 // forwarded keeps the origin that this silo gave it.
 func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 	switch {
 	case client != nil:
 		req.By, req.Chain, req.Within, req.Background = view.Grant{}, nil, commit.Attempt{}, nil
+		req.Caused = false
+		req.CausePosition = 0
 		req.Origin, req.Principal, req.Claims = link.OriginClient, client.Principal, nil
 		req.Values = h.clientValues(req.Values, wire.Origin{Principal: client.Principal, Client: true, Direct: true})
 		if !req.Block.IsPlain() {
@@ -41,6 +43,11 @@ func (h *Host) setOrigin(req *link.CallRequest, client *Client) {
 		req.Values = req.Values.From(wire.Origin{Principal: req.Principal, Client: true, Session: true, Direct: true})
 	}
 	req.Values = req.Values.WithClaims(req.Claims)
+
+	// The background work of a silo of release 0.5 names no cause.
+	if req.Caused || req.Background != nil {
+		req.Values = req.Values.WithCause(req.CausePosition)
+	}
 }
 
 // clientValues is sent.From(o). Most clients send no values, and values never change. So the calls of a principal share them.

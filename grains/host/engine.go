@@ -190,6 +190,16 @@ func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome
 	return o, a.afterWait(ctx, err)
 }
 
+// CommitPosition is that of the silo's coordinator, or 0 if it has none. Sagas use it for the wire.Cause of a step.
+func (a *activation) CommitPosition() uint64 {
+	coordinator, ok := a.host.Blocks.(interface{ CommitPosition() uint64 })
+	if !ok {
+		return 0
+	}
+
+	return coordinator.CommitPosition()
+}
+
 // Hosted implements wire.Engine.
 func (a *activation) Hosted(name string) (wire.Kind, bool) { return a.host.Engine.Hosted(name) }
 

@@ -270,7 +270,7 @@ func (s *subscriber[E]) inTurn(f func(context.Context) error) (counts bool, _ er
 			counts = turn.Err() == nil
 			done <- err
 		}()
-		ctx, cancel := context.WithCancelCause(turn)
+		ctx, cancel := context.WithCancelCause(wire.WithCause(turn, 0))
 		defer cancel(nil)
 		defer time.AfterFunc(wire.DefaultTimeout, func() { cancel(errTimedOut) }).Stop()
 		if err = f(ctx); err != nil && context.Cause(ctx) == errTimedOut {

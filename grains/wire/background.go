@@ -46,6 +46,8 @@ type Background struct {
 	Keeper ID
 	ID     uint64
 	Series *Series // may be nil
+	// Position is that of the try's [Cause], or 0 if it is unknown. It travels in the call's Values.
+	Position uint64
 }
 
 // Series lets one try carry further calls of the same method, whose result must be a bool. The grain's silo makes as many of
@@ -94,7 +96,7 @@ type background struct {
 }
 
 func (b background) Call(ctx context.Context, to ID, inv Invocation) error {
-	bounded, cancel := context.WithTimeout(ctx, b.Longest())
+	bounded, cancel := context.WithTimeout(WithCause(ctx, b.Position), b.Longest())
 	defer cancel()
 	var err error
 	returned := RunOrAbandon(bounded, func() {

@@ -58,7 +58,7 @@
 // # Files
 //
 //	contracts      engine.go, place.go, kind.go, grain.go, schema.go
-//	calls          call.go, ref.go, values.go, origin.go, background.go, observer.go
+//	calls          call.go, ref.go, values.go, origin.go, cause.go, background.go, observer.go
 //	errors         errors.go, callerror.go, errortree.go, denial.go
 //	iterators      stream.go (the reader), source.go (the method), streams.go, streamroom.go, await.go
 //	stored state   saved.go, journal.go, expire.go, migrate.go, stores.go

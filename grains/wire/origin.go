@@ -58,8 +58,9 @@ func (v *Values) FromSession(o Origin, w Written) *Values {
 	both := new([2]Values) // one allocation
 	if v != nil {
 		both[0].all, both[0].size = v.all, v.size
+		both[0].cause = v.cause
 	}
-	if o == (Origin{}) && len(both[0].all) == 0 {
+	if o == (Origin{}) && len(both[0].all) == 0 && both[0].cause == nil {
 		return nil
 	}
 	// both[0] is the result. both[1] is used only for a Direct origin, as the Onward values: the same texts and origin, but

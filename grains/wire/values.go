@@ -13,7 +13,7 @@ import (
 
 // Request values are named texts that travel with a call and with all calls that it causes, such as the headers of a trace.
 // They are kept in the context, and applications use them through grains.Value. The same struct carries the request's origin
-// (origin.go) and claims (claims.go). A Values is never changed: each change makes a copy.
+// (origin.go), claims (claims.go) and cause (cause.go). A Values is never changed: each change makes a copy.
 
 // Values are what a request carries beside its arguments: texts by name, and its origin. They do not change.
 type Values struct {
@@ -26,6 +26,7 @@ type Values struct {
 	onward  *Values // set if origin is Direct
 	// No encoding of Values has the claims, so nothing stores them, and no client sends them. Calls carry them in a field of their own.
 	claims *Claims
+	cause  *Cause // likewise
 }
 
 //pb:options decode=decodeValue 1=name 2=text
@@ -98,6 +99,7 @@ func WithValue(ctx context.Context, name, text string) context.Context {
 	next, had := &Values{}, ValuesOf(ctx)
 	if had != nil {
 		next.all, next.size = slices.Clone(had.all), had.size
+		next.cause = had.cause
 	}
 	i, found := next.find(name)
 	if found {

@@ -70,6 +70,7 @@ type Coordinator struct {
 	changed       atomic.Uint64 // the latest position at which a block of this coordinator's has changed a variable
 	decided       atomic.Uint64 // the leader had applied the log up to here when it last answered
 	reached       reached
+	positions     positionRequests
 	serializer    serializer
 
 	mu       sync.Mutex

@@ -29,10 +29,11 @@ const (
 	ProcessInputs Fault = "process-inputs" // a process reads variables without catching up with what it has read before
 	ProcessViews  Fault = "process-views"  // likewise for views
 	ProcessWrites Fault = "process-writes" // replicas take the writes of a silo that has lost the process
+	Cause         Fault = "cause"          // background work reads any replica, even one that lacks the transaction that caused the work
 )
 
 // Simulated lists the faults for which only the simulator has a checker.
-var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites}
+var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause}
 
 // All lists the faults.
 var All = append([]Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order, Turn}, Simulated...)

@@ -51,13 +51,15 @@ func (c *Client) firstZone(v *view.Table, self view.SiloID) string {
 
 // Mutate applies an operation at the first replica that is up and takes it. See Host.Mutate.
 func (c *Client) Mutate(ctx context.Context, id wire.ID, op []byte) error {
-	return retryWhileNew(ctx, func() error { return c.mutate(ctx, id, op, "") })
+	return c.observe(ctx, id, "", 0, func(f freshness) error {
+		return retryWhileNew(ctx, func() error { return c.mutate(ctx, id, op, "", f) })
+	})
 }
 
 // Prepare adds to an operation what it observes at a replica. See Host.Prepare.
 func (c *Client) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64) (prepared []byte, at uint64, err error) {
 	err = retryWhileNew(ctx, func() (err error) {
-		prepared, at, err = c.prepare(ctx, id, op, "", after)
+		prepared, at, err = c.prepare(ctx, id, op, "", after, freshness{})
 		return err
 	})
 	return prepared, at, err
@@ -71,16 +73,18 @@ func (c *Client) Read(ctx context.Context, id wire.ID, use func(wire.Object)) er
 
 // ReadAt is Read for an atomic block. See Host.ReadAt.
 func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
-	err = retryWhileNew(ctx, func() (err error) {
-		at, err = c.read(ctx, id, after, use, "")
-		return err
+	err = c.observe(ctx, id, "", 0, func(f freshness) error {
+		return retryWhileNew(ctx, func() (err error) {
+			at, err = c.read(ctx, id, after, f, use, "")
+			return err
+		})
 	})
 	return at, err
 }
 
 // Keys returns the keys of a family that hold something, sorted. See Host.Keys.
 func (c *Client) Keys(ctx context.Context, family string) ([]string, error) {
-	return c.keys(ctx, family, "", nil)
+	return c.keys(ctx, family, "", 0, nil)
 }
 
 // RemoteHashes returns what Host.Hashes of a silo does.
@@ -96,13 +100,13 @@ func (c *Client) RemoteHashes(ctx context.Context, silo view.SiloID, kind string
 	return hashes, nil
 }
 
-func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.SiloID) error {
+func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.SiloID, f freshness) error {
 	d, err := demandsOf(wire.ConsistencyOf(ctx), id)
 	if err != nil {
 		return err
 	}
 	// false: a write must not go to a second replica if the first may have made it.
-	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, applied: c.recent.of(id), demands: d}, self, false)
+	answer, err := c.atReplica(ctx, request{op: opMutate, kind: id.Kind(), key: id.Key(), body: op, demands: d.with(f)}, self, false)
 	// served notes the stamps in the session. answer.at is set for a global variable, which the ledger has written.
 	if d.served(id, answer.stamps); answer.at > 0 {
 		c.recent.note(id, answer.at)
@@ -110,8 +114,8 @@ func (c *Client) mutate(ctx context.Context, id wire.ID, op []byte, self view.Si
 	return err
 }
 
-func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.SiloID, after uint64) ([]byte, uint64, error) {
-	r, err := c.atReplica(ctx, request{op: opPrepare, kind: id.Kind(), key: id.Key(), body: op, applied: max(after, c.recent.of(id))}, self, true)
+func (c *Client) prepare(ctx context.Context, id wire.ID, op []byte, self view.SiloID, after uint64, f freshness) ([]byte, uint64, error) {
+	r, err := c.atReplica(ctx, request{op: opPrepare, kind: id.Kind(), key: id.Key(), body: op, applied: max(after, c.recent.of(id)), demands: demands{}.with(f)}, self, true)
 	return r.body, r.at, err
 }
 
@@ -151,6 +155,9 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 			continue
 		}
 		answer, err := c.ask(ctx, s.ID, payload)
+		if err == nil && r.op == opRead && answer.at < r.required { // an earlier release serves what it has
+			err = errStaleReplica
+		}
 		errors.As(err, &notCounted)
 		behind = behind || errors.Is(err, wire.ErrBehind)
 		switch {
@@ -161,6 +168,8 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 			return answer, nil
 		case errors.Is(err, wire.ErrSessionLost): // the others say the same
 			return reply{}, err
+		case errors.Is(err, errStaleReplica): // the caller chooses the next replica
+			return reply{}, fmt.Errorf("variable %v at silo %s: %w", id, s.Addr, err)
 		case notExecuted(err), answered(err) && errors.Is(err, wire.ErrNoSuchKind):
 		case answered(err) && r.pages && errors.Is(err, wire.ErrTooLarge): // an older build sends no pages, others do
 		case answered(err) && (r.demands.any() || r.op == opTail) && errors.Is(err, wire.ErrUnsupported): // an older build
@@ -228,11 +237,13 @@ func (c *Client) pages(ctx context.Context, silo view.SiloID, r request, each fu
 			return fmt.Errorf("silo %s: %w", silo, &wire.DecodeFailure{Err: errors.New("a page that does not advance")})
 		}
 		r.key, r.resumed = last, true
+		r.applied = 0 // the first page has waited
 	}
 }
 
-// keys asks all silos that are up for their keys of a family; here, if it is not nil, answers for self.
-func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here func(string) []string) ([]string, error) {
+// keys asks all silos that are up for their keys of a family; here, if it is not nil, answers for self. Each waits a moment
+// for this node's latest commit. A silo that lacks the position cause counts as silent.
+func (c *Client) keys(ctx context.Context, family string, self view.SiloID, cause uint64, here func(request) ([]string, error)) ([]string, error) {
 	k, err := kindOf(c.kinds, family)
 	if err != nil {
 		return nil, err
@@ -248,25 +259,26 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, here
 		errs   []error
 		silent []view.SiloID // they are down, or do not answer
 	)
-	keepers, r := v.Keepers(), request{op: opKeys, kind: family}
+	keepers, r := v.Keepers(), request{op: opKeys, kind: family, applied: c.recent.ofAny(), demands: demands{required: cause}}
 	if k.Global {
 		r.stamps = wire.ConsistencyOf(ctx).Session.RegionStamps()
 	}
 	for _, s := range keepers {
+		isHere := s.ID == self && here != nil
 		switch {
-		case s.ID == self && here != nil:
-			mine := here(family)
-			mu.Lock()
-			keys = merged(keys, mine, strings.Compare)
-			mu.Unlock()
-		case !s.Alive():
+		case !isHere && !s.Alive():
 			mu.Lock()
 			silent = append(silent, s.ID)
 			mu.Unlock()
 		default:
 			asking.Go(func() {
 				var theirs []string
-				err := c.pages(ctx, s.ID, r, func(i item) { theirs = appendDoubling(theirs, i.key) })
+				var err error
+				if isHere {
+					theirs, err = here(r)
+				} else {
+					err = c.pages(ctx, s.ID, r, func(i item) { theirs = appendDoubling(theirs, i.key) })
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {

@@ -29,18 +29,30 @@ type demands struct {
 	grant   view.Grant
 	catchUp wire.Level
 
+	// required is a position of the ledger without which the replica refuses: see freshness.go. Earlier releases ignore it.
+	required uint64
+
 	// These are not sent.
-	of  *wire.Session
-	pin *string // the silo that may have served the request; once it is set, no other is asked
-	now bool    // the read of a global variable does not wait for the region: see Host.Export
+	replica view.SiloID // as in freshness
+	of      *wire.Session
+	pin     *string // the silo that may have served the request; once it is set, no other is asked
+	now     bool    // the read of a global variable does not wait for the region: see Host.Export
 }
 
 func (d demands) any() bool { return d.level != wire.One || d.session || d.once != "" }
 
+// with returns the demands of one attempt.
+func (d demands) with(f freshness) demands {
+	d.required = f.position
+	d.replica = f.replica
+
+	return d
+}
+
 // pinned returns the only silo that may be asked; "": any.
 func (d demands) pinned() view.SiloID {
-	if d.pin == nil {
-		return ""
+	if d.pin == nil || *d.pin == "" {
+		return d.replica
 	}
 	return view.SiloID(*d.pin)
 }
@@ -93,6 +105,9 @@ func (t target) replicas() []view.Member { return t.at.view.Replicas(t.id, t.kin
 // session and the level require, writes, and waits until the level's replicas have the write. It returns the stamps for the
 // session.
 func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]wire.Stamp, error) {
+	if err := h.requirePosition(ctx, t, d.required); err != nil {
+		return nil, err
+	}
 	if d.once != "" {
 		done, err := h.receipts.serve(ctx, d.once)
 		if err != nil {
@@ -137,11 +152,14 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, re
 	if err := h.awaitRegion(ctx, t.kind, t.id, d); err != nil {
 		return nil, 0, err
 	}
+	if err := h.requirePosition(ctx, t, d.required); err != nil {
+		return nil, 0, err
+	}
 	if err := h.awaitOwnCommit(ctx, t.id, after); err != nil {
 		return nil, 0, err
 	}
 	at = h.position.now()
-	if d.validated || after > 0 {
+	if d.validated || after > d.required {
 		if err := h.fetchCommitted(ctx, t); err != nil && d.validated {
 			return nil, at, err
 		} else if err != nil {

@@ -126,6 +126,7 @@
 //
 // position.await waits until the variables show the ledger up to a position. It gives up after half a second, and says whether
 // the position was reached. Client.recent has the positions of this node's latest blocks, so that callers read what those did.
+// Background work requires the position of its wire.Cause. freshness.go finds a replica that has reached either.
 //
 // Parts ask other silos through two Clients: remote, and bulk for large transfers that are not urgent. All operations share
 // the types request and reply (message.go), so a field's meaning depends on the operation. For example, request.applied is a

@@ -55,6 +55,7 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendBool(b, 26, v.stranger)
 	b = wire.AppendBool(b, 27, v.emptied)
 	b = wire.AppendBool(b, 28, v.demands.validated)
+	b = wire.AppendUint(b, 35, uint64(v.demands.required))
 	b = wire.AppendString(b, 40, string(v.demands.grant.Kind))
 	b = wire.AppendUint(b, 41, uint64(v.demands.grant.Slot))
 	b = wire.AppendUint(b, 42, uint64(v.demands.grant.Token))
@@ -251,6 +252,12 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			v.demands.validated = bool(raw)
+		case 35:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.demands.required = uint64(raw)
 		case 40:
 			raw, bad := f.Bytes()
 			if bad != nil {

@@ -32,6 +32,8 @@ type Host struct {
 	placement *placementPointer
 	region    Region // nil without global variables
 
+	leaderPosition func(context.Context) (uint64, error) // see SetLeaderPosition
+
 	table        *table
 	queue        *queue
 	progress     *progress

@@ -75,9 +75,9 @@ type request struct {
 	from        uint64   `pb:"13"`
 	question    []byte   `pb:"14"`       // of opRead: to be answered in place of sending the state
 	items       []item   `pb:"15,roomy"` // of opSinceMany: keys and digests
-	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead, opConsult: the position of the ledger that the replica has applied first
+	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead, opKeys, opConsult: the position of the ledger that the replica has applied first
 
-	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
+	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
 	hash    uint64       `pb:"21"`                 // of opConsult
 	actor   crdt.Actor   `pb:"22"`                 // of opBorrow: who lacks
 	amount  uint64       `pb:"23"`                 // that many rights
@@ -95,6 +95,7 @@ func (r request) append(b []byte) []byte {
 	case r.op == opRead && r.demands.any():
 		r.op = opReadWith
 	}
+	r.applied = max(r.applied, r.required) // earlier releases wait only for this one
 	return putRequest(b, &r)
 }
 
@@ -193,7 +194,7 @@ var refusals = &wire.ErrorTable{Errors: []wire.ErrorEntry{
 	wire.ErrorStruct(2, wire.Codec[*NotCounted]{Append: putNotCounted, Decode: decodeNotCounted}),
 	wire.ErrorStruct(3, wire.Codec[*wire.NotEverywhere]{Append: putNotEverywhere, Decode: decodeNotEverywhere}),
 	wire.Sentinel(4, wire.ErrBehind), wire.Sentinel(5, wire.ErrSessionLost), wire.Sentinel(6, errHopeless),
-	wire.Sentinel(7, errOtherEpoch),
+	wire.Sentinel(7, errOtherEpoch), wire.Sentinel(10, errStaleReplica),
 }}
 
 // errorReply is an error that the other side answered with.

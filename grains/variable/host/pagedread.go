@@ -173,13 +173,15 @@ func (s *pagedReads) read(k *wire.VariableKind, id wire.ID, r request) (reply, e
 // read calls use with a copy of the object at the nearest replica, or has that replica answer the question that ctx carries.
 // The replica must hold the states of the stamps in least. If ctx has a wire.Tail, read waits for novelties instead: see
 // trail.go.
-func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wire.Object), self view.SiloID, least ...wire.Stamp) (at uint64, err error) {
+func (c *Client) read(ctx context.Context, id wire.ID, after uint64, f freshness, use func(wire.Object), self view.SiloID, least ...wire.Stamp) (at uint64, err error) {
 	how := wire.ConsistencyOf(ctx)
 	d, err := demandsOf(how, id)
 	if err != nil {
 		return 0, err
 	}
-	if d.stamps = slices.Concat(d.stamps, least); how.Tail == nil {
+	d = d.with(f)
+	d.stamps = slices.Concat(d.stamps, least)
+	if how.Tail == nil {
 		return c.readState(ctx, id, after, d, use, self)
 	}
 	// A position on a trail is valid at one replica. The pin sends the read of the state to the replica that has named it.
@@ -187,8 +189,9 @@ func (c *Client) read(ctx context.Context, id wire.ID, after uint64, use func(wi
 	return 0, advance(how.Tail, id, func(r request) (reply, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*tailTime)
 		defer cancel()
-		if r.pin = d.pin; r.resumed {
-			r.applied = max(after, c.recent.of(id))
+		r.demands = demands{pin: d.pin}.with(f)
+		if r.resumed {
+			r.applied = after
 		}
 		return c.atReplica(ctx, r, self, true)
 	}, func() error {
@@ -204,7 +207,7 @@ func (c *Client) readState(ctx context.Context, id wire.ID, after uint64, d dema
 	if err != nil {
 		return 0, err
 	}
-	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: max(after, c.recent.of(id)), pages: true, demands: d}
+	r := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: after, pages: true, demands: d}
 	if d.now { // for Host.Export
 		r.op = opReadNow
 	}

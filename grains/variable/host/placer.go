@@ -179,6 +179,15 @@ func (pl *placer) refusal(at *placement, k *wire.VariableKind, id wire.ID) error
 	return &NotCounted{id, pl.cfg.Self}
 }
 
+// chosen is nearest, unless the caller has chosen another replica.
+func (pl *placer) chosen(ctx context.Context, k *wire.VariableKind, id wire.ID, f freshness, here func(*placement) error, elsewhere func() error) error {
+	if f.replica != "" {
+		return elsewhere()
+	}
+
+	return pl.nearest(ctx, k, id, here, elsewhere)
+}
+
 // nearest calls here if this silo is a replica that has caught up. It calls elsewhere if not, or if here did not execute the
 // operation. It tries again while replicas refuse because they are new.
 func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID, here func(*placement) error, elsewhere func() error) error {
@@ -187,9 +196,9 @@ func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID,
 		var refused error
 		if isReplica(at.view, k, id, pl.cfg.Self) {
 			if refused = pl.refusal(at, k, id); refused == nil {
-				// Two refusals are not passed on. After errSilent the other replicas do not answer, and a lost session is
-				// lost there too.
-				if refused = here(at); !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) {
+				// Three refusals are not passed on. After errSilent the other replicas do not answer, and a lost session is
+				// lost there too. After errStaleReplica the caller chooses a replica.
+				if refused = here(at); !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) || errors.Is(refused, errStaleReplica) {
 					return refused
 				}
 			}

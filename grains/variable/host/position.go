@@ -14,7 +14,7 @@ import (
 // Atomic blocks change variables through the ledger, and each replica applies those deltas a little later. This file lets a
 // caller read its own blocks all the same. The caller's node remembers at which position of the ledger it has changed a
 // variable (recentCommits), and sends that with its requests. The replica waits until its variables show that position, but
-// at most for lagTime.
+// at most for lagTime. freshness.go says what the caller does then.
 
 // position says up to which entry of the ledger's log the variables here show the changes of atomic blocks. The ledger's
 // goroutine and the committer advance it, and any goroutine may wait for it.
@@ -105,8 +105,8 @@ func (h *Host) behind(ctx context.Context, id wire.ID, after uint64) error {
 	return fmt.Errorf("variable %v: silo %s has not applied yet what was committed before the atomic block: %w", id, h.cfg.Self, wire.ErrNotExecuted)
 }
 
-// awaitOwnCommit waits for the position at which the caller has changed a variable. After lagTime the silo counts as cut off
-// from the ledger, and serves what it has. If ctx ends sooner, the call must fail, or it would miss the caller's own write.
+// awaitOwnCommit waits for a position that the caller would like to see, but does not require. After lagTime the silo
+// serves what it has. If ctx ends sooner, the call must fail, or it would miss the caller's own write.
 func (h *Host) awaitOwnCommit(ctx context.Context, id wire.ID, pos uint64) error {
 	if h.position.await(ctx, pos) || ctx.Err() == nil {
 		return nil
@@ -121,6 +121,7 @@ type recentCommits struct {
 	any   atomic.Bool
 	mu    sync.Mutex
 	at    map[uint64]committed // by the hash of the name: two with one hash would only wait for each other's blocks
+	last  committed            // of any variable
 	ring  []uint64
 	next  int
 	began time.Time
@@ -150,6 +151,7 @@ func (k *recentCommits) note(variable wire.ID, pos uint64) {
 	}
 	had, ok := k.at[id]
 	k.at[id] = committed{max(had.pos, pos), time.Since(k.began)}
+	k.last = committed{max(k.last.pos, pos), k.at[id].when}
 	switch {
 	case ok:
 	case len(k.ring) < maxRecent:
@@ -174,8 +176,20 @@ func (k *recentCommits) of(id wire.ID) uint64 {
 	return c.pos
 }
 
-// Committed notes that a block has changed a variable, and was committed at a position of the ledger. For this node's next
-// reads and writes of the variable, the replica first waits a moment until it shows that position.
+// ofAny is of for all variables together.
+func (k *recentCommits) ofAny() uint64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	if time.Since(k.began)-k.last.when > recentTime {
+		return 0
+	}
+
+	return k.last.pos
+}
+
+// Committed notes that a block has changed a variable, and was committed at a position of the ledger. This node's next reads
+// and writes of the variable go to a replica that shows that position, if one can be reached.
 func (c *Client) Committed(id wire.ID, pos uint64) { c.recent.note(id, pos) }
 
 // Committed is as that of [Client].

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"errors"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -24,15 +25,29 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 	if err != nil {
 		return 0, err
 	}
+
+	err = h.afterCause(ctx, id, causeOf(ctx), func(cause uint64) error {
+		return h.remote.observe(ctx, id, h.cfg.Self, cause, func(f freshness) (err error) {
+			at, err = h.readOnce(ctx, k, id, after, f, use)
+			return err
+		})
+	})
+
+	return at, err
+}
+
+// readOnce is one attempt of ReadAt.
+func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (at uint64, err error) {
 	how := wire.ConsistencyOf(ctx)
 	d, err := demandsOf(how, id)
 	if err != nil {
 		return 0, err
 	}
-	err = h.placer.nearest(ctx, k, id, func(by *placement) error {
+
+	err = h.placer.chosen(ctx, k, id, f, func(by *placement) error {
 		read := func() (err error) {
 			var stamps []wire.Stamp
-			stamps, at, err = h.readAs(ctx, target{by, k, id}, d, max(after, h.remote.recent.of(id)), func() error { return h.readHere(k, id, use) })
+			stamps, at, err = h.readAs(ctx, target{by, k, id}, d.with(f), after, func() error { return h.readHere(k, id, use) })
 			d.served(id, stamps)
 			return err
 		}
@@ -42,20 +57,22 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 			return read()
 		}
 		return advance(how.Tail, id, func(r request) (reply, error) {
-			r.applied = max(after, h.remote.recent.of(id))
+			r.applied = after
+			r.required = f.position
 			return h.tailAt(ctx, target{by, k, id}, r, func() (reply, error) { return h.trails.tail(ctx, id, r, tailTime) })
 		}, read)
 	}, func() (err error) {
 		t, served := target{h.placement.Load(), k, id}, false
 		if how.Process != nil {
-			at, served, err = h.readForProcess(ctx, t, after, d, use)
+			at, served, err = h.readForProcess(ctx, t, after, d.with(f), use)
 		} else {
-			at, err = h.remote.read(ctx, id, after, use, h.cfg.Self, h.followedStamp(how, id)...)
+			at, err = h.remote.read(ctx, id, after, f, use, h.cfg.Self, h.followedStamp(how, id)...)
 		}
 		if served {
 			return err
 		}
-		if ctx.Err() != nil && h.remote.recent.of(id) > 0 { // the copy here may lack the commit that the replica was waiting for
+		// The copy here may lack the commit that the replica was waiting for.
+		if f.ofCause || errors.Is(err, errStaleReplica) || ctx.Err() != nil && f.position > 0 {
 			return err
 		}
 		// No replica has served the read. No write waits for a follower's copy, not even one at the level All. So the copy will

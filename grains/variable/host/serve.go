@@ -123,6 +123,9 @@ func (h *Host) serve(ctx context.Context, from view.SiloID, r request) (reply, e
 		if err := h.awaitRegion(ctx, k, wire.NewID(r.kind, ""), demands{stamps: r.stamps}); err != nil {
 			return reply{}, err
 		}
+		if err := h.awaitListing(ctx, r); err != nil {
+			return reply{}, err
+		}
 	}
 	if r.op == opKeys || r.op == opHashes {
 		l := keysOf
@@ -199,7 +202,9 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 	case opAdmit:
 		return h.admitHere(ctx, t, r)
 	case opMutate:
-		h.position.await(ctx, r.applied)
+		if r.required == 0 { // else writeAs waits
+			h.position.await(ctx, r.applied)
+		}
 		// A writer that may not read must neither learn a hash nor test a guessed one: see Config.BlindWriters.
 		h.hideHashes(r.stamps)
 		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
@@ -207,6 +212,9 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 			position = h.remote.recent.of(t.id)
 		}
 	case opPrepare:
+		if err := h.requirePosition(ctx, t, r.required); err != nil {
+			return reply{}, err
+		}
 		var prepared []byte
 		if prepared, position, err = h.prepareHere(ctx, t.kind, t.id, r.body, r.applied); err == nil {
 			answer, err = bounded(t.id, prepared, h.cfg.Limit)

@@ -211,7 +211,7 @@ func (h *Host) tailAt(ctx context.Context, t target, r request, serve func() (re
 	if !r.resumed {
 		return serve()
 	}
-	if _, _, err := h.readAs(ctx, t, demands{}, r.applied, h.table.err); err != nil {
+	if _, _, err := h.readAs(ctx, t, demands{required: r.required}, r.applied, h.table.err); err != nil {
 		return reply{}, err
 	}
 	early := h.replicator.notDurable(t.id) // before serve, because they move from there to the trail

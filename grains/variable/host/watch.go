@@ -141,12 +141,34 @@ func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
 		return nil, err
 	}
 
-	keys, err := h.remote.keys(ctx, family, h.cfg.Self, h.lister.keysHere)
+	here := func(r request) ([]string, error) {
+		if err := h.awaitListing(ctx, r); err != nil {
+			return nil, err
+		}
+
+		return h.lister.keysHere(family), nil
+	}
+
+	var keys []string
+	err = h.afterCause(ctx, wire.NewID(family, ""), causeOf(ctx), func(cause uint64) (err error) {
+		keys, err = h.remote.keys(ctx, family, h.cfg.Self, cause, here)
+		return err
+	})
 	if process := wire.ConsistencyOf(ctx).Process; err == nil && process != nil {
 		return h.keysForProcess(ctx, family, keys, process.CatchUp)
 	}
 
 	return keys, err
+}
+
+// awaitListing waits a moment for the commits that a request for keys names. It fails if this silo lacks a required one.
+func (h *Host) awaitListing(ctx context.Context, r request) error {
+	h.position.await(ctx, max(r.applied, r.required))
+	if h.position.now() < r.required {
+		return h.staleError(ctx, wire.NewID(r.kind, ""))
+	}
+
+	return nil
 }
 
 // RemoteHashes returns what Hashes of another silo does.

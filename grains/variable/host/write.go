@@ -26,24 +26,31 @@ func (h *Host) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 	if err != nil {
 		return err
 	}
+
+	return h.afterCause(ctx, id, causeOfWrite(ctx, k, op), func(cause uint64) error {
+		return h.remote.observe(ctx, id, h.cfg.Self, cause, func(f freshness) error { return h.attemptWrite(ctx, k, id, op, f) })
+	})
+}
+
+// attemptWrite is one attempt of Mutate.
+func (h *Host) attemptWrite(ctx context.Context, k *wire.VariableKind, id wire.ID, op []byte, f freshness) error {
 	d, err := demandsOf(wire.ConsistencyOf(ctx), id)
 	if err != nil {
 		return err
 	}
 	here := func(at *placement) error {
-		h.position.await(ctx, h.remote.recent.of(id))
-		stamps, err := h.writeAs(ctx, target{at, k, id}, d, op)
+		stamps, err := h.writeAs(ctx, target{at, k, id}, d.with(f), op)
 		if d.served(id, stamps); !notExecuted(err) {
 			d.reached(h.cfg.Self)
 		}
 		return err
 	}
-	elsewhere := func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self) }
+	elsewhere := func() error { return h.remote.mutate(ctx, id, op, h.cfg.Self, f) }
 	// The repetition of a write with an id must go to the silo that may have made it, because only that silo has its
 	// receipt. d.reached has pinned the write to that silo.
 	switch at := h.placement.Load(); {
 	case !d.again:
-		return h.placer.nearest(ctx, k, id, here, elsewhere)
+		return h.placer.chosen(ctx, k, id, f, here, elsewhere)
 	case d.pinned() == h.cfg.Self && at.view != nil:
 		return here(at)
 	}
@@ -58,12 +65,27 @@ func (h *Host) Prepare(ctx context.Context, id wire.ID, op []byte, after uint64)
 	if err != nil {
 		return nil, 0, err
 	}
-	err = h.placer.nearest(ctx, k, id,
-		func(*placement) (err error) {
+
+	attempt := func(f freshness) error {
+		here := func(by *placement) (err error) {
+			if err := h.requirePosition(ctx, target{by, k, id}, f.position); err != nil {
+				return err
+			}
+
 			prepared, at, err = h.prepareHere(ctx, k, id, op, max(after, h.remote.recent.of(id)))
 			return err
-		},
-		func() (err error) { prepared, at, err = h.remote.prepare(ctx, id, op, h.cfg.Self, after); return err })
+		}
+		elsewhere := func() (err error) {
+			prepared, at, err = h.remote.prepare(ctx, id, op, h.cfg.Self, after, f)
+			return err
+		}
+
+		return h.placer.chosen(ctx, k, id, f, here, elsewhere)
+	}
+	err = h.afterCause(ctx, id, causeOfWrite(ctx, k, op), func(cause uint64) error {
+		return h.remote.atFreshReplica(ctx, id, h.cfg.Self, freshness{position: cause}, attempt)
+	})
+
 	return prepared, at, err
 }
 

@@ -96,6 +96,7 @@ func Open(c Config) (*Hosts, error) {
 	s.finishing, s.cutOff = context.WithCancel(s.Life.Context())
 	s.Streams.Pin, s.Streams.LostSilo = s.pins.add, s.lostSilo
 	s.openGrains()
+	s.Variables.SetLeaderPosition(s.Blocks.SharedPosition)
 	s.Regions = regions.Open(regions.Config{
 		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,
 		Ledgers: s.Ledgers, Leaders: s.Leaders, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,

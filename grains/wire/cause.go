@@ -1,0 +1,60 @@
+package wire
+
+import (
+	"context"
+	"sync/atomic"
+)
+
+// Cause stands for the transaction that has caused some background work. It travels in the Values of each call that the work
+// makes, and replicas of variables serve those calls only once they have applied that transaction.
+//
+// A Cause is a position of ledger 0, which orders all transactions that write variables. Any position after the commit will do,
+// so each attempt takes a new one, and none is ever stored. If the silo that starts the attempt knows no such position, it is
+// unknown at first. The first use of a variable then asks the ledger's leader, so work that uses none pays nothing.
+type Cause struct{ position atomic.Uint64 }
+
+// Position returns the position, or 0 while it is unknown.
+func (c *Cause) Position() uint64 { return c.position.Load() }
+
+// Resolve sets the position to one that the leader has reported since the work began.
+func (c *Cause) Resolve(position uint64) { c.position.Store(position) }
+
+// CauseOf returns the cause of the background work that ctx serves, or nil.
+func CauseOf(ctx context.Context) *Cause { return ValuesOf(ctx).Cause() }
+
+// WithCause returns the context for one attempt of background work. The transaction that has caused the work must have
+// committed. position is not before that commit, or 0 if it is unknown.
+func WithCause(ctx context.Context, position uint64) context.Context {
+	return context.WithValue(ctx, ValuesKey{}, ValuesOf(ctx).WithCause(position))
+}
+
+// Cause returns the cause that the values carry, or nil. v may be nil.
+func (v *Values) Cause() *Cause {
+	if v == nil {
+		return nil
+	}
+
+	return v.cause
+}
+
+// WithCause returns the values with a new Cause, which their Onward values share. v may be nil.
+func (v *Values) WithCause(position uint64) *Values {
+	next := new(struct { // one allocation
+		values, onward Values
+		cause          Cause
+	})
+	next.cause.Resolve(position)
+
+	if v != nil {
+		next.values = *v
+	}
+	next.values.cause = &next.cause
+
+	if next.values.onward != nil {
+		next.onward = *v.onward
+		next.onward.cause = &next.cause
+		next.values.onward = &next.onward
+	}
+
+	return &next.values
+}
