@@ -33,6 +33,8 @@ var steering = map[faults.Fault]struct{ draws, checkers string }{
 	faults.ProcessInputs: {"inflation=1 crash=1 partition=1 slow-link=1 seconds=15 gap-ms=2000 latency-us=10000", "inflation"},
 	faults.ProcessViews:  {"inflation=1 crash=1 partition=1 slow-link=1 seconds=15 gap-ms=2000 latency-us=10000", "inflation"},
 	faults.ProcessWrites: {"inflation=1 silos=5 pause=1 seconds=15 gap-ms=2000 latency-us=10000", "late-outputs"},
+	faults.Cause:         {"causes=1 silos=5 one-way=1 slow-link=1 latency-us=2000 sync-us=5000", "causes"},
+	faults.OwnCommit:     {"transactions=1 sales=1 caller-begins=1 short-deadlines=0 cut=1 one-way=1 seconds=15 gap-ms=2000", "variable-reads"},
 }
 
 // testCheckers switches each safety check off in turn, or only that of --without, and searches until a seed fails.

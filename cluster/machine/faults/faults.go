@@ -30,10 +30,11 @@ const (
 	ProcessViews  Fault = "process-views"  // likewise for views
 	ProcessWrites Fault = "process-writes" // replicas take the writes of a silo that has lost the process
 	Cause         Fault = "cause"          // background work reads any replica, even one that lacks the transaction that caused the work
+	OwnCommit     Fault = "own-commit"     // a node whose nearest replica lacks its commit tries no other
 )
 
 // Simulated lists the faults for which only the simulator has a checker.
-var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause}
+var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit}
 
 // All lists the faults.
 var All = append([]Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order, Turn}, Simulated...)

@@ -56,7 +56,7 @@ func (c *Client) observe(ctx context.Context, id wire.ID, self view.SiloID, caus
 // atFreshReplica calls attempt for the nearest replica. If that is stale, it calls it again for one that is not.
 func (c *Client) atFreshReplica(ctx context.Context, id wire.ID, self view.SiloID, f freshness, attempt func(freshness) error) error {
 	stale := attempt(f)
-	if !errors.Is(stale, errStaleReplica) {
+	if !errors.Is(stale, errStaleReplica) || faults.Is(faults.OwnCommit) && !f.ofCause {
 		return stale
 	}
 

@@ -87,7 +87,7 @@ const oldAge = 65
 var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "inflation", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
-	"workflows", "holds", "accounts", "write-once", "write-once",
+	"workflows", "holds", "accounts", "write-once", "write-once", "causes",
 }
 
 // Faults are the names of all kinds of fault.

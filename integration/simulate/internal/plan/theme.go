@@ -60,7 +60,7 @@ var themes = map[string]theme{
 
 	// Background work moves to silos whose logs lag behind the commits that have caused it.
 	"background": {
-		workloads: []string{"transactions", "background", "messages", "sagas"},
+		workloads: []string{"transactions", "background", "messages", "sagas", "causes"},
 		faults:    []string{"stop", "drain", "crash", "crash-leader", "one-way", "slow-link", "stall-disk"},
 		settings: map[string][]int{
 			"silos": {3, 4, 5}, "ledgers": {0, 0, 2}, "sales": {1}, "deferred": {1}, "point-ms": {300, 2000}, "gap-ms": {700, 2000},

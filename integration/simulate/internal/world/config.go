@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/internal/causes"
 	club1 "github.com/martinelli-go/martinelli/integration/internal/club/v1"
 	club2 "github.com/martinelli-go/martinelli/integration/internal/club/v2"
 	"github.com/martinelli-go/martinelli/integration/internal/register"
@@ -96,6 +97,9 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 	}
 	if w.plan.On("inflation") {
 		all = append(all, w.inflation.kinds()...)
+	}
+	if w.plan.On("causes") {
+		all = append(all, causes.Grains()...)
 	}
 	if catalog != nil {
 		all = append(all, catalog.kinds()...)

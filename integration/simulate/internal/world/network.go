@@ -17,6 +17,8 @@ type network struct {
 	extra     map[link]time.Duration
 	heldUntil map[link]time.Time
 	lasting   map[string]int // how many overlapping faults have cut a link or paused a node
+
+	disturbedAt map[string]time.Time // see disturb
 }
 
 // link is one direction between two addresses.
@@ -40,6 +42,7 @@ func (n *network) slow(l link, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.extra[l] += d
+	n.disturb(pairName(l.from, l.to))
 }
 
 // holdBack delivers what is sent over a link within the next d only afterwards.
@@ -54,12 +57,13 @@ func (n *network) track(name string, change int) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lasting[name] += change
+	n.disturb(name)
 	return n.lasting[name]
 }
 
 // cut loses all messages between two addresses, and breaks their connections when it heals.
 func (n *network) cut(a, b string) (heal func()) {
-	name := min(a, b) + " " + max(a, b)
+	name := pairName(a, b)
 	n.track(name, 1)
 	n.Cut(a, b)
 	return func() {
@@ -150,6 +154,7 @@ func (f fault) reset() {
 	for range 20 {
 		from, to := pick(pick(nodes...).addr, clientAddr), pick(nodes...).addr
 		if from != to && f.hold(upTo(50*time.Millisecond)) {
+			f.site.network.noteBreak(pairName(from, to))
 			f.site.network.Messages.Reset(from, to)
 		}
 	}

@@ -120,6 +120,7 @@ func (n *node) runProcess() order {
 	o := n.awaitEnd(p, started)
 	n.w.note("* %s %s", n.addr, o.how)
 	n.serving.Store(nil)
+	n.site.network.noteBreak(n.addr)
 	err := n.w.within("the end of "+n.addr, o.timeout, func(ctx context.Context) error {
 		n.strike(p, o.how)
 		cancelStart()
@@ -151,6 +152,7 @@ func (n *node) awaitEnd(p *process, started <-chan error) order {
 			p.login = n.w.newLogin(p.silo)
 			n.w.builds.Store(p.Caller, p.build)
 			n.servedWith = p.build
+			n.site.network.noteBreak(n.addr)
 			n.serving.Store(p)
 			n.w.note("* %s serves", n.addr)
 		}

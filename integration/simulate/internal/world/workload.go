@@ -38,6 +38,7 @@ var workloads = map[string]func(*world) workload{
 	"sagas":        startSagas,
 	"workflows":    startWorkflows,
 	"background":   startBackground,
+	"causes":       startCauses,
 	"messages":     startMessages,
 	"devices":      startDevices,
 	"holds":        startHolds,

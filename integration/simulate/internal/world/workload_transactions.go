@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -91,7 +92,7 @@ func (l *transactions) write() {
 	l.finish(t.operation, at.name, err)
 	l.made.add(t)
 	if way == "caller-begins" && t.Sale && t.hasReceipt() {
-		l.readOwnSale(at, t)
+		l.readOwnCommit(at, t.operation, func(c grains.Caller) *variable.SetHandle[int64] { return app.Sales.At(c, t.Steps[0].Key) })
 	}
 	if key := t.Steps[0].Key; oneIn(40) {
 		l.do(l.begin("deactivate %s", key), func(ctx context.Context, c grains.Caller) error { return app.GetAccount(c, key).Deactivate(ctx) })
@@ -114,20 +115,6 @@ func (t *transaction) run(ctx context.Context, c grains.Caller, way string) (err
 		t.receipt = &receipt
 	}
 	return err
-}
-
-// readOwnSale checks that the node that has committed a transaction reads its writes at once. Only a read that has waited
-// half a second for them may show the older value.
-func (l *transactions) readOwnSale(at *place, t *transaction) {
-	began := time.Now()
-	var shown bool
-	o := l.begin("read-sale %d", t.id)
-	if l.doAt(at, o, func(ctx context.Context, c grains.Caller) (err error) {
-		shown, err = app.Sales.At(c, t.Steps[0].Key).Contains(ctx, t.id)
-		return err
-	}) && !shown && time.Since(began) < 500*time.Millisecond {
-		l.fail("variable-reads", "%v, but it lacks %v", o, t.operation)
-	}
 }
 
 // retry repeats a call in doubt, perhaps after its silo has shut down.
