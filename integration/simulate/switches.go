@@ -16,7 +16,8 @@ import (
 const switchSeeds = 300
 
 // plainCluster turns off the draws that cost time, and that no safety check needs.
-const plainCluster = "theme=none workloads=0 faults=0 silos=3 ledgers=0 stretch=1 permanent=0 age-s=0 snapshot-kb=0 short-timeouts=0 point-ms=0"
+const plainCluster = "theme=none workloads=0 faults=0 silos=3 ledgers=0 stretch=1 permanent=0 " +
+	"age-s=0 snapshot-kb=0 short-timeouts=0 point-ms=0 lag-ms=0"
 
 // steering has, for each safety check, the draws that need it, and the checkers that may notice its lack.
 var steering = map[faults.Fault]struct{ draws, checkers string }{

@@ -47,6 +47,7 @@ var Settings = map[string][]int{
 	"preempt":    {0, 20, 200, 2000},    // a goroutine yields at one in this many allocations and channel operations
 	"preempt-ms": {0, 0, 0, 1, 30, 100}, // some of those that yield also sleep
 	"point-ms":   {0, 0, 20, 300, 2000}, // pauses at some calls of faults.Pause
+	"lag-ms":     {0, 0, 0, 300, 2000},  // pauses before a silo applies an entry of a ledger or of the membership log
 
 	// The load.
 	"keys":            {2, 4, 8},

@@ -26,7 +26,7 @@ var themes = map[string]theme{
 		faults:    []string{"stop", "stop", "drain", "join", "crash", "pause", "partition", "slow-link"},
 		settings: map[string][]int{
 			"silos": {3, 3, 4, 5}, "views": {1}, "processes": {1}, "balance-ms": {0, 500},
-			"lease-ms": {1500}, "silence-ms": {600}, "gap-ms": {700, 2000},
+			"lease-ms": {1500}, "silence-ms": {600}, "lag-ms": {0, 300, 2000}, "gap-ms": {700, 2000},
 		},
 	},
 
@@ -36,7 +36,7 @@ var themes = map[string]theme{
 		faults:    []string{"stop", "drain", "drain", "join", "crash", "partition", "one-way", "slow-link", "stall-disk"},
 		settings: map[string][]int{
 			"silos": {4, 4, 5, 6}, "replica-counts": {1}, "age-s": {0, oldAge, oldAge},
-			"lease-ms": {0, 1500}, "silence-ms": {0, 600}, "gap-ms": {700, 2000},
+			"lease-ms": {0, 1500}, "silence-ms": {0, 600}, "lag-ms": {0, 2000, 2000}, "gap-ms": {700, 2000},
 		},
 	},
 
@@ -45,7 +45,8 @@ var themes = map[string]theme{
 		workloads: []string{"write-once"},
 		faults:    []string{"remove", "remove", "remove", "join"},
 		settings: map[string][]int{
-			"silos": {4, 5, 6}, "replica-counts": {0, 1, 1}, "age-s": {0, oldAge, oldAge}, "gap-ms": {700, 2000},
+			"silos": {3, 3, 4, 5}, "replica-counts": {0, 1, 1, 1}, "age-s": {0, oldAge, oldAge},
+			"lag-ms": {0, 300, 2000}, "gap-ms": {700, 2000},
 		},
 	},
 
@@ -63,7 +64,7 @@ var themes = map[string]theme{
 		workloads: []string{"transactions", "background", "messages", "sagas", "causes"},
 		faults:    []string{"stop", "drain", "crash", "crash-leader", "one-way", "slow-link", "stall-disk"},
 		settings: map[string][]int{
-			"silos": {3, 4, 5}, "ledgers": {0, 0, 2}, "sales": {1}, "deferred": {1}, "point-ms": {300, 2000}, "gap-ms": {700, 2000},
+			"silos": {3, 4, 5}, "ledgers": {0, 0, 2}, "sales": {1}, "deferred": {1}, "lag-ms": {300, 2000}, "gap-ms": {700, 2000},
 		},
 	},
 }

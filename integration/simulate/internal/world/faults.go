@@ -137,6 +137,7 @@ func (f fault) remove() {
 		}
 		return err
 	})
+	f.hold(upTo(3 * time.Second)) // Until its removal, a voter may remain a replica of variables.
 	f.a.remove()
 	f.count("a silo is taken away")
 }

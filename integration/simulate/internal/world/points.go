@@ -2,6 +2,7 @@ package world
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ type points struct {
 	mu           sync.Mutex
 	reached      map[string]int
 	longestPause time.Duration // zero outside of the faults
+	longestLag   time.Duration // likewise
 	pausing      map[string]*pausingPoint
 }
 
@@ -27,6 +29,9 @@ type pausingPoint struct {
 // longestRest bounds the time after a pause in which the same point does not pause again. So a rare point pauses at every other
 // visit, and a frequent one does not stop all work.
 const longestRest = 3 * time.Second
+
+// lagPoints come before each entry of a log. A pause there lets one log of a silo fall behind its other logs, and behind other silos.
+var lagPoints = []string{"ledgers/entry-applied", "membership/entry-applied"}
 
 func newPoints(favoured string) *points {
 	return &points{favoured: favoured, reached: map[string]int{}, pausing: map[string]*pausingPoint{}}
@@ -42,11 +47,12 @@ func (w *world) watchPoints() {
 	})
 }
 
-// pauseUpTo sets the longest pause. Zero turns pauses off.
-func (p *points) pauseUpTo(longest time.Duration) {
+// pauseUpTo sets the longest pause, and the longest at lagPoints. With two zeros, nothing pauses.
+func (p *points) pauseUpTo(longestPause, longestLag time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.longestPause = longest
+	p.longestPause = longestPause
+	p.longestLag = longestLag
 }
 
 // visit counts that a point was reached, and returns how long it pauses. A run enables one point in four.
@@ -55,20 +61,26 @@ func (p *points) visit(name string, mayDelay bool) time.Duration {
 	defer p.mu.Unlock()
 
 	p.reached[name]++
-	if !mayDelay || p.longestPause == 0 {
+
+	longest := p.longestPause
+	lags := p.longestLag > 0 && slices.Contains(lagPoints, name)
+	if lags {
+		longest = p.longestLag
+	}
+	if !mayDelay || longest == 0 {
 		return 0
 	}
 
 	point := p.pausing[name]
 	if point == nil {
-		point = &pausingPoint{enabled: name == p.favoured || oneIn(4)}
+		point = &pausingPoint{enabled: lags || name == p.favoured || oneIn(4)}
 		p.pausing[name] = point
 	}
 	if !point.enabled || time.Now().Before(point.restsUntil) || oneIn(2) {
 		return 0
 	}
 
-	pause := upTo(p.longestPause)
+	pause := upTo(longest)
 	point.restsUntil = time.Now().Add(pause + upTo(longestRest))
 	return pause
 }

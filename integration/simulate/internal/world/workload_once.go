@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
@@ -44,7 +45,7 @@ func startWriteOnce(w *world) workload {
 	}
 
 	w.repeat(2, 300*time.Millisecond, l.writeVariable)
-	w.repeat(2, 400*time.Millisecond, l.writeInTransaction)
+	w.repeat(1, 200*time.Millisecond, func() { w.work.Go(l.writeInTransaction) })
 	w.repeat(1, 500*time.Millisecond, l.writeState)
 
 	return workload{check: l.check, checkRestored: l.checkRestored}
@@ -110,6 +111,9 @@ func (l *writeOnce) writeInTransaction() {
 					return err
 				}
 			}
+
+			// A set needs a replica when it is written. The replicas may leave or change before the commit.
+			backoff.Sleep(ctx, upTo(pick(0, time.Second, 2*time.Second)))
 			return nil
 		})
 	})

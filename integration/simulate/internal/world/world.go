@@ -60,6 +60,7 @@ func Simulate(t *testing.T, run plan.Run) {
 	if !replay.Exact() { // Go's own runtime stops the clock while a goroutine waits for a mutex, so no disk or point can take time.
 		drawn["sync-us"], drawn["stall-disk"], drawn["crash-at-file"] = 0, 0, 0
 		drawn["point-ms"] = 0
+		drawn["lag-ms"] = 0
 	}
 	replay.Test(t, run.Seed+run.Schedule<<40, func(*testing.T) {
 		require.NoError(t, os.Chdir(os.TempDir()))
@@ -112,11 +113,11 @@ func (w *world) run() {
 
 	w.note("=== workloads and faults begin")
 	replay.Preempt(w.plan.Value("preempt"), w.millis("preempt-ms"))
-	w.points.pauseUpTo(w.millis("point-ms"))
+	w.points.pauseUpTo(w.millis("point-ms"), w.millis("lag-ms"))
 	running := w.startWorkloads()
 	time.AfterFunc(w.stretched(time.Duration(w.plan.Value("seconds"))*time.Second), endFaults)
 	w.causeFaults()
-	w.points.pauseUpTo(0)
+	w.points.pauseUpTo(0, 0)
 	replay.Preempt(w.plan.Value("preempt"), 0)
 
 	w.note("=== faults end")
