@@ -22,7 +22,7 @@ var themes = map[string]theme{
 
 	// Slots and processes move from silo to silo, while their inputs change.
 	"moves": {
-		workloads: []string{"sets", "background", "write-once"},
+		workloads: []string{"inflation", "sets", "background", "write-once"},
 		faults:    []string{"stop", "stop", "drain", "join", "crash", "pause", "partition", "slow-link"},
 		settings: map[string][]int{
 			"silos": {3, 3, 4, 5}, "views": {1}, "processes": {1}, "balance-ms": {0, 500},
