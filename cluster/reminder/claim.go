@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 )
 
 // This file decides which ticks of recurring reminders count as delivered, according to a progress (progress.go). A progress
@@ -119,6 +121,7 @@ func (s *Service) startCatchUp() {
 		ctx, cancel := context.WithTimeout(s.life, latest)
 		defer cancel()
 		if now := time.Now(); s.catchUp(ctx) == nil {
+			faults.Pause("reminders/caught-up-with-ledger")
 			s.news.heard.Store(&now)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 	"github.com/martinelli-go/martinelli/txn/host"
@@ -38,6 +39,7 @@ func (s *Service) confirm() {
 	s.running.Go(func() {
 		defer s.confirming.Store(false)
 		for _, grains := range byLedger {
+			faults.Pause("reminders/ticked-before-confirmation")
 			// After an error the rest follows at the next flush. Notes and reads tell of a ledger that fails.
 			_ = s.confirmIn(slices.Collect(maps.Keys(grains)), grains)
 		}

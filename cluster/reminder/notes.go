@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -29,6 +30,7 @@ func (s *Service) notes() (notes []note) {
 	for at, o := range s.slots {
 		if g, ok := s.Holds(o.grain); !ok || g.Token != o.token { // another silo knows more now, or soon
 			if o.freeze(now); now.Sub(o.frozenAt) > forgetAfter {
+				faults.Probe("reminders/lost-slot-forgotten")
 				delete(s.slots, at)
 			}
 			continue

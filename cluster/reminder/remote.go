@@ -13,6 +13,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -190,6 +191,7 @@ func (r *remote) regain(l *followedLedger) (uint64, error) {
 		} else {
 			l.failing.Note(nil)
 		}
+		faults.Pause("reminders/ledger-regained")
 		l.epoch.Add(1)
 		r.miss(l)
 	}
@@ -208,6 +210,7 @@ func (r *remote) readNews(l *followedLedger) (uint64, error) {
 		l.cache.clear()
 	}
 	if reply.Lost {
+		faults.Probe("reminders/news-missed")
 		r.miss(l)
 	}
 	return reply.Position, err

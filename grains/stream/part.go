@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -221,6 +222,7 @@ func (f *partDelivery) refill(ctx context.Context, q *keyQueue) (more bool, _ er
 		f.change(func() { more = f.tracker.refill(q, nil, last) })
 		return more, nil
 	}
+	faults.Pause("streams/queue-refilled")
 	var events []wire.Event
 	size, full := 0, false
 	for e, err := range f.Log.Read(ctx, wire.EventQuery{Stream: f.stream, Key: q.key, After: upTo, Marks: true}) {
@@ -270,6 +272,7 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 		case f.life.Err() != nil:
 			return false
 		case err == errSuccessor:
+			faults.Probe("streams/delivery-meets-successor")
 			<-ctx.Done() // the seal or the next membership ends it
 			return false
 		// The method has surely not run: the grain's build lacks it, or the call was not executed. That counts as no try,
@@ -289,6 +292,7 @@ func (f *partDelivery) tryUntilDone(ctx context.Context, q *keyQueue, e wire.Eve
 			}
 			f.failed.Add(1)
 			f.fail(q, tries, methodFails, err)
+			faults.Probe("streams/delivery-interrupted")
 			f.pause(ctx, q, e, pauseAfter(interrupted-1))
 		default: // it has run, or may have
 			tries++
@@ -417,6 +421,7 @@ func (f *partDelivery) flush(ctx context.Context, notes []note, upTo uint64) {
 		f.changed, upTo, wrote = false, f.tracker.readUpTo, time.Now()
 		f.mu.Unlock()
 		plain, full := p.encode()
+		faults.Pause("streams/progress-before-write")
 		if err = f.write(&notes[0], plain); err == nil { // first, because the next write may remove the full one
 			err = f.write(&notes[1], full)
 		}
@@ -448,6 +453,7 @@ func (f *partDelivery) write(n *note, value []byte) (err error) {
 				return err
 			}
 			if !f.holds() && !bytes.Equal(now, n.value) {
+				faults.Probe("streams/progress-meets-successor")
 				return errSuccessor
 			}
 			n.value, n.replace = now, replace
