@@ -243,6 +243,7 @@ var house = []struct {
 	{path: "samples/wine/cmd/page", wasm: true},
 	{path: "samples/wine/cmd/wine"},
 	{path: "integration/bank"},
+	{path: "integration/internal/causes"},
 	{path: "integration/internal/chores"},
 	{path: "integration/internal/hooks"},
 	{path: "integration"},
