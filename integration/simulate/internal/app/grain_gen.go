@@ -21,12 +21,14 @@ const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 var (
 	_ Account    = accountRef{}
 	_ Post       = postRef{}
+	_ Clerk      = clerkRef{}
 	_ Subscriber = subscriberRef{}
 	_ Diary      = diaryRef{}
 	_ Ticket     = ticketRef{}
 	_ Person     = personRef{}
 	_ Account    = (*account)(nil)
 	_ Post       = (*post)(nil)
+	_ Clerk      = (*clerk)(nil)
 	_ Subscriber = (*subscriber)(nil)
 	_ Diary      = (*diary)(nil)
 	_ Ticket     = (*ticket)(nil)
@@ -259,6 +261,62 @@ func ClearPostRing(ctx context.Context, to Post) error {
 // PostMethods is for the generated code of packages that implement Post.
 func PostMethods() []wire.Handler {
 	return []wire.Handler{&methodPostSend, &methodPostRing}
+}
+
+// GetClerk returns the Clerk of that key; it makes no call.
+func GetClerk(c grains.Caller, key int64) Clerk {
+	return clerkRef{wire.NewRef(c, "app.Clerk", strconv.FormatInt(key, 10))}
+}
+
+type clerkRef struct{ wire.Ref }
+
+var interfaceClerk = wire.Interface{Kind: "app.Clerk", Fingerprint: 0x70bbdd863d4275ae, Lineage: 0x70bbdd863d4275ae}
+
+var refClerk = wire.RefType[Clerk]{
+	Kind: "app.Clerk",
+	Make: func(r wire.Ref) Clerk { return clerkRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseClerk is the opposite of what a reference prints as: "app.Clerk/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseClerk(c grains.Caller, text string) (Clerk, error) { return refClerk.Parse(c, text) }
+
+// ClerkRefType is for the generated code of packages that pass references to Clerk on.
+func ClerkRefType() *wire.RefType[Clerk] { return &refClerk }
+
+func (r clerkRef) Issue(ctx context.Context, a1 Errand) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodClerkIssue, a1)
+}
+
+func (r clerkRef) Lists(ctx context.Context, a1 string) (bool, error) {
+	return wire.Call(ctx, r.Ref, &methodClerkLists, a1)
+}
+
+var methodClerkIssue = wire.Method[Errand, int64]{
+	Number: 1, Name: "Issue", Of: &interfaceClerk,
+	Args: codecErrand, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args Errand) (int64, error) {
+		return impl.(Clerk).Issue(ctx, args)
+	},
+}
+
+var methodClerkLists = wire.Method[string, bool]{
+	Number: 2, Name: "Lists", Of: &interfaceClerk,
+	Args: codecString, Result: codecBool,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args string) (bool, error) {
+		return impl.(Clerk).Lists(ctx, args)
+	},
+}
+
+// ClerkMethods is for the generated code of packages that implement Clerk.
+func ClerkMethods() []wire.Handler {
+	return []wire.Handler{&methodClerkIssue, &methodClerkLists}
 }
 
 // GetSubscriber returns the Subscriber of that key; it makes no call.
@@ -820,6 +878,11 @@ func (g *post) Key() int64 {
 }
 
 // Key is the key of the grain.
+func (g *clerk) Key() int64 {
+	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
 func (g *subscriber) Key() string {
 	return g.GrainID().Key()
 }
@@ -860,6 +923,10 @@ func Grains() []grains.Kind {
 			impl := new(post)
 			return impl
 		}, &methodPostSend, &methodPostRing),
+		wire.NewKind("app.Clerk", wire.KindOptions{}, func(at *wire.Grain) *clerk {
+			impl := new(clerk)
+			return impl
+		}, &methodClerkIssue, &methodClerkLists),
 		stream.Subscribed(
 			wire.NewKind("app.Subscriber", wire.KindOptions{}, func(at *wire.Grain) *subscriber {
 				impl := new(subscriber)
@@ -903,6 +970,9 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(Sales, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(SalesOnOne, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(Marks, codecInt64).WithCode(0xa68d7e8893ca16b5),
+			variable.CounterKindBy(Serials).WithCode(0x83044882ff353315),
+			variable.RegisterKind(Ballast, codecString).WithCode(0xfd37ff1cbb76dd9e),
+			variable.MergingMapKind(Complaints, codecInt64, codecComplaint, map[uint32]string{1: "Closed", 2: "ClosedBy", 3: "ReopenedBy"}).WithCode(0xccfe51772f9b3f80),
 			variable.SetKindBy(Tags, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(TagsOnOne, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(TagsOnTwo, codecInt64).WithCode(0xa68d7e8893ca16b5),
@@ -958,6 +1028,10 @@ func GrainSchema() *wire.Schema {
 				{Is: "stored call", Number: 1, Name: "Send", Types: []string{"(int64)"}},
 				{Is: "stored call", Number: 2, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 			}},
+			{Name: "app.Clerk", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
+				{Is: "method", Number: 1, Name: "Issue"},
+				{Is: "method", Number: 2, Name: "Lists"},
+			}},
 			{Name: "app.Subscriber", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Tell"},
 				{Is: "method", Number: 2, Name: "Notify"},
@@ -987,6 +1061,9 @@ func GrainSchema() *wire.Schema {
 			{Name: "sales", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "sales-on-one", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "marks", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
+			{Name: "serials", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
+			{Name: "ballast", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
+			{Name: "complaints", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[int64,Complaint]"}}}},
 			{Name: "tags-on-three", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "tags-on-one", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "tags-on-two", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
@@ -1039,6 +1116,10 @@ func GrainSchema() *wire.Schema {
 			{Name: "app.Post", Is: "grain", Ref: "Post", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Send", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},
 				{Number: 2, Name: "Ring", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			}},
+			{Name: "app.Clerk", Is: "grain", Ref: "Clerk", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Issue", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "e", Type: "Errand"}}},
+				{Number: 2, Name: "Lists", Result: "bool", Args: []wire.FieldSchema{{Number: 1, Name: "series", Type: "string"}}},
 			}},
 			{Name: "app.Subscriber", Is: "grain", Ref: "Subscriber", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Tell", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},
@@ -1099,6 +1180,16 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Due", Type: "int64"},
 				{Number: 4, Name: "Owner", Type: "int64"},
 			}},
+			"Complaint": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Closed", Type: "bool"},
+				{Number: 2, Name: "ClosedBy", Type: "int64"},
+				{Number: 3, Name: "ReopenedBy", Type: "int64"},
+			}},
+			"Errand": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Series", Type: "string"},
+				{Number: 2, Name: "Ballast", Type: "int64"},
+				{Number: 3, Name: "Via", Type: "[]int64"},
+			}},
 			"ListenerRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Order": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "int64"},
@@ -1127,22 +1218,24 @@ func GrainSchema() *wire.Schema {
 				{Number: 7, Name: "Deferred", Type: "bool"},
 				{Number: 8, Name: "Decline", Type: "bool"},
 			}},
-			"[]Book":                          {Class: "slice", Of: []string{"Book"}},
-			"[]Step":                          {Class: "slice", Of: []string{"Step"}},
-			"[]int64":                         {Class: "slice", Of: []string{"int64"}},
-			"crdt.BoundedCounter":             {Class: "BoundedCounter"},
-			"crdt.Counter":                    {Class: "Counter"},
-			"crdt.GCounter":                   {Class: "GCounter"},
-			"crdt.Map[int64,int64]":           {Class: "Map", Of: []string{"int64", "int64"}},
-			"crdt.MergingMap[int64,Card]":     {Class: "MergingMap", Of: []string{"int64", "Card"}},
-			"crdt.Register[int64]":            {Class: "Register", Of: []string{"int64"}},
-			"crdt.Set[entry[string,int64]]":   {Class: "Set", Of: []string{"entry[string,int64]"}},
-			"crdt.Set[int64]":                 {Class: "Set", Of: []string{"int64"}},
-			"crdt.Set[string]":                {Class: "Set", Of: []string{"string"}},
-			"crdt.Text":                       {Class: "Text"},
-			"entry[int64,Card]":               {Class: "entry", Of: []string{"int64", "Card"}},
-			"entry[string,entry[int64,Card]]": {Class: "entry", Of: []string{"string", "entry[int64,Card]"}},
-			"entry[string,int64]":             {Class: "entry", Of: []string{"string", "int64"}},
+			"[]Book":                           {Class: "slice", Of: []string{"Book"}},
+			"[]Step":                           {Class: "slice", Of: []string{"Step"}},
+			"[]int64":                          {Class: "slice", Of: []string{"int64"}},
+			"crdt.BoundedCounter":              {Class: "BoundedCounter"},
+			"crdt.Counter":                     {Class: "Counter"},
+			"crdt.GCounter":                    {Class: "GCounter"},
+			"crdt.Map[int64,int64]":            {Class: "Map", Of: []string{"int64", "int64"}},
+			"crdt.MergingMap[int64,Card]":      {Class: "MergingMap", Of: []string{"int64", "Card"}},
+			"crdt.MergingMap[int64,Complaint]": {Class: "MergingMap", Of: []string{"int64", "Complaint"}},
+			"crdt.Register[int64]":             {Class: "Register", Of: []string{"int64"}},
+			"crdt.Register[string]":            {Class: "Register", Of: []string{"string"}},
+			"crdt.Set[entry[string,int64]]":    {Class: "Set", Of: []string{"entry[string,int64]"}},
+			"crdt.Set[int64]":                  {Class: "Set", Of: []string{"int64"}},
+			"crdt.Set[string]":                 {Class: "Set", Of: []string{"string"}},
+			"crdt.Text":                        {Class: "Text"},
+			"entry[int64,Card]":                {Class: "entry", Of: []string{"int64", "Card"}},
+			"entry[string,entry[int64,Card]]":  {Class: "entry", Of: []string{"string", "entry[int64,Card]"}},
+			"entry[string,int64]":              {Class: "entry", Of: []string{"string", "int64"}},
 			"files.Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Size", Type: "uint64"},
@@ -1380,6 +1473,52 @@ func readWireTick(b []byte, v *wire.Tick) error {
 	}
 }
 
+func _(v *Errand) { type runGoGenerate Errand; _ = runGoGenerate{v.Series, v.Ballast, v.Via} } // fails if there is a new field
+
+func appendErrand(b []byte, v *Errand) []byte {
+	if len(v.Series) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Series)
+	}
+	if v.Ballast != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Ballast))
+	}
+	if len(v.Via) > 0 {
+		b = wire.Sealed(wire.PackInts(append(b, 0x1a, 0), v.Via), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfErrand = wire.Fields{
+	{0x0a, "Errand.Series"},
+	{0x10, "Errand.Ballast"},
+	{0x1a, "Errand.Via"},
+}
+
+func readErrand(b []byte, v *Errand) error {
+	r := wire.NewReader(b, fieldsOfErrand)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Errand.Series
+			v.Series = r.Text()
+		case 0x10: // Errand.Ballast
+			v.Ballast = wire.ReadInt[int64](&r)
+		case 0x1a: // Errand.Via
+			v.Via = wire.ReadInts(&r, v.Via)
+		case 0x18: // Errand.Via, not packed
+			v.Via = append(v.Via, wire.ReadInt[int64](&r))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneErrand(v Errand) Errand {
+	v.Via = wire.CloneSlice(v.Via, nil)
+	return v
+}
+
 func _(v *ListenerRef) { type runGoGenerate ListenerRef; _ = runGoGenerate{v.ObserverRef} } // fails if there is a new field
 
 func appendListenerRef(b []byte, v *ListenerRef) []byte {
@@ -1463,6 +1602,48 @@ func readTotal(b []byte, v *Total) error {
 			v.Events = wire.ReadInt[int64](&r)
 		case 0x10: // Total.Sum
 			v.Sum = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Complaint) {
+	type runGoGenerate Complaint
+	_ = runGoGenerate{v.Closed, v.ClosedBy, v.ReopenedBy}
+} // fails if there is a new field
+
+func appendComplaint(b []byte, v *Complaint) []byte {
+	if v.Closed {
+		b = append(b, 0x08, 1)
+	}
+	if v.ClosedBy != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.ClosedBy))
+	}
+	if v.ReopenedBy != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.ReopenedBy))
+	}
+	return b
+}
+
+var fieldsOfComplaint = wire.Fields{
+	{0x08, "Complaint.Closed"},
+	{0x10, "Complaint.ClosedBy"},
+	{0x18, "Complaint.ReopenedBy"},
+}
+
+func readComplaint(b []byte, v *Complaint) error {
+	r := wire.NewReader(b, fieldsOfComplaint)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Complaint.Closed
+			v.Closed = r.Bool()
+		case 0x10: // Complaint.ClosedBy
+			v.ClosedBy = wire.ReadInt[int64](&r)
+		case 0x18: // Complaint.ReopenedBy
+			v.ReopenedBy = wire.ReadInt[int64](&r)
 		default:
 			r.Skip()
 		}
@@ -1735,6 +1916,22 @@ func decodeWireTick(b []byte) (v wire.Tick, err error) {
 	return v, nil
 }
 
+func encodeErrand(b []byte, v Errand) []byte {
+	if b != nil {
+		return appendErrand(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendErrand(s.Bytes(), &v))
+}
+
+func decodeErrand(b []byte) (v Errand, err error) {
+	if err := readErrand(b, &v); err != nil {
+		var none Errand // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeTotal(b []byte, v Total) []byte {
 	if b != nil {
 		return appendTotal(b, &v)
@@ -1783,6 +1980,22 @@ func decodeOrder(b []byte) (v Order, err error) {
 	return v, nil
 }
 
+func encodeComplaint(b []byte, v Complaint) []byte {
+	if b != nil {
+		return appendComplaint(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendComplaint(s.Bytes(), &v))
+}
+
+func decodeComplaint(b []byte) (v Complaint, err error) {
+	if err := readComplaint(b, &v); err != nil {
+		var none Complaint // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeCard(b []byte, v Card) []byte {
 	if b != nil {
 		return appendCard(b, &v)
@@ -1804,9 +2017,11 @@ var (
 	codecBook                                               = wire.Codec[Book]{Append: encodeBook, Decode: decodeBook, Clone: cloneBook}
 	codecBool                                               = wire.BoolCodec[bool]()
 	codecCard                                               = wire.Codec[Card]{Append: encodeCard, Decode: decodeCard}
+	codecComplaint                                          = wire.Codec[Complaint]{Append: encodeComplaint, Decode: decodeComplaint}
 	codecElementFlowEntryOfInt64AndCard                     = flow.EntryCodec(codecInt64, codecCard)
 	codecElementFlowEntryOfStringAndFlowEntryOfInt64AndCard = flow.EntryCodec(codecString, codecElementFlowEntryOfInt64AndCard)
 	codecElementFlowEntryOfStringAndInt64                   = flow.EntryCodec(codecString, codecInt64)
+	codecErrand                                             = wire.Codec[Errand]{Append: encodeErrand, Decode: decodeErrand, Clone: cloneErrand}
 	codecInt64                                              = wire.IntCodec[int64]()
 	codecOrder                                              = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
 	codecReceipt                                            = wire.Codec[Receipt]{Append: encodeReceipt, Decode: decodeReceipt, Clone: cloneReceipt}

@@ -88,6 +88,7 @@ const oldAge = 65
 var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "inflation", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
+	"own-writes", "updates",
 	"workflows", "holds", "accounts", "write-once", "write-once", "causes",
 }
 

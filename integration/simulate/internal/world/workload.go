@@ -26,6 +26,8 @@ var workloads = map[string]func(*world) workload{
 	"sets":         startSets,
 	"maps":         startMaps,
 	"records":      startRecords,
+	"updates":      startUpdates,
+	"own-writes":   startOwnWrites,
 	"texts":        startTexts,
 	"counters":     startCounters,
 	"inflation":    startInflation,
