@@ -19,6 +19,9 @@ import (
 //  2. The callee notes the caller's address and the ticket in its own Branch (ReceiveChanges).
 //  3. Before a read, Fetch asks the caller's ServeChanges, page by page. A caller that lacks operations itself fetches them
 //     from its own caller first.
+//
+// This requires format 8 of the caller and of the callee. An older callee does not fetch. An older caller does not say which
+// variables it has left out, and to refuse all reads after it would fail transactions that never read their writes back.
 
 // changesRequest asks for a page of operations on ServiceChanges.
 type changesRequest struct {
