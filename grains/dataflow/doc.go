@@ -27,11 +27,14 @@
 // a value, only the difference from its previous output is written. [Invariant], [Trigger], [Bind] and [Move] declare
 // processes, too.
 //
-// Reads are inflationary, as in Lasp: no run sees an older variable, list of keys or view than an earlier run for the same
-// key. When a key moves, its new silo first catches up with all replicas that are up, and the replicas refuse further writes
-// of the former silo. After 30 seconds a majority of the replicas suffices, so that one broken link stops no process. A
-// process also waits for a view whose operator has restarted, until that has caught up with its sources. So an input can only
-// go back if a write was solely on silos that are down or cut off. All this requires that no silo runs release 0.5.
+// The reads of [Process], [ForEach] and [Bind] are inflationary, as in Lasp: no run sees an older variable, list of keys or
+// view than an earlier run for the same key. When a key moves, its new silo first catches up with all replicas that are up,
+// and the replicas refuse further writes of the former silo. A process also waits for a view whose operator has restarted,
+// until that has caught up with its sources. After 30 seconds it no longer waits for every silo, so that one broken link
+// does not stop it. An input can therefore only go back if a write was solely on silos that are down or cut off. All this
+// requires that no silo runs release 0.5.
+//
+// The actions of triggers and invariants read as a grain does. Their late writes are refused too.
 //
 // Two inputs of a run are not read at one moment, so a run may see part of a transaction. A later run sees the rest.
 //

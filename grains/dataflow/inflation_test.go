@@ -288,26 +288,47 @@ func TestBindNeverWritesAnOlderView(t *testing.T) {
 	}
 }
 
-// A link between two silos stays broken. New keys have nothing to catch up with there.
+// A link between two silos stays broken. That must not stop the processes of new keys.
 func TestProcessesOutliveABrokenLink(t *testing.T) {
-	inBubble(t, func(t *testing.T) {
-		var seen highWater
-		process := dataflow.ForEach("reader", invoices, func(ctx context.Context, turn *dataflow.Turn, key string) error {
-			n, err := invoices.At(turn, key).Len(ctx)
-			seen.note(key, n)
+	t.Parallel()
 
-			return err
+	for _, replicas := range []int{2, 3} {
+		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				var seen highWater
+				input := variable.By[string](variable.Set[string]("input", variable.Replicas(replicas)))
+				keysOfInput := flow.Map("keys", flow.Each(input), func(e flow.Entry[string, string]) string { return e.Key })
+				process := dataflow.ForEach("reader", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+					if _, err := dataflow.On(turn, keysOfInput).Len(ctx); err != nil {
+						return err
+					}
+
+					n, err := input.At(turn, key).Len(ctx)
+					if err == nil {
+						seen.note(key, n)
+					}
+
+					return err
+				})
+
+				c := graintest.Start(t, 3, invoiceKinds(process.Kind(), variable.SetKindBy(input, textCodec), wire.NewNode(keysOfInput, textCodec, 1)))
+				// A silo that is no replica may have to read across that link, like any other reader.
+				keys := slices.DeleteFunc(numbered("k", 30), func(key string) bool {
+					owner, _ := c.View().Owner(wire.NewID("reader", key))
+					return !c.View().IsReplica(wire.NewID("input", key), replicas, owner.ID)
+				})
+				inParallel(t, keys, func(key string) error {
+					return input.At(c, key).Add(variable.WithLevel(t.Context(), variable.All), "x")
+				})
+				inParallel(t, numbered("old", 30), func(key string) error { return readers.At(c, key).Add(t.Context(), "reader") })
+				seen.await(t, 30, 0)
+				time.Sleep(time.Minute)
+
+				c.Drop(1, 2)
+				c.Drop(2, 1)
+				inParallel(t, keys, func(key string) error { return readers.At(c.Silo(0), key).Add(t.Context(), "reader") })
+				seen.await(t, len(keys), 1)
+			})
 		})
-
-		c := graintest.Start(t, 3, invoiceKinds(process.Kind()))
-		time.Sleep(time.Minute)
-		c.Drop(1, 2)
-		c.Drop(2, 1)
-
-		began := time.Now()
-		keys := numbered("k", 60)
-		inParallel(t, keys, func(key string) error { return invoices.At(c.Silo(0), key).Add(t.Context(), "paid") })
-		seen.await(t, len(keys), 1)
-		require.Less(t, time.Since(began), time.Second)
-	})
+	}
 }

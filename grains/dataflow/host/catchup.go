@@ -62,10 +62,12 @@ func (t *takeovers) level(token uint64) wire.Level {
 	return wire.Majority
 }
 
-// subject is what a job catches up with: a variable, or the list of a family's keys.
+// subject is what a job catches up with: a variable, or the list of a family's keys. A write counts separately, because it brings
+// only the replica that serves it up to date, and not this silo's copy.
 type subject struct {
 	variable wire.ID
 	family   string
+	write    bool
 }
 
 // caughtUp has the subjects with which a job has caught up on this silo. The scheduler's lock guards it.
@@ -74,9 +76,14 @@ type caughtUp struct {
 	lastUse map[subject]int // the value of runs
 }
 
+// has reports whether the job need not catch up before it uses a subject. A read of a variable suffices for later writes.
 func (c *caughtUp) has(what subject) bool {
-	_, known := c.lastUse[what]
-	return known
+	_, used := c.lastUse[what]
+
+	what.write = false
+	_, read := c.lastUse[what]
+
+	return used || read
 }
 
 func (c *caughtUp) use(what subject) {
@@ -95,15 +102,15 @@ func (c *caughtUp) endRun() {
 
 // access calls do with the context for one read or write of a subject.
 //
-// Binds, moves and processes with an action do not catch up here. Each has its own way to continue where another silo has
-// stopped, and an action may use any number of variables.
+// Triggers, invariants and MoveEach do not catch up. Each continues from its own record, and an action may use any number of
+// variables.
 func (t *turn) access(ctx context.Context, what subject, do func(context.Context) error) error {
 	s, j := t.s, t.job
 	process := &wire.ProcessAccess{Kind: j.grant.Kind, Slot: j.grant.Slot, Token: j.grant.Token}
 	if s.host.hooks.unfenced.On() {
 		process = &wire.ProcessAccess{}
 	}
-	catchesUp := !j.p.kind.Acts && !j.p.kind.Stays
+	catchesUp := !j.p.kind.Acts
 
 	s.mu.Lock()
 	if catchesUp && !j.caughtUp.has(what) {
@@ -134,7 +141,7 @@ func (t *turn) read(ctx context.Context, variable wire.ID, use func(wire.Object)
 
 // write changes a variable under the job's grant.
 func (t *turn) write(ctx context.Context, variable wire.ID, op []byte) error {
-	return t.access(ctx, subject{variable: variable}, func(ctx context.Context) error { return t.engine.Mutate(ctx, variable, op) })
+	return t.access(ctx, subject{variable: variable, write: true}, func(ctx context.Context) error { return t.engine.Mutate(ctx, variable, op) })
 }
 
 // recordEngine is the engine through which a run uses the record of its outputs. A read there does not make the job run again.

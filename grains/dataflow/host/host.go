@@ -356,6 +356,7 @@ func (h *Host) begin(s *operatorInstance) (_ *operatorInstance, err error) {
 		incarnation: xxh3.HashStringSeed(string(h.config.Self), h.config.Incarnation<<32+h.started.Add(1)) | 1, // never 0
 		subscribers: map[subscriber]time.Time{}, snapshots: map[uint64]*snapshot{},
 	}
+	s.began = time.Now()
 	s.life, s.end = context.WithCancel(h.life)
 	ctx := s.life
 	if h.config.Mailbox != nil {

@@ -28,6 +28,7 @@ type operatorInstance struct {
 	key     string  // in Host.instances
 	relay   *target // what it passes on for readers of another build; nil: it computes
 	mailbox *mailbox
+	began   time.Time
 	life    context.Context
 	end     context.CancelFunc
 	ready   chan struct{} // closed at the first output

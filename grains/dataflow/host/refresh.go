@@ -87,7 +87,8 @@ type freshness struct {
 	breaks uint64 // how often the copy may have gone back
 
 	wanted      uint64    // the highest token for which a job has waited
-	wantedSince time.Time // when the first of the jobs that wait now began to; zero if none does
+	wantedSince time.Time // since when jobs have been waiting or retrying; zero after a refresh
+	lastWanted  time.Time // when a job has last done so
 	lastErr     error     // of the last refresh
 }
 
@@ -120,7 +121,7 @@ func (h *Host) followFresh(ctx context.Context, node string, token uint64) (wire
 // awaitFresh refreshes a copy until it suffices for a token. Once jobs have waited for timing.request, it fails without waiting,
 // so that they do not occupy the workers of other processes. Their retries keep the refresh going.
 func (h *Host) awaitFresh(ctx context.Context, c *outputCopy, token uint64) error {
-	since, mustWait := c.wantFresh(token)
+	since, mustWait := c.wantFresh(token, 2*h.timing.request)
 	if !mustWait {
 		return nil
 	}
@@ -130,7 +131,7 @@ func (h *Host) awaitFresh(ctx context.Context, c *outputCopy, token uint64) erro
 
 	for pause := firstPoll; ; pause = backoff.Next(pause, h.timing.beat) {
 		err := c.refresher.run(ctx, h.Follower, func() error { return h.refreshCopy(c) })
-		if _, mustWait := c.wantFresh(token); !mustWait {
+		if _, mustWait := c.wantFresh(token, 2*h.timing.request); !mustWait {
 			return nil
 		}
 		if _, broken := c.broken(); broken != nil {
@@ -143,7 +144,7 @@ func (h *Host) awaitFresh(ctx context.Context, c *outputCopy, token uint64) erro
 }
 
 // wantFresh reports whether a job with a token must wait for a refresh, and since when jobs have been waiting.
-func (f *outputCopy) wantFresh(token uint64) (since time.Time, mustWait bool) {
+func (f *outputCopy) wantFresh(token uint64, patience time.Duration) (since time.Time, mustWait bool) {
 	f.mu.RLock()
 	suffices := f.fresh.suffices(token)
 	f.mu.RUnlock()
@@ -160,9 +161,11 @@ func (f *outputCopy) wantFresh(token uint64) (since time.Time, mustWait bool) {
 	}
 
 	f.fresh.wanted = max(f.fresh.wanted, token)
-	if f.fresh.wantedSince.IsZero() {
-		f.fresh.wantedSince = time.Now()
+	now := time.Now()
+	if f.fresh.wantedSince.IsZero() || now.Sub(f.fresh.lastWanted) > patience { // The earlier jobs have left.
+		f.fresh.wantedSince = now
 	}
+	f.fresh.lastWanted = now
 
 	return f.fresh.wantedSince, true
 }
@@ -398,15 +401,16 @@ func (s *operatorInstance) refreshInputs(ctx context.Context) error {
 	})
 }
 
-// catchUp fetches what the other silos have. It goes on without silos that do not answer if a majority of each variable's
-// replicas does, so that one broken link stops no process.
+// catchUp fetches what the other silos have. So that a broken link stops no process, it goes on without silos that do not answer
+// in two cases: the others are surely a majority of each variable's replicas, or this ingress has run for takeoverTime. In that
+// time, replication has brought it what an earlier ingress had shown.
 func (r variableOrigin) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.host.timing.request)
 	defer cancel()
 
 	source := r.node.Source
 	unheard := r.host.variables.Gather(ctx, source, r.has)
-	if unheard == 0 {
+	if unheard == 0 || time.Since(r.began) > takeoverTime {
 		return nil
 	}
 

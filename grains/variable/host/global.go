@@ -95,6 +95,9 @@ func (h *Host) writeGlobal(ctx context.Context, t target, d demands, op []byte) 
 	pos, err := h.region.Write(ctx, d.once, func() (commit.Operation, error) {
 		// 0: awaitRegion has waited for the ledger already. false: the write is in no atomic block.
 		prepared, at, err := h.prepareForLedger(ctx, t.kind, t.id, op, 0, false)
+		if err == nil { // A plain addition needs no admission, and has therefore not met the fence.
+			err = h.fence.admit(d.grant)
+		}
 		if limit := h.cfg.Limit - overhead; len(prepared) > limit {
 			err = fmt.Errorf("%w: one change has %d bytes, the limit is %d: make it in several", wire.ErrTooLarge, len(prepared), limit)
 		}

@@ -20,6 +20,9 @@ import (
 //  3. What a job reads at another silo is then joined into this silo's copy (readForProcess). Each later read includes that
 //     copy, whichever replica serves it.
 
+// processFetchTime bounds the wait of a process for other silos. It allows for the two round trips of a consultation on a slow link.
+const processFetchTime = 2 * consultTime
+
 // catchUpForProcess fetches a variable from other silos if a process demands it, and shows them the token of the process. The
 // error is a wire.ErrNotExecuted.
 func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error {
@@ -33,14 +36,17 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error
 		return fmt.Errorf("variable %v: %w", t.id, err)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, spreadTime)
-	defer cancel()
-
 	x := *h.exchange
 	x.grant = d.grant
 
 	for {
-		err := x.fetchFromLiving(ctx, t, d.catchUp)
+		var err error
+		if d.catchUp == wire.All {
+			err = x.fetchFromAll(ctx, t)
+		} else {
+			err = x.fetchFromMajority(ctx, t)
+		}
+
 		if err == nil {
 			return nil
 		}
@@ -52,19 +58,38 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error
 	}
 }
 
-// fetchFromLiving consults as many replicas as a level requires, but does not wait for those that are down.
-func (x *exchange) fetchFromLiving(ctx context.Context, t target, level wire.Level) error {
-	isDown := func(m view.Member) bool { return !m.Alive() }
-
+// fetchFromAll consults each silo that is up, and may have what a process has read or written.
+func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
 	replicas := t.replicas()
-	silos := slices.DeleteFunc(slices.Clone(replicas), isDown)
-	required := min(level.Of(len(replicas)), len(silos))
+	silos := living(replicas)
 
-	// A write may also be on a former replica, or on a silo that has followed a replica which is down now.
-	if level == wire.All && (len(silos) < len(replicas) || !t.isSettled()) {
-		silos = slices.DeleteFunc(slices.Clone(t.at.view.Members), isDown)
-		required = len(silos)
+	switch {
+	case len(silos) < wire.Majority.Of(len(replicas)): // Even a write at Majority may be left only in a follower's copy.
+		silos = living(t.at.view.Members)
+	case !t.isSettled():
+		silos = slices.DeleteFunc(living(t.at.view.Members), func(m view.Member) bool { return !t.isOrWasReplica(m.ID) })
 	}
+
+	return x.fetchFrom(ctx, t, silos, len(silos))
+}
+
+// fetchFromMajority consults a majority of the replicas that are up. If only two are, it goes on when the other does not answer,
+// because one broken link must not stop a process.
+func (x *exchange) fetchFromMajority(ctx context.Context, t target) error {
+	silos := living(t.replicas())
+
+	err := x.fetchFrom(ctx, t, silos, min(wire.Majority.Of(len(silos)), len(silos)))
+	if len(silos) <= 2 && ctx.Err() == nil && !errors.Is(err, errOtherEpoch) {
+		return nil
+	}
+
+	return err
+}
+
+// fetchFrom consults silos until the required number has answered.
+func (x *exchange) fetchFrom(ctx context.Context, t target, silos []view.Member, required int) error {
+	ctx, cancel := context.WithTimeout(ctx, processFetchTime)
+	defer cancel()
 
 	enough := func(consulted []view.SiloID) bool { return len(consulted) >= required }
 	_, err := x.callUntil(ctx, t, silos, enough, func(ctx context.Context, x *exchange, silo view.SiloID) error {
@@ -77,6 +102,17 @@ func (x *exchange) fetchFromLiving(ctx context.Context, t target, level wire.Lev
 	})
 
 	return err
+}
+
+func living(silos []view.Member) []view.Member {
+	return slices.DeleteFunc(slices.Clone(silos), func(m view.Member) bool { return !m.Alive() })
+}
+
+// isOrWasReplica reports whether a silo is a replica of the variable, or was one in an epoch of the history.
+func (t target) isOrWasReplica(silo view.SiloID) bool {
+	wasReplica := func(e epoch) bool { return isReplica(e.last, t.kind, t.id, silo) }
+
+	return isReplica(t.at.view, t.kind, t.id, silo) || slices.ContainsFunc(t.at.history.epochs, wasReplica)
 }
 
 // readForProcess reads a variable at another silo, and makes this silo's copy include what was read. served reports whether
@@ -101,7 +137,7 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d dem
 		return at, true, nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, spreadTime)
+	ctx, cancel := context.WithTimeout(ctx, processFetchTime)
 	defer cancel()
 
 	if _, err := h.exchange.consult(ctx, t, d.pinned(), wire.One, h.table.hash(t.id)); err != nil {

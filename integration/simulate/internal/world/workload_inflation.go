@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
@@ -45,8 +45,8 @@ const promptWrite = 500 * time.Millisecond
 type inflation struct {
 	w *world
 
-	replicated sync.Map     // by element: the *operation that has promptly written it to a majority
-	manyDownAt atomic.Int64 // the last tick at which a majority of some variable's replicas may have been down
+	replicated sync.Map // by element: the *operation that has promptly written it to a majority
+	outages    list[outage]
 	losses     list[loss]
 
 	mu   sync.Mutex
@@ -56,8 +56,12 @@ type inflation struct {
 // loss says that an element was missing after it had been seen.
 type loss struct {
 	element int64
+	tick    int64
 	where   string
 }
+
+// outage is a period in which a majority of some variable's replicas may have been down.
+type outage struct{ from, to int64 }
 
 // kinds returns the variables and processes of the workload.
 func (in *inflation) kinds() []grains.Kind {
@@ -146,7 +150,7 @@ func (in *inflation) compare(job string, elements []int64, began, ended int64) {
 
 func (in *inflation) lose(element int64, where string) {
 	in.w.note("the element %d is missing in %s", element, where)
-	in.losses.add(loss{element, where})
+	in.losses.add(loss{element, in.w.tick(), where})
 }
 
 func startInflation(w *world) workload {
@@ -184,24 +188,41 @@ func (in *inflation) addElement() {
 // watchMembership notes when two silos may have been down at once. Of three silos that is impossible while any runs a process.
 func (in *inflation) watchMembership() {
 	before := in.w.main.client.Membership()
+	since := in.w.tick()
 
 	for backoff.Sleep(in.w.alive, 100*time.Millisecond) {
 		now := in.w.main.client.Membership()
 
 		// The client may have missed versions, but a silo that was down returns as another incarnation.
+		machines := in.w.main.nodes()
 		down := 0
-		for _, m := range before.Members {
-			later, known := now.Member(m.ID)
-			if !m.Alive() || !known || !later.Alive() || later.Run != m.Run {
+		for _, n := range machines {
+			earlier, wasUp := livingAt(before, n.addr)
+			later, isUp := livingAt(now, n.addr)
+			if !wasUp || !isUp || later != earlier {
 				down++
 			}
 		}
-		if down >= 2 && len(now.Members) > 3 {
-			in.manyDownAt.Store(in.w.tick())
+		if down >= 2 && len(machines) > 3 {
+			in.outages.add(outage{since, in.w.tick()})
 		}
 
-		before = now
+		if now.Number != before.Number {
+			before = now
+			since = in.w.tick()
+		}
 	}
+}
+
+// livingAt returns the incarnation that is up at an address.
+func livingAt(table *view.Table, addr string) (view.Run, bool) {
+	for _, m := range table.Members {
+		if m.Addr == addr && m.Alive() {
+			return m.Run, true
+		}
+	}
+
+	return view.Run{}, false
 }
 
 // watchOutputs fails if the write of a run replaces that of a later run.
@@ -247,7 +268,8 @@ func (in *inflation) check() {
 
 	for _, lost := range in.losses.all() {
 		write, replicated := in.replicated.Load(lost.element)
-		if replicated && lost.element > in.manyDownAt.Load() && !w.mayBeLost(write.(*operation)) {
+		excuses := func(o outage) bool { return lost.element < o.to && o.from < lost.tick }
+		if replicated && !slices.ContainsFunc(in.outages.all(), excuses) && !w.mayBeLost(write.(*operation)) {
 			w.fail("inflation", "the element of %v is missing in %s", write, lost.where)
 		}
 	}
