@@ -181,7 +181,7 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 		return notRun, err
 	}
 	if r.in != nil {
-		a.host.attempts.beginTurn(r.in, a)
+		a.host.attempts.shareChanges(r.in, a)
 	}
 	var impl any
 	if !r.withoutGrain {
@@ -200,6 +200,7 @@ func (a *activation) perform(t *turn, r *request, inside bool) (verdict, error) 
 		}
 	}
 	if r.in != nil {
+		a.host.attempts.shareChanges(r.in, a)
 		// The reply carries what the attempt has read and written here, also if the method has failed.
 		a.report(r.in)
 	}

@@ -63,7 +63,7 @@ type visit struct {
 	at       *activation
 	record   commit.Record
 	reported bool         // the record has been given to the attempt's branch
-	branch   *link.Branch // of the attempt's last call that had the turn
+	branch   *link.Branch // of the attempt's call whose turn began or ended last
 }
 
 // expect notes an attempt that may be wounded here though it has visited no grain.
@@ -123,9 +123,10 @@ func (p *attemptTable) join(a commit.Attempt, coordinator string, at *activation
 	return nil
 }
 
-// beginTurn gives a branch the operations on variables that the attempt's previous call of the activation knew. The caller
-// may not have had them yet, if it has made both calls concurrently.
-func (p *attemptTable) beginTurn(in *link.Branch, at *activation) {
+// shareChanges gives a branch the operations on variables that the attempt's other calls of the activation knew. The caller
+// may not have had them yet, if it has made the calls concurrently. It is called when a turn begins, and again when it ends,
+// because nested or interleaved turns may have begun in between.
+func (p *attemptTable) shareChanges(in *link.Branch, at *activation) {
 	var previous *link.Branch
 	p.mu.Lock()
 	if t := p.attempts[in.Holder.Attempt]; t != nil {
