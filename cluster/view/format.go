@@ -20,11 +20,11 @@ import (
 //	5: blocks validate reads of variables, and write large states by difference
 //	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
 //	7: ledgers count the blocks that they share; an erasure drops the reasons of denials; slots rest before they move by load; grains are placed with their ledgers
-//	8: writes of processes are fenced; background work carries the position of its commit; maps have more operations
+//	8: silos refresh views for the processes of other silos
 const Format = 8
 
-// CausalFormat is the [Format] from which processes fence their writes, background work carries the position of the commit
-// that caused it, and maps have the operations that update fields. Silos of release 0.5 cannot read these.
+// CausalFormat is the [Format] from which a silo can be asked to refresh a view for a process. The other new fields of that
+// release, such as fencing tokens and the positions of commits, are sent at any format: silos of release 0.5 skip them.
 const CausalFormat = 8
 
 // Oldest is the Format of the last release. Silos run only beside those that state at least this format in the handshake.
