@@ -65,6 +65,8 @@ type Engine struct {
 	Files seam.Host
 	// MaxMessage is that of the node's Config.
 	MaxMessage int
+	// Untrusted says that the engine serves a session, which may list variables that it may not read. See Keys.
+	Untrusted bool
 }
 
 // MaxChange is for wire.MaxChangeOf.
@@ -142,7 +144,7 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	if !checked && e.needsLatest(ctx, variable) { // A checked read that misses a commit fails its check.
 		at, err = e.readLatest(ctx, in, variable, use)
 	} else {
-		at, err = e.readChanged(ctx, in, variable, in.After, use)
+		at, err = e.readChanged(ctx, e.Variables.ReadAt, in, variable, in.After, use)
 	}
 	if err != nil {
 		return err
@@ -155,19 +157,28 @@ func (e *Engine) Read(ctx context.Context, variable wire.ID, use func(wire.Objec
 	return nil
 }
 
-// readChanged reads a variable with the changes of a block. after and at are those of Variables.ReadAt.
-func (e *Engine) readChanged(ctx context.Context, in *link.Branch, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
+// readFunc reads a replica, as Variables.ReadAt does.
+type readFunc func(ctx context.Context, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error)
+
+// readChanged reads a variable with the changes of a block. after and at are those of read.
+func (e *Engine) readChanged(ctx context.Context, read readFunc, in *link.Branch, variable wire.ID, after uint64, use func(wire.Object)) (at uint64, err error) {
 	if err := in.Fetch(ctx, variable); err != nil {
 		return 0, err
 	}
-	if len(in.Changes(variable)) > 0 { // read the whole state: a replica's answer to a question would lack the block's changes
+
+	return e.readWith(ctx, read, variable, in.Changes(variable), after, use)
+}
+
+// readWith reads a variable, and applies changes to what it has read.
+func (e *Engine) readWith(ctx context.Context, read readFunc, variable wire.ID, changes [][]byte, after uint64, use func(wire.Object)) (at uint64, err error) {
+	if len(changes) > 0 { // read the whole state: a replica's answer to a question would lack the block's changes
 		ctx = wire.WithQuestion(ctx, nil)
 	}
 
 	var wrong error
 	// A position above 0 tells the replica that the one which it reports matters.
-	at, err = e.Variables.ReadAt(ctx, variable, max(after, 1), func(o wire.Object) {
-		if changes := in.Changes(variable); len(changes) > 0 {
+	at, err = read(ctx, variable, max(after, 1), func(o wire.Object) {
+		if len(changes) > 0 {
 			if l, ok := e.Kinds[variable.Kind()].Variable().Lattice.(wire.LateLattice); ok {
 				if o, wrong = l.With(o, changes); wrong != nil {
 					return

@@ -3,9 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
-	"time"
 
-	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -19,8 +17,10 @@ type latestLattice interface {
 	NeedsLatest(question []byte) bool
 }
 
-// lagPause is the pause before a replica that lags is read again.
-const lagPause = 20 * time.Millisecond
+// latestReader is a Variables that can search for a replica which has reached a position. Those of silos and clients can.
+type latestReader interface {
+	ReadAtLeast(ctx context.Context, variable wire.ID, position uint64, use func(wire.Object)) (at uint64, err error)
+}
 
 // needsLatest reports whether the read under ctx must include all earlier commits.
 func (e *Engine) needsLatest(ctx context.Context, variable wire.ID) bool {
@@ -34,8 +34,8 @@ func (e *Engine) needsLatest(ctx context.Context, variable wire.ID) bool {
 	return ok && lattice.NeedsLatest(question.Encode())
 }
 
-// readLatest is readChanged at a replica that has every commit from before the attempt. It may call use several times, and
-// the last call counts. It dooms the attempt if it finds no such replica in time.
+// readLatest is readChanged at a replica that has every commit from before the attempt. It dooms the attempt if it finds no
+// such replica in time.
 func (e *Engine) readLatest(ctx context.Context, in *link.Branch, variable wire.ID, use func(wire.Object)) (uint64, error) {
 	ctx, cancel := link.Bounded(ctx)
 	defer cancel()
@@ -52,13 +52,15 @@ func (e *Engine) readLatest(ctx context.Context, in *link.Branch, variable wire.
 		return 0, abort(err)
 	}
 
-	for {
-		at, err := e.readChanged(ctx, in, variable, max(latest, in.After), use)
-		if err != nil || at >= latest {
-			return at, err
-		}
-		if !backoff.Sleep(ctx, lagPause) {
-			return 0, abort(fmt.Errorf("its replica is at position %d of %d: %w", at, latest, context.Cause(ctx)))
-		}
+	read := e.Variables.ReadAt
+	if reader, ok := e.Variables.(latestReader); ok {
+		read = reader.ReadAtLeast
 	}
+
+	at, err := e.readChanged(ctx, read, in, variable, max(latest, in.After), use)
+	if err != nil && ctx.Err() != nil {
+		return 0, abort(err)
+	}
+
+	return at, err
 }

@@ -66,7 +66,7 @@ func NewClients(s Silo) *Clients {
 	// Guests use the replicas that clients without a zone use, and not this silo's own. So they read what they wrote,
 	// at whichever silo their next session is.
 	c.variables = variables.NewClient(s.Views, s.Kinds, replicas{s.Replicas, &c.silo}, s.MaxMessage+protocol.Slack).ForSessions()
-	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds}
+	c.engine = engine.Engine{Variables: c.variables, Blocks: s.Blocks, Kinds: s.Kinds, Untrusted: true}
 	c.copies = copies.New(func(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
 		ctx, cancel := calling.Bounded(ctx)
 		defer cancel()

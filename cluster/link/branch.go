@@ -216,6 +216,13 @@ func (b *Branch) Err() error {
 	return b.doom
 }
 
+// IsOver reports whether the attempt has stopped running. Only its coordinator knows, so it is false elsewhere.
+func (b *Branch) IsOver() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.block != nil && !b.current()
+}
+
 // current says whether the block is still at this branch's attempt.
 func (b *Branch) current() bool {
 	return b.block != nil && b.block.Attempt() == b.Holder.Attempt && b.block.Phase() == commit.Running

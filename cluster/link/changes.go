@@ -3,6 +3,7 @@ package link
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -95,16 +96,30 @@ func (b *Branch) Read(variable wire.ID, at uint64) {
 // ChangedKeys returns the sorted keys of the variables of a family that the attempt has changed. Away from the coordinator,
 // call [Branch.FetchFamily] first.
 func (b *Branch) ChangedKeys(family string) []string {
-	var keys []string
+	keys := map[string]bool{}
 	ops, _ := b.known()
 	for _, o := range ops {
 		if o.Variable.Kind() == family {
-			keys = append(keys, o.Variable.Key())
+			keys[o.Variable.Key()] = true
 		}
 	}
 
-	slices.Sort(keys)
-	return slices.Compact(keys)
+	return slices.Sorted(maps.Keys(keys))
+}
+
+// FamilyChanges returns the [Branch.Changes] of all variables of a family, by key. Away from the coordinator, call
+// [Branch.FetchFamily] first.
+func (b *Branch) FamilyChanges(family string) map[string][][]byte {
+	changes := map[string][][]byte{}
+	ops, _ := b.known()
+	for _, o := range ops {
+		if o.Variable.Kind() == family {
+			key := o.Variable.Key()
+			changes[key] = append(changes[key], o.Op)
+		}
+	}
+
+	return changes
 }
 
 // Latest returns a position of the ledger that includes every commit from before the attempt. It calls ask only until that

@@ -12,15 +12,15 @@ import (
 )
 
 // A call carries its transaction's operations on variables only while they are small (passedBytes). Otherwise the callee
-// fetches those of a variable when it first reads that variable. So a transaction sees its own writes at any size, and pays
-// nothing for large writes that it does not read back.
+// fetches those of a variable when it first reads that variable. So a transaction sees its own writes at any size. The
+// price is a round trip for each call's first read of each variable, even of one that the transaction has not changed.
 //
 //  1. Router.Call offers the caller's Branch under a random ticket, until the call returns.
 //  2. The callee notes the caller's address and the ticket in its own Branch (ReceiveChanges).
 //  3. Before a read, Fetch asks the caller's ServeChanges, page by page. A caller that lacks operations itself fetches them
 //     from its own caller first.
 //
-// This requires format 8 of the caller and of the callee. An older callee does not fetch. An older caller does not say which
+// No format gates this. A callee of release 0.5 does not fetch. A caller of that release does not say which
 // variables it has left out, and to refuse all reads after it would fail transactions that never read their writes back.
 
 // changesRequest asks for a page of operations on ServiceChanges.
@@ -83,7 +83,7 @@ func (o *offers) get(ticket uint64) *Branch {
 
 var (
 	errCallOver        = errors.New("the caller no longer waits for the call")
-	errChangesTooLarge = fmt.Errorf("they are larger than one message. Split the transaction, or raise Config.MaxMessage: %w", wire.ErrTooLarge)
+	errChangesTooLarge = fmt.Errorf("they are larger than an entry of the ledger. Split the transaction: %w", wire.ErrTooLarge)
 )
 
 // ServeChanges is the handler of ServiceChanges. Only silos are to be let in.
@@ -132,22 +132,24 @@ func (b *Branch) page(wanted scope, from uint64) (page changesReply) {
 	return page
 }
 
+// maxFetchBytes bounds one fetch. It is the ledger's consensus.Config.MaxEntry, so no larger transaction can commit.
+// Config.MaxMessage would be too low: a coordinator on the leader's silo submits its entry without a message.
+const maxFetchBytes = 4 << 20
+
 // callerChanges is where a branch gets the operations that its call did not carry.
 type callerChanges struct {
-	router   *Router
-	addr     string
-	ticket   uint64
-	maxBytes int // of one fetch
+	router *Router
+	addr   string
+	ticket uint64
 
 	fetched sync.Map // has a scope as its key once the branch has all of it
 }
 
-// ReceiveChanges gives the new branch of a call the attempt's earlier operations, or the means to fetch them. maxBytes is the
-// size above which no transaction can commit.
-func (r *Router) ReceiveChanges(b *Branch, req *CallRequest, maxBytes int) {
+// ReceiveChanges gives the new branch of a call the attempt's earlier operations, or the means to fetch them.
+func (r *Router) ReceiveChanges(b *Branch, req *CallRequest) {
 	b.Learn(req.Changes, req.Changed)
 	if req.ChangesAt != "" {
-		b.changes.caller = &callerChanges{router: r, addr: req.ChangesAt, ticket: req.ChangesTicket, maxBytes: maxBytes}
+		b.changes.caller = &callerChanges{router: r, addr: req.ChangesAt, ticket: req.ChangesTicket}
 	}
 }
 
@@ -201,7 +203,7 @@ func (c *callerChanges) download(ctx context.Context, wanted scope) ([]commit.Op
 		for _, o := range page.ops {
 			size += sizeID(o.Variable) + len(o.Op)
 		}
-		if size > c.maxBytes {
+		if size > maxFetchBytes {
 			return nil, errChangesTooLarge
 		}
 

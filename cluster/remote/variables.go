@@ -155,15 +155,24 @@ func (e *engine) Keys(ctx context.Context, family string) ([]string, error) {
 	r := &protocol.Request{Op: protocol.Keys, To: wire.NewID(family, ""), Stamps: wire.ConsistencyOf(ctx).Session.RegionStamps()}
 	r.Session = len(r.Stamps) > 0
 
-	var reply *protocol.Reply
-	in, err := e.attemptOf(ctx)
-	if in != nil {
-		reply, err = in.ask(ctx, session.ServiceVariables, session.Changes, r)
-	} else if err == nil {
-		reply, err = e.ask(ctx, session.ServiceVariables, session.Changes, r, true)
-	}
+	reply, err := e.askKeys(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("keys of %s: %w", family, err)
 	}
 	return reply.Texts, reply.Error
+}
+
+// askKeys asks inside the attempt of ctx, if that is this node's and still runs. Otherwise it asks outside of any transaction.
+func (e *engine) askKeys(ctx context.Context, r *protocol.Request) (*protocol.Reply, error) {
+	if in, _ := e.attemptOf(ctx); in != nil {
+		reply, err := in.ask(ctx, session.ServiceVariables, session.Changes, r)
+		isOver := errors.Is(err, wire.ErrAborted) || in.wanted.Err() != nil
+		if err == nil || !isOver {
+			return reply, err
+		}
+
+		r.Block = 0
+	}
+
+	return e.ask(ctx, session.ServiceVariables, session.Changes, r, true)
 }

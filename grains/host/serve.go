@@ -239,7 +239,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		// earlier operations on variables.
 		r.in = link.NewBranch(req.Block, req.Coordinator)
 		r.in.After, r.in.Mode = req.After, req.Mode
-		h.Router.ReceiveChanges(r.in, req, h.Limit)
+		h.Router.ReceiveChanges(r.in, req)
 		ctx = r.in.Enter(ctx)
 	} else {
 		r.inheritRoot(req.Within)

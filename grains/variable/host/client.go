@@ -82,6 +82,18 @@ func (c *Client) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(
 	return at, err
 }
 
+// ReadAtLeast is ReadAt at a replica that has reached the position. See Host.ReadAtLeast.
+func (c *Client) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (at uint64, err error) {
+	err = c.require(ctx, id, "", position, func(f freshness) error {
+		return retryWhileNew(ctx, func() (err error) {
+			at, err = c.read(ctx, id, position, f, use, "")
+			return err
+		})
+	})
+
+	return at, err
+}
+
 // Keys returns the keys of a family that hold something, sorted. See Host.Keys.
 func (c *Client) Keys(ctx context.Context, family string) ([]string, error) {
 	return c.keys(ctx, family, "", 0, nil)

@@ -13,13 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// A read or a write may have to observe a commit that its nearest replica has not applied yet. There are two such commits:
+// A read or a write may have to observe a commit that its nearest replica has not applied yet. There are three such commits:
 //
 //   - The latest one by which this node has changed the variable (position.go). If no replica with it can be reached, the
 //     caller gets an older state, so that variables stay available during a partition.
 //   - The one that has caused the caller's background work (wire.Cause). The caller then waits, and fails in the end.
+//   - The last one before the caller's transaction, if that updates a record (ReadAtLeast). The caller waits likewise.
 //
-// Both work the same way. The request names the position that it requires. A replica that does not reach it within lagTime
+// All work the same way. The request names the position that it requires. A replica that does not reach it within lagTime
 // refuses with errStaleReplica, and the caller then looks for another replica.
 
 const (
@@ -35,7 +36,7 @@ var errStaleReplica = fmt.Errorf("the replica has not yet applied an earlier tra
 // freshness says which commits one attempt of a read or a write must observe.
 type freshness struct {
 	position uint64      // of the ledger; 0 requires nothing
-	ofCause  bool        // the caller is background work, so no copy of unknown age will do
+	ofCause  bool        // the caller depends on the commit, so no copy of unknown age will do
 	replica  view.SiloID // it has reached the position, so only it is asked; "" stands for the nearest
 }
 
@@ -51,6 +52,20 @@ func (c *Client) observe(ctx context.Context, id wire.ID, self view.SiloID, caus
 	}
 
 	return c.atFreshReplica(ctx, id, self, freshness{position: cause, ofCause: cause > 0}, attempt)
+}
+
+// require is observe that tries again while no replica has reached the position, until ctx ends.
+func (c *Client) require(ctx context.Context, id wire.ID, self view.SiloID, position uint64, attempt func(freshness) error) error {
+	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
+		err := c.observe(ctx, id, self, position, attempt)
+		if !errors.Is(err, errStaleReplica) {
+			return err
+		}
+
+		if !backoff.Sleep(ctx, pause) {
+			return fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+	}
 }
 
 // atFreshReplica calls attempt for the nearest replica. If that is stale, it calls it again for one that is not.

@@ -36,6 +36,22 @@ func (h *Host) ReadAt(ctx context.Context, id wire.ID, after uint64, use func(wi
 	return at, err
 }
 
+// ReadAtLeast is ReadAt at a replica that has reached the position. It looks for one until ctx ends. The position must be
+// one that the leader has reported since the caller's work began, so that it includes the cause of that work.
+func (h *Host) ReadAtLeast(ctx context.Context, id wire.ID, position uint64, use func(wire.Object)) (at uint64, err error) {
+	k, err := kindOf(h.cfg.Kinds, id.Kind())
+	if err != nil {
+		return 0, err
+	}
+
+	err = h.remote.require(ctx, id, h.cfg.Self, position, func(f freshness) (err error) {
+		at, err = h.readOnce(ctx, k, id, position, f, use)
+		return err
+	})
+
+	return at, err
+}
+
 // readOnce is one attempt of ReadAt.
 func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, after uint64, f freshness, use func(wire.Object)) (at uint64, err error) {
 	how := wire.ConsistencyOf(ctx)

@@ -20,6 +20,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/causes"
+	"github.com/martinelli-go/martinelli/integration/internal/merging"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -34,7 +35,7 @@ type slowCluster struct {
 	delay atomic.Pointer[func(from, to string) time.Duration]
 }
 
-func startSlowCluster(t *testing.T, size, ledgers int) *slowCluster {
+func startSlowCluster(t *testing.T, size, ledgers int, kinds ...grains.Kind) *slowCluster {
 	c := &slowCluster{silos: map[string]*silo.Silo{}}
 	c.slowDown(0, func(_, _ string) bool { return false })
 
@@ -46,7 +47,7 @@ func startSlowCluster(t *testing.T, size, ledgers int) *slowCluster {
 		addrs[i] = fmt.Sprintf("s%d:7000", i)
 	}
 	config := silo.Config{
-		Grains: causes.Grains(), Logger: slog.New(slog.DiscardHandler), MemoryLimit: -1, Network: network,
+		Grains: append(kinds, causes.Grains()...), Logger: slog.New(slog.DiscardHandler), MemoryLimit: -1, Network: network,
 		Join: strings.Join(addrs, ","), DataDir: "data", Ledgers: ledgers, Streams: stream.NewMemory(),
 	}
 
@@ -214,6 +215,51 @@ func TestANodeObservesItsCommitWhileAReplicaLags(t *testing.T) {
 			require.NoError(t, err)
 			require.False(t, found, "the removal from %d has missed the client's commit", key)
 		}
+	})
+}
+
+func TestATransactionUpdatesARecordWhileAReplicaLags(t *testing.T) {
+	for _, updater := range []string{"client", "silo"} {
+		t.Run(updater, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := startSlowCluster(t, 5, 0, merging.Grains()...)
+				label(t, c.client)
+
+				var others []grains.Caller
+				for addr, s := range c.silos {
+					if addr != c.leader && addr != c.follower {
+						others = append(others, s)
+					}
+				}
+				if updater == "client" {
+					others = []grains.Caller{others[0], c.client}
+				}
+				c.slowDown(4*time.Second, func(from, to string) bool { return from == c.leader && to == c.follower })
+
+				var updating sync.WaitGroup
+				for i := range 40 {
+					updating.Go(func() { assert.NoError(t, setAndUpdate(t.Context(), others[0], others[1], fmt.Sprint(i))) })
+				}
+				updating.Wait()
+			})
+		})
+	}
+}
+
+// setAndUpdate commits a record at one place, and then updates it at another within three seconds.
+func setAndUpdate(ctx context.Context, setter, updater grains.Caller, board string) error {
+	err := txn.Atomic(ctx, setter, func(ctx context.Context) error {
+		return merging.Tasks.At(setter, board).Set(ctx, "t", merging.Task{Title: "first"})
+	})
+	if err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+
+	return txn.Atomic(ctx, updater, func(ctx context.Context) error {
+		return merging.Tasks.At(updater, board).Update(ctx, "t", func(task *merging.Task) { task.Done = true })
 	})
 }
 

@@ -29,7 +29,7 @@ type Clerk interface {
 	grains.Keyed[int64]
 	// Issue has the last clerk of an order issue the next number of its series.
 	Issue(ctx context.Context, o Order) (int64, error)
-	// Count returns the number of notes that the series of an order has.
+	// Count passes an order on, then adds its notes, and returns the number of notes that its series has.
 	Count(ctx context.Context, o Order) (int, error)
 	// List returns the keys of Notes.
 	List(ctx context.Context) ([]string, error)
@@ -53,7 +53,20 @@ func (c *clerk) Issue(ctx context.Context, o Order) (int64, error) {
 }
 
 func (c *clerk) Count(ctx context.Context, o Order) (int, error) {
-	return Notes.At(c, o.Series).Len(ctx)
+	if len(o.Via) > 0 {
+		if _, err := GetClerk(c, o.Via[0]).Count(ctx, Order{Series: o.Series, Via: o.Via[1:]}); err != nil {
+			return 0, err
+		}
+	}
+
+	notes := Notes.At(c, o.Series)
+	if len(o.Notes) > 0 {
+		if err := notes.Add(ctx, o.Notes...); err != nil {
+			return 0, err
+		}
+	}
+
+	return notes.Len(ctx)
 }
 
 func (c *clerk) List(ctx context.Context) ([]string, error) { return noteKeys(ctx, c) }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/martinelli-go/martinelli/cluster/edge"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/txn"
@@ -67,7 +68,7 @@ func TestEachGrainSeesTheWritesBeforeIt(t *testing.T) {
 					for i := range int64(clerks) {
 						order := Order{Series: series, Via: []int64{i + 1, i + 2, i + 3}}
 						require.Equal(t, i+2, must(GetClerk(c, i).Issue(txn.Validate(ctx), order)))
-						require.Equal(t, size, must(GetClerk(c, i).Count(ctx, order)))
+						require.Equal(t, size, must(GetClerk(c, i).Count(ctx, Order{Series: series})))
 					}
 
 					require.Equal(t, size, must(Notes.At(c, series).Len(ctx)))
@@ -93,22 +94,44 @@ func TestChangesAndArgumentsMayEachFillAMessage(t *testing.T) {
 	})
 }
 
+// addNotes adds n notes in one transaction, and has some clerks count them.
+func addNotes(t *testing.T, c grains.Caller, series string, n int, counters int64) error {
+	return txn.Atomic(t.Context(), c, func(ctx context.Context) error {
+		for some := range slices.Chunk(notes("", n), 100) {
+			require.NoError(t, Notes.At(c, series).Add(ctx, some...))
+		}
+
+		for i := range counters {
+			counted, err := GetClerk(c, i).Count(ctx, Order{Series: series})
+			if err != nil {
+				return err
+			}
+			require.Equal(t, n, counted)
+		}
+
+		return nil
+	})
+}
+
 func TestChangesBeyondTheLimitAreSeenOrRefused(t *testing.T) {
 	fromEachPlace(t, func(t *testing.T, c grains.Caller) {
-		err := txn.Atomic(t.Context(), c, func(ctx context.Context) error {
-			for some := range slices.Chunk(notes("", 1500), 100) {
-				require.NoError(t, Notes.At(c, "a").Add(ctx, some...))
+		require.ErrorIs(t, addNotes(t, c, "a", 4500, clerks), grains.ErrTooLarge)
+	})
+}
+
+func TestReadsFailNoTransactionThatWouldCommit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 3, Grains())
+
+		committed := 0
+		for i := range 3 {
+			if addNotes(t, c.Silo(i), fmt.Sprint("unread", i), 1500, 0) == nil {
+				require.NoError(t, addNotes(t, c.Silo(i), fmt.Sprint("read", i), 1500, clerks))
+				committed++
 			}
-			for i := range int64(clerks) {
-				n, err := GetClerk(c, i).Count(ctx, Order{Series: "a"})
-				if err != nil {
-					return err
-				}
-				require.Equal(t, 1500, n)
-			}
-			return nil
-		})
-		require.ErrorIs(t, err, grains.ErrTooLarge)
+		}
+		require.Positive(t, committed, "the leader's silo commits more than a message")
 	})
 }
 
@@ -149,6 +172,32 @@ func TestParallelCallsOfOneGrainSeeEachOther(t *testing.T) {
 	})
 }
 
+func TestParallelCallsOfOneGrainSeeWritesMadeAfterACallback(t *testing.T) {
+	fromEachPlace(t, func(t *testing.T, c grains.Caller) {
+		for i := range int64(clerks) {
+			require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error {
+				var calls errgroup.Group
+				counts := make([]int, 6)
+				for call := range counts {
+					order := Order{Series: fmt.Sprint(i), Notes: []string{fmt.Sprint(call)}}
+					if call%2 == 0 { // Not all: the reply to a callback has the grain's earlier writes.
+						order.Via = []int64{i + 1, i + 2, i}
+					}
+
+					calls.Go(func() (err error) {
+						counts[call], err = GetClerk(c, i).Count(ctx, order)
+						return err
+					})
+				}
+
+				require.NoError(t, calls.Wait())
+				require.ElementsMatch(t, []int{1, 2, 3, 4, 5, 6}, counts)
+				return nil
+			}))
+		}
+	})
+}
+
 func TestKeysReflectTheWritesOfTheirTransaction(t *testing.T) {
 	fromEachPlace(t, func(t *testing.T, c grains.Caller) {
 		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error {
@@ -163,7 +212,12 @@ func TestKeysReflectTheWritesOfTheirTransaction(t *testing.T) {
 				require.NoError(t, Notes.At(c, "shrunk").Remove(ctx, "x"))
 
 				want := []string{"added", "kept", "shrunk"}
-				require.Equal(t, want, must(noteKeys(ctx, c)))
+				if _, isSession := c.(*edge.Session); isSession { // It must not learn what "emptied" has held.
+					require.Equal(t, []string{"added", "emptied", "kept", "shrunk"}, must(noteKeys(ctx, c)))
+				} else {
+					require.Equal(t, want, must(noteKeys(ctx, c)))
+				}
+
 				for i := range int64(clerks) {
 					require.Equal(t, want, must(GetClerk(c, i).List(txn.Validate(ctx))))
 				}
@@ -173,5 +227,36 @@ func TestKeysReflectTheWritesOfTheirTransaction(t *testing.T) {
 		}
 
 		require.Equal(t, []string{"emptied", "kept", "shrunk"}, must(noteKeys(t.Context(), c)))
+	})
+}
+
+func TestKeysIgnoreATransactionThatIsOver(t *testing.T) {
+	fromEachPlace(t, func(t *testing.T, c grains.Caller) {
+		require.NoError(t, Notes.At(c, "kept").Add(t.Context(), "x"))
+
+		var inside context.Context
+		err := txn.Atomic(t.Context(), c, func(ctx context.Context) error {
+			inside = context.WithoutCancel(ctx)
+			require.NoError(t, Notes.At(c, "added").Add(ctx, "x"))
+			return errRollBack
+		})
+		require.ErrorIs(t, err, errRollBack)
+		synctest.Wait()
+
+		require.Equal(t, []string{"kept"}, must(noteKeys(inside, c)))
+	})
+}
+
+func TestASessionListsKeysUnderTheTransactionOfAnotherNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 1, Grains())
+		session := must(c.Device("ada").Online(t.Context()))
+		require.NoError(t, Notes.At(c, "kept").Add(t.Context(), "x"))
+
+		require.NoError(t, txn.Atomic(t.Context(), c, func(ctx context.Context) error {
+			require.Equal(t, []string{"kept"}, must(noteKeys(ctx, session)))
+			return nil
+		}))
 	})
 }
