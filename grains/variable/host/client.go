@@ -305,6 +305,9 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 		}
 	}
 	asking.Wait()
+	if cause > 0 && len(errs) == 0 && mayHoldAllReplicas(v, k, silent) {
+		return nil, fmt.Errorf("keys of %s: the silos that are down may hold all replicas of a key: %w", family, errStaleReplica)
+	}
 	if len(errs) > 0 && mayHoldAllReplicas(v, k, silent) {
 		return nil, fmt.Errorf("keys of %s: %w", family, errors.Join(errs...))
 	}
