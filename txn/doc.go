@@ -126,8 +126,10 @@
 // such as removals. It does not cover views, clients that read events, or other linked regions. Nor does it cover an event
 // that an external NATS server has kept, after a restore has dropped its transaction.
 //
-// Such work never gets an older value. It waits for a replica that has the commit, and may need an answer from the leader of
-// ledger 0. After 30 seconds, or when its context ends, the operation fails with grains.ErrNotExecuted.
+// Once no silo runs release 0.5, such work never gets an older value. It waits for a replica that has the commit, and may need
+// an answer from the leader of ledger 0. After 30 seconds, or shortly before its deadline, the operation fails with
+// grains.ErrNotExecuted. A reminder, a durable call or a subscriber that returns this error is retried for up to five minutes
+// without using an attempt. If no replica answers at all, the operation fails as it does for any caller.
 //
 // # Outcomes
 //

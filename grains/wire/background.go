@@ -131,6 +131,8 @@ const (
 	activating = "activating "
 	// NoTurn is the prefix that a host writes when a call has waited too long for its turn.
 	NoTurn = "gave up waiting for its turn: "
+	// NoCause is the prefix of the error of a variable that background work cannot use yet, because of its [Cause].
+	NoCause = "gave up waiting for the transaction that caused this work: "
 )
 
 // Unactivated says whether a call did not run because its grain failed to activate.
@@ -139,12 +141,15 @@ func Unactivated(err error) bool { return refusedWith(err, activating) }
 // OutageTime is for how long background work that is [Interrupted] is repeated without using a try.
 const OutageTime = 5 * time.Minute
 
-// Interrupted says whether a method has returned err because a grain that it called lost its silo. If the error leaves that
-// open, it asks lostSilo. For a transaction the callee is zero, because its error does not say what it has waited for.
+// Interrupted says whether a method has returned err because a grain that it called lost its silo, or because no replica had
+// its [Cause] in time. If the error leaves that open, it asks lostSilo.
+// For a transaction the callee is zero, because its error does not say what it has waited for.
 func Interrupted(err error, lostSilo func(callee ID) bool) bool {
 	call, _ := errors.AsType[*CallError](err)
 	_, inDoubt := errors.AsType[*InDoubt](err)
 	switch {
+	case call != nil && strings.HasPrefix(call.Detail, NoCause):
+		return true
 	case call == nil || call.To.IsZero():
 		return (inDoubt || errors.Is(err, ErrAborted)) && lostSilo(ID{})
 	case !call.PassedOn || errors.Is(err, ErrNoSuchKind):

@@ -51,7 +51,7 @@ func (c *Client) firstZone(v *view.Table, self view.SiloID) string {
 
 // Mutate applies an operation at the first replica that is up and takes it. See Host.Mutate.
 func (c *Client) Mutate(ctx context.Context, id wire.ID, op []byte) error {
-	return c.observe(ctx, id, "", 0, func(f freshness) error {
+	return c.observeForWrite(ctx, id, op, "", 0, func(f freshness) error {
 		return retryWhileNew(ctx, func() error { return c.mutate(ctx, id, op, "", f) })
 	})
 }
@@ -271,7 +271,7 @@ func (c *Client) keys(ctx context.Context, family string, self view.SiloID, caus
 		errs   []error
 		silent []view.SiloID // they are down, or do not answer
 	)
-	keepers, r := v.Keepers(), request{op: opKeys, kind: family, applied: c.recent.ofAny(), demands: demands{required: cause}}
+	keepers, r := v.Keepers(), request{op: opKeys, kind: family, applied: c.recent.ofFamily(family), demands: demands{required: cause}}
 	if k.Global {
 		r.stamps = wire.ConsistencyOf(ctx).Session.RegionStamps()
 	}

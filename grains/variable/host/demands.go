@@ -31,6 +31,8 @@ type demands struct {
 
 	// required is a position of the ledger without which the replica refuses: see freshness.go. Earlier releases ignore it.
 	required uint64
+	// redirected says that the caller asks this replica because its nearest one lacks that position.
+	redirected bool
 
 	// These are not sent.
 	replica view.SiloID // as in freshness
@@ -45,6 +47,7 @@ func (d demands) any() bool { return d.level != wire.One || d.session || d.once 
 func (d demands) with(f freshness) demands {
 	d.required = f.position
 	d.replica = f.replica
+	d.redirected = f.replica != ""
 
 	return d
 }
@@ -133,6 +136,9 @@ func (h *Host) writeAs(ctx context.Context, t target, d demands, op []byte) ([]w
 		// This borrows rights if need be, and then has the writer make the write. delta is nil for a repetition.
 		delta, err = h.lender.mutateOnce(ctx, t, op, d)
 	}
+	if err == nil && d.redirected {
+		h.spreadRedirected(ctx, t)
+	}
 	if err != nil || !d.any() {
 		return nil, err
 	}
@@ -158,7 +164,7 @@ func (h *Host) readAs(ctx context.Context, t target, d demands, after uint64, re
 	if err := h.awaitOwnCommit(ctx, t.id, after); err != nil {
 		return nil, 0, err
 	}
-	at = h.position.now()
+	at = max(h.position.now(), d.required) // now falls back while a later entry is being joined.
 	if d.validated || after > d.required {
 		if err := h.fetchCommitted(ctx, t); err != nil && d.validated {
 			return nil, at, err

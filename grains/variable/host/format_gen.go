@@ -56,6 +56,8 @@ func putRequest(b []byte, v *request) []byte {
 	b = wire.AppendBool(b, 27, v.emptied)
 	b = wire.AppendBool(b, 28, v.demands.validated)
 	b = wire.AppendUint(b, 35, uint64(v.demands.required))
+	b = wire.AppendBool(b, 36, v.demands.redirected)
+	b = wire.AppendBool(b, 37, v.positionOnly)
 	b = wire.AppendString(b, 40, string(v.demands.grant.Kind))
 	b = wire.AppendUint(b, 41, uint64(v.demands.grant.Slot))
 	b = wire.AppendUint(b, 42, uint64(v.demands.grant.Token))
@@ -258,6 +260,18 @@ func takeRequest(b []byte, v *request) (err error) {
 				return bad
 			}
 			v.demands.required = uint64(raw)
+		case 36:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.demands.redirected = bool(raw)
+		case 37:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.positionOnly = bool(raw)
 		case 40:
 			raw, bad := f.Bytes()
 			if bad != nil {

@@ -68,6 +68,26 @@ func (c *Client) require(ctx context.Context, id wire.ID, self view.SiloID, posi
 	}
 }
 
+// observeForWrite is observe for a write. One that does not depend on the state goes to the nearest replica at once.
+func (c *Client) observeForWrite(ctx context.Context, id wire.ID, op []byte, self view.SiloID, cause uint64, attempt func(freshness) error) error {
+	if k := c.kinds[id.Kind()].Variable(); cause == 0 && (k == nil || c.recent.of(id) == 0 || !dependsOnState(k, op)) {
+		return attempt(freshness{})
+	}
+
+	return c.observe(ctx, id, self, cause, attempt)
+}
+
+// spreadRedirected gives a write to the other replicas, if it was made here because the writer's nearest replica lags. The
+// writer's next read goes there again. If that replica does not answer in time, it gets the write in the background.
+func (h *Host) spreadRedirected(ctx context.Context, t target) {
+	ctx, cancel := withHalfTheTime(ctx, lagTime)
+	defer cancel()
+
+	_ = h.exchange.atLivingReplicas(t, func(silo view.SiloID) error {
+		return h.exchange.equalise(ctx, silo, t.id.Kind(), []string{t.id.Key()})
+	})
+}
+
 // atFreshReplica calls attempt for the nearest replica. If that is stale, it calls it again for one that is not.
 func (c *Client) atFreshReplica(ctx context.Context, id wire.ID, self view.SiloID, f freshness, attempt func(freshness) error) error {
 	stale := attempt(f)
@@ -97,15 +117,11 @@ func (c *Client) findReplica(ctx context.Context, id wire.ID, self view.SiloID, 
 		return ""
 	}
 
-	timeout := searchTime
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)/2)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := withHalfTheTime(ctx, searchTime)
 	defer cancel()
 
-	// The probe is a read, which clients may make and all releases answer. Its amount has the replica withhold the state.
-	probe := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: position, amount: 1}.append(nil)
+	// The probe is a read, which clients may make and all releases answer. Its amount has earlier releases withhold the state.
+	probe := request{op: opRead, kind: id.Kind(), key: id.Key(), applied: position, amount: 1, positionOnly: true}.append(nil)
 
 	var (
 		asking sync.WaitGroup
@@ -140,6 +156,14 @@ func (h *Host) requirePosition(ctx context.Context, t target, position uint64) e
 	if !h.position.await(ctx, position) {
 		return h.staleError(ctx, t.id)
 	}
+	if t.isSettled() {
+		return nil
+	}
+
+	// The caller may settle for an older state, and needs time for that.
+	ctx, cancel := withHalfTheTime(ctx, consultTime)
+	defer cancel()
+
 	if err := h.fetchCommitted(ctx, t); err != nil {
 		return fmt.Errorf("%w: %w", errStaleReplica, err)
 	}
@@ -170,24 +194,30 @@ func causeOf(ctx context.Context) *wire.Cause {
 	return wire.CauseOf(ctx)
 }
 
-// causeOfWrite is causeOf for a write. It returns nil if the operation has the same effect on any state, as an addition
-// to a counter has.
+// causeOfWrite is causeOf for a write. It returns nil if the write need not observe anything.
 func causeOfWrite(ctx context.Context, k *wire.VariableKind, op []byte) *wire.Cause {
-	cause := causeOf(ctx)
-	late, ok := k.Lattice.(wire.LateLattice)
-	if cause == nil || !ok {
-		return cause
-	}
-
-	if _, _, err := late.EffectAfter(trialActor, nil, op, unknownPast{}); err != nil {
+	if cause := causeOf(ctx); cause != nil && dependsOnState(k, op) {
 		return cause
 	}
 
 	return nil
 }
 
+// dependsOnState is false for an operation that has the same effect on any state, as an addition to a counter has.
+func dependsOnState(k *wire.VariableKind, op []byte) bool {
+	late, ok := k.Lattice.(wire.LateLattice)
+	if !ok {
+		return true
+	}
+
+	_, _, err := late.EffectAfter(trialActor, nil, op, unknownPast{})
+
+	return err != nil
+}
+
 // afterCause calls attempt with the position of a cause, or with 0 if cause is nil. It tries again for causeTime while the
-// position is unknown, or no replica has reached it.
+// position is unknown, or no replica has reached it. The error then tells the scheduler of the work that its method is not to
+// blame (wire.Interrupted). So afterCause gives up before the deadline of ctx, when that error can still arrive.
 func (h *Host) afterCause(ctx context.Context, id wire.ID, cause *wire.Cause, attempt func(position uint64) error) error {
 	if cause == nil {
 		return attempt(0)
@@ -195,13 +225,9 @@ func (h *Host) afterCause(ctx context.Context, id wire.ID, cause *wire.Cause, at
 
 	began := time.Now()
 	for pause := firstRetryPause; ; pause = backoff.Next(pause, maxRetryPause) {
-		var err error
-		if cause.Position() == 0 {
-			err = h.resolve(ctx, id, cause)
-		}
-
+		position, err := h.positionOf(ctx, cause)
 		if err == nil {
-			err = attempt(cause.Position())
+			err = attempt(position)
 			if !errors.Is(err, errStaleReplica) {
 				return err
 			}
@@ -209,32 +235,46 @@ func (h *Host) afterCause(ctx context.Context, id wire.ID, cause *wire.Cause, at
 			h.lowerPosition(ctx, cause)
 		}
 
-		if time.Since(began) >= causeTime {
-			return err
-		}
-		if !backoff.Sleep(ctx, pause) {
-			return fmt.Errorf("%w: %w", err, ctx.Err())
+		deadline, limited := ctx.Deadline()
+		late := time.Since(began) >= causeTime || limited && time.Until(deadline) < 2*lagTime
+		if late || !backoff.Sleep(ctx, pause) {
+			return &wire.CallError{To: id, Cause: wire.ErrNotExecuted, Detail: wire.NoCause + wire.WithoutFate(err.Error()), Ended: ctx.Err()}
 		}
 	}
 }
 
-// resolve asks the ledger's leader for the position of a cause.
-func (h *Host) resolve(ctx context.Context, id wire.ID, cause *wire.Cause) error {
+// positionOf returns the position of a cause. If that is unknown, it asks the ledger's leader.
+func (h *Host) positionOf(ctx context.Context, cause *wire.Cause) (uint64, error) {
+	if position := cause.Position(); position > 0 {
+		return position, nil
+	}
+
+	ctx, cancel := withHalfTheTime(ctx, causeTime)
+	defer cancel()
+
 	position, err := h.leaderPosition(ctx)
 	if err != nil {
-		return fmt.Errorf("variable %v: background work must see the transaction that caused it, and the ledger's leader does not answer: %s: %w",
-			id, wire.WithoutFate(err.Error()), wire.ErrNotExecuted)
+		return 0, fmt.Errorf("the ledger's leader does not answer: %w", err)
 	}
 
 	cause.Resolve(position)
 
-	return nil
+	return position, nil
+}
+
+// withHalfTheTime returns a context that ends after timeout, or sooner if that leaves less than half of the time of ctx.
+func withHalfTheTime(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+
+	return context.WithTimeout(ctx, timeout)
 }
 
 // lowerPosition corrects a position that this ledger has not reached. A method may have passed its context to a silo of
 // another cluster in the same process.
 func (h *Host) lowerPosition(ctx context.Context, cause *wire.Cause) {
-	ctx, cancel := context.WithTimeout(ctx, lagTime)
+	ctx, cancel := withHalfTheTime(ctx, lagTime)
 	defer cancel()
 
 	position, err := h.leaderPosition(ctx)

@@ -77,7 +77,7 @@ type request struct {
 	items       []item   `pb:"15,roomy"` // of opSinceMany: keys and digests
 	applied     uint64   `pb:"10"`       // of opMutate, opPrepare, opRead, opKeys, opConsult: the position of the ledger that the replica has applied first
 
-	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
+	demands `pb:"16=level 17=session 18=stamps,put=wire.AppendStamps,add=addStamp,type=bytes 19=once,max=maxReceipt 20=again 28=validated 35=required 36=redirected 40=grant.Kind 41=grant.Slot 42=grant.Token 43=catchUp"`
 	hash    uint64       `pb:"21"`                 // of opConsult
 	actor   crdt.Actor   `pb:"22"`                 // of opBorrow: who lacks
 	amount  uint64       `pb:"23"`                 // that many rights
@@ -86,6 +86,8 @@ type request struct {
 	summarise bool `pb:"25"` // of opLacks
 	stranger  bool `pb:"26"` // of opMutate, opPrepare and opTail: the caller is not trusted
 	emptied   bool `pb:"27"` // of opPrefix: also list the variables that were written, and hold nothing
+
+	positionOnly bool `pb:"37"` // of opRead: the reply needs no state
 }
 
 func (r request) append(b []byte) []byte {

@@ -121,7 +121,7 @@ type recentCommits struct {
 	any   atomic.Bool
 	mu    sync.Mutex
 	at    map[uint64]committed // by the hash of the name: two with one hash would only wait for each other's blocks
-	last  committed            // of any variable
+	kinds map[string]committed // the latest for any variable of a kind
 	ring  []uint64
 	next  int
 	began time.Time
@@ -147,11 +147,12 @@ func (k *recentCommits) note(variable wire.ID, pos uint64) {
 	defer k.mu.Unlock()
 	if k.at == nil {
 		k.at, k.began = map[uint64]committed{}, time.Now()
+		k.kinds = map[string]committed{}
 		k.any.Store(true)
 	}
 	had, ok := k.at[id]
 	k.at[id] = committed{max(had.pos, pos), time.Since(k.began)}
-	k.last = committed{max(k.last.pos, pos), k.at[id].when}
+	k.kinds[variable.Kind()] = committed{max(k.kinds[variable.Kind()].pos, pos), k.at[id].when}
 	switch {
 	case ok:
 	case len(k.ring) < maxRecent:
@@ -176,16 +177,17 @@ func (k *recentCommits) of(id wire.ID) uint64 {
 	return c.pos
 }
 
-// ofAny is of for all variables together.
-func (k *recentCommits) ofAny() uint64 {
+// ofFamily is of for all variables of a family together.
+func (k *recentCommits) ofFamily(family string) uint64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	if time.Since(k.began)-k.last.when > recentTime {
+	last := k.kinds[family]
+	if time.Since(k.began)-last.when > recentTime {
 		return 0
 	}
 
-	return k.last.pos
+	return last.pos
 }
 
 // Committed notes that a block has changed a variable, and was committed at a position of the ledger. This node's next reads

@@ -221,7 +221,9 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 		}
 	case opRead:
 		stamps, position, err = h.readAs(ctx, t, r.demands, r.applied, func() (err error) {
-			answer, err = h.pagedReads.read(t.kind, t.id, r)
+			if !r.positionOnly {
+				answer, err = h.pagedReads.read(t.kind, t.id, r)
+			}
 			return err
 		})
 	case opReadNow:

@@ -163,10 +163,11 @@ func (h *Host) Keys(ctx context.Context, family string) ([]string, error) {
 
 // awaitListing waits a moment for the commits that a request for keys names. It fails if this silo lacks a required one.
 func (h *Host) awaitListing(ctx context.Context, r request) error {
-	h.position.await(ctx, max(r.applied, r.required))
-	if h.position.now() < r.required {
+	if !h.position.await(ctx, r.required) {
 		return h.staleError(ctx, wire.NewID(r.kind, ""))
 	}
+
+	h.position.await(ctx, r.applied)
 
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -136,7 +137,13 @@ func TestWorkSeesTheTransactionThatCausedIt(t *testing.T) {
 				c.slowDown(test.by, func(from, to string) bool { return test.isSlow(c, from, to) })
 
 				jobs := startJobs(t, c.client)
-				time.Sleep(15 * time.Second)
+				began := time.Now()
+				waiting := func(job *causes.Job) bool { return !job.Outcome().Probed }
+				for slices.ContainsFunc(jobs, waiting) && time.Since(began) < time.Minute {
+					time.Sleep(time.Second)
+				}
+				t.Log("the jobs have taken", time.Since(began))
+				time.Sleep(5 * time.Second) // The last ones commit their writes.
 
 				for _, job := range jobs {
 					assert.Equal(t, causes.Outcome{Probed: true}, job.Outcome(), job.String())
@@ -287,6 +294,37 @@ func TestAReadSettlesForAReplicaWithoutItsCommitIfNoOtherAnswers(t *testing.T) {
 		reading.Wait()
 
 		require.Positive(t, served.Load())
+	})
+}
+
+// A tick has one attempt by default, and must not lose it because the ledger is slow.
+func TestWorkThatCannotSeeItsCauseIsInterrupted(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startSlowCluster(t, 3, 0)
+		c.slowDown(4*time.Second, func(from, to string) bool { return to == c.follower })
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+
+		_, err := causes.Labels.At(c.silos[c.follower], 1).Contains(wire.WithCause(ctx, 0), "new")
+		require.ErrorIs(t, err, grains.ErrNotExecuted)
+		require.True(t, wire.Interrupted(err, func(wire.ID) bool { return false }), err)
+		require.NoError(t, ctx.Err(), "the error must have time to reach the scheduler")
+	})
+}
+
+func TestAnAdditionDoesNotWaitForTheLatestCommit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := startSlowCluster(t, 3, 0)
+		label(t, c.client)
+		c.slowDown(2*time.Second, func(from, to string) bool { return c.silos[from] != nil && to == c.follower })
+		keys := label(t, c.client)
+
+		began := time.Now()
+		for _, key := range keys {
+			require.NoError(t, causes.Labels.At(c.client, key).Add(t.Context(), "more"))
+		}
+		require.Less(t, time.Since(began), 400*time.Millisecond)
 	})
 }
 
