@@ -176,7 +176,7 @@ func (h *ORMapHandle[K, S]) trace(into wire.Object, delta []byte, tell func(K, a
 }
 
 func (h *MapHandle[K, V]) trace(into wire.Object, delta []byte, tell func(flow.Entry[K, V], any, int, int64)) error {
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func (h *GSetHandle[E]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[
 // Watch yields the entries that enter and leave the map; see [Cursor]. A key that is set again is in both lists: apply
 // Removed first.
 func (h *MapHandle[K, V]) Watch(ctx context.Context, at *Cursor) iter.Seq2[Change[flow.Entry[K, V]], error] {
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return failed[Change[flow.Entry[K, V]]](err)
 	}

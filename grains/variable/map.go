@@ -78,13 +78,13 @@ type mapEngine interface {
 	judgedUpdates(a *wire.Asked) ([]encodedPatch, error)
 }
 
-func (h *MapHandle[K, V]) open() (mapEngine, entryCodec[K, V], error) {
-	return engineOf[mapEngine, entryCodec[K, V]](h.base, "RegisterMap")
-}
+// mapType is the name of a Map's CRDT, for engineOf. The handle's methods call engineOf themselves, because a helper method
+// would be compiled again for each type of map.
+const mapType = "RegisterMap"
 
 // Set writes v under k. With [MergeFields] it creates a new record, to which updates of the old one do not apply.
 func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // copy of the map. So clients, and silos that are not replicas, cannot call Get or Update for it. Replicas and devices still
 // can. Patch and updates by HTTP work everywhere, and can shorten the record.
 func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) error {
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (h *MapHandle[K, V]) Update(ctx context.Context, k K, change func(v *V)) er
 
 // Remove removes the keys and their values. If a key is set at the same time, the later timestamp wins.
 func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (h *MapHandle[K, V]) Remove(ctx context.Context, k ...K) error {
 
 // Get returns the value of k. held is false if there is none.
 func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err error) {
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err != nil {
 		return v, false, err
 	}
@@ -158,7 +158,7 @@ func (h *MapHandle[K, V]) Get(ctx context.Context, k K) (v V, held bool, err err
 // All returns a copy of the entries, as they are now, in an order that equal maps share.
 func (h *MapHandle[K, V]) All(ctx context.Context) (iter.Seq2[K, V], error) {
 	var all []encodedEntry
-	l, codec, err := h.open()
+	l, codec, err := engineOf[mapEngine, entryCodec[K, V]](h.base, mapType)
 	if err == nil {
 		all, err = l.all(ctx, h.base)
 	}

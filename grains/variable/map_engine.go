@@ -52,7 +52,7 @@ func newMapLattice(codecs any, elemType, valueType *elementType, states wire.Cod
 		Decode: func(b []byte) (mapOp, error) { return decodeOp(b, keys, values) },
 	}
 	return &mapLattice{typed[*encodedMap, mapOp]{
-		name: "RegisterMap", codecs: codecs,
+		name: mapType, codecs: codecs,
 		print: func(m *encodedMap) string {
 			return fmt.Sprintf("RegisterMap(%d, %d removed)%s", m.Len(), m.Size()-m.Len(), printed(entriesOf(m), printEntry))
 		},
