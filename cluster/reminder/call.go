@@ -256,7 +256,7 @@ func (s *Service) hasRun(e *entry) (bool, error) {
 		kept, err := r.keeps(ctx, e.grain, e.ID)
 		return kept && !s.Finished(e.grain, e.ID), err
 	}
-	pos, err := s.Blocks.SharedPosition(ctx)
+	pos, err := s.leaderPosition(ctx)
 	if err != nil || pos == 0 { // the leader of an old format tells no position
 		return false, err
 	}

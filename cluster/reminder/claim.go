@@ -133,7 +133,7 @@ func (s *Service) catchUp(ctx context.Context) error {
 	if r, is := s.source.(*remote); is {
 		return r.catchUp(ctx)
 	}
-	pos, err := s.Blocks.SharedPosition(ctx)
+	pos, err := s.leaderPosition(ctx)
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ func (s *Service) Kept(ctx context.Context, b wire.Background) (bool, error) {
 	if wants == nil {
 		key, wants = remindersOf(b.Keeper), func(value []byte) bool { return has(value, b.ID) }
 	}
-	pos, err := s.Blocks.SharedPosition(ctx)
+	pos, err := s.leaderPosition(ctx)
 	if err != nil {
 		return false, err
 	}

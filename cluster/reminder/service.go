@@ -567,3 +567,8 @@ func (s *Service) queueOf(e *entry) *queue {
 	}
 	return q
 }
+
+// leaderPosition returns a position of ledger 0 that includes all that was committed before the call.
+func (s *Service) leaderPosition(ctx context.Context) (uint64, error) {
+	return host.Positions{Blocks: s.Blocks}.Shared(ctx)
+}

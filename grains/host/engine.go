@@ -190,14 +190,13 @@ func (a *activation) Outcome(ctx context.Context, id wire.BlockID) (wire.Outcome
 	return o, a.afterWait(ctx, err)
 }
 
-// CommitPosition is that of the silo's coordinator, or 0 if it has none. Sagas use it for the wire.Cause of a step.
+// CommitPosition is that of the host's Config, or 0 if that has none. Sagas use it for the wire.Cause of a step.
 func (a *activation) CommitPosition() uint64 {
-	coordinator, ok := a.host.Blocks.(interface{ CommitPosition() uint64 })
-	if !ok {
+	if a.host.CommitPosition == nil {
 		return 0
 	}
 
-	return coordinator.CommitPosition()
+	return a.host.CommitPosition()
 }
 
 // Hosted implements wire.Engine.

@@ -105,6 +105,8 @@ type Config struct {
 	Prepare func(ctx context.Context, variable wire.ID, op []byte) (commit.Operation, error)
 	// Blocks may be set after New, and before the first call.
 	Blocks Coordinator
+	// CommitPosition returns a position of ledger 0 that covers the commits of Blocks, or 0. It is set likewise, and may be nil.
+	CommitPosition func() uint64
 	// States keeps the durable state of grains. It may be set after New as well. Nil: grains with such state are refused.
 	States states.Provider
 	// Restored returns when the cluster was restored, if a provider has the states of a kind. Otherwise it is zero. It may be nil.

@@ -11,7 +11,7 @@ import (
 // positionTimeout bounds one request for the position. It is longer than an election.
 const positionTimeout = 5 * time.Second
 
-// positionRequests batches the calls of SharedPosition. Callers that arrive during a request share the next one.
+// positionRequests batches the calls of Positions.Shared. Callers that arrive during a request share the next one.
 type positionRequests struct {
 	mu      sync.Mutex
 	next    *positionRequest // has not been sent
@@ -25,9 +25,12 @@ type positionRequest struct {
 	err      error
 }
 
-// SharedPosition is Position for ledger 0. Concurrent callers share their requests.
-func (c *Coordinator) SharedPosition(ctx context.Context) (uint64, error) {
-	request := c.joinPositionRequest()
+// Positions reports positions of ledger 0.
+type Positions struct{ Blocks *Coordinator }
+
+// Shared is [Coordinator.Position] for ledger 0. Concurrent callers share their requests.
+func (of Positions) Shared(ctx context.Context) (uint64, error) {
+	request := of.Blocks.positions.join(of.Blocks)
 
 	select {
 	case <-request.done:
@@ -37,9 +40,8 @@ func (c *Coordinator) SharedPosition(ctx context.Context) (uint64, error) {
 	}
 }
 
-// joinPositionRequest returns a request that has not been sent yet.
-func (c *Coordinator) joinPositionRequest() *positionRequest {
-	p := &c.positions
+// join returns a request that has not been sent yet.
+func (p *positionRequests) join(c *Coordinator) *positionRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -48,15 +50,14 @@ func (c *Coordinator) joinPositionRequest() *positionRequest {
 	}
 	if !p.sending {
 		p.sending = true
-		go c.sendPositionRequests()
+		go p.send(c)
 	}
 
 	return p.next
 }
 
-// sendPositionRequests returns when nobody waits. After Stop its requests fail at once.
-func (c *Coordinator) sendPositionRequests() {
-	p := &c.positions
+// send returns when nobody waits. Once the coordinator has stopped, its requests fail at once.
+func (p *positionRequests) send(c *Coordinator) {
 	for {
 		p.mu.Lock()
 		request := p.next
@@ -75,12 +76,12 @@ func (c *Coordinator) sendPositionRequests() {
 	}
 }
 
-// CommitPosition returns a position of ledger 0 that covers this coordinator's commits, and every commit before them. It
+// OfCommits returns a position of ledger 0 that covers the coordinator's commits, and every commit before them. It
 // returns 0 if there are several ledgers, because a commit in another one says nothing about ledger 0.
-func (c *Coordinator) CommitPosition() uint64 {
-	if c.routes() {
+func (of Positions) OfCommits() uint64 {
+	if of.Blocks.routes() {
 		return 0
 	}
 
-	return c.Decided()
+	return of.Blocks.Decided()
 }

@@ -96,7 +96,7 @@ func Open(c Config) (*Hosts, error) {
 	s.finishing, s.cutOff = context.WithCancel(s.Life.Context())
 	s.Streams.Pin, s.Streams.LostSilo = s.pins.add, s.lostSilo
 	s.openGrains()
-	s.Variables.SetLeaderPosition(s.Blocks.SharedPosition)
+	s.Variables.SetLeaderPosition(blocks.Positions{Blocks: s.Blocks}.Shared)
 	s.Regions = regions.Open(regions.Config{
 		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,
 		Ledgers: s.Ledgers, Leaders: s.Leaders, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
@@ -164,6 +164,7 @@ func (s *Hosts) openGrains() {
 		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds,
 	})
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
+	s.Grains.CommitPosition = blocks.Positions{Blocks: s.Blocks}.OfCommits
 	directory := blocks.Directory{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied, Self: s.Self.Run(), Host: s.Grains}
 	s.Grains.Directory, router.Slot = directory, s.Grains.Slot
 	s.openIndexes(blocks.NewProviders(directory, s.States).(*blocks.Providers))
