@@ -57,6 +57,42 @@ func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.M
 	return unheard == 0 || max(base, h.epochs[0].first) > 0 && unheard < len(t.replicas())
 }
 
+// mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
+// earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet.
+func (h *Host) mayLackCommits(kind string) bool {
+	at, k := h.placement.Load(), h.cfg.Kinds[kind].Variable()
+	past := at.history
+	if k == nil || past.settled() {
+		return false
+	}
+	if at.view == nil {
+		return true
+	}
+
+	mayHoldAll := func(v *view.Table, silos []view.Member) bool {
+		var unheard []view.SiloID
+		for _, m := range silos {
+			collected, ok := past.collected[m.ID]
+			if m.ID != at.self && !(ok && at.inEpoch(collected)) {
+				unheard = append(unheard, m.ID)
+			}
+		}
+
+		return len(unheard) > 0 && mayHoldAllReplicas(v, k, unheard)
+	}
+
+	for i, e := range past.epochs[:len(past.epochs)-1] {
+		if past.epochs[i+1].first > past.upgradedAt && mayHoldAll(e.last, e.last.Keepers()) {
+			return true
+		}
+	}
+
+	// The replicas of epochs before the history are unknown, so any store may have been one.
+	knowsAllEpochs := past.complete && past.epochs[0].first == 0
+
+	return !knowsAllEpochs && mayHoldAll(at.view, h.cfg.storesWithData(at.view))
+}
+
 // observesPast says whether the effect of a transaction's operation depends on what was committed before it. It does not for
 // an addition to a counter or a set, so these keep working while all earlier replicas are down.
 func observesPast(l wire.Lattice, op []byte) bool {
