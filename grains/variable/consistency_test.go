@@ -42,6 +42,7 @@ func TestDemandsInAPartition(t *testing.T) {
 		ctx := t.Context()
 		session, majority := variable.WithSession(ctx, new(variable.Session)), variable.WithLevel(ctx, variable.Majority)
 		require.NoError(t, stock.On(c.Silo(1)).Add(variable.WithLevel(ctx, variable.All), 5))
+		time.Sleep(time.Second) // The first silo may have been the only replica, and levels need it until the others have its writes.
 		c.Partition(0)
 		require.NoError(t, hits.On(c.Silo(1)).Add(majority, 1))
 		require.NoError(t, hits.On(c.Silo(2)).Add(session, 1))
