@@ -13,7 +13,7 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	decodetest.Golden(t, "Inquiry", question.encode, takeInquiry)
-	decodetest.Golden(t, "RecordInquiry", putInquiry, takeInquiry)
+	decodetest.Golden(t, "Inquiry/record", putInquiry, takeInquiry)
 	counters := wire.Codec[*crdt.GCounter]{Append: func(b []byte, c *crdt.GCounter) []byte { return c.Append(b) }, Decode: crdt.DecodeGCounter}
 	decodetest.Golden(t, "KeptRecord", func(next uint16) []byte {
 		part := crdt.NewGCounter()
