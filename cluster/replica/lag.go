@@ -29,3 +29,29 @@ func (m *Machine) Lag(id machine.NodeID, now time.Duration) (l Lag) {
 	}
 	return l
 }
+
+// Mark is the end of the stream to a neighbour at some moment.
+type Mark struct {
+	neighbour    machine.NodeID
+	stream, next uint64
+}
+
+// Mark returns the present end of the stream to a neighbour.
+func (m *Machine) Mark(id machine.NodeID) Mark {
+	p := m.peers[id]
+	if p == nil {
+		return Mark{neighbour: id}
+	}
+
+	return Mark{id, p.stream, p.next}
+}
+
+// Delivered reports whether a neighbour has logged all changes up to a mark. It is also true if the neighbour has gone.
+func (m *Machine) Delivered(mark Mark) bool {
+	p := m.peers[mark.neighbour]
+	if p == nil || !p.up || p.stream != mark.stream {
+		return true
+	}
+
+	return p.base >= mark.next && !p.collapsed
+}

@@ -190,6 +190,46 @@ func TestAProcessNeverReadsAnOlderInput(t *testing.T) {
 	}
 }
 
+// The process adds what is missing, so it would add twice if it missed its own write. The silo that has made the write leaves
+// while that is still on its way to the others.
+func TestAProcessSeesItsWritesAfterAGracefulStop(t *testing.T) {
+	t.Parallel()
+
+	for seed := range uint64(4) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				var seen highWater
+				made := variable.By[string](variable.Counter("made"))
+				process := dataflow.ForEach("make", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+					n, err := made.At(turn, key).Value(ctx)
+					if err != nil {
+						return err
+					}
+
+					seen.note(key, int(n))
+					if n > 0 {
+						return nil
+					}
+
+					return made.At(turn, key).Add(ctx, 1)
+				})
+
+				c := graintest.StartWith(t, graintest.Config{
+					Silos: 3, Lag: 500 * time.Millisecond, Seed: seed, Grains: invoiceKinds(process.Kind(), variable.CounterKindBy(made)),
+				})
+				keys := numbered("k", 30)
+				inParallel(t, keys, func(key string) error { return readers.At(c.Silo(2), key).Add(t.Context(), "reader") })
+				time.Sleep(time.Second)
+				require.NoError(t, c.Stop(t.Context(), 0))
+				time.Sleep(20 * time.Second)
+
+				seen.await(t, len(keys), 1)
+				seen.requireNoFall(t)
+			})
+		})
+	}
+}
+
 // slowDown delays the messages that a silo gets from the two others.
 func slowDown(c *graintest.Cluster, silo int) {
 	c.Delay((silo+1)%3, silo, 300*time.Millisecond)

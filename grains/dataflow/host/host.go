@@ -65,6 +65,8 @@ type Config struct {
 	Stores func() []string
 	// HasData says whether a dead member may have writes that no other has. If it is nil, only those count that were seen to die.
 	HasData func(view.Member) bool
+	// AwaitSpread returns when the other silos have the changes of variables that this one had before the call. It may be nil.
+	AwaitSpread func(ctx context.Context) error
 	// CrossingSuffix returns what ends the ID of a crossing that is recorded now. It may be nil.
 	CrossingSuffix func() string
 	// IsDeleted says whether a variable is deleted. It may be nil.
@@ -106,11 +108,12 @@ type Config struct {
 // called from any goroutine.
 type Host struct {
 	*Follower
-	config    Config
-	variables Variables
-	scheduler *scheduler
-	started   atomic.Uint64 // how many instances have started; it makes their incarnations differ
-	deadSilos deadSilos
+	config       Config
+	variables    Variables
+	scheduler    *scheduler
+	started      atomic.Uint64 // how many instances have started; it makes their incarnations differ
+	deadSilos    deadSilos
+	spreadFailed atomic.Bool // see spreadBeforeLeaving
 
 	instancesMu sync.Mutex // guards instances and broken
 	instances   map[string]*operatorInstance

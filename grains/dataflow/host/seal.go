@@ -24,6 +24,7 @@ const actionTime = 30 * time.Second
 //
 // The standing in which these rows are sealed must have been published before.
 func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
+	hasJobs := h.Progress().Keys > 0
 	left, ended := h.scheduler.seal(rows, h.config.Standing().Table()) // Config.Views may still have an older membership
 	h.work.TryGo(func() {
 		var empty []view.Row
@@ -34,6 +35,9 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 		}
 		for runs := cap(ended); ; runs-- {
 			if len(empty) > 0 {
+				if hasJobs {
+					h.spreadBeforeLeaving()
+				}
 				drained(empty)
 			}
 			if runs == 0 {
@@ -50,6 +54,24 @@ func (h *Host) Seal(rows []view.Row, drained func([]view.Row)) {
 			}
 		}
 	})
+}
+
+// spreadBeforeLeaving waits until the other silos have what the jobs here have read and written, if this silo is leaving. It may
+// have left before the next silo catches up (catchup.go). After one timeout it waits no more, so that a broken link delays a
+// shutdown only once.
+func (h *Host) spreadBeforeLeaving() {
+	own, _ := h.config.Standing().Table().Member(h.config.Self)
+	if own.State != view.Leaving || h.config.AwaitSpread == nil || h.spreadFailed.Load() {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(h.life, sealTime)
+	defer cancel()
+
+	if err := h.config.AwaitSpread(ctx); err != nil {
+		h.spreadFailed.Store(true)
+		h.log.Warn("processes move before all silos have their latest inputs and outputs", "error", err)
+	}
 }
 
 // seal removes the jobs whose keys are in rows. left counts, for each row, the runs that are under way. ended gets the index

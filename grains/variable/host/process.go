@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/replica"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -177,3 +180,32 @@ func containsSorted(keys []string, key string) bool {
 	_, found := slices.BinarySearch(keys, key)
 	return found
 }
+
+// AwaitSpread returns when the silos that are up have logged the changes that this one had shown before the call. A silo that
+// leaves calls it before it gives a process away, because nobody can catch up with it once it has left.
+func (h *Host) AwaitSpread(ctx context.Context) error {
+	rep := h.replicator
+
+	rep.mu.Lock()
+	var marks []replica.Mark
+	for node := range rep.peers {
+		marks = append(marks, rep.machine.Mark(node))
+	}
+	rep.mu.Unlock()
+
+	for pause := time.Millisecond; ; pause = backoff.Next(pause, maxSpreadPause) {
+		rep.mu.Lock()
+		marks = slices.DeleteFunc(marks, rep.machine.Delivered)
+		rep.mu.Unlock()
+
+		if len(marks) == 0 {
+			return nil
+		}
+		if !backoff.Sleep(ctx, pause) {
+			return fmt.Errorf("%d silos have not acknowledged the latest changes of variables: %w", len(marks), context.Cause(ctx))
+		}
+	}
+}
+
+// maxSpreadPause is the longest time between two checks of AwaitSpread.
+const maxSpreadPause = 20 * time.Millisecond

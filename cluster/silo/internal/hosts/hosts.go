@@ -177,7 +177,7 @@ func (s *Hosts) openFlows() (err error) {
 		Self: s.Self.ID, Incarnation: s.Self.Incarnation, Views: s.Self.Views, Standing: s.Membership.Standing, Now: s.Membership.Now,
 		Kinds: s.Kinds, Variables: s.Variables, Engine: &s.Engine, Copies: s.Copies, Mailbox: s.Self.Node.Mailbox, Lag: s.Lag, CheckID: variables.CheckID,
 		CrossingSuffix: s.Ledgers.Eras.CrossingSuffix, OnDemand: s.Pages.Has, IsDeleted: s.Variables.IsDeleted, Stored: s.Pages, Unready: s.indexed.CheckView,
-		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData, CutOff: s.finishing.Done(), AwaitSources: s.Regions.AwaitView,
+		Stores: s.Ledgers.Ledger.Silos, HasData: s.Variables.HasData, AwaitSpread: s.Variables.AwaitSpread, CutOff: s.finishing.Done(), AwaitSources: s.Regions.AwaitView,
 		Indexes: s.indexed.Source(), Records: &blocks.States{Blocks: s.Blocks, Ledger: s.Ledgers.Ledger, Applied: s.Ledgers.LedgerLog.WaitApplied},
 		Transport: link.Transport{Peers: s.Self.Peers.With(link.ServiceSnapshots), Notified: link.ServiceDataflow}, Limit: s.MaxMessage, Logger: s.Self.Log,
 	}); err != nil {
