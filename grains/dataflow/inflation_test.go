@@ -195,12 +195,16 @@ func TestAProcessNeverReadsAnOlderInput(t *testing.T) {
 func TestAProcessSeesItsWritesAfterAGracefulStop(t *testing.T) {
 	t.Parallel()
 
-	for seed := range uint64(4) {
+	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
 				var seen highWater
 				made := variable.By[string](variable.Counter("made"))
 				process := dataflow.ForEach("make", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+					if _, err := readers.At(turn, key).Len(ctx); err != nil {
+						return err
+					}
+
 					n, err := made.At(turn, key).Value(ctx)
 					if err != nil {
 						return err
@@ -219,7 +223,7 @@ func TestAProcessSeesItsWritesAfterAGracefulStop(t *testing.T) {
 				})
 				keys := numbered("k", 30)
 				inParallel(t, keys, func(key string) error { return readers.At(c.Silo(2), key).Add(t.Context(), "reader") })
-				time.Sleep(time.Second)
+				time.Sleep(time.Duration(seed) * 200 * time.Millisecond)
 				require.NoError(t, c.Stop(t.Context(), 0))
 				time.Sleep(20 * time.Second)
 
