@@ -262,3 +262,19 @@ func (s survey) allCame(t *Table) bool {
 		return !known
 	})
 }
+
+// IsRestarting reports whether most voters are not admitted. The log then only advances because they are running again, as after
+// a power cut, so they will be admitted soon.
+func (t *Table) IsRestarting() bool {
+	voters, living := 0, 0
+	for i := range t.Members {
+		if m := &t.Members[i]; m.Voter {
+			voters++
+			if m.Alive() {
+				living++
+			}
+		}
+	}
+
+	return voters > 0 && 2*living <= voters
+}

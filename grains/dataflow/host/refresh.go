@@ -408,9 +408,14 @@ func (r variableOrigin) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.host.timing.request)
 	defer cancel()
 
+	isNew := time.Since(r.began) <= takeoverTime
+	if isNew && r.host.config.Views.Current().IsRestarting() {
+		return errors.New("most silos are still starting")
+	}
+
 	source := r.node.Source
 	unheard := r.host.variables.Gather(ctx, source, r.has)
-	if unheard == 0 || time.Since(r.began) > takeoverTime {
+	if unheard == 0 || !isNew {
 		return nil
 	}
 

@@ -61,8 +61,14 @@ func (h *Host) catchUpForProcess(ctx context.Context, t target, d demands) error
 	}
 }
 
+var errRestarting = errors.New("most silos are still starting")
+
 // fetchFromAll consults each silo that is up, and may have what a process has read or written.
 func (x *exchange) fetchFromAll(ctx context.Context, t target) error {
+	if t.at.view.IsRestarting() { // The first silo to serve gets all processes, and may be the one that has missed the most.
+		return errRestarting
+	}
+
 	replicas := t.replicas()
 	silos := living(replicas)
 
@@ -153,6 +159,10 @@ func (h *Host) readForProcess(ctx context.Context, t target, after uint64, d dem
 // keysForProcess returns the keys of a family for a process whose silo follows it. listed are the keys that any silo has. A
 // lagging silo may list a key that was emptied, so the result comes from this silo's copies, after they have caught up.
 func (h *Host) keysForProcess(ctx context.Context, family string, listed []string, catchUp wire.Level) ([]string, error) {
+	if catchUp == wire.All && h.cfg.Views.Current().IsRestarting() {
+		return nil, fmt.Errorf("keys of %s: %w: %w", family, errRestarting, wire.ErrNotExecuted)
+	}
+
 	own := h.lister.keysHere(family)
 	missing := slices.DeleteFunc(listed, func(key string) bool { return containsSorted(own, key) })
 	if len(missing) == 0 && catchUp == wire.One {
