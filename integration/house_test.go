@@ -369,6 +369,7 @@ var house = []struct {
 	{path: "integration/chaos"},
 	{path: "integration/simulate/internal/plan"},
 	{path: "integration/simulate/internal/app"},
+	{path: "integration/simulate/internal/growth"},
 	{path: "integration/simulate/internal/workflows"},
 	{path: "integration/simulate/internal/catalog/first"},
 	{path: "integration/simulate/internal/catalog/second"},

@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/register"
 	"github.com/martinelli-go/martinelli/integration/internal/tally"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/growth"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/workflows"
 )
 
@@ -57,6 +58,9 @@ func (n *node) config(p *process) silo.Config {
 	if w.plan.On("regions") {
 		c.Region = s.region(p)
 	}
+	if s == w.main && w.plan.On("inflation") { // Other regions have their own inputs, which stay empty.
+		c.Grains = append(c.Grains, w.inflation.processes()...)
+	}
 	if s == w.main {
 		c.Accounts = w.accounts()
 	}
@@ -96,7 +100,7 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 		all = append(all, workflows.Grains(&service{w})...)
 	}
 	if w.plan.On("inflation") {
-		all = append(all, w.inflation.kinds()...)
+		all = append(all, growth.Grains()...)
 	}
 	if w.plan.On("causes") {
 		all = append(all, causes.Grains()...)

@@ -12,11 +12,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
-	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/growth"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -24,18 +23,8 @@ import (
 // earlier run has seen, and none may leave a bound set. The checkers record each step backwards when it happens, because a
 // later run repairs the outputs.
 
-var (
-	growing      = variable.By[int64](variable.Set[int64]("growing"))
-	growingUnion = flow.Map("growing-union", flow.Each(growing), func(e flow.Entry[int64, int64]) int64 { return e.Value })
-
-	// lastRuns has, for each job, the tick at which its last run began.
-	lastRuns = variable.Map[string, int64]("last-runs")
-
-	// There are several binds and readers of the view, so that a move concerns some of them.
-	boundSets = []variable.Var[*variable.SetHandle[int64]]{
-		variable.Set[int64]("bound-0"), variable.Set[int64]("bound-1"), variable.Set[int64]("bound-2"),
-	}
-)
+// viewReaders is how many processes read the view. There are several, so that a move concerns some of them.
+const viewReaders = 3
 
 // promptWrite is the time within which a write must succeed for the checkers to rely on it. A slower one may have been only on
 // a silo that was down or cut off, which the manual excuses.
@@ -63,37 +52,30 @@ type loss struct {
 // outage is a period in which a majority of some variable's replicas may have been down.
 type outage struct{ from, to int64 }
 
-// kinds returns the variables and processes of the workload.
-func (in *inflation) kinds() []grains.Kind {
-	numbers := wire.IntCodec[int64]()
-	all := []grains.Kind{
-		variable.SetKindBy(growing, numbers),
-		variable.MapKind(lastRuns, wire.StringCodec[string](), numbers),
-		wire.NewNode(growingUnion, numbers, 1),
-		dataflow.ForEach("read-growing", growing, in.readVariable).Kind(),
-	}
+func newInflation(w *world) *inflation {
+	return &inflation{w: w, seen: map[string]map[int64]int64{}}
+}
 
-	for i, set := range boundSets {
+// processes returns those of the workload that report what they read.
+func (in *inflation) processes() []grains.Kind {
+	all := []grains.Kind{dataflow.ForEach("read-growing", growth.Inputs, in.readVariable).Kind()}
+
+	for i := range viewReaders {
 		name := fmt.Sprint("read-union-", i)
 		read := func(ctx context.Context, t *dataflow.Turn) error { return in.readView(ctx, t, name, i == 0) }
-
-		all = append(all,
-			variable.SetKind(set, numbers),
-			dataflow.Bind(fmt.Sprint("bind-union-", i), growingUnion, set).Kind(),
-			dataflow.Process(name, read, dataflow.Round(200*time.Millisecond)).Kind(),
-		)
+		all = append(all, dataflow.Process(name, read, dataflow.Round(200*time.Millisecond)).Kind())
 	}
 
 	return all
 }
 
 func (in *inflation) readVariable(ctx context.Context, t *dataflow.Turn, key int64) error {
-	return in.run(ctx, t, fmt.Sprint("read-growing/", key), func() (iter.Seq[int64], error) { return growing.At(t, key).All(ctx) })
+	return in.run(ctx, t, fmt.Sprint("read-growing/", key), func() (iter.Seq[int64], error) { return growth.Inputs.At(t, key).All(ctx) })
 }
 
 func (in *inflation) readView(ctx context.Context, t *dataflow.Turn, job string, shared bool) error {
 	read := func(ctx context.Context, t *dataflow.Turn) (iter.Seq[int64], error) {
-		return dataflow.On(t, growingUnion).All(ctx)
+		return dataflow.On(t, growth.Union).All(ctx)
 	}
 
 	return in.run(ctx, t, job, func() (iter.Seq[int64], error) {
@@ -116,7 +98,7 @@ func (in *inflation) run(ctx context.Context, t *dataflow.Turn, job string, read
 	elements := slices.Sorted(all)
 	ended := in.w.tick()
 
-	if err := lastRuns.On(t).Set(ctx, job, began); err != nil {
+	if err := growth.LastRuns.On(t).Set(ctx, job, began); err != nil {
 		return err
 	}
 
@@ -159,7 +141,7 @@ func startInflation(w *world) workload {
 	w.repeat(3, 150*time.Millisecond, in.addElement)
 	go in.watchMembership()
 	go in.watchOutputs()
-	for _, set := range boundSets {
+	for _, set := range growth.BoundSets() {
 		go in.watchBound(set)
 	}
 
@@ -174,10 +156,10 @@ func (in *inflation) addElement() {
 
 	succeeded := in.w.do(o, func(ctx context.Context, c grains.Caller) error {
 		if oneIn(3) {
-			return txn.Atomic(ctx, c, func(ctx context.Context) error { return growing.At(c, key).Add(ctx, o.id) })
+			return txn.Atomic(ctx, c, func(ctx context.Context) error { return growth.Inputs.At(c, key).Add(ctx, o.id) })
 		}
 
-		return growing.At(c, key).Add(variable.WithLevel(ctx, variable.Majority), o.id)
+		return growth.Inputs.At(c, key).Add(variable.WithLevel(ctx, variable.Majority), o.id)
 	})
 
 	if succeeded && time.Since(began) < promptWrite {
@@ -185,7 +167,8 @@ func (in *inflation) addElement() {
 	}
 }
 
-// watchMembership notes when two silos may have been down at once. Of three silos that is impossible while any runs a process.
+// watchMembership notes when two silos may have been down at once. With three silos that is no excuse: a process needs the
+// votes of two, and waits until both serve.
 func (in *inflation) watchMembership() {
 	before := in.w.main.client.Membership()
 	since := in.w.tick()
@@ -230,7 +213,7 @@ func (in *inflation) watchOutputs() {
 	latest := map[string]int64{}
 
 	for cursor := new(variable.Cursor); backoff.Sleep(in.w.alive, 300*time.Millisecond); {
-		for change, err := range lastRuns.On(in.w.main.client).Watch(in.w.alive, cursor) {
+		for change, err := range growth.LastRuns.On(in.w.main.client).Watch(in.w.alive, cursor) {
 			if err != nil {
 				break
 			}
@@ -285,7 +268,7 @@ func (in *inflation) haveCaughtUp(ctx context.Context) error {
 	}
 	slices.Sort(wanted)
 
-	for _, set := range boundSets {
+	for _, set := range growth.BoundSets() {
 		all, err := set.On(in.w.main.client).All(ctx)
 		if err != nil {
 			return err
@@ -309,8 +292,8 @@ func (in *inflation) haveCaughtUp(ctx context.Context) error {
 			}
 		}
 
-		if jobs != 1+len(boundSets) {
-			return fmt.Errorf("%d jobs have seen the element %d, not %d", jobs, element, 1+len(boundSets))
+		if jobs != 1+viewReaders {
+			return fmt.Errorf("%d jobs have seen the element %d, not %d", jobs, element, 1+viewReaders)
 		}
 	}
 

@@ -65,7 +65,7 @@ func Simulate(t *testing.T, run plan.Run) {
 	replay.Test(t, run.Seed+run.Schedule<<40, func(*testing.T) {
 		require.NoError(t, os.Chdir(os.TempDir()))
 		w := &world{history: newHistory(newPoints(run.Point)), plan: drawn, bucket: newBucket()}
-		w.inflation = &inflation{w: w, seen: map[string]map[int64]int64{}}
+		w.inflation = newInflation(w)
 		w.note("plan: %v", drawn)
 		w.run()
 		w.exit("", "")
