@@ -190,6 +190,72 @@ func TestAProcessNeverReadsAnOlderInput(t *testing.T) {
 	}
 }
 
+// With many keys, the returning silo catches up with whole families.
+func TestManyKeysNeverReadAnOlderInput(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var seen highWater
+		process := dataflow.ForEach("reader", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+			n, err := invoices.At(turn, key).Len(ctx)
+			if err == nil {
+				seen.note(key, n)
+			}
+
+			return err
+		})
+
+		c := graintest.Start(t, 3, invoiceKinds(process.Kind()))
+		keys := numbered("k", 900)
+		addAll := func(to variable.Family[string, *variable.SetHandle[string]], level variable.Level, element string) {
+			for some := range slices.Chunk(keys, 100) {
+				inParallel(t, some, func(key string) error {
+					return to.At(c.Silo(0), key).Add(variable.WithLevel(t.Context(), level), element)
+				})
+			}
+		}
+
+		addAll(readers, variable.All, "reader")
+		seen.await(t, len(keys), 0)
+		c.Partition(2)
+		time.Sleep(8 * time.Second)
+		addAll(invoices, variable.Majority, "first")
+		seen.await(t, len(keys), 1)
+
+		c.Heal()
+		slowDown(c, 2)
+		time.Sleep(15 * time.Second)
+		c.Heal()
+		addAll(invoices, variable.Majority, "second")
+		seen.await(t, len(keys), 2)
+		seen.requireNoFall(t)
+	})
+}
+
+// Grains share their slots with processes, and must not wait for a run that has nothing to finish.
+func TestARunThatWaitsToCatchUpDoesNotDelayAMove(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var waited atomic.Int64
+		process := dataflow.ForEach("reader", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+			began := time.Now()
+			_, err := invoices.At(turn, key).Len(ctx)
+			if errors.Is(ctx.Err(), context.Canceled) {
+				waited.Store(max(waited.Load(), int64(time.Since(began))))
+			}
+
+			return err
+		})
+
+		c := graintest.Start(t, 3, invoiceKinds(process.Kind()))
+		time.Sleep(2 * time.Second)
+		slowDown(c, 0)
+		inParallel(t, numbered("k", 30), func(key string) error { return readers.At(c.Silo(0), key).Add(t.Context(), "reader") })
+		time.Sleep(10 * time.Millisecond)
+		require.NoError(t, c.Stop(t.Context(), 0))
+
+		require.Positive(t, waited.Load(), "some run was cancelled")
+		require.Less(t, time.Duration(waited.Load()), time.Second)
+	})
+}
+
 // The process adds what is missing, so it would add twice if it missed its own write. The silo that has made the write leaves
 // while that is still on its way to the others.
 func TestAProcessSeesItsWritesAfterAGracefulStop(t *testing.T) {

@@ -192,6 +192,12 @@ type Values struct {
 	// a snapshot.
 	TrailingLogs uint64 `try:"2"`
 
+	// Processes.
+
+	// BulkCatchUp is after how many jobs have caught up with their variable of a family their silo lists the family instead.
+	// Either way a job reads the same.
+	BulkCatchUp int `try:"1 2"`
+
 	// Long timeouts. A short simulation would never see them expire.
 
 	// ZoneTime is how long a log waits at least for a lost zone, which saves copying it. Then it replaces its voters there, one
@@ -239,6 +245,8 @@ var usual = Values{
 	TrayTime: 20 * time.Millisecond,
 
 	SnapshotAfter: 16 << 20, TrailingLogs: 64,
+
+	BulkCatchUp: 64,
 
 	ZoneTime: 30 * time.Second, UnusedTime: 10 * time.Second, AntiEntropy: 10 * time.Second, TrailTime: time.Minute,
 	DeletionTime: time.Minute,

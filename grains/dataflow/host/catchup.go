@@ -2,9 +2,11 @@ package host
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"time"
 
+	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -100,28 +102,46 @@ func (c *caughtUp) endRun() {
 	maps.DeleteFunc(c.lastUse, func(_ subject, run int) bool { return c.runs-run > rememberedRuns })
 }
 
+// catchesUp reports whether a job must have caught up with a subject by itself to use it. s.mu is held.
+func (s *scheduler) catchesUp(j *job, what subject) bool {
+	switch {
+	case j.p.kind.Acts: // It continues from its own record, and an action may use any number of variables.
+		return false
+	case what.write: // A record is read before it is written, and tolerates late writes (outputs.go).
+		return what.variable.Kind() != record.Name
+	case what.family != "" || j.caughtUp.has(what):
+		return true
+	}
+
+	return !s.copySuffices(j, what.variable)
+}
+
 // access calls do with the context for one read or write of a subject.
-//
-// Triggers, invariants and MoveEach do not catch up. Each continues from its own record, and an action may use any number of
-// variables.
 func (t *turn) access(ctx context.Context, what subject, do func(context.Context) error) error {
 	s, j := t.s, t.job
 	process := &wire.ProcessAccess{Kind: j.grant.Kind, Slot: j.grant.Slot, Token: j.grant.Token}
 	if s.host.hooks.unfenced.On() {
 		process = &wire.ProcessAccess{}
 	}
-	catchesUp := !j.p.kind.Acts
 
 	s.mu.Lock()
+	catchesUp := s.catchesUp(j, what)
 	if catchesUp && !j.caughtUp.has(what) {
 		process.CatchUp = s.takeovers.level(j.grant.Token)
 	}
 	s.mu.Unlock()
 
-	err := do(wire.WithConsistency(ctx, func(c *wire.Consistency) {
+	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) {
 		c.Process = process
 		c.Followed = true
-	}))
+	})
+
+	var err error
+	if process.CatchUp == wire.One || what.write {
+		err = do(ctx)
+	} else {
+		err = t.waiting(func() error { return do(ctx) })
+	}
 	if err != nil || !catchesUp {
 		return err
 	}
@@ -132,6 +152,32 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	j.caughtUp.use(what)
 
 	return nil
+}
+
+// errMoved ends a run that would wait to catch up although its job has moved.
+var errMoved = errors.New("the process has moved to another silo")
+
+// waiting calls a read that may wait for other silos. A seal cancels the run at once during that time, because the grains of the
+// slot would otherwise wait for it too.
+func (t *turn) waiting(read func() error) error {
+	s, j := t.s, t.job
+
+	s.mu.Lock()
+	gone := j.gone
+	j.waits++
+	s.mu.Unlock()
+
+	defer func() {
+		s.mu.Lock()
+		j.waits--
+		s.mu.Unlock()
+	}()
+
+	if gone {
+		return errMoved
+	}
+
+	return read()
 }
 
 // read reads a variable that this silo follows. The result includes the change because of which the job runs.

@@ -146,8 +146,8 @@ func New(c Config) (*Host, error) {
 	h := &Host{config: c, variables: c.Variables, instances: map[string]*operatorInstance{}, broken: map[string]brokenNode{}}
 	p := &peers{views: c.Views, transport: c.Transport, self: c.Self, serve: h.ServeRequest, local: make(chan []byte, localQueue)}
 	h.Follower = newFollower(p, c.Kinds, graph, c.timing, c.Limit, c.Logger)
-	// Runs wait for their writes most of the time: a few for each processor keep it busy.
-	h.scheduler = newScheduler(h, 4*runtime.GOMAXPROCS(0))
+	// Runs wait for other silos and for the disk most of the time, so it takes several per processor to keep it busy.
+	h.scheduler = newScheduler(h, 8*runtime.GOMAXPROCS(0))
 	h.changed = h.scheduler.viewChanged
 	h.leased = func() bool { return c.Standing().Leased(c.Now()) }
 	if c.Copies != nil {

@@ -30,7 +30,8 @@ type process struct {
 	timer     bool // a timer will begin a round
 
 	own         ownShares
-	newestToken atomic.Uint64 // of the slots that this silo holds
+	bulk        map[string]*bulkCatchUp // by family
+	newestToken atomic.Uint64           // of the slots that this silo holds
 
 	shared  map[string]*shared // the values of dataflow.Shared, by name
 	failing map[*job]struct{}  // whose last run failed
@@ -66,6 +67,7 @@ type job struct {
 	fresh reads // what the present run has read so far
 
 	caughtUp caughtUp
+	waits    int // how many reads of the present run may be waiting to catch up; see turn.waiting
 }
 
 // reads are what a run depends on.

@@ -347,7 +347,7 @@ func TestFailuresAndOverlaps(t *testing.T) {
 func TestOutputsMove(t *testing.T) {
 	t.Parallel()
 	var runs atomic.Int64
-	w := newWorld(t, 2, 1, rank(&runs, 0).Kind())
+	w := newWorld(t, 3, 1, rank(&runs, 0).Kind()) // Two silos would have no majority after the death of one.
 	ctx := t.Context()
 	m := model{}
 	for u := range 6 {

@@ -68,7 +68,7 @@ func newScheduler(h *Host, workers int) *scheduler {
 		}
 		p := &process{
 			name: name, kind: k.Process(), jobs: map[string]*job{}, dirty: map[*job]struct{}{},
-			shared: map[string]*shared{}, failing: map[*job]struct{}{},
+			shared: map[string]*shared{}, failing: map[*job]struct{}{}, bulk: map[string]*bulkCatchUp{},
 		}
 		s.processes[name] = p
 		if of := p.kind.Of; of != "" {

@@ -16,7 +16,8 @@ const sealTime = 2 * time.Second
 const actionTime = 30 * time.Second
 
 // Seal gives up the keys of processes in these rows of the slot table, before the silo hands those slots to others. No new
-// run begins there. Runs that are under way end, or are cancelled after 2 seconds, and actions after 30. Operators are
+// run begins there. Runs that are under way end, or are cancelled after 2 seconds, and actions after 30. Those that
+// wait to catch up are cancelled at once. Operators are
 // not sealed: two instances of one do no harm.
 //
 // Seal returns at once. It calls drained with the rows that have no run left, beginning with those that had none. These
@@ -105,7 +106,7 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table) (left []int, ended 
 				left[i]++
 				running, in = append(running, j), append(in, i)
 				switch {
-				case p.kind.Stays:
+				case p.kind.Stays, j.waits > 0:
 					cancel()
 				case p.kind.HasAction():
 					s.host.work.TryGo(func() {

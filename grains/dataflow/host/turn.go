@@ -119,7 +119,11 @@ func (t *turn) Follow(ctx context.Context, node string) (wire.Followed, error) {
 	if wire.QueryOf(ctx) != nil {
 		return nil, t.unsupported("reads a page of " + node)
 	}
-	f, err := t.s.host.followFresh(ctx, node, t.job.grant.Token)
+	var f wire.Followed
+	err := t.waiting(func() (err error) {
+		f, err = t.s.host.followFresh(ctx, node, t.job.grant.Token)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -143,16 +147,25 @@ func (t *turn) Shared(ctx context.Context, name string, value func(ctx context.C
 	}
 	t.s.mu.Unlock()
 	if first {
-		// Other runs wait for the value too, so it does not use this run's context.
-		life, cancel := context.WithTimeout(t.s.host.life, t.s.host.timing.run)
-		v.value, v.err = t.s.make(life, v, name, p, value)
-		cancel()
-		close(v.done)
+		// Other runs wait for the value too, so it does not depend on this run.
+		t.s.host.work.Go(func() {
+			life, cancel := context.WithTimeout(t.s.host.life, t.s.host.timing.run)
+			defer cancel()
+			defer close(v.done)
+
+			v.value, v.err = t.s.make(life, v, name, p, value)
+		})
 	}
-	select {
-	case <-v.done:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("waiting for the shared value %q of process %s: %w", name, p.name, context.Cause(ctx))
+	err := t.waiting(func() error {
+		select {
+		case <-v.done:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("waiting for the shared value %q of process %s: %w", name, p.name, err)
 	}
 	t.s.mu.Lock()
 	defer t.s.mu.Unlock()

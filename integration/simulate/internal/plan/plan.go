@@ -37,6 +37,7 @@ var Settings = map[string][]int{
 	"placed-percent":  {0, 0, 100, 100, 66}, // the share of processes that obey //grain:place ledger
 	"tunings":         {0, 0, 0, 1},         // random values of package tuning
 	"short-timeouts":  {0, 1},               // long timeouts of package tuning are short
+	"bulk-catch-up":   {0, 1},               // processes catch up with whole families, as they do with many keys
 	"snapshot-kb":     {0, 0, 0, 16, 128},   // how much of a log makes a snapshot due
 	"age-s":           {0, 0, oldAge},       // how long the cluster is idle before the workloads begin
 

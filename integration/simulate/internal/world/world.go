@@ -84,6 +84,9 @@ func tuningsOf(seed uint64, p plan.Plan) string {
 	if p.On("short-timeouts") {
 		words = append(words, shortTimeouts)
 	}
+	if p.On("bulk-catch-up") {
+		words = append(words, "BulkCatchUp=1")
+	}
 	if p.On("snapshot-kb") {
 		words = append(words, fmt.Sprint("TrailingLogs=2 SnapshotAfter=", p.Value("snapshot-kb")<<10))
 	}
