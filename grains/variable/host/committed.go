@@ -59,8 +59,9 @@ func (t target) hasCommits(consulted []view.SiloID, base uint64, stores []view.M
 
 // mayLackCommits is the counterpart of hasCommits for a listing, which cannot ask about single variables. It reports whether all
 // earlier replicas of some variable of a kind may be among the silos from which the collector has not fetched yet.
-func (h *Host) mayLackCommits(kind string) bool {
-	at, k := h.placement.Load(), h.cfg.Kinds[kind].Variable()
+func (ls *lister) mayLackCommits(kind string) bool {
+	at := ls.placement.Load()
+	k := ls.cfg.Kinds[kind].Variable()
 	past := at.history
 	if k == nil || past.settled() {
 		return false
@@ -90,7 +91,7 @@ func (h *Host) mayLackCommits(kind string) bool {
 	// The replicas of epochs before the history are unknown, so any store may have been one.
 	knowsAllEpochs := past.complete && past.epochs[0].first == 0
 
-	return !knowsAllEpochs && mayHoldAll(at.view, h.cfg.storesWithData(at.view))
+	return !knowsAllEpochs && mayHoldAll(at.view, ls.cfg.storesWithData(at.view))
 }
 
 // observesPast says whether the effect of a transaction's operation depends on what was committed before it. It does not for

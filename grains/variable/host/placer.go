@@ -198,7 +198,8 @@ func (pl *placer) nearest(ctx context.Context, k *wire.VariableKind, id wire.ID,
 			if refused = pl.refusal(at, k, id); refused == nil {
 				// Three refusals are not passed on. After errSilent the other replicas do not answer, and a lost session is
 				// lost there too. After errStaleReplica the caller chooses a replica.
-				if refused = here(at); !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) || errors.Is(refused, errStaleReplica) {
+				refused = here(at)
+				if !notExecuted(refused) || errors.Is(refused, errSilent) || errors.Is(refused, wire.ErrSessionLost) || errors.Is(refused, errStaleReplica) {
 					return refused
 				}
 			}

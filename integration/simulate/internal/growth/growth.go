@@ -10,9 +10,10 @@ import (
 //go:generate go tool grainc .
 
 var (
-	// Inputs are the sets to which the workload adds, and Union has the elements of all.
+	// Inputs are the sets to which the workload adds.
 	Inputs = variable.By[int64](variable.Set[int64]("growing"))
-	Union  = flow.Map("growing-union", flow.Each(Inputs), func(e flow.Entry[int64, int64]) int64 { return e.Value })
+	// Union has the elements of all Inputs.
+	Union = flow.Map("growing-union", flow.Each(Inputs), func(e flow.Entry[int64, int64]) int64 { return e.Value })
 
 	// LastRuns has, for each job, the tick at which its last run began.
 	LastRuns = variable.Map[string, int64]("last-runs")
