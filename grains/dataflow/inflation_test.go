@@ -236,7 +236,10 @@ func TestARunThatWaitsToCatchUpDoesNotDelayAMove(t *testing.T) {
 		var waited atomic.Int64
 		process := dataflow.ForEach("reader", readers, func(ctx context.Context, turn *dataflow.Turn, key string) error {
 			began := time.Now()
-			_, err := invoices.At(turn, key).Len(ctx)
+			var err error
+			for i := 0; i < 20 && err == nil; i++ { // Each variable takes a slow round trip.
+				_, err = invoices.At(turn, fmt.Sprint(key, "-", i)).Len(ctx)
+			}
 			if errors.Is(ctx.Err(), context.Canceled) {
 				waited.Store(max(waited.Load(), int64(time.Since(began))))
 			}
@@ -252,7 +255,7 @@ func TestARunThatWaitsToCatchUpDoesNotDelayAMove(t *testing.T) {
 		require.NoError(t, c.Stop(t.Context(), 0))
 
 		require.Positive(t, waited.Load(), "some run was cancelled")
-		require.Less(t, time.Duration(waited.Load()), time.Second)
+		require.Less(t, time.Duration(waited.Load()), 2*time.Second, "it was not given the two seconds of other runs")
 	})
 }
 
