@@ -31,9 +31,12 @@ var (
 
 func startBoard(t *testing.T) *graintest.Cluster {
 	text := wire.StringCodec[string]()
-	return graintest.Start(t, 3, []grains.Kind{
+	c := graintest.Start(t, 3, []grains.Kind{
 		variable.SetKindBy(notes, text), variable.SetKind(pinned, text), wire.NewNode(texts, text, 1), wire.NewNode(board, text, 2),
 	})
+	time.Sleep(time.Second) // A silo serves variables by itself only once it has caught up with the first silo.
+
+	return c
 }
 
 // soon says whether a condition comes true within 30 seconds.
