@@ -67,7 +67,7 @@ type shunned struct {
 
 // Do asks until the leader has answered, or ctx ends. The error is wire.ErrNotExecuted where an entry
 // surely was not appended, wire.ErrDenied where it may not be, wire.ErrTooLarge where it never can be, and wire.ErrUnknown where it may have
-// been.
+// been. It also matches the error of ctx, if that has ended.
 func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error) {
 	if r.Ledger < 0 || r.Ledger > l.Ledgers.Count {
 		return nil, fmt.Errorf("there is no ledger %d in a cluster with %v: %w", r.Ledger, l.Ledgers, wire.ErrDenied)
@@ -76,7 +76,7 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 	if by != nil && reply.TakesAll && l.Ledgers.Count > 0 {
 		l.proposalQueues[r.Ledger].to.CompareAndSwap(nil, by) // for Submit
 	}
-	return reply, err
+	return reply, wire.MarkEnded(ctx, err)
 }
 
 // do is Do, and says who has answered; nil if another silo has passed the request on. If until is set, no try begins after

@@ -163,9 +163,15 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 	var since waitingSince
 	for {
 		a, verdict, err := h.try(ctx, to, kind.Grain(), &r)
+		if r.in != nil && isTransparent(kind.Grain()) {
+			if abandoned := r.in.DoomIfAbandoned(ctx, to, name); abandoned != nil {
+				return true, nil, abandoned
+			}
+		}
+
 		switch {
 		case verdict == ranEarlier && err != nil:
-			return true, nil, retryError(to, name, root, err)
+			return true, nil, retryError(ctx, to, name, root, err)
 		case verdict == ranEarlier:
 			return true, nil, inv.DecodeResult(r.reply)
 		case verdict != notRun:
@@ -324,7 +330,7 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) {
 
 // retryError returns the error of a retried call that was not run because of err. That is mostly wire.ErrUnknown: even if the
 // look-up of its outcome was not executed, the call itself may have run. Only then does the error have the id to retry with.
-func retryError(to wire.ID, method string, id wire.BlockID, err error) error {
+func retryError(ctx context.Context, to wire.ID, method string, id wire.BlockID, err error) error {
 	for _, known := range []error{wire.ErrReplyLost, wire.ErrAborted} {
 		if err == known {
 			return &wire.CallError{To: to, Method: method, Cause: known}
@@ -333,5 +339,5 @@ func retryError(to wire.ID, method string, id wire.BlockID, err error) error {
 			return &wire.CallError{To: to, Method: method, Cause: known, Detail: err.Error()}
 		}
 	}
-	return &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Call: id, Detail: err.Error()}
+	return &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Call: id, Detail: err.Error(), Ended: ctx.Err()}
 }

@@ -59,7 +59,7 @@ func (d *durableStates) load(ctx context.Context, a stateOwner, all []wire.Saved
 		err = fmt.Errorf("the provider returned %d records of %d fields", len(records), len(all))
 	}
 	if err != nil {
-		return fmt.Errorf("loading the durable state of %s: %w", a.id(), err)
+		return fmt.Errorf("loading the durable state of %s: %w", a.id(), wire.MarkEnded(ctx, err))
 	}
 	for i, s := range all {
 		if err := s.Load(records[i].Version, records[i].Value); err != nil {
@@ -122,7 +122,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 	default:
 		s.Lost()
 	}
-	return a.afterWait(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), err))
+	return a.afterWait(ctx, fmt.Errorf("saving state %s of %s: %w", s.Name(), a.id(), wire.MarkEnded(ctx, err)))
 }
 
 // saveTries bounds the tries of a save whose version is in doubt. The earlier save may still arrive between the load and the

@@ -252,7 +252,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):
 		return refuse(link.StatusReplyLost, ""), nil
 	case verdict == ranEarlier && errors.Is(err, wire.ErrAborted):
-		aborted := retryError(req.To, info.Name, req.Root, err)
+		aborted := retryError(ctx, req.To, info.Name, req.Root, err)
 		return &link.CallReply{Status: link.StatusError, Error: wire.AppendError(nil, aborted, nil)}, nil
 	case verdict == ranEarlier && err != nil:
 		return refuse(link.StatusUnknown, err.Error()), nil

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -99,9 +98,6 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	}
 	if !known {
 		version, err = c.load(ctx, g, a.host.Blocks)
-		if err != nil && ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
-			err = fmt.Errorf("%w: %w", ctx.Err(), err)
-		}
 		if err != nil {
 			return fmt.Errorf("loading state %s of %s: %w", field.Name(), a.id(), err)
 		}

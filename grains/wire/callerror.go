@@ -106,6 +106,16 @@ func EndOf(ctx context.Context) error {
 	return context.DeadlineExceeded
 }
 
+// MarkEnded returns the error of an operation that has failed under ctx. If ctx has ended, the result also matches ctx.Err(), which
+// context.Cause alone does not ensure. The text stays the same, and nil stays nil.
+func MarkEnded(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() == nil || errors.Is(err, ctx.Err()) {
+		return err
+	}
+
+	return &markedError{err, ctx.Err()}
+}
+
 // NotActivated returns the error of a call whose grain failed to activate with err. The call did not run, whatever err says
 // about calls that OnActivate made. It panics if a method of err does.
 func NotActivated(to ID, method string, err error, t *ErrorTable) *CallError {

@@ -99,7 +99,7 @@ func Tell[A any](ctx context.Context, to ObserverRef, m *ObserverMethod[A], args
 	case host == nil:
 		err = fmt.Errorf("observers are called by grains and services, with the context of a method: %w", err)
 	case ctx.Err() != nil:
-		err = fmt.Errorf("the context had ended: %w: %w", context.Cause(ctx), ErrNotExecuted)
+		err = fmt.Errorf("the context had ended: %w: %w", MarkEnded(ctx, context.Cause(ctx)), ErrNotExecuted)
 	case to.IsZero():
 		err = ErrObserverGone
 	default:

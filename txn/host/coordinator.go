@@ -244,7 +244,7 @@ func (x *execution) execute(ctx context.Context) error {
 		memory := x.first.nextMemory()
 		ticket, err := x.queue(ctx, &memory.ticket)
 		if err != nil {
-			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, err)
+			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, wire.MarkEnded(ctx, err))
 		}
 		v := x.attempt(ctx, memory, ticket)
 		switch v.Action {
@@ -268,7 +268,7 @@ func (x *execution) execute(ctx context.Context) error {
 			if x.renew(ctx, v.Err) {
 				break
 			}
-			return fmt.Errorf("atomic block %v: %w: %w", x.id, wire.ErrAborted, v.Err)
+			return fmt.Errorf("atomic block %v: %w: %w", x.id, wire.ErrAborted, wire.MarkEnded(ctx, v.Err))
 		}
 		if err := x.again(ctx, v); err != nil {
 			return err
@@ -529,7 +529,7 @@ func (x *execution) again(ctx context.Context, v commit.Verdict) error {
 	noteRetry(x)
 	x.after = max(x.after, v.After)
 	over := func(err error) error {
-		return fmt.Errorf("atomic block %v, after %d tries, the last ended by %w: %w: %w", x.id, x.tries, v.Err, wire.ErrAborted, err)
+		return fmt.Errorf("atomic block %v, after %d tries, the last ended by %w: %w: %w", x.id, x.tries, v.Err, wire.ErrAborted, wire.MarkEnded(ctx, err))
 	}
 	if x.tries > 1 {
 		// A block that loses keeps its age and will win; the pause only lets the others finish.
