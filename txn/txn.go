@@ -46,7 +46,7 @@ var (
 	// ErrReplyLost: a call that was retried has committed, but its reply was not kept. See [Retry].
 	ErrReplyLost = wire.ErrReplyLost
 	// ErrUnfinishedCall: the atomic block, or a method that it called, returned while one of its calls was still running on another
-	// goroutine. The transaction was rolled back, so the error matches ErrAborted too.
+	// goroutine, or after cancelling one. The transaction was rolled back, so the error matches ErrAborted too.
 	ErrUnfinishedCall = wire.ErrUnfinishedCall
 	// ErrWrongRetry: the context of [Retry] was passed to a transaction, or to a call that its id does not name. Nothing has run.
 	ErrWrongRetry = wire.ErrWrongRetry

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -107,6 +108,26 @@ func (b *Branch) Attach(ctx context.Context) (_ context.Context, release func())
 	}
 }
 
+// DoomIfAbandoned is called when a call has ended. If the application has cancelled the call, or its own deadline has passed, an
+// answer from another silo might not have arrived. So that the result depends neither on that race nor on the location of the
+// grain, the call then counts as unanswered: the attempt is doomed, and the error is that of the call. The branch may be nil.
+func (b *Branch) DoomIfAbandoned(ctx context.Context, to wire.ID, method string) error {
+	if b == nil || b.inside.Context == nil || !hasEnded(ctx) || hasEnded(b.inside.Context) || b.IsClosed() {
+		return nil
+	}
+
+	err := &wire.CallError{To: to, Method: method, Cause: wire.ErrUnknown, Detail: "it has not answered before the context ended", Ended: wire.EndOf(ctx)}
+	b.Doom(err)
+
+	return err
+}
+
+// hasEnded also looks at the clock, because the timer of ctx may fire after that of the called method.
+func hasEnded(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || ok && time.Until(deadline) <= 0
+}
+
 // BranchOf returns a context's block as a Branch, or nil if there is none.
 func BranchOf(b wire.Block) *Branch {
 	br, _ := b.(*Branch)
@@ -143,7 +164,7 @@ var (
 // Finished returns the error of a call that Begin has refused.
 func Finished(to wire.ID, inv wire.Invocation) error { return calling.Finished(to, inv) }
 
-// Cancellations finds the attempts that were doomed only by a call that their function has cancelled.
+// Cancellations finds the attempts that were doomed only by a call that their function has cancelled, or given a timeout.
 type Cancellations = calling.Cancellations
 
 // Begin counts a call or an operation as running in the attempt. The error is ErrFinished after Close. Otherwise the caller must

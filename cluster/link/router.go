@@ -475,6 +475,9 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 		if len(reply.Doomed) > 0 {
 			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}
+		if err := j.c.In.DoomIfAbandoned(ctx, j.to, j.inv.Method().Info().Name); err != nil {
+			return tryResult{done: true, why: err}
+		}
 	}
 	if reply.Effects != 0 && j.c.Effects != nil {
 		j.c.Effects.RecordEffects(reply.Effects)

@@ -188,7 +188,9 @@ func (a *attempt) run(ctx context.Context, c wire.Closure, cancellations *callin
 	}
 
 	// A function that has failed by itself may have cancelled its other calls.
-	if !cancellations.FailureStands(failed, lost) {
+	if final := cancellations.FinalError(failed, lost); final != nil {
+		failed = final
+	} else {
 		answer.Error = lost
 	}
 	if failed == nil && ctx.Err() == nil && a.wanted.Err() == nil {

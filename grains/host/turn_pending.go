@@ -64,9 +64,11 @@ func runWork(ctx context.Context, f func(context.Context) error) (err error) {
 
 // countsOwnWork reports whether t serves a local call with location transparency.
 func (t *turn) countsOwnWork() bool {
-	of := t.activation.kind.Of
-	return of != nil && of.Transparent && t.marks.has(sharesBranch)
+	return isTransparent(t.activation.kind) && t.marks.has(sharesBranch)
 }
+
+// isTransparent reports whether local calls of a kind behave like remote ones.
+func isTransparent(kind *wire.GrainKind) bool { return kind.Of != nil && kind.Of.Transparent }
 
 // closeWork runs when the method of a call in a transaction has returned, before the record of its grain is reported.
 func (t *turn) closeWork(r *request) {

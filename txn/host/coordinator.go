@@ -404,11 +404,14 @@ func (x *execution) attempt(ctx context.Context, memory *attemptMemory, ticket *
 	err := x.run(branch.Enter(inside), branch)
 	unfinished := branch.Close()
 	doom := branch.Err()
-	failureStands := x.cancellations.FailureStands(err, doom) && inside.Err() == nil
+	final := x.cancellations.FinalError(err, doom)
 	// Another attempt would repeat what the program has brought about itself. So that counts as an error of the function.
 	switch {
-	case errors.Is(doom, wire.ErrUnfinishedCall), failureStands:
+	case errors.Is(doom, wire.ErrUnfinishedCall):
 		err = cmp.Or(err, doom)
+		doom = nil
+	case final != nil && inside.Err() == nil:
+		err = final
 		doom = nil
 	case unfinished && err == nil:
 		err = link.ErrUnfinished

@@ -76,29 +76,41 @@ func (p *Pending) IsClosed() bool {
 	return p.state.Load()&closedBit != 0 && !faults.Is(faults.Lifetime)
 }
 
-// maxCancelledAttempts is how many attempts in a row may fail with a cancelled call before the atomic block's error is returned.
+// maxCancelledAttempts is how many attempts in a row may lose a call to its context before the transaction fails.
 const maxCancelledAttempts = 3
 
 // Cancellations finds the attempts of one transaction that were doomed only because the application cancelled a call, as errgroup
-// does after an error. Another attempt would repeat that. The zero value is ready to use.
+// does after an error, or gave it a timeout. Another attempt would probably repeat that. The zero value is ready to use.
 type Cancellations struct{ inARow uint8 }
 
-// FailureStands reports whether failure, the error of an attempt's atomic block, ends the transaction although a call was lost.
-// Both errors may be nil.
-func (c *Cancellations) FailureStands(failure, lost error) bool {
+// FinalError returns the error that ends the transaction although a call was lost, or nil if the usual rules for another attempt
+// apply. failure is the error of the attempt's atomic block, and lost is why the attempt cannot commit. Both may be nil.
+func (c *Cancellations) FinalError(failure, lost error) error {
 	call, ok := errors.AsType[*wire.CallError](lost)
-	if failure == nil || !ok || call.Ended != context.Canceled {
+	if !ok || call.Ended == nil {
 		c.inARow = 0
-		return false
+		return nil
 	}
 
-	// A transient failure may come from a silo that has cancelled the call itself. But it may also be the application's own error,
-	// joined with that of the call, and then it comes back in every attempt.
+	// A silo may have cancelled the call itself, and a timeout may not recur. But a transient failure may also be the application's
+	// own error, joined with that of the call, and then it comes back in every attempt.
 	c.inARow = min(c.inARow+1, maxCancelledAttempts)
-	return c.inARow == maxCancelledAttempts || !isTransient(failure)
+
+	switch {
+	case failure != nil && !isTransient(failure):
+		return failure
+	case c.inARow < maxCancelledAttempts:
+		return nil
+	case failure == nil:
+		return fmt.Errorf("the context of a call of %s.%s ended before its answer, so the transaction cannot commit: %w", call.To, call.Method, ErrUnfinished)
+	case call.Ended == context.DeadlineExceeded && !errors.Is(failure, wire.ErrAborted):
+		return fmt.Errorf("%w: %w", failure, wire.ErrAborted)
+	}
+
+	return failure
 }
 
 func isTransient(failure error) bool {
-	transient := []error{context.Canceled, wire.ErrUnknown, wire.ErrAborted, wire.ErrFenced}
+	transient := []error{context.Canceled, context.DeadlineExceeded, wire.ErrUnknown, wire.ErrAborted, wire.ErrFenced}
 	return slices.ContainsFunc(transient, func(target error) bool { return errors.Is(wire.Undone(failure), target) })
 }
