@@ -74,6 +74,17 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 		grains: make([]program.Grain, 1),
 		step:   call(program.Plain, parent, atomically(nest(program.WithDeadline, longSleep, program.Step{Op: program.Read}))),
 	}, {
+		name:   "a snapshot that is loaded after the deadline reports the deadline",
+		grains: make([]program.Grain, 2),
+		step: call(program.Plain, parent, program.Step{Op: program.Transaction, Form: program.ReadAtomic, Body: []program.Step{
+			nest(program.WithDeadline, with(program.Lingers, call(program.Plain, child)), longSleep, program.Step{Op: program.Read}),
+		}}),
+	}, {
+		name:   "a transaction ends although each attempt cancels a call and ignores that",
+		grains: make([]program.Grain, 1),
+		step: atomically(with(program.IgnoresError|program.Cancels,
+			nest(program.WithDeadline, call(program.Plain, parent, add, with(program.StaysSlow, longSleep))))),
+	}, {
 		name:   "an oversized durable call in a read-only transaction fails alike everywhere",
 		grains: make([]program.Grain, 2),
 		step: program.Step{Op: program.Transaction, Form: program.ReadAtomic, Body: []program.Step{

@@ -30,8 +30,6 @@ func (f *frame) parallel(ctx context.Context, record *program.Record, step *prog
 		calls = append(calls, func(ctx context.Context) error { return branch.step(ctx, execution, &step.Body[i]) })
 	}
 
-	defer f.noteActivity()
-
 	return grains.Parallel(ctx, calls...)
 }
 

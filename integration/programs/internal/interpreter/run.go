@@ -31,7 +31,7 @@ type run struct {
 type grainState struct {
 	activation hookResult
 	reminder   Request
-	// activity counts the steps that the grain's turns have begun. exclusiveActivity omits those of readonly methods.
+	// activity counts how often the grain's turns have begun or ended a step. exclusiveActivity omits those of readonly methods.
 	activity, exclusiveActivity int
 }
 

@@ -26,6 +26,9 @@ const (
 // zonedTime is the time in all arguments, results and journal entries.
 var zonedTime = time.Date(2020, time.March, 1, 7, 0, 0, 0, time.FixedZone("JST", 9*60*60))
 
+// errImpatient is the cause with which the contexts of steps end. Errors must match the context's error all the same.
+var errImpatient = errors.New("the program's time is over")
+
 type plainValueKey struct{}
 
 // frame is what the steps of one sequence run in, besides their context.
@@ -53,6 +56,7 @@ func (f *frame) isExpired() bool {
 func (f *frame) finish(result *program.Result, err error, panicked any) {
 	ended := resultOf(err, panicked)
 	ended.Expired = f.isExpired()
+	ended.Overdue = ended.Expired && time.Until(f.deadline) <= 0
 	f.run.update(func() { *result = ended })
 
 	if panicked != nil {
@@ -108,6 +112,7 @@ func (f *frame) step(ctx context.Context, execution *program.Execution, step *pr
 	defer func() { f.finish(&record.Result, err, recover()) }()
 
 	value, err := f.perform(ctx, record, step)
+	f.noteActivity()
 	f.run.update(func() { record.Value = value })
 
 	return err
@@ -197,7 +202,7 @@ func (w *worker) save(ctx context.Context, step int) error {
 // sleep also checks that no other turn of the grain runs meanwhile.
 func (f *frame) sleep(step *program.Step) string {
 	duration := shortSleep
-	if step.Form != program.Short && f.run.isFirstSleep(step.ID) {
+	if step.Form != program.Short && (step.Has(program.StaysSlow) || f.run.isFirstSleep(step.ID)) {
 		duration = longSleep
 	}
 
@@ -264,7 +269,16 @@ func (f *frame) limited(ctx context.Context, step *program.Step) (*frame, contex
 		inner.deadline = deadline
 	}
 
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	if !step.Has(program.Cancels) {
+		ctx, cancel := context.WithDeadlineCause(ctx, deadline, errImpatient)
+		return &inner, ctx, cancel
+	}
 
-	return &inner, ctx, cancel
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(time.Until(deadline), func() { cancel(errImpatient) })
+
+	return &inner, ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }

@@ -139,6 +139,7 @@ func (c *checker) method(f frame, step *program.Step, record *program.Record, ch
 	f.isBelowReadOnly = f.transaction != nil && (f.isBelowReadOnly || step.Form == program.ReadOnly)
 	f.isDetached = false
 	f.isAbandoned = f.isAbandoned || record.Outcome.Has(program.Unknown)
+	f.limitsCalls = false
 	f.isRetry = false
 	f.isInParallel = false
 	c.sequence(f, step.Body, execution)
@@ -173,6 +174,7 @@ func resultsOfCall(f frame, step *program.Step, record *program.Record, executio
 	var allowed []pattern
 
 	switch outcome := execution.Outcome; {
+	case f.limitsCalls && record.Overdue && !f.transaction.mayBeDoomed: // rule 1: another silo would not have answered
 	case outcome.Has(program.Panicking | program.RuntimePanicked):
 		allowed = append(allowed, failure(program.MethodPanicked))
 	case outcome != program.OK:

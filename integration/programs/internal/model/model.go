@@ -93,6 +93,8 @@ func newChecker(p *program.Program, trace *program.Trace) *checker {
 type frame struct {
 	requestValue string
 	hasDeadline  bool
+	// limitsCalls is set if the method or the atomic block has set the deadline itself, inside the transaction.
+	limitsCalls bool
 	// turn is nil outside of grains, and in goroutines that have outlived their method.
 	turn *turn
 	// waiting has the turns of this thread that wait for the current one.
@@ -174,6 +176,7 @@ func (c *checker) step(f frame, step *program.Step, record *program.Record) {
 		f.requestValue = program.RequestValue(step.ID)
 		c.sequence(f, step.Body, record.Executions[0])
 	case program.WithDeadline:
+		f.limitsCalls = f.limitsCalls || f.transaction != nil && !f.hasDeadline
 		f.hasDeadline = true
 		c.sequence(f, step.Body, record.Executions[0])
 	case program.Parallel:

@@ -92,8 +92,10 @@ func (t *transaction) results(record *program.Record, execution *program.Executi
 		return []pattern{exactly(outcome)}
 	case t.isUnfinished:
 		return []pattern{unfinished}
+	case t.isDoomed && !record.Expired:
+		return []pattern{unfinished}
 	case t.isDoomed || record.Late:
-		return []pattern{failure(program.Aborted).or(program.ContextEnded)}
+		return []pattern{unfinished, failure(program.Aborted).or(program.ContextEnded)}
 	case t.mayBeUnfinished:
 		return []pattern{success, unfinished}
 	}
@@ -163,6 +165,7 @@ func (c *checker) goroutine(f frame, step *program.Step, record *program.Record)
 	f.waiting = nil
 	f.calls = nil
 	f.hasDeadline = false
+	f.limitsCalls = false
 
 	switch {
 	case t == nil:

@@ -31,8 +31,10 @@ type generator struct {
 	weights []int
 	// sharing is the percentage of targets that are shared grains.
 	sharing int
-	budget  int
-	lastID  int
+	// returning is the percentage of targets in transactions that are grains which wait for the step.
+	returning int
+	budget    int
+	lastID    int
 }
 
 // Generate returns the program of a seed. It does not choose the omitted operations, so that a search can look past a known bug.
@@ -43,6 +45,7 @@ func Generate(seed uint64, omitted []Op) *Program {
 		p := &Program{Seed: seed}
 		g := &generator{usage: newUsage(p), random: random, budget: 6 + random.IntN(30)}
 		g.sharing = pick(random, 0, 0, 15, 60)
+		g.returning = pick(random, 0, 0, 30, 70)
 		for _, c := range choices {
 			weight := 1 + c.weight*pick(random, 0, 10, 10, 10, 40)
 			if slices.Contains(omitted, c.op) {
@@ -115,8 +118,12 @@ func (g *generator) emphasis(s scope, depth int, c choice) int {
 		return 1
 	case usesState && !s.inTransaction:
 		return 1
+	case c.op == Sleep && s.isCalledBack(): // only a sleep shows that two turns overlap
+		return 200
 	case usesState, c.form == Long && s.hasDeadline:
 		return 60
+	case g.returning > 0 && s.inTransaction && s.hasTurn && (c.op == Parallel || c.op == WithDeadline):
+		return 40
 	case depth == 0 && !nests, c.op == Transaction && s.inTransaction:
 		return 3
 	}
@@ -127,7 +134,7 @@ func (g *generator) emphasis(s scope, depth int, c choice) int {
 // attempt generates a step of one kind, and reports false if it does not fit.
 func (g *generator) attempt(s scope, depth int, op Op, form Form) (Step, bool) {
 	step := Step{ID: g.lastID + 1, Op: op, Form: form}
-	step.Options = g.options(&step, depth)
+	step.Options = g.options(s, &step, depth)
 	if !s.allows(&step) {
 		return step, false
 	}
@@ -153,7 +160,7 @@ func (g *generator) attempt(s scope, depth int, op Op, form Form) (Step, bool) {
 	return step, true
 }
 
-func (g *generator) options(step *Step, depth int) Options {
+func (g *generator) options(s scope, step *Step, depth int) Options {
 	var options Options
 	offer := func(option Options, applies bool, percent int) {
 		if applies && g.chance(percent) {
@@ -171,12 +178,18 @@ func (g *generator) options(step *Step, depth int) Options {
 	offer(Joins, step.Op == Transaction, 25)
 	offer(WithoutCancel, step.Op == Leave, 50)
 	offer(Hurries, step.Op == Retry, 70)
+	offer(Cancels, step.Op == WithDeadline, 40)
+	offer(StaysSlow, s.hasInnerDeadline && (step.Form == Long || options&Lingers != 0), 50)
 
 	return options
 }
 
-// target returns a shared grain, a grain that the thread has used before, or a new one.
+// target returns a grain that waits for the step, a shared grain, a grain that the thread has used before, or a new one.
 func (g *generator) target(s scope) int {
+	if s.inTransaction && len(s.waiting) > 0 && g.chance(g.returning) {
+		return pick(g.random, s.waiting...)
+	}
+
 	isShared := g.chance(g.sharing)
 
 	var candidates []int

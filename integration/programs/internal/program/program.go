@@ -101,7 +101,7 @@ const (
 	Business Form = "Business"
 )
 
-// The forms of Sleep. A long sleep is long only the first time, so that a repetition can succeed.
+// The forms of Sleep. A long sleep is long only the first time, so that a repetition can succeed, unless it has StaysSlow.
 const (
 	Short Form = "short"
 	Long  Form = "long"
@@ -126,10 +126,13 @@ const (
 	Joins                             // the transaction's function ends by running the goroutines that were started in it
 	WithoutCancel                     // the call that is left running uses context.WithoutCancel
 	Hurries                           // the first attempt of the retry loop has a deadline
+	Cancels                           // the context is cancelled when its time is over, and has no deadline
+	StaysSlow                         // the long sleep is long in each attempt of its transaction
 )
 
 var optionNames = []string{
 	"ignores error", "large argument", "large result", "deactivates", "lingers", "joins goroutines", "without cancel", "first attempt has deadline",
+	"cancels", "stays slow",
 }
 
 // Has reports whether the step has an option.

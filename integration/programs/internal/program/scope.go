@@ -8,6 +8,9 @@ import "slices"
 // maxLongSleeps keeps all waits of a program well below the default timeout of a call.
 const maxLongSleeps = 4
 
+// MaxAbandoningAttempts is how many attempts in a row a transaction makes, if each ends the context of a running call.
+const MaxAbandoningAttempts = 3
+
 // scope is what surrounds a step.
 type scope struct {
 	// thread is the ID of the step that has begun the thread. It is 0 for the program's caller, and negative for hooks.
@@ -26,6 +29,8 @@ type scope struct {
 	hasDeadline   bool
 	inGoroutine   bool
 	inRetry       bool
+	// hasInnerDeadline is set if the deadline was set inside the transaction, so that each attempt has a new one.
+	hasInnerDeadline bool
 	// holdsShared is set while a shared grain waits for the step. The step must then not wait for another one, not even through a hook.
 	holdsShared bool
 }
@@ -78,6 +83,7 @@ func (s scope) inside(p *Program, step *Step) scope {
 	case Transaction:
 		s.inTransaction = true
 	case WithDeadline:
+		s.hasInnerDeadline = s.hasInnerDeadline || s.inTransaction && !s.hasDeadline
 		s.hasDeadline = true
 	case Retry:
 		s.inRetry = true
@@ -89,6 +95,7 @@ func (s scope) inside(p *Program, step *Step) scope {
 		s.ownsState = ownsState
 		s.inGoroutine = true
 		s.hasDeadline = false
+		s.hasInnerDeadline = false
 	}
 
 	return s
@@ -108,6 +115,8 @@ func (s scope) fork(step *Step) scope {
 func (s scope) allows(step *Step) bool {
 	switch {
 	case step.Has(Deactivates) && s.hasDeadline:
+		return false
+	case step.Has(StaysSlow) && (!step.sleepsLong() || !s.hasInnerDeadline || s.inRetry):
 		return false
 	case step.Has(Joins) && s.inTransaction:
 		return false
@@ -144,18 +153,34 @@ func (s scope) needsEmptyBody(step *Step) bool {
 
 func (s *Step) sleepsLong() bool { return s.Form == Long || s.Has(Lingers) }
 
+// longSleeps returns how often a step may sleep long.
+func (s *Step) longSleeps() int {
+	switch {
+	case !s.sleepsLong():
+		return 0
+	case s.Has(StaysSlow):
+		return MaxAbandoningAttempts
+	}
+
+	return 1
+}
+
+// isCalledBack reports whether the step's grain has another method that waits for the step.
+func (s scope) isCalledBack() bool {
+	last := len(s.waiting) - 1
+	return s.hasTurn && last > 0 && slices.Contains(s.waiting[:last], s.waiting[last])
+}
+
 // admit reports whether a step fits its scope and the steps that were admitted before. If so, it notes what the step uses.
 func (u *usage) admit(s scope, step *Step) bool {
-	if !s.allows(step) || step.sleepsLong() && u.longSleeps == maxLongSleeps {
+	if !s.allows(step) || u.longSleeps+step.longSleeps() > maxLongSleeps {
 		return false
 	}
 	if step.HasTarget() && !u.admitTarget(s, step) {
 		return false
 	}
 
-	if step.sleepsLong() {
-		u.longSleeps++
-	}
+	u.longSleeps += step.longSleeps()
 
 	return true
 }

@@ -66,6 +66,8 @@ type Result struct {
 	Text    string
 	// Expired is set if the deadline had passed by the end, or was about to.
 	Expired bool
+	// Overdue is set if the deadline had passed by the end.
+	Overdue bool
 }
 
 // Effect is a stored trace of a step.
