@@ -70,6 +70,15 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 			with(program.IgnoresError, nest(program.WithDeadline, call(program.Plain, child, call(program.Plain, parent, longSleep)))),
 			shortSleep)),
 	}, {
+		name:   "nor does it if the callee has ignored the failure of that call",
+		grains: make([]program.Grain, 2),
+		step: atomically(call(program.Plain, parent, call(program.Plain, child,
+			with(program.IgnoresError, nest(program.WithDeadline, call(program.Plain, parent, longSleep)))))),
+	}, {
+		name:   "parallel calls that come back to a grain in a transaction run one at a time",
+		grains: sharedParent,
+		step:   call(program.Plain, parent, atomically(nest(program.Parallel, call(program.Plain, parent, shortSleep), call(program.Plain, parent, shortSleep)))),
+	}, {
 		name:   "a state that is loaded after the deadline reports the deadline",
 		grains: make([]program.Grain, 1),
 		step:   call(program.Plain, parent, atomically(nest(program.WithDeadline, longSleep, program.Step{Op: program.Read}))),

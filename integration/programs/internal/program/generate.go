@@ -171,10 +171,12 @@ func (g *generator) options(s scope, step *Step, depth int) Options {
 	isAwaited := step.Op == Call && !step.IsBackground()
 	offer(IgnoresError, step.Op != Fail && step.Op != Panic, 35)
 	offer(IgnoresError, step.Op != Fail && step.Op != Panic && depth == 0, 90)
+	offer(IgnoresError, step.Op == WithDeadline && s.inTransaction, 50)
 	offer(LargeArgument, step.Op == Call, 2)
 	offer(LargeResult, isAwaited && step.Form != Transactional, 2)
 	offer(Deactivates, step.Op == Call, 10)
 	offer(Lingers, isAwaited, 6)
+	offer(Lingers, isAwaited && s.hasInnerDeadline, 30)
 	offer(Joins, step.Op == Transaction, 25)
 	offer(WithoutCancel, step.Op == Leave, 50)
 	offer(Hurries, step.Op == Retry, 70)
@@ -186,8 +188,12 @@ func (g *generator) options(s scope, step *Step, depth int) Options {
 
 // target returns a grain that waits for the step, a shared grain, a grain that the thread has used before, or a new one.
 func (g *generator) target(s scope) int {
-	if s.inTransaction && len(s.waiting) > 0 && g.chance(g.returning) {
-		return pick(g.random, s.waiting...)
+	callers := s.waiting
+	if s.hasTurn && len(callers) > 0 {
+		callers = callers[:len(callers)-1] // a grain's call of itself is never remote
+	}
+	if s.inTransaction && len(callers) > 0 && g.chance(g.returning) {
+		return pick(g.random, callers...)
 	}
 
 	isShared := g.chance(g.sharing)
