@@ -20,7 +20,7 @@ import (
 var ErrNotHandedOver = errors.New("it has stopped without handing its variables over")
 
 // The parts of the time of a stop after which the steps of the handover end. The rest is for passing votes on.
-const copyingShare, frozenShare = 3.0 / 5, 3.0 / 4
+const copyingShare, frozenShare = 2.0 / 3, 4.0 / 5
 
 // votesShare is the part of that rest which passing votes on may take.
 const votesShare = 4.0 / 5

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -86,22 +87,28 @@ func (s *run) handOverAll(ctx context.Context) error {
 		backoff.Sleep(linger, silenceTime)
 		cancel()
 	}
-	s.handOverVotes(ctx)
+	dispensable := s.handOverVotes(ctx)
 	s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
 	s.awaitClients(ctx, heard)
+	err := <-finished
 
-	return <-finished
+	if dispensable {
+		s.handOverVotes(ctx) // a silo that it has counted on may have died or begun to leave since
+	}
+
+	return err
 }
 
 // handOverVotes keeps a silo that has left voting, until the silos that stay are a majority by themselves. Several may leave
-// at once, and the leader takes their votes one at a time.
-func (s *run) handOverVotes(ctx context.Context) {
+// at once, and the leader takes their votes one at a time. It reports whether the logs can do without this silo.
+func (s *run) handOverVotes(ctx context.Context) bool {
 	// This gets most of the time that is left, because the cluster stops if it fails.
 	ctx, cancelShare := withinShare(ctx, votesShare)
 	defer cancelShare()
 	ctx, cancel := context.WithTimeout(ctx, partingTime)
 	defer cancel()
 
+	var needed atomic.Bool
 	_ = lifetime.AtOnce([]*consensus.Group{s.ledgers.MembershipLog, s.ledgers.LedgerLog}, func(g *consensus.Group) error {
 		// led is when the log last had a leader. Without one nobody takes votes, so the wait ends after LeaderlessTime.
 		for led := time.Now(); ctx.Err() == nil && s.membership.SomebodyElse() && time.Since(led) < ledgers.LeaderlessTime; {
@@ -120,11 +127,14 @@ func (s *run) handOverVotes(ctx context.Context) {
 		}
 
 		if members, _ := g.Members(); members.Self == consensus.Voter && s.membership.SomebodyElse() {
+			needed.Store(true)
 			s.self.Log.Warn("this silo leaves, and the others may need its vote: keep its directory until siloctl status is healthy", "group", g.ClusterID())
 		}
 
 		return nil
 	})
+
+	return !needed.Load()
 }
 
 // stayingVoters returns the voters of a log whose silos are alive and do not leave.

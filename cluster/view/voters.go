@@ -63,6 +63,12 @@ type Electorate struct {
 	Awaited func(SiloID) bool
 	// Crashed says that a dead silo has not shut down gracefully. Nil: all have.
 	Crashed func(SiloID) bool
+	// MayExit says that a silo which has left may exit at any moment, because it has not seen that another silo has died or
+	// begun to leave since. A silo that has seen it waits while its vote is needed. Nil: none may.
+	MayExit func(SiloID) bool
+	// Settled says that no silo has died or begun to leave just now. So the silos that stay are not about to follow, as they
+	// do when the whole cluster stops.
+	Settled bool
 	// Wanted is the silo that should lead, see [Table.WantedLeader]. "": any of the leaders' zone.
 	Wanted SiloID
 	// Max is the most voters that there are to be. Default 5.
@@ -205,9 +211,14 @@ func dispensable(id SiloID, servers []Server, answers func(SiloID) bool) bool {
 
 func (e Electorate) answers(id SiloID) bool { return id == e.Leader || e.CaughtUp(id) }
 
+// keepsAnswering reports whether the log can depend on a voter after a change.
+func (e Electorate) keepsAnswering(id SiloID) bool {
+	return id == e.Leader || e.CaughtUp(id) && (e.MayExit == nil || !e.MayExit(id))
+}
+
 // mayDemote excludes the leader, which may be dead to the view and still lead the log.
 func (e Electorate) mayDemote(id SiloID) bool {
-	return id != e.Leader && dispensable(id, e.Servers, e.answers)
+	return id != e.Leader && dispensable(id, e.Servers, e.keepsAnswering)
 }
 
 // minVotersAfterDeparture is how many voters must remain when a departed silo loses its vote. Two voters survive no failure,
@@ -247,7 +258,7 @@ func (e Electorate) isRestarting(v Server) bool {
 
 // demote takes the vote from those that leave, once there are others, and from those that are too many.
 func (e Electorate) demote(s survey) (VoterChange, bool) {
-	if len(s.serving) < s.want {
+	if len(s.serving) < s.want && !e.dependsOnLeavingVoters(s) {
 		return VoterChange{}, false // whoever leaves votes until there is another
 	}
 	// The list is tried from its end: first the voters that leave, then those of the most crowded zone. A serving voter is
@@ -265,6 +276,12 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 		}
 	}
 	return VoterChange{}, false
+}
+
+// dependsOnLeavingVoters reports whether the voters that stay are no majority. The others then lose their votes while they are
+// still handing their data over, because too little time may remain afterwards.
+func (e Electorate) dependsOnLeavingVoters(s survey) bool {
+	return e.Settled && len(s.serving) > 0 && len(s.serving) <= len(s.leaving)+len(s.dead)
 }
 
 // allCame says whether every voter has been a member: before that, the cluster is still being founded.

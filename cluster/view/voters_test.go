@@ -15,6 +15,7 @@ type membershipLog struct {
 	leader  int
 	lagging map[SiloID]bool
 	gone    map[SiloID]bool
+	settled bool
 }
 
 func newMembershipLog(t testing.TB, founders int) *membershipLog {
@@ -27,7 +28,7 @@ func newMembershipLog(t testing.TB, founders int) *membershipLog {
 }
 
 func (c *membershipLog) electorate() Electorate {
-	return Electorate{Table: c.Table(), Servers: c.servers, Leader: member(c.leader, 1).ID,
+	return Electorate{Table: c.Table(), Servers: c.servers, Leader: member(c.leader, 1).ID, Settled: c.settled,
 		Addr:     func(m Member) string { return m.Addr },
 		CaughtUp: func(id SiloID) bool { return !c.lagging[id] },
 		Gone:     func(id SiloID) bool { return c.gone[id] }}
@@ -264,6 +265,40 @@ func TestLeavingVoters(t *testing.T) {
 	c.gone[member(0, 1).ID] = true
 	require.Equal(t, []string{"demote 0", "remove 0"}, c.settle())
 	require.Equal(t, 2, c.voters())
+}
+
+func TestLeavingVotersLoseTheirVotesWhileTheOthersAreNoMajority(t *testing.T) {
+	t.Parallel()
+	c := newMembershipLog(t, 5)
+	for n := range 8 {
+		c.join(n, 1)
+	}
+	c.settle()
+
+	for n := range 5 {
+		c.put(Leave{member(n, 1).Run})
+	}
+	require.Equal(t, []string{"promote 5", "promote 6", "promote 7"}, c.settle(), "the whole cluster may be stopping")
+
+	c.settled = true
+	require.Equal(t, []string{"demote 4", "demote 3", "demote 2"}, c.settle())
+}
+
+func TestTheLogDoesNotDependOnASiloThatMayExit(t *testing.T) {
+	t.Parallel()
+	c := newMembershipLog(t, 3)
+	for n := range 3 {
+		c.join(n, 1)
+	}
+	c.put(Remove{Run: member(1, 1).Run})
+	c.put(Remove{Run: member(2, 1).Run})
+
+	e := c.electorate()
+	e.MayExit = func(id SiloID) bool { return id == member(2, 1).ID }
+	change, ok := e.Next()
+
+	require.True(t, ok)
+	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(2, 1).ID}, change)
 }
 
 func TestNewAddresses(t *testing.T) {

@@ -213,7 +213,8 @@ func (h *Host) answerUser(ctx context.Context, t target, r request) (answer repl
 		// A writer that may not read must neither learn a hash nor test a guessed one: see Config.BlindWriters.
 		h.cfg.hideHashes(r.stamps)
 		stamps, err = h.writeAs(ctx, t, r.demands, r.body)
-		if h.cfg.hideHashes(stamps); t.kind.Global {
+		h.cfg.hideHashes(stamps)
+		if t.kind.Global {
 			position = h.remote.recent.of(t.id)
 		}
 	case opPrepare:

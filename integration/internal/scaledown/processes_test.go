@@ -146,7 +146,8 @@ func TestEightProcessesBecomeThreeUnderLoad(t *testing.T) {
 			require.Zero(t, missing, "of %d writes before the scale-down", len(filled))
 
 			require.NoError(t, retry(func() error {
-				if missing = p.countMissing(t, load.acknowledged); missing > 0 {
+				missing = p.countMissing(t, load.acknowledged)
+				if missing > 0 {
 					return fmt.Errorf("%d of %d writes under load are missing", missing, len(load.acknowledged))
 				}
 

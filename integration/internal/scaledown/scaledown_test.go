@@ -263,32 +263,6 @@ func TestAnOperatorCanGiveUpSoleCopies(t *testing.T) {
 	})
 }
 
-// All voters leave at once, and their handovers use up most of the time. The silos that stay must have a majority afterwards.
-func TestVotersThatRunOutOfTimePassTheirVotesOn(t *testing.T) {
-	simulate(t, 8, func(t *testing.T, s *site) {
-		fill(t.Context(), t, s.Silos[0], banned, 200)
-
-		var voters []int
-		for i := range s.Silos {
-			if s.reportOf(i).Log == cluster.LogVoter {
-				voters = append(voters, i)
-			}
-		}
-		require.Len(t, voters, 5)
-
-		s.Network.Delay(func(string, string) time.Duration { return 20 * time.Millisecond })
-		s.Network.Messages.Tamper(func(_, _ string, service actor.Service) (bool, time.Duration) {
-			return service == link.ServiceRepairs, 20 * time.Millisecond
-		})
-		require.ErrorIs(t, s.terminate(voters...), silo.ErrNotHandedOver)
-
-		time.Sleep(10 * time.Second)
-		status := s.status()
-		require.NotEmpty(t, status.Leader)
-		require.NotEmpty(t, status.LedgerLeader)
-	})
-}
-
 // SIGTERM comes while a drain is still copying. The silo keeps serving its variables until the copy is complete.
 func TestAStopContinuesADrain(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, s *site) {

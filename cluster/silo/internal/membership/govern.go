@@ -21,29 +21,6 @@ import (
 // goneFromLedger for ledger 0. Each change names the version of the members that it was decided from, and fails if they have
 // changed since.
 
-// noteLeaving remembers which incarnations shut down gracefully, because the view does not say how a dead one has ended.
-// It must see every view; mu is held.
-func (m *Membership) noteLeaving(t *view.Table) {
-	if t == m.views.Current() {
-		return
-	}
-	leaving := map[view.Run]bool{}
-	for _, member := range t.Members {
-		if member.State == view.Leaving || m.leaving[member.Run] {
-			leaving[member.Run] = true
-		}
-	}
-	m.leaving = leaving
-}
-
-// Crashed says that a store is dead in the view, and that this silo has seen no graceful shutdown of it.
-func (m *Membership) Crashed(id view.SiloID) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	member, known := m.views.Current().Member(id)
-	return known && !member.Alive() && !m.leaving[member.Run]
-}
-
 // govern lets the leader decide who votes in the log.
 func (d *Driver) govern(ctx context.Context) {
 	m := d.Membership
@@ -159,6 +136,8 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 	caughtUp := map[view.SiloID]bool{}
 	e := view.Electorate{
 		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.awaited, Crashed: m.Crashed, Departed: m.HasDeparted,
+		Settled:  m.isSettled(),
+		MayExit:  func(id view.SiloID) bool { return m.mayExit(id, members) },
 		Gone:     func(id view.SiloID) bool { return gone[id] },
 		CaughtUp: func(id view.SiloID) bool { return caughtUp[id] },
 		Addr: func(member view.Member) string {

@@ -57,6 +57,7 @@ type Membership struct {
 	heard    map[view.SiloID]time.Time // when the silence of each store began, as this leader counts it
 	expelled map[view.SiloID]bool      // by an administrator, as far as this leader was told
 	leaving  map[view.Run]bool         // the incarnations in the view that have begun a graceful shutdown
+	lastLoss loss                      // when a silo last died or began to leave
 	effects  []view.Effect             // memory for the next step
 	pending  []view.Effect             // for the Driver to carry out
 	wake     chan struct{}             // one: there is something pending

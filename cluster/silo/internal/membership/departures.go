@@ -1,0 +1,74 @@
+package membership
+
+import (
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// This file remembers how and when silos have gone, which the view does not tell. The leaders need it to decide who votes.
+
+// loss is the moment at which a silo died or began to leave.
+type loss struct {
+	view uint64 // the first view that shows it
+	at   time.Time
+}
+
+// settleTime is how long it may take until all silos have reacted to a loss, or have received the same signal to stop.
+const settleTime = time.Second
+
+func stays(m view.Member) bool { return m.State == view.Active || m.State == view.Joining }
+
+// noteLeaving remembers which incarnations shut down gracefully, because the view does not say how a dead one has ended.
+// It must see every view; mu is held.
+func (m *Membership) noteLeaving(t *view.Table) {
+	if t == m.views.Current() {
+		return
+	}
+	leaving := map[view.Run]bool{}
+	for _, member := range t.Members {
+		if member.State == view.Leaving || m.leaving[member.Run] {
+			leaving[member.Run] = true
+		}
+	}
+	m.leaving = leaving
+
+	for _, before := range m.views.Current().Members {
+		after, _ := t.Member(before.ID)
+		if stays(before) && !stays(after) {
+			m.lastLoss = loss{view: t.Number, at: time.Now()}
+		}
+	}
+}
+
+// Crashed says that a store is dead in the view, and that this silo has seen no graceful shutdown of it.
+func (m *Membership) Crashed(id view.SiloID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	member, known := m.views.Current().Member(id)
+	return known && !member.Alive() && !m.leaving[member.Run]
+}
+
+// isSettled is view.Electorate.Settled.
+func (m *Membership) isSettled() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	return time.Since(m.lastLoss.at) > settleTime
+}
+
+// mayExit is view.Electorate.MayExit. A silo that has left after the last loss has seen that loss, because the log is ordered.
+// One that left earlier may have decided to exit, unless it is still answering well after the loss.
+func (m *Membership) mayExit(id view.SiloID, members consensus.Members) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	member, known := m.views.Current().Member(id)
+	if !known || member.Alive() || member.Since > m.lastLoss.view {
+		return false
+	}
+
+	replica, _ := members.Find(string(id))
+	return replica.LastContact.Before(m.lastLoss.at.Add(settleTime))
+}
