@@ -12,6 +12,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/eras"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/founding"
@@ -233,6 +234,10 @@ func (s *run) markZoned(zoned bool) {
 	}
 }
 
+// membershipSnapshotAfter amounts to about a thousand entries, or ten minutes. A silo that starts replays the entries after the
+// last snapshot, and computes the placement again for each change of the members among them.
+const membershipSnapshotAfter = 1 << 20
+
 // openLogs opens the membership log, ledger 0 and this silo's replicas of the other ledgers, all over one port. config has
 // what is the same for all of them. cluster is the id of the cluster, and of its membership log.
 func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster string, founders []consensus.Server, ledger *commit.Ledger, history *eras.Eras) error {
@@ -282,6 +287,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	views.Segment = 2 << 20 // its entries are small, and few
 	views.Routine = true    // nearly all are renewals
 	views.Prompt = true     // while the silos are awake for the entry
+	views.SnapshotAfter = min(membershipSnapshotAfter, tuning.Get().SnapshotAfter)
 	views.Seed = s.restore.SeedViews()
 	membershipLog, err := open(ledgers.MembershipGroup, views)
 	if err != nil {

@@ -31,7 +31,7 @@ func TestVotersThatRunOutOfTimePassTheirVotesOn(t *testing.T) {
 				voters = append(voters, i)
 			}
 		}
-		require.Len(t, voters, 5)
+		require.GreaterOrEqual(t, len(voters), 5) // the two logs may have different voters
 
 		s.Network.Delay(func(string, string) time.Duration { return 20 * time.Millisecond })
 		s.Network.Messages.Tamper(func(_, _ string, service actor.Service) (bool, time.Duration) {
