@@ -91,7 +91,8 @@ func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 	if err != nil {
 		return err
 	}
-	if !calling.HasID(ctx, c.Traits()) {
+	traits := c.Traits()
+	if !calling.HasID(ctx, traits) {
 		return e.Route(ctx, to, c, wire.BlockID{}, false)
 	}
 
@@ -102,7 +103,7 @@ func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 		earlier = calling.None
 	}
 
-	err = earlier.Judge(e.Route(calling.WithID(ctx, c.Traits(), root), to, c, root, retry), to, c, root)
+	err = earlier.Judge(e.Route(calling.WithID(ctx, traits, root), to, c, root, retry), to, c, root)
 	e.retries.Settle(ctx, e.Blocks, earlier, to, c, root, err)
 	return err
 }

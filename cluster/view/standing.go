@@ -101,7 +101,7 @@ func (s *Standing) Begin(now time.Duration, g Grant) error {
 	if reason != 0 {
 		return s.refuse(reason, g)
 	}
-	if s.sealed[place] == g.Token && g.Token != 0 { // a slot that is not sealed reads as 0
+	if len(s.sealed) > 0 && s.sealed[place] == g.Token && g.Token != 0 { // a slot that is not sealed reads as 0
 		return s.refuse(Moving, g)
 	}
 	return nil

@@ -176,7 +176,7 @@ func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (ver
 	a := t.activation
 
 	// A pull of an iterator may need no turn: see streams.go.
-	if a.gate.joinsStream(t, r) {
+	if r.traits.Stream && a.gate.joinsStream(t, r) {
 		defer t.finish()
 		return a.perform(ctx, t, r, false)
 	}
@@ -232,7 +232,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 			oneWay.start()
 			defer oneWay.limit.Cancel()
 		}
-		if a.runsOneBlock(impl, r) {
+		if a.kind.HasPipelined() && a.runsOneBlock(impl, r) {
 			t.marks.set(isOneBlock)
 		}
 		if r.background != nil {

@@ -143,7 +143,7 @@ func (a *activation) Keep(ctx context.Context, lost func(why error)) (release fu
 // elements are there.
 func (g *gate) joinsStream(t *turn, r *request) bool {
 	what, ok := r.what.(interface{ Joins(*wire.Streams) bool })
-	if !ok || !r.traits.Stream || r.in != nil {
+	if !ok || r.in != nil {
 		return false
 	}
 	g.lock()

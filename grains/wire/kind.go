@@ -121,6 +121,9 @@ func (k *GrainKind) Method(number uint32) Handler {
 // IsPipelined says whether Pipelined names the method with that number.
 func (k *GrainKind) IsPipelined(number uint32) bool { return slices.Contains(k.pipelined, number) }
 
+// HasPipelined reports whether Pipelined names any method.
+func (k *GrainKind) HasPipelined() bool { return len(k.pipelined) > 0 }
+
 // KeepsReplies reports whether NoReplies does not name the method with that number.
 func (k *GrainKind) KeepsReplies(number uint32) bool { return !slices.Contains(k.noReplies, number) }
 

@@ -190,6 +190,9 @@ func (t *Turnstile) Arrive(call CallID, by Holder, within CallID) (granted bool,
 	}
 	if t.vacant() && t.fits(by) {
 		t.enter(call, by)
+		if len(t.queue) == 0 && len(t.lockQueue) == 0 {
+			return true, t.out
+		}
 		return true, t.woundForWaiters()
 	}
 	t.push(waiter{call: call, by: by})

@@ -138,6 +138,9 @@ func (r *Retries) TransactionFailed(err error) {
 // releases the call's id.
 func (r *Retries) Settle(ctx context.Context, ids IDs, earlier Earlier, to wire.ID, inv wire.Invocation, id wire.BlockID, err error) {
 	switch {
+	case err == nil && earlier == None && !id.IsZero(): // nearly every call
+		ids.Answer(id)
+		return
 	case err == nil && earlier == Known:
 		r.noteSuccess(ctx, inv)
 	case err != nil && r.noteFailure(to, inv, id, err) && !errors.Is(err, wire.ErrClientGone):
