@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains"
 	dataflow "github.com/martinelli-go/martinelli/grains/dataflow/host"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -329,7 +330,11 @@ func (c *connected) register(ctx context.Context) error {
 func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
 	// A barred client does not queue a one-way call. The router refuses it below, so that the caller gets the error.
 	if inv.Traits().OneWay && c.door.Barred() == nil {
-		return c.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", to, inv, link.Calling{}) })
+		err := c.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", to, inv, link.Calling{}) })
+		if err == nil && !inv.Traits().Stream {
+			wire.RecordChange(ctx)
+		}
+		return err
 	}
 	if ctx.Err() != nil {
 		return wire.Ended(ctx, to, inv.Method().Info().Name)
@@ -342,7 +347,30 @@ func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, 
 	}
 	defer func() { err = how.In.End(err) }()
 
+	if use, ok := grainhost.ClientUseOf(ctx); ok {
+		return c.routeInTurn(ctx, use, to, inv, how)
+	}
 	return c.router.Call(ctx, "", to, inv, how)
+}
+
+// routeInTurn makes a call for which a grain's method has used the client as its Caller. It becomes a part of that method's call.
+func (c *connected) routeInTurn(ctx context.Context, use grainhost.ClientUse, to wire.ID, inv wire.Invocation, how link.Calling) error {
+	how.Effects = use.Effects()
+	silo, needed := use.Relay(c.views.Current())
+	if !needed || how.Retry || !calling.HasID(ctx, inv.Traits()) || c.door.Barred() != nil {
+		return c.router.Call(ctx, "", to, inv, how)
+	}
+
+	ctx, cancel := calling.Bounded(ctx)
+	defer cancel()
+
+	principal, err := c.node.Request(ctx, silo, link.ServicePrincipal, nil)
+	if err != nil {
+		detail := "the client cannot reach the silo of the method that uses it: " + wire.WithoutFate(err.Error())
+		return &wire.CallError{To: to, Method: inv.Method().Info().Name, Cause: wire.ErrNotExecuted, Detail: detail, Ended: ctx.Err()}
+	}
+
+	return use.Call(ctx, string(principal), to, inv, how)
 }
 
 // OneWay is what became of the one-way calls that were made on this client.

@@ -29,7 +29,7 @@ var services = []actor.Service{
 	link.ServiceFounding, link.ServiceView, link.ServiceProbe, link.ServicePropose, link.ServiceCalls, link.ServiceBlocks,
 	link.ServiceStatus, link.ServiceVariables, link.ServiceReplicas, link.ServiceRepairs, link.ServiceDataflow, link.ServiceSnapshots,
 	link.ServiceReport, link.ServiceHandover, link.ServiceAsk, link.ServiceVote, link.ServiceAdmit, link.ServiceAdmin, link.ServicePast,
-	link.ServiceChanges,
+	link.ServiceChanges, link.ServicePrincipal,
 }
 
 // write is a request by which a client changes something.

@@ -197,9 +197,13 @@ func IDOf(err error) (ID, bool) { return wire.IDOf(err) }
 // more replies of that method. Replies are dropped if the client has more than 16 MiB of newer ones, and after an erasure.
 //
 // If the method calls grains that begin transactions of their own, the call is not repeated once one of those has committed. The error
-// is then ErrReplyLost. A method with //grain:idempotent runs again, unless a transaction that it has begun itself has committed.
-// The method must make those calls with its own context, and with its grain as the Caller. A call through a silo or a client is a
-// call of its own, which a retry makes again.
+// is then ErrReplyLost. The method must make those calls with its own context. Its Caller may be its grain, a silo or a client, and
+// the calls have no ids of their own. A transaction that the method begins at a client counts as committed from just before it is
+// submitted. Calls through a session (a device, or a client by WebSocket) or to another cluster are not tracked: a retry makes them again.
+//
+// A method with //grain:idempotent runs again, and so finishes what the first call has left undone. There is one exception: a
+// transaction that the method has begun itself commits once, and ends the call, if it is the method's last step. Without location
+// transparency, that holds for the method's first writing transaction, whatever follows it. See "Calls" in package grains.
 //
 // The context applies to that one call. A transaction, a grain's own call, and a call of another grain or method fail with
 // [ErrWrongRetry]. Read-only methods, iterators and one-way calls run as usual. A client or silo remembers the calls of at least its

@@ -166,6 +166,9 @@ func (e *engine) Mutate(ctx context.Context, id wire.ID, op []byte) error {
 		}
 		return named(id, wire.ErrGlobalOnDevice)
 	}
+	if wire.BlockOf(ctx) == nil {
+		wire.RecordChange(ctx)
+	}
 	if g != nil {
 		return g.mutate(ctx, id, op)
 	}

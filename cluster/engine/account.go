@@ -11,6 +11,8 @@ func (e *Engine) DeleteAccount(ctx context.Context, principal string) error {
 	if e.Accounts == nil {
 		return wire.DeleteAccount(ctx, nil, principal)
 	}
+
+	wire.RecordChange(ctx)
 	return e.Accounts.DeleteAccount(ctx, principal)
 }
 

@@ -14,6 +14,8 @@ func (e *Engine) DeleteVariable(ctx context.Context, variable wire.ID) error {
 	if e.Deleter == nil {
 		return wire.DeleteVariable(ctx, nil, variable)
 	}
+
+	wire.RecordChange(ctx)
 	return e.Deleter.DeleteVariable(ctx, variable)
 }
 

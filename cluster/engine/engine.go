@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
 	"github.com/martinelli-go/martinelli/grains/variable/copies"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -103,7 +104,14 @@ func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 		earlier = calling.None
 	}
 
-	err = earlier.Judge(e.Route(calling.WithID(ctx, traits, root), to, c, root, retry), to, c, root)
+	err = e.Route(calling.WithID(ctx, traits, root), to, c, root, retry)
+	if part, ok := err.(*grainhost.PartError); ok {
+		e.retries.PartFailed(part.Err)
+		earlier.Settle(e.Blocks, root, part.Err)
+		return part.Err
+	}
+
+	err = earlier.Judge(err, to, c, root)
 	e.retries.Settle(ctx, e.Blocks, earlier, to, c, root, err)
 	return err
 }

@@ -11,6 +11,8 @@ func (e *Engine) Revoke(ctx context.Context, principal string) error {
 	if e.Revoker == nil {
 		return wire.Revoke(ctx, nil, principal)
 	}
+
+	wire.RecordChange(ctx)
 	return e.Revoker.Revoke(ctx, principal)
 }
 

@@ -93,6 +93,8 @@ type Relay struct {
 	Claims    *wire.Claims
 	// Written is what the client's session has changed lately.
 	Written wire.Written
+	// IsClient says that the caller is a client that dials silos, and not a session.
+	IsClient bool
 	// Serve is this silo's handler of calls from silos.
 	Serve func(ctx context.Context, request []byte) ([]byte, error)
 }
@@ -246,7 +248,7 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	}
 	if c.For != nil {
 		req.Forwarded, req.Origin, req.Principal, req.Claims = true, OriginClient, c.For.Principal, c.For.Claims
-		req.Values = req.Values.FromSession(wire.Origin{Principal: c.For.Principal, Client: true, Session: true, Direct: true}, c.For.Written)
+		req.Values = req.Values.FromSession(wire.Origin{Principal: c.For.Principal, Client: true, Session: !c.For.IsClient, Direct: true}, c.For.Written)
 	}
 	if b, ok := inv.(*wire.BackgroundCall); ok {
 		req.Background, req.Try = &b.Background, c.try

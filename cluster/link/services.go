@@ -48,6 +48,7 @@ const (
 	ServiceUptime    = actor.OnControl | 38       // for how long some silo of the cluster has always been up
 	ServiceSeen      = actor.OnControl | 39       // on which states of the ledger and of other stores a silo's variables depend
 	ServiceRest      = actor.OnControl | 41       // that slots are to rest, because they are about to move by load
+	ServicePrincipal = actor.OnControl | 42       // the principal that a silo knows the asking client as
 	ServiceEcho      = actor.OnCalls | 63         // has no handler: its refusal shows that a node runs
 )
 

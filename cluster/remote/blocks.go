@@ -97,6 +97,10 @@ func (e *engine) Atomic(ctx context.Context, c wire.Closure) error {
 			e.ids.Answer(id)
 		}
 		if renewed || !errors.Is(err, wire.ErrClientGone) || !errors.Is(err, wire.ErrAborted) {
+			if !c.ReadOnly && (err == nil || wire.AsksAbout(err, id)) {
+				wire.RecordChange(ctx)
+			}
+
 			e.retries.TransactionFailed(err)
 			return err
 		}

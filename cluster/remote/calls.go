@@ -62,7 +62,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	}
 	c.Body = inv.AppendArgs(nil)
 	if c.Method.OneWay {
-		return e.send(ctx, c)
+		return recordChange(ctx, c.Method.Traits, e.send(ctx, c))
 	}
 	ctx, cancel := calling.Bounded(ctx)
 	defer cancel()
@@ -79,6 +79,16 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	root, err := e.deliver(ctx, c)
 	err = c.earlier.Judge(err, to, inv, c.ID)
 	e.retries.Settle(ctx, e.ids, c.earlier, to, inv, root, err)
+	return recordChange(ctx, c.Method.Traits, err)
+}
+
+// recordChange returns the error of a call. If a grain's method has made the call, it notes that the method may have changed
+// something. Silos do not tell sessions whether a call has.
+func recordChange(ctx context.Context, t wire.Traits, err error) error {
+	hadNoEffect := errors.Is(err, wire.ErrNotExecuted) || errors.Is(err, wire.ErrAborted) && !t.Idempotent
+	if !t.ReadOnly && !t.Stream && !hadNoEffect {
+		wire.RecordChange(ctx)
+	}
 	return err
 }
 

@@ -60,6 +60,10 @@ func (e *engine) Mutate(ctx context.Context, variable wire.ID, op []byte) error 
 	if _, err := e.lattice(variable.Kind()); err != nil {
 		return err
 	}
+	if wire.BlockOf(ctx) == nil {
+		wire.RecordChange(ctx)
+	}
+
 	r := &protocol.Request{Op: protocol.Mutate, To: variable, Body: op}
 	once := wire.ConsistencyOf(ctx).Once
 	if once == nil || wire.BlockOf(ctx) != nil {

@@ -157,6 +157,8 @@
 //   - Arguments, a result or an iterator's element whose encoding exceeds Config.MaxMessage fail with ErrTooLarge.
 //   - A method's error arrives as a copy. It matches each sentinel in the original's chain, by type and text, and the exported
 //     error structs of all grain packages. For that, each such struct gets a method GrainErrorTable, whatever the setting.
+//   - An idempotent method that continues after a writing transaction is run again by a retry from outside, as it is by a grain's.
+//     Each of its transactions may then commit twice. Without the setting, such a retry fails with txn.ErrReplyLost.
 //
 // grainc writes the line into each new lock file. A program that has only run on one silo may rely on the differences, so an
 // existing lock file gets the line as a comment, and grainc prints a note once. Neither makes -check or -strict fail. The setting

@@ -116,7 +116,7 @@ func TestMethodsWhoseRepliesAreNotKept(t *testing.T) {
 	var declarations, bodies string
 	for _, m := range methods {
 		signature := m.name + "(ctx context.Context) " + m.results
-		declarations += signature + "\n"
+		declarations += "//grain:idempotent\n" + signature + "\n"
 		bodies += "func (g *x) " + signature + " { " + m.body + " }\n"
 	}
 
@@ -131,4 +131,8 @@ func TestMethodsWhoseRepliesAreNotKept(t *testing.T) {
 	for _, m := range methods {
 		assert.Equal(t, m.kept, !slices.Contains(strings.Fields(option[1]), m.name), "the reply of %s is kept", m.name)
 	}
+
+	// A retry of the others does not run their transaction again, because no work is left after it.
+	const multiStep = "CallAfter Deferred FirstElsewhere FirstTraced FirstUnknown Joined Loop ReadAfter Two TwoElsewhere TwoInClosure TwoInHelper TwoTraced"
+	assert.Contains(t, read(t, dir, "grain_gen.go"), fmt.Sprintf("MultiStep: %q", multiStep))
 }

@@ -75,6 +75,9 @@ type request struct {
 	answered uint64       // link.CallRequest.Answered
 	effects  wire.Effects // of the call, when it has run
 
+	// within is the call from outside that this one is a part of, although it has the id root. It is nil for most calls.
+	within *commit.Attempt
+
 	local        bool // made in this process, so the grain must be added to the participants of its block
 	internal     bool // made by the host for its own ends: interceptors and limits do not apply
 	withoutGrain bool // the grain is not activated for it
@@ -90,8 +93,13 @@ type request struct {
 
 // inheritRoot notes the call from outside that has led to this one. What this call does counts as a part of that call.
 func (r *request) inheritRoot(of commit.Attempt) {
-	if r.root.IsZero() && !of.IsZero() {
+	switch {
+	case of.IsZero():
+	case r.root.IsZero():
 		r.root, r.after, r.indirect = wire.BlockID(of.ID), of.N, true
+	case r.traits.Idempotent: // see parts.go
+		within := of
+		r.within = &within
 	}
 }
 
@@ -132,6 +140,9 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	}
 	if r.indirect {
 		t.traits |= indirect
+	}
+	if r.within != nil {
+		t.transactions().within = *r.within
 	}
 	// The turn keeps r.answered as a distance from the root, which fits into 32 bits. turn.Root converts it back.
 	if n := r.root.Seq - r.answered; r.answered > 0 && n <= math.MaxUint32 {

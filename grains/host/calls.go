@@ -24,10 +24,10 @@ import (
 var errEnded = errors.New("the activation ended before the call's turn")
 
 // Call runs a call that is made in this process: here if this silo holds the grain, else through the router. Root is the id
-// of a call from outside, or zero. Retry says that a call with this id was made before.
+// of a call from outside, or zero. Retry says that a call with this id was made before. With a root, the error may be a *PartError.
 func (h *Host) Call(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) error {
 	if from := turnOf(ctx); from != nil { // a grain uses the silo's Caller in its turn
-		return from.activation.call(ctx, to, inv, root, retry)
+		return from.callThroughSilo(ctx, to, inv, root, retry)
 	}
 	return h.call(ctx, nil, to, inv, root, retry)
 }
@@ -105,9 +105,8 @@ func (h *Host) callElsewhere(ctx context.Context, by *activation, to wire.ID, in
 	if from != nil {
 		c.Effects = from
 	}
-	if c.Root.IsZero() {
-		c.Within = from.rootAttempt(c.In)
-	} else {
+	c.Within = from.rootAttempt(c.In)
+	if !c.Root.IsZero() {
 		c.Answered = h.Blocks.Answered(c.Root.Client)
 	}
 	c.Here = func(root wire.BlockID, retry bool) (done bool, refused, err error) {

@@ -67,6 +67,10 @@ type Root struct {
 	Turn EndingRecorder
 	// Answered is up to which sequence number the caller has all answers, among the ids with the client number of ID.
 	Answered uint64
+	// Within is set with Own if the call ID is itself a part of another call. Its N is the After of that call.
+	Within commit.Attempt
+	// Silo is the coordinator of the turn's silo, if the transaction may have been begun at another node.
+	Silo Coordinator
 }
 
 // Opener is the turn that a block is begun in.

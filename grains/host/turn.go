@@ -196,6 +196,7 @@ type turnTransactions struct {
 	stop    atomic.Pointer[context.CancelCauseFunc] // ends an attempt's context that is not below ownContext; see Below
 	ending  atomic.Pointer[Ending]                  // of the last transaction that had the id of root; see turn_root.go
 	pending link.Pending                            // see turn_pending.go
+	within  commit.Attempt                          // request.within; set before the turn begins
 
 	// The first attempt needs no allocation of its own.
 	firstUsed atomic.Bool

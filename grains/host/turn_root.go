@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -47,13 +48,16 @@ func RootOf(ctx context.Context) Root {
 	if t == nil {
 		return Root{}
 	}
-	return t.partRoot()
+
+	r := t.partRoot()
+	r.Silo = t.activation.host.Blocks
+	return r
 }
 
 // Root implements Opener. The transaction gets the call's id if the turn serves that call itself, and no other transaction has the id.
 func (t *turn) Root() Root {
 	r := t.partRoot()
-	if r.ID.IsZero() || t.traits&indirect != 0 {
+	if r.ID.IsZero() || t.traits&indirect != 0 || t.isRerun() {
 		return r
 	}
 
@@ -68,6 +72,11 @@ func (t *turn) Root() Root {
 		return r
 	}
 
+	if r.ID != t.root {
+		r.Within = t.enclosingCall()
+		r.ID = t.root
+		r.After = t.after
+	}
 	r.Own = true
 	r.NoReply = !t.activation.host.replies.keeps(t.activation.id(), t.activation.kind, t.method)
 	if t.unanswered > 0 {
@@ -76,12 +85,20 @@ func (t *turn) Root() Root {
 	return r
 }
 
+// isRerun reports whether a retry runs t's method again, even after some of its transactions have committed. None of those gets the
+// call's id, because the ledger takes a commit under that id for the end of the call.
+func (t *turn) isRerun() bool {
+	a := t.activation
+	return a.kind.Reruns(t.method) && (a.host.Format == nil || a.host.Format() >= view.CausalFormat)
+}
+
 // partRoot returns the root of a transaction that is a part of the turn's call, and has an id of its own.
 func (t *turn) partRoot() Root {
 	r := Root{ReadOnly: t.traits&readOnly != 0, Turn: t}
 	if t.in == nil {
-		r.ID = t.root
-		r.After = t.after
+		call := t.enclosingCall()
+		r.ID = wire.BlockID(call.ID)
+		r.After = call.N
 	}
 	return r
 }
@@ -92,7 +109,7 @@ func (t *turn) rootAttempt(in *link.Branch) commit.Attempt {
 	if t == nil || t.in != nil || in != nil || t.root.IsZero() {
 		return commit.Attempt{}
 	}
-	return commit.Attempt{ID: commit.ID(t.root), N: t.after}
+	return t.enclosingCall()
 }
 
 // Result implements Opener.

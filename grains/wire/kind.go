@@ -89,6 +89,7 @@ type GrainKind struct {
 
 	pipelined []uint32
 	noReplies []uint32
+	reruns    []uint32
 
 	// These are set by Kind.Embedding.
 	stub     func(Ref) Referrer
@@ -127,6 +128,11 @@ func (k *GrainKind) HasPipelined() bool { return len(k.pipelined) > 0 }
 // KeepsReplies reports whether NoReplies does not name the method with that number.
 func (k *GrainKind) KeepsReplies(number uint32) bool { return !slices.Contains(k.noReplies, number) }
 
+// Reruns reports whether a retry runs a method again, even if a transaction that it began has committed.
+func (k *GrainKind) Reruns(m Handler) bool {
+	return len(k.reruns) > 0 && slices.Contains(k.reruns, m.Info().Number)
+}
+
 // IsBlockMethod says whether BlockMethods names the method with that number.
 //
 // Deprecated: Silos ignore BlockMethods. Use IsPipelined.
@@ -164,6 +170,9 @@ type KindOptions struct {
 	// NoReplies names the methods that do not simply return the result of their only writing transaction, separated by spaces.
 	// The ledger keeps no reply of theirs for txn.Retry.
 	NoReplies string
+	// MultiStep names the idempotent methods that use the cluster again after a transaction has committed, separated by spaces.
+	// With location transparency, a retry runs them again. Without it, programs may rely on that transaction committing once.
+	MultiStep string
 	// BlockMethods names the methods in which an earlier grainc saw only one atomic block.
 	//
 	// Deprecated: Silos ignore it, because those methods may have been edited since. Use //grain:pipelined.
@@ -203,6 +212,9 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 		}
 		if slices.Contains(strings.Fields(o.NoReplies), info.Name) {
 			k.noReplies = append(k.noReplies, info.Number)
+		}
+		if info.Idempotent && info.Of != nil && info.Of.Transparent && slices.Contains(strings.Fields(o.MultiStep), info.Name) {
+			k.reruns = append(k.reruns, info.Number)
 		}
 	}
 	if k.Of != nil && k.Of.Kind != "" {

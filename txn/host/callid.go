@@ -28,6 +28,11 @@ func reportEnding(x *execution, root host.Root) {
 	root.Turn.Ended(&x.ending)
 }
 
+// lastAttemptOf returns the last attempt of that execution of a call which began after so many attempts.
+func lastAttemptOf(call commit.ID, after uint32) commit.Attempt {
+	return commit.Attempt{ID: call, N: min(after, commit.AllAttempts-attemptsBetween) + attemptsBetween - 1}
+}
+
 // withOwnID renames a decision that changes nothing, and is logged only to validate its reads. Under the call's id, it would make
 // the ledger report the call as committed.
 func withOwnID(ctx context.Context, c *Coordinator, d commit.Decision) (commit.Decision, error) {

@@ -300,6 +300,9 @@ type execution struct {
 	// submitted is what the last decision means if it commits, and ending what the transaction has meant in the end.
 	submitted, ending host.Ending
 	cancellations     link.Cancellations
+	// callSilo is the coordinator of the silo that serves call, if that is another node. See parts.go.
+	callSilo    *Coordinator
+	isAnnounced bool
 	reading
 	planning
 
@@ -349,8 +352,14 @@ func (c *Coordinator) begin(ctx context.Context, cl wire.Closure, opener host.Op
 		x.hasCallID = true
 		x.keepsReply = !root.NoReply
 		x.upTo = root.Answered
+		if !root.Within.IsZero() {
+			x.call = lastAttemptOf(root.Within.ID, root.Within.N)
+		}
 	case !root.ID.IsZero(): // any other block that the call has led to
-		x.call = commit.Attempt{ID: commit.ID(root.ID), N: min(root.After, commit.AllAttempts-attemptsBetween) + attemptsBetween - 1}
+		x.call = lastAttemptOf(commit.ID(root.ID), root.After)
+		if silo, _ := root.Silo.(*Coordinator); silo != c {
+			x.callSilo = silo
+		}
 	}
 	if !x.hasCallID {
 		s, err := c.number(ctx, c.ofBlocks())

@@ -47,6 +47,14 @@ func (x *execution) submit(ctx context.Context, branch *link.Branch, unused *lin
 			return x.abandon(branch, err)
 		}
 	}
+	if x.callSilo != nil {
+		if err := announceChanges(ctx, x, branch); err != nil && errors.Is(context.Cause(ctx), commit.ErrWounded) {
+			return x.abandon(branch, nil)
+		} else if err != nil {
+			return x.abandon(branch, err)
+		}
+	}
+
 	var d commit.Decision
 	branch.With(func(b *commit.Block) { d, err = b.Submit(reply, has) })
 	if err != nil {
@@ -112,7 +120,7 @@ func changesOnlyStates(d commit.Decision) bool {
 // or was retried.
 func (x *execution) completed(d commit.Decision) commit.Decision {
 	d.Late = len(d.Ops)+len(d.Checks) > 0 && x.Late()
-	if !x.call.IsZero() && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
+	if !x.call.IsZero() && x.callSilo == nil && len(d.Ops)+len(d.Writes) > 0 && x.hasOwners() {
 		d.Call = x.call
 	}
 	return d

@@ -73,7 +73,7 @@ func (r *Retries) Resolve(ctx context.Context, ledger Ledger, to wire.ID, inv wi
 }
 
 // requireAborted returns nil if a write that a method has reported as in doubt has not taken effect, and never will. The id of the
-// method's call does not cover all such writes: a Save is no part of the call, nor is a call that the method has made through its silo.
+// method's call does not cover all such writes: a Save is no part of the call, nor is a call that the method has made through a session.
 func requireAborted(ctx context.Context, ledger Ledger, to wire.ID, method string, write wire.BlockID) error {
 	ctx, cancel := Bounded(ctx)
 	defer cancel()
@@ -132,6 +132,14 @@ func (r *Retries) TransactionFailed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.store(doubt.ID, boundCall{})
+}
+
+// PartFailed notes the id in the error of a call that was made as a part of another one. It is the id of a transaction, and no retry
+// could tell whether the rest of the call has committed.
+func (r *Retries) PartFailed(err error) {
+	if id, ok := wire.IDOf(err); ok {
+		r.bind(id, boundCall{})
+	}
 }
 
 // Settle ends a call that was made under id, and has returned err. It binds the id that err gives to the application, or else

@@ -125,6 +125,7 @@ type Impl struct {
 	WithLedger    bool
 	Pipelined     []string // see wire.KindOptions
 	NoReplies     []string // likewise
+	MultiStep     []string // likewise
 	Group         wire.Grouping
 }
 

@@ -14,7 +14,8 @@ import (
 // wire.KindOptions.NoReplies. It follows calls within the module. What it cannot see, such as a transaction on another goroutine,
 // is left to the silo, which compares each kept reply with the real one.
 
-// replies lists in m.NoReplies the methods that do not return the result of their only writing transaction.
+// replies lists in m.NoReplies the methods that do not return the result of their only writing transaction. Those that are
+// idempotent, and use the cluster again after such a transaction, are also in m.MultiStep.
 func (c *checker) replies(m *Impl, of *types.Named) {
 	if c.p.Info == nil {
 		return
@@ -28,15 +29,20 @@ func (c *checker) replies(m *Impl, of *types.Named) {
 		if summary.differs {
 			m.NoReplies = append(m.NoReplies, method.Name())
 		}
+		if summary.continues && c.directives.has(declared.Pos(), "//grain:", "idempotent") {
+			m.MultiStep = append(m.MultiStep, method.Name())
+		}
 	}
 
 	slices.Sort(m.NoReplies)
+	slices.Sort(m.MultiStep)
 }
 
 // replySummary is what a function does with transactions, by itself or through the functions that it calls.
 type replySummary struct {
-	writes  bool // it begins a transaction that may change something
-	differs bool // after such a transaction has committed, it may return something other than that result
+	writes    bool // it begins a transaction that may change something
+	differs   bool // after such a transaction has committed, it may return something other than that result
+	continues bool // after such a transaction has committed, it may use the cluster again
 }
 
 // replyAnalysis summarizes the functions of one package. The analyses of all packages share their summaries.
@@ -109,8 +115,10 @@ func (a replyAnalysis) summarizeBody(body *ast.BlockStmt, signature *types.Signa
 		case *ast.CallExpr:
 			called := a.summarizeCall(n)
 			if called.writes {
+				differs, continues := afterSuccess(a.pkg.Info, n, parents, signature.Results())
 				summary.writes = true
-				summary.differs = summary.differs || called.differs || !returnsResultOf(a.pkg.Info, n, parents, signature.Results())
+				summary.differs = summary.differs || called.differs || differs
+				summary.continues = summary.continues || called.continues || continues
 			}
 		}
 		return true
@@ -137,6 +145,7 @@ func (a replyAnalysis) summarizeCall(call *ast.CallExpr) replySummary {
 	for _, arg := range call.Args {
 		passed, _ := a.summarizeValue(arg)
 		summary.differs = summary.differs || passed.differs || summary.writes && passed.writes
+		summary.continues = summary.continues || passed.continues || summary.writes && passed.writes
 		summary.writes = summary.writes || passed.writes
 	}
 

@@ -9,9 +9,10 @@ import (
 
 // This file follows the code that runs after a transaction has succeeded, up to the return statements of its function.
 
-// returnsResultOf reports whether a function returns the result of a call that has succeeded, and does nothing more with the
-// cluster. parents are the nodes around the call, from the function's body inwards, and results are those of the function.
-func returnsResultOf(info *types.Info, call *ast.CallExpr, parents []ast.Node, results *types.Tuple) bool {
+// afterSuccess reports whether a function may return something other than the result of a call that has succeeded, and whether it
+// may use the cluster again. parents are the nodes around the call, from the function's body inwards, and results are those of the
+// function.
+func afterSuccess(info *types.Info, call *ast.CallExpr, parents []ast.Node, results *types.Tuple) (differs, continues bool) {
 	flow := successFlow{info: info, call: call, results: results}
 	_, flow.hasValue = info.TypeOf(call).(*types.Tuple)
 	if assignment, ok := parents[len(parents)-1].(*ast.AssignStmt); ok && len(assignment.Rhs) == 1 {
@@ -24,7 +25,7 @@ func returnsResultOf(info *types.Info, call *ast.CallExpr, parents []ast.Node, r
 
 	for n := range ast.Preorder(parents[0]) {
 		if deferred, ok := n.(*ast.DeferStmt); ok && flow.hasEffects(deferred) {
-			return false
+			return true, true
 		}
 	}
 
@@ -36,7 +37,7 @@ func returnsResultOf(info *types.Info, call *ast.CallExpr, parents []ast.Node, r
 		}
 		child = parent
 	}
-	return !flow.differs
+	return flow.differs || flow.continues, flow.continues
 }
 
 // successFlow is the code after one call that has succeeded.
@@ -49,7 +50,8 @@ type successFlow struct {
 	value, err types.Object    // the variables that get the results, or nil
 
 	mayEndLoop bool // a return or a break has been seen
-	differs    bool
+	differs    bool // the function may return something other than the call's result
+	continues  bool // it may use the cluster again
 }
 
 // leave scans what runs in parent after child. It reports whether the function has surely returned then.
@@ -57,7 +59,8 @@ func (f *successFlow) leave(child, parent ast.Node) (returned bool) {
 	switch parent := parent.(type) {
 	case *ast.ReturnStmt:
 		isResult := slices.ContainsFunc(parent.Results, func(e ast.Expr) bool { return ast.Unparen(e) == ast.Expr(f.call) })
-		f.differs = f.differs || f.hasValue && !isResult || f.hasEffects(parent)
+		f.differs = f.differs || f.hasValue && !isResult
+		f.continues = f.continues || f.hasEffects(parent)
 		return true
 	case *ast.DeferStmt:
 		f.differs = true
@@ -74,7 +77,7 @@ func (f *successFlow) leave(child, parent ast.Node) (returned bool) {
 	case *ast.SwitchStmt:
 		return child != parent.Body && f.scanStatement(parent)
 	case *ast.ForStmt, *ast.RangeStmt: // A loop that retries a transaction ends when that succeeds. Others begin another one.
-		f.differs = f.differs || !f.mayEndLoop
+		f.continues = f.continues || !f.mayEndLoop
 		f.mayEndLoop = false
 	}
 	return false
@@ -171,7 +174,7 @@ func (f *successFlow) evaluate(condition ast.Expr) (holds, known bool) {
 
 // scanNode scans code without regard to its branches.
 func (f *successFlow) scanNode(root ast.Node) {
-	f.differs = f.differs || f.hasEffects(root)
+	f.continues = f.continues || f.hasEffects(root)
 	ast.Inspect(root, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncLit:

@@ -157,6 +157,9 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if len(i.NoReplies) > 0 {
 		options = append(options, fmt.Sprintf("NoReplies: %q", strings.Join(i.NoReplies, " ")))
 	}
+	if len(i.MultiStep) > 0 {
+		options = append(options, fmt.Sprintf("MultiStep: %q", strings.Join(i.MultiStep, " ")))
+	}
 	if i.Group != 0 {
 		options = append(options, fmt.Sprintf("Group: %d", i.Group))
 	}

@@ -54,6 +54,14 @@ type Account interface {
 	//
 	//grain:oneway
 	Poke(ctx context.Context) error
+	// Checkout raises the balance to 50 in a transaction, runs a step, and then raises it to 100 in another.
+	//
+	//grain:idempotent
+	Checkout(ctx context.Context, step int) (int64, error)
+	// AddDoubled is Add, and returns twice the balance. It is only idempotent if its transaction commits once.
+	//
+	//grain:idempotent
+	AddDoubled(ctx context.Context, amount int64) (int64, error)
 }
 
 // steps has the functions that accounts can run. All silos of a test are in one process.
@@ -127,4 +135,29 @@ func (a *account) Poke(context.Context) error                          { return 
 func (a *account) AddLater(ctx context.Context, amount int64) error {
 	_, err := a.Add(ctx, amount)
 	return err
+}
+
+func (a *account) Checkout(ctx context.Context, step int) (int64, error) {
+	if _, err := a.raiseTo(ctx, 50); err != nil {
+		return 0, err
+	}
+	if _, err := a.Run(ctx, step); err != nil {
+		return 0, err
+	}
+	return a.raiseTo(ctx, 100)
+}
+
+func (a *account) raiseTo(ctx context.Context, least int64) (int64, error) {
+	return txn.AtomicValue(ctx, a, func(ctx context.Context) (int64, error) {
+		balance, err := a.balance.Read(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return a.add(ctx, max(least-balance, 0))
+	})
+}
+
+func (a *account) AddDoubled(ctx context.Context, amount int64) (int64, error) {
+	balance, err := a.Add(ctx, amount)
+	return 2 * balance, err
 }

@@ -25,7 +25,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "atomicity.Account", Fingerprint: 0x88fc181de77f90cd, Lineage: 0x88fc181de77f90cd, Transparent: true}
+var interfaceAccount = wire.Interface{Kind: "atomicity.Account", Fingerprint: 0xc0ba57fd131da877, Lineage: 0x88fc181de77f90cd, Transparent: true}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "atomicity.Account",
@@ -73,6 +73,14 @@ func (r accountRef) AddLater(ctx context.Context, a1 int64) error {
 
 func (r accountRef) Poke(ctx context.Context) error {
 	return wire.Send(ctx, r.Ref, &methodAccountPoke, struct{}{})
+}
+
+func (r accountRef) Checkout(ctx context.Context, a1 int) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountCheckout, a1)
+}
+
+func (r accountRef) AddDoubled(ctx context.Context, a1 int64) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountAddDoubled, a1)
 }
 
 var methodAccountAdd = wire.Method[int64, int64]{
@@ -163,9 +171,29 @@ var methodAccountPoke = wire.Method[struct{}, struct{}]{
 	},
 }
 
+var methodAccountCheckout = wire.Method[int, int64]{
+	Number: 10, Name: "Checkout", Of: &interfaceAccount,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   codecInt, Result: codecInt64,
+	Errors: methodErrorTable,
+	Do: func(ctx context.Context, impl any, args int) (int64, error) {
+		return impl.(Account).Checkout(ctx, args)
+	},
+}
+
+var methodAccountAddDoubled = wire.Method[int64, int64]{
+	Number: 11, Name: "AddDoubled", Of: &interfaceAccount,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   codecInt64, Result: codecInt64,
+	Errors: methodErrorTable,
+	Do: func(ctx context.Context, impl any, args int64) (int64, error) {
+		return impl.(Account).AddDoubled(ctx, args)
+	},
+}
+
 // AccountMethods is for the generated code of packages that implement Account.
 func AccountMethods() []wire.Handler {
-	return []wire.Handler{&methodAccountAdd, &methodAccountBalance, &methodAccountAddTwice, &methodAccountStatement, &methodAccountRun, &methodAccountShow, &methodAccountRepeat, &methodAccountAddLater, &methodAccountPoke}
+	return []wire.Handler{&methodAccountAdd, &methodAccountBalance, &methodAccountAddTwice, &methodAccountStatement, &methodAccountRun, &methodAccountShow, &methodAccountRepeat, &methodAccountAddLater, &methodAccountPoke, &methodAccountCheckout, &methodAccountAddDoubled}
 }
 
 // Key is the key of the grain.
@@ -176,12 +204,12 @@ func (g *account) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("atomicity.Account", wire.KindOptions{NoReplies: "AddTwice"}, func(at *wire.Grain) *account {
+		wire.NewKind("atomicity.Account", wire.KindOptions{NoReplies: "AddDoubled AddTwice Checkout", MultiStep: "Checkout"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			wire.Keep(at, 2, "note", &impl.note, &impl.note.Value, codecString)
 			return impl
-		}, &methodAccountAdd, &methodAccountBalance, &methodAccountAddTwice, &methodAccountStatement, &methodAccountRun, &methodAccountShow, &methodAccountRepeat, &methodAccountAddLater, &methodAccountPoke),
+		}, &methodAccountAdd, &methodAccountBalance, &methodAccountAddTwice, &methodAccountStatement, &methodAccountRun, &methodAccountShow, &methodAccountRepeat, &methodAccountAddLater, &methodAccountPoke, &methodAccountCheckout, &methodAccountAddDoubled),
 		Invoices.Kind(),
 	))
 }
@@ -211,6 +239,8 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 7, Name: "Repeat"},
 				{Is: "stored call", Number: 8, Name: "AddLater", Types: []string{"(int64)"}},
 				{Is: "method", Number: 9, Name: "Poke"},
+				{Is: "method", Number: 10, Name: "Checkout"},
+				{Is: "method", Number: 11, Name: "AddDoubled"},
 			}},
 			{Name: "counts", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "receipts", Is: "stream", Key: "string", Parts: []wire.PartSchema{{Is: "event", Types: []string{"int64"}}}},
@@ -226,6 +256,8 @@ func GrainSchema() *wire.Schema {
 			{Number: 7, Name: "Repeat", Traits: wire.Traits{Idempotent: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "step", Type: "int64"}}},
 			{Number: 8, Name: "AddLater", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
 			{Number: 9, Name: "Poke", Traits: wire.Traits{OneWay: true}},
+			{Number: 10, Name: "Checkout", Traits: wire.Traits{Idempotent: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "step", Type: "int64"}}},
+			{Number: 11, Name: "AddDoubled", Traits: wire.Traits{Idempotent: true}, Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
 		}}},
 		Types: map[string]wire.TypeSchema{
 			"(int64)":      {Class: "arguments", Of: []string{"int64"}},

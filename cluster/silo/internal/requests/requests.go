@@ -47,6 +47,7 @@ func (s *Server) Handle() {
 	s.Self.Node.Handle(link.ServicePropose, s.serveLeader)
 	s.Self.Node.Handle(link.ServiceView, s.serveView)
 	s.Self.Node.Handle(link.ServiceCalls, s.serveCall)
+	s.Self.Node.Handle(link.ServicePrincipal, servePrincipal)
 	s.Self.HandleForSilos(link.ServiceHandover, s.Hosts.Grains.ServeHandover)
 	s.Self.HandleForSilos(link.ServiceTries, s.Hosts.Grains.ServeTry)
 	s.Self.HandleForSilos(link.ServiceChanges, s.Hosts.Grains.Router.ServeChanges)
@@ -86,6 +87,11 @@ func (s *Server) serveCall(ctx context.Context, from actor.Peer, b []byte) ([]by
 		return s.Hosts.Grains.Serve(ctx, b)
 	}
 	return s.Hosts.Grains.ServeClient(ctx, grainhost.Client{Addr: from.Addr, Principal: from.Principal}, b)
+}
+
+// servePrincipal is the handler of link.ServicePrincipal.
+func servePrincipal(_ context.Context, from actor.Peer, _ []byte) ([]byte, error) {
+	return []byte(from.Principal), nil
 }
 
 // serveVariables is the handler of link.ServiceVariables. variables.Written names the variable that a request writes, and is

@@ -468,7 +468,7 @@ func Grains(lab *Lab) []grains.Kind {
 			return impl
 		}, &methodTellerPay),
 		stream.Subscribed(
-			wire.NewKind("interpreter.Worker", wire.KindOptions{NoReplies: "Durable Idempotent OneWay Plain ReadOnly Reentrant Tick", Group: 1}, func(at *wire.Grain) *worker {
+			wire.NewKind("interpreter.Worker", wire.KindOptions{NoReplies: "Durable Idempotent OneWay Plain ReadOnly Reentrant Tick", MultiStep: "Idempotent", Group: 1}, func(at *wire.Grain) *worker {
 				impl := newWorker(lab)
 				wire.Bind(at, 1, "added", &impl.added, codecSliceOfInt)
 				wire.Keep(at, 2, "saved", &impl.saved, &impl.saved.Value, codecSliceOfInt)

@@ -1,0 +1,56 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A method may begin a transaction at a client. The ledger does not let a client say whose part a transaction is, because that
+// would let it change the outcomes of other principals. So before the client submits changes, the method's silo commits an empty
+// part of the call. From then on the call is not repeated. If the call has been retried already, that part is refused, and the
+// transaction fails.
+
+// announceChanges has the silo of the method that began x commit an empty part of its call, if the attempt needs that.
+func announceChanges(ctx context.Context, x *execution, branch *link.Branch) error {
+	var changes bool
+	branch.With(func(b *commit.Block) { changes = b.Changes() && b.Err() == nil })
+	if !changes || x.isAnnounced || !x.callSilo.hasOwners() {
+		return nil
+	}
+
+	err := commitEmptyPart(ctx, x.callSilo, x.call)
+	x.isAnnounced = err == nil
+	return err
+}
+
+func commitEmptyPart(ctx context.Context, c *Coordinator, call commit.Attempt) error {
+	ids, err := c.number(ctx, c.ofBlocks())
+	if err != nil {
+		return err
+	}
+
+	id := ids.next()
+	defer c.Answer(wire.BlockID(id))
+
+	for tries := 0; ; tries++ {
+		pause(ctx, tries)
+		r, err := c.propose(ctx, commit.Decision{Attempt: commit.Attempt{ID: id, N: 1}, Call: call})
+		switch {
+		case errors.Is(err, wire.ErrUnknown) && ctx.Err() == nil: // The ledger commits a decision only once.
+		case err != nil: // The transaction itself has not been submitted, so its error must not match ErrUnknown.
+			return fmt.Errorf("recording that it is a part of the call %v: %v", call.ID, err)
+		case r.Code == commit.Committed, r.Code == commit.AlreadyCommitted:
+			return nil
+		case r.Code == commit.Forgotten:
+			c.Gone(id.Client)
+			return commit.ErrClientGone
+		default:
+			return commit.ErrCallOver
+		}
+	}
+}
