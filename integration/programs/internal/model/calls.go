@@ -139,6 +139,7 @@ func (c *checker) method(f frame, step *program.Step, record *program.Record, ch
 	f.isBelowReadOnly = f.transaction != nil && (f.isBelowReadOnly || step.Form == program.ReadOnly)
 	f.isDetached = false
 	f.isAbandoned = f.isAbandoned || record.Outcome.Has(program.Unknown)
+	f.mayOutliveTransaction = f.mayOutliveTransaction || f.transaction != nil && record.Outcome.Has(program.Unknown)
 	f.limitsCalls = false
 	f.isRetry = false
 	f.isInParallel = false

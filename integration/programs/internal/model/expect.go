@@ -89,7 +89,7 @@ func refusalsIn(f frame) *refusals {
 	switch {
 	case f.transaction.isFinished:
 		r.require(finished)
-	case f.isDetached:
+	case f.isDetached, f.mayOutliveTransaction:
 		r.allow(finished)
 	}
 

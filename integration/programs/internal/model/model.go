@@ -112,6 +112,8 @@ type frame struct {
 	// isAbandoned is set below a call whose caller has left without an answer. Its method may still run when the transaction's
 	// function ends, so a goroutine that begins then need not have outlived it.
 	isAbandoned bool
+	// mayOutliveTransaction is set if that call was made inside the transaction, which does not wait for it.
+	mayOutliveTransaction bool
 	// isInParallel is set in a function of grains.Parallel, unless that was called in a transaction. A transaction that the function
 	// begins does not hold the turn.
 	isInParallel bool
