@@ -72,8 +72,8 @@
 // idempotent too.
 //
 // They must also be idempotent if the method has location transparency and continues after a writing transaction, that is,
-// if grainc sees it call a function that takes a context and returns an error. A retry then runs the whole method again, so
-// that its later steps are not lost. That begins once all silos are upgraded.
+// if grainc sees another transaction, or a call of a function that takes a context and returns an error. A retry then runs the
+// whole method again, so that its later steps are not lost. That begins once all silos are upgraded.
 //
 // At most 256 calls can wait for each other in a chain. The next one fails with [ErrTooLarge]: use a loop, or a one-way
 // or durable call. Local calls have this limit only with location transparency.

@@ -115,7 +115,7 @@ func (a replyAnalysis) summarizeBody(body *ast.BlockStmt, signature *types.Signa
 		case *ast.CallExpr:
 			called := a.summarizeCall(n)
 			if called.writes {
-				differs, continues := afterSuccess(a.pkg.Info, n, parents, signature.Results())
+				differs, continues := a.afterSuccess(n, parents, signature.Results())
 				summary.writes = true
 				summary.differs = summary.differs || called.differs || differs
 				summary.continues = summary.continues || called.continues || continues

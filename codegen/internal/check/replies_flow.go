@@ -12,8 +12,9 @@ import (
 // afterSuccess reports whether a function may return something other than the result of a call that has succeeded, and whether it
 // may use the cluster again. parents are the nodes around the call, from the function's body inwards, and results are those of the
 // function.
-func afterSuccess(info *types.Info, call *ast.CallExpr, parents []ast.Node, results *types.Tuple) (differs, continues bool) {
-	flow := successFlow{info: info, call: call, results: results}
+func (a replyAnalysis) afterSuccess(call *ast.CallExpr, parents []ast.Node, results *types.Tuple) (differs, continues bool) {
+	info := a.pkg.Info
+	flow := successFlow{analysis: a, info: info, call: call, results: results}
 	_, flow.hasValue = info.TypeOf(call).(*types.Tuple)
 	if assignment, ok := parents[len(parents)-1].(*ast.AssignStmt); ok && len(assignment.Rhs) == 1 {
 		flow.assignment = assignment
@@ -42,6 +43,7 @@ func afterSuccess(info *types.Info, call *ast.CallExpr, parents []ast.Node, resu
 
 // successFlow is the code after one call that has succeeded.
 type successFlow struct {
+	analysis   replyAnalysis
 	info       *types.Info
 	call       *ast.CallExpr
 	results    *types.Tuple    // of the function that makes the call
@@ -230,7 +232,7 @@ func (f *successFlow) hasEffects(root ast.Node) (found bool) {
 			return false
 		}
 
-		found = found || ok && mayHaveEffects(f.info, call)
+		found = found || ok && (mayHaveEffects(f.info, call) || f.analysis.summarizeCall(call).writes)
 		_, isGoroutine := n.(*ast.GoStmt)
 		return !isGoroutine
 	})
