@@ -94,6 +94,15 @@ func (b *Branch) Admit(key commit.StateKey, v commit.Loaded) bool {
 	return b.changes.firsts.Admit(key, v)
 }
 
+// MayWrite returns ErrReadsOnly if the transaction is read-only.
+func (b *Branch) MayWrite() error {
+	if b.Mode&ModeReadOnly != 0 {
+		return ErrReadsOnly
+	}
+
+	return nil
+}
+
 // ErrReadsOnly is the error of a change in a block of ModeReadOnly.
 var ErrReadsOnly error = readsOnly{}
 

@@ -359,8 +359,19 @@ func change(ctx context.Context, to Referrer, c reminderChange) (Reminders, erro
 			return nil, err
 		}
 	}
+
+	// The grain would refuse this too, but only in a turn, which it may be unable to give.
+	if in, ok := BlockOf(ctx).(writeChecker); ok && c.Method != 0 {
+		if err := in.MayWrite(); err != nil {
+			return nil, fmt.Errorf("the reminders and durable calls of %s: %w", to.GrainID(), err)
+		}
+	}
+
 	return Call(ctx, Ref{r.at(), to.GrainID()}, &remind, c)
 }
+
+// writeChecker is a Block that knows whether its transaction is read-only.
+type writeChecker interface{ MayWrite() error }
 
 // changeOwn changes the reminders of the calling grain. A context that has outlived its turn, and a function of grains.Parallel,
 // call the grain like any other caller.

@@ -60,6 +60,12 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 		grains: []program.Grain{{Shared: true, OnActivate: []program.Step{atomically(add, call(program.ReadOnly, child, call(program.Durable, parent)))}}, {}},
 		step:   call(program.Plain, parent),
 	}, {
+		name: "a read-only transaction makes a durable call to the grain whose OnActivate has begun it",
+		grains: []program.Grain{{Shared: true, OnActivate: []program.Step{
+			{Op: program.Transaction, Form: program.ReadAtomic, Body: []program.Step{call(program.Plain, child, call(program.Durable, parent))}},
+		}}, {}},
+		step: call(program.Plain, parent),
+	}, {
 		name:   "parallel functions make durable calls to their own grain",
 		grains: sharedParent,
 		step:   call(program.Plain, parent, call(program.Durable, parent), nest(program.Parallel, fanOut...)),
