@@ -243,6 +243,9 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 	for v == notRun && err == errSlowTurn {
 		v, err = a.runAtSecondary(ctx, *r)
 	}
+	if r.in != nil {
+		a.barIfBothUsed(r)
+	}
 	if v == notRun {
 		err = h.afterNotRun(a, err)
 	}

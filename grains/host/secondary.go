@@ -83,6 +83,15 @@ func (g *gate) barFromSecondary(block commit.ID) {
 	g.barred = append(g.barred[max(len(g.barred)+1-mostBarred, 0):], block)
 }
 
+// barIfBothUsed is called after a call of a transaction. Calls that it makes in parallel can reach both activations before either has
+// reported. That dooms the attempt, and each further one would do the same.
+func (a *activation) barIfBothUsed(r *request) {
+	attempt := r.in.Holder.Attempt
+	if a.hasUsedSecondary(r) && a.host.attempts.reported(attempt, a) {
+		a.gate.barFromSecondary(attempt.ID)
+	}
+}
+
 // hasSlowTurn says whether a slow method or a backlog holds up a request that has waited for so long, and no block uses the
 // grain's own copy of the reminders.
 func (a *activation) hasSlowTurn(waited time.Duration) bool {

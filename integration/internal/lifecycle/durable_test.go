@@ -93,3 +93,25 @@ func TestADurableCallGivesWayToATransactionThatNeedsTheGrainAgain(t *testing.T) 
 		require.Equal(t, 1, f.tally("ada"))
 	})
 }
+
+func TestATransactionMakesADurableCallBesideItsOwnSlowCall(t *testing.T) {
+	onCluster(t, func(t *testing.T, f *fixture) {
+		f.eachCaller(func(caller grains.Caller, key string) {
+			deposit := f.action(func(ctx context.Context, self *account) error { return self.Deposit(ctx, 1) })
+			slow := f.action(func(ctx context.Context, self *account) error {
+				return errors.Join(self.Deposit(ctx, 10), sleep(ctx, 2*time.Second))
+			})
+
+			target := GetAccount(caller, key)
+			call := func(ctx context.Context) error { return target.Run(ctx, slow) }
+			post := func(ctx context.Context) error {
+				time.Sleep(100 * time.Millisecond)
+				return target.RunDurable(ctx, deposit)
+			}
+
+			require.NoError(t, txn.Atomic(t.Context(), caller, func(ctx context.Context) error { return grains.Parallel(ctx, call, post) }))
+			time.Sleep(5 * time.Second)
+			require.Equal(t, 11, f.balance(key))
+		})
+	})
+}
