@@ -238,6 +238,9 @@ func (b *Branch) Merge(records ...commit.Record) {
 			continue
 		}
 		known := had.Participant.Activation
+		if known != 0 && r.Participant.Activation == 0 && r.Revision == 0 {
+			continue // The record is that of Join: its call was refused, or not answered.
+		}
 		if known != 0 && known != r.Participant.Activation {
 			// What the attempt did at the earlier activation is lost.
 			b.doomed(fmt.Errorf("%v was activated anew in the block's course: %w", r.Participant.Grain, wire.ErrAborted))

@@ -100,6 +100,11 @@ func TestProgramsThatOnceFailed(t *testing.T) {
 		step: atomically(with(program.IgnoresError|program.Cancels,
 			nest(program.WithDeadline, call(program.Plain, parent, add, with(program.StaysSlow, longSleep))))),
 	}, {
+		name:   "a transaction ends although each attempt abandons a call of a grain that it has used before",
+		grains: make([]program.Grain, 2),
+		step: atomically(call(program.Plain, parent, call(program.Plain, parent), call(program.Plain, child,
+			nest(program.WithDeadline, with(program.Lingers|program.StaysSlow, call(program.Plain, parent)))))),
+	}, {
 		name:   "an oversized durable call in a read-only transaction fails alike everywhere",
 		grains: make([]program.Grain, 2),
 		step: program.Step{Op: program.Transaction, Form: program.ReadAtomic, Body: []program.Step{
