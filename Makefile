@@ -584,7 +584,7 @@ bench-change: ## measure a backfill of a million states, against its bars (some 
 	$(GO) run ./integration/bench change $(ARGS)
 
 .PHONY: bench-churn
-bench-churn: ## measure the traffic of a join at 100 silos, and what 400 replaced silos leave behind, against their bars (ten minutes)
+bench-churn: ## measure a join and the idle messages at 100 silos, and what 400 replaced silos leave behind, against their bars (15 minutes)
 	$(GO) run ./integration/bench churn $(ARGS)
 
 .PHONY: bench-scaledown

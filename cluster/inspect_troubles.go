@@ -44,8 +44,8 @@ import (
 //     Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
 //   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has
-//     both addresses. This is also a problem. Each silo pings every other one every four seconds, and waits three seconds
-//     for the answer.
+//     both addresses. This is also a problem. Each silo pings two others per second, each at most every four seconds, and
+//     waits three seconds for the answer. So a broken link is named within 30 seconds in a cluster of up to 30 silos.
 //   - zone: Its loss would stop something now, if silos that are down count as lost too. Or some silos have no zone, or
 //     silo.Config.LeaderZone cannot be followed, or only some silos set DistantZones.
 //   - region: The link from that region does not work. That is a warning and not a problem, because a rolling upgrade waits

@@ -20,18 +20,25 @@ import (
 
 // awaitBeat waits for the first multiple of Config.Beat after a peer's last answer.
 func (t *transport) awaitBeat(id raft.ServerID) {
-	wait := min(time.Until(t.contact(id).at.Truncate(t.beat).Add(t.beat)), t.beat) // the clock may have been set
+	due := t.contact(id).at.Truncate(t.beat).Add(t.beat)
+	wait := min(time.Until(due), t.beat) // the clock may have been set
 	if wait <= 0 {
 		return
 	}
-	if r := t.raft.Load(); r != nil && r.State() == raft.Leader {
-		_ = t.prod(r) // else raft sleeps after this heartbeat, and wakes the process only to wait here
-	}
+
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-t.quit:
+		return
+	}
+
+	// Otherwise raft sleeps after this heartbeat, and wakes the process only to wait here. A prod reaches the goroutines of all
+	// followers, so one for each beat is enough.
+	isFirst := t.proddedBeat.Swap(due.UnixNano()) != due.UnixNano()
+	if r := t.raft.Load(); isFirst && r != nil && r.State() == raft.Leader {
+		_ = t.prod(r)
 	}
 }
 

@@ -48,6 +48,8 @@ type transport struct {
 	mayBeFar  bool          // Config.Distant
 	distant   atomic.Bool   // some follower is distant: see distant.go
 
+	proddedBeat atomic.Int64 // the last beat at which awaitBeat has prodded raft, in Unix nanoseconds
+
 	name   []byte // of this replica: see EncodePeer
 	stream *stream
 	quit   chan struct{} // closed by release

@@ -95,7 +95,7 @@ func TestABrokenLinkIsReported(t *testing.T) {
 		{"from the leader", 3, "s0:1", "s2:1", oneWay},
 		{"to the leader", 3, "s2:1", "s0:1", oneWay},
 		{"of two silos", 2, "s0:1", "s1:1", (*Network).Cut},
-		{"among nine silos", 9, "s7:1", "s8:1", (*Network).Cut},
+		{"among sixteen silos", 16, "s7:1", "s8:1", (*Network).Cut},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()

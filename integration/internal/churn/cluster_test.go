@@ -121,23 +121,23 @@ func (c *cluster) kill(silos ...*silo.Silo) {
 	}
 }
 
-// received returns the bytes that the silos have received from each other, apart from the Raft logs.
-func (c *cluster) received() (bytes float64) {
+// received returns the "bytes" or "messages" that the silos have received from each other, apart from the Raft logs.
+func (c *cluster) received(unit string) (total float64) {
 	for _, s := range c.silos {
 		response := httptest.NewRecorder()
 		s.Handler().ServeHTTP(response, httptest.NewRequest("GET", "/metrics", nil))
 
 		for line := range strings.Lines(response.Body.String()) {
-			if strings.HasPrefix(line, "martinelli_received_bytes_total") {
+			if strings.HasPrefix(line, "martinelli_received_"+unit+"_total") {
 				n, err := strconv.ParseFloat(strings.Fields(line)[1], 64)
 				require.NoError(c.t, err)
-				bytes += n
+				total += n
 			}
 		}
 	}
 
-	require.Positive(c.t, bytes, "the silos report no traffic")
-	return bytes
+	require.Positive(c.t, total, "the silos report no traffic")
+	return total
 }
 
 // attr reports a figure to the benchmark.

@@ -25,11 +25,11 @@ func TestJoinTraffic(t *testing.T) {
 	var bytes float64
 	synctest.Test(t, func(t *testing.T) {
 		c := start(t, *silos, *variables, func(config *silo.Config) { config.Memory = silo.NewMemory() })
-		before := c.received()
+		before := c.received("bytes")
 
 		c.add(1)
 		time.Sleep(5 * time.Second)
-		bytes = c.received() - before
+		bytes = c.received("bytes") - before
 
 		c.requireAllWrites()
 	})

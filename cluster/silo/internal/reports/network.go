@@ -1,9 +1,11 @@
 package reports
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,8 +19,8 @@ import (
 )
 
 // This file finds broken links between silos. The failure detector cannot do that: it watches only three neighbours, and
-// is satisfied if any other silo reaches them. But calls always travel directly, so each silo pings every other one. A ping
-// needs both directions, so both silos report a link that is broken in only one.
+// is satisfied if any other silo reaches them. But calls always travel directly, so each silo pings every other one in
+// turn. A ping needs both directions, so both silos report a link that is broken in only one.
 //
 // The Raft logs have their own port, which only their leaders need to reach. There, the heartbeats serve as pings.
 //
@@ -27,8 +29,11 @@ import (
 const (
 	// linkRound is the time between two rounds. A silo that does not answer is pinged in each, so a repair shows quickly.
 	linkRound = time.Second
-	// roundsPerPing is the number of rounds between two pings of a silo that answers.
+	// roundsPerPing is the least number of rounds between two pings of a silo that answers.
 	roundsPerPing = 4
+	// pingsPerRound limits the pings of silos that answer, so that their number does not grow with the cluster. With up to
+	// 30 silos, each link is tested within 15 rounds.
+	pingsPerRound = 2
 	// brokenAfter is the number of silent rounds after which a link is reported. A dead silo is usually removed sooner.
 	brokenAfter = 10
 	// pingTimeout is how long an answer may take. A slower link counts as broken.
@@ -43,8 +48,9 @@ type links struct {
 
 // peerLink is the state of the link to one other silo. links.mu guards it.
 type peerLink struct {
+	id         view.SiloID
 	addr       string
-	rounds     int   // since this link was first checked
+	rounds     int   // since the last ping, or since this link was first checked
 	unanswered int   // pings since the last answer
 	err        error // of the last ping that failed
 
@@ -65,7 +71,9 @@ func (s *Reporter) checkLinks() {
 	defer s.links.mu.Unlock()
 	before := s.links.peers
 	s.links.peers = make(map[view.Run]*peerLink, len(before))
-	for _, m := range s.Self.Views.Current().Members {
+
+	var due []*peerLink
+	for _, m := range after(s.Self.Views.Current().Members, s.Self.ID) {
 		// A silo that cannot reach the membership's leader is removed, and cannot join again. If it still answers
 		// heartbeats, it is running, and the leader reports the link.
 		contact, follows := contacts[m.ID]
@@ -75,7 +83,7 @@ func (s *Reporter) checkLinks() {
 		}
 		p := before[m.Run]
 		if p == nil {
-			p = &peerLink{addr: m.Addr}
+			p = &peerLink{id: m.ID, addr: m.Addr}
 		}
 		s.links.peers[m.Run] = p
 
@@ -84,12 +92,33 @@ func (s *Reporter) checkLinks() {
 		} else {
 			p.logContact, p.logSilent = contact, 0
 		}
+
 		p.rounds++
-		if p.unanswered > 0 || p.rounds%roundsPerPing == 0 {
-			p.unanswered++
-			s.Life.Go(func() { s.links.note(p, s.ping(m.ID)) })
+		switch {
+		case p.unanswered > 0:
+			s.startPing(p)
+		case p.rounds >= roundsPerPing:
+			due = append(due, p)
 		}
 	}
+
+	slices.SortStableFunc(due, func(a, b *peerLink) int { return cmp.Compare(b.rounds, a.rounds) })
+	for _, p := range due[:min(len(due), pingsPerRound)] {
+		s.startPing(p)
+	}
+}
+
+// after rotates the members so that they begin after a silo. Each silo thus pings other silos in the same round.
+func after(members []view.Member, self view.SiloID) []view.Member {
+	next := slices.IndexFunc(members, func(m view.Member) bool { return m.ID == self }) + 1
+	return slices.Concat(members[next:], members[:next])
+}
+
+// startPing sends a ping, and does not wait for its answer. s.links.mu is held.
+func (s *Reporter) startPing(p *peerLink) {
+	p.rounds = 0
+	p.unanswered++
+	s.Life.Go(func() { s.links.note(p, s.ping(p.id)) })
 }
 
 // logContacts returns when each follower last answered a heartbeat, if this silo leads the membership log or ledger 0. If it

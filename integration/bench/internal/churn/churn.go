@@ -1,5 +1,5 @@
 // Package churn measures what changes of the membership cost: the traffic of a join, and what replaced silos leave behind. It
-// runs the tests of integration/internal/churn, because only tests have simulated time.
+// also counts the messages of an idle cluster. It runs the tests of integration/internal/churn, because only tests have simulated time.
 package churn
 
 import (
@@ -15,9 +15,9 @@ import (
 // Benchmark is bench churn.
 var Benchmark = report.Benchmark{
 	Name: "bench churn", Results: "churn.json",
-	About: "Measures the traffic of a join at 100 silos, and the heap and goroutines after 400 replaced silos; ten minutes.",
+	About: "Measures a join and the idle messages at 100 silos, and the heap and goroutines after 400 replaced silos; 15 minutes.",
 	Flags: func(flags *flag.FlagSet) {
-		flags.IntVar(&chosen.silos, "silos", 0, "the `number` of silos that one more joins (default 100)")
+		flags.IntVar(&chosen.silos, "silos", 0, "the `number` of silos in the large cluster (default 100)")
 		flags.IntVar(&chosen.replaced, "replaced", 0, "the `number` of silos that are replaced (default 400)")
 		flags.IntVar(&chosen.variables, "variables", 0, "the `number` of variables (default 3000)")
 	},
@@ -29,7 +29,7 @@ var Benchmark = report.Benchmark{
 			variables: cmp.Or(chosen.variables, plan.variables),
 		}}
 
-		return []report.Part{{Name: "join", Measure: r.join}, {Name: "replace", Measure: r.replace}}
+		return []report.Part{{Name: "join", Measure: r.join}, {Name: "replace", Measure: r.replace}, {Name: "idle", Measure: r.idle}}
 	},
 }
 
@@ -77,5 +77,17 @@ func (r *run) replace(ctx context.Context) error {
 	r.AtMost("heap "+ratio, figures["heap-end"]/figures["heap-half"], 1.15)
 	r.Figure("goroutines "+after, figures["goroutines-end"])
 	r.AtMost("goroutines "+ratio, figures["goroutines-end"]/figures["goroutines-half"], 1.15)
+	return nil
+}
+
+func (r *run) idle(ctx context.Context) error {
+	figures, err := r.test(ctx, "TestIdleMessages")
+	if err != nil {
+		return err
+	}
+
+	// Without the limit on pings, each silo would send one more.
+	r.AtMost("idle messages per silo and second at 10 silos", figures["messages-small"], 26.9)
+	r.AtMost(fmt.Sprintf("idle messages per silo at %d silos ÷ at 10", r.silos), figures["messages-large"]/figures["messages-small"], 3)
 	return nil
 }
