@@ -56,7 +56,7 @@ func (f *frame) isExpired() bool {
 func (f *frame) finish(result *program.Result, err error, panicked any) {
 	ended := resultOf(err, panicked)
 	ended.Expired = f.isExpired()
-	ended.Overdue = ended.Expired && time.Until(f.deadline) <= 0
+	ended.Overdue = ended.Expired && time.Now().After(f.deadline)
 	f.run.update(func() { *result = ended })
 
 	if panicked != nil {

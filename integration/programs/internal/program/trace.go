@@ -66,7 +66,7 @@ type Result struct {
 	Text    string
 	// Expired is set if the deadline had passed by the end, or was about to.
 	Expired bool
-	// Overdue is set if the deadline had passed by the end.
+	// Overdue is set if the end came after the deadline. At the same instant, an answer may win against a cancellation.
 	Overdue bool
 }
 
