@@ -104,6 +104,7 @@ type SiloReport struct {
 	// CallRate is the calls a second that count as its load. It is 0 without silo.Config.BalanceEvery.
 	CallRate uint64 `json:"calls_per_second,omitempty"`
 
+	ineligible        bool // it may not vote, because it has no disk
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
 	restarting        bool // the process that answers is newer than the one in the membership
 	handedOver        bool // it is dead, and has given its variables to other silos
@@ -391,7 +392,7 @@ func (in *inspection) report() *Report {
 		s := SiloReport{
 			ID: m.ID, Addr: m.Addr, Zone: m.Zone, Incarnation: m.Incarnation, State: cmp.Or(m.State, stateAbsent), Since: m.Since, Slots: m.Slots, Moving: m.Moving,
 			Log: LogNone, Suspect: suspects[m.ID], Silent: in.silent[m.Addr],
-			handedOver: in.hasHandedOver(m.ID, m.Incarnation), stranded: in.isStranded(m.ID),
+			handedOver: in.hasHandedOver(m.ID, m.Incarnation), stranded: in.isStranded(m.ID), ineligible: m.Ineligible,
 		}
 		switch m.Log {
 		case link.Voter:

@@ -40,7 +40,7 @@ import (
 //     stalled, the rights of a removed silo to bounded counters are held back, a backup was restored twice, slots cannot
 //     move by load, logins cannot be checked, requests of friends fail, or its housekeeping fails. Or the ledger elects
 //     no leader, which is also a problem. Or it is flapping: it was removed again within a minute of its readmission.
-//     That ends when it has been a member for a minute, or is restarted.
+//     That ends when it has been a member for a minute, or is restarted. Or only some silos have a DataDir.
 //     Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
 //   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has

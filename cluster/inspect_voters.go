@@ -66,7 +66,7 @@ func (r *Report) requireVoters(log string, most int, copying []string, votes fun
 		case s.State != stateUp || s.Silent != "":
 		case votes(s):
 			voters++
-		default:
+		case !s.ineligible:
 			others = append(others, s.Addr)
 		}
 	}

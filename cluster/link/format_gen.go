@@ -2471,6 +2471,7 @@ func putReportMember(b []byte, v *ReportMember) []byte {
 	b = wire.AppendString(b, 10, string(v.Zone))
 	b = wire.AppendBool(b, 11, v.HandedOver)
 	b = wire.AppendBool(b, 12, v.Stranded)
+	b = wire.AppendBool(b, 13, v.Ineligible)
 	return b
 }
 
@@ -2555,6 +2556,12 @@ func takeReportMember(b []byte, v *ReportMember) (err error) {
 				return bad
 			}
 			v.Stranded = bool(raw)
+		case 13:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Ineligible = bool(raw)
 		}
 	}
 	return err

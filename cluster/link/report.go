@@ -89,6 +89,7 @@ type ReportMember struct {
 	Zone        string      `pb:"10"`
 	HandedOver  bool        `pb:"11"` // it is dead, and has given its variables to other silos
 	Stranded    bool        `pb:"12"` // its store has recorded that its last handover failed
+	Ineligible  bool        `pb:"13"` // it may not vote, because it has no disk and other silos have one
 }
 
 // LogStanding is what a silo's store is in the log, as far as the silo that tells has applied it.

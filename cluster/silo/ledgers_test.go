@@ -37,7 +37,8 @@ type fleet struct {
 	memory   map[int]*silo.Memory
 	up       map[int]*silo.Silo
 	operator *cluster.Operator
-	zones    []string // by silo
+	zones    []string           // by silo
+	disks    map[int]*silo.Disk // of the silos that have one
 }
 
 func fleetAddr(i int) string { return fmt.Sprintf("silo-%d:1", i) }
@@ -76,6 +77,9 @@ func (f *fleet) configOf(i int) silo.Config {
 	}
 	c := f.config
 	c.Advertise, c.Memory = fleetAddr(i), f.memory[i]
+	if disk := f.disks[i]; disk != nil {
+		c.DataDir, c.Disk, c.Memory = "data", disk, nil
+	}
 	if i < len(f.zones) {
 		c.Zone = f.zones[i]
 	}

@@ -57,6 +57,7 @@ func (s *run) asMember() view.Member {
 			view.FormatVersion(),
 			builds.Shown,
 			view.ZoneVersion(s.config.Zone, s.config.LeaderZone),
+			view.DiskVersion(s.config.DataDir != ""),
 		},
 	}
 	if s.config.DistantZones { // early, so that it is never cut off: safety rests on it

@@ -124,7 +124,8 @@ func (t *Table) placeWithLedger(rows *[Slots]row, kind string, others seat) seat
 	// on.
 	before, takers := *rows, candidates(t.Members, kind)
 	place(rows, takers)
-	for i, replicas := range ledgers.PlaceIn(t) {
+	// Unlike PlaceIn, this counts diskless silos, because release 0.5 must compute the same targets from the same log.
+	for i, replicas := range ledgers.place(t, t.Staying()) {
 		var leader seat
 		if len(replicas) > 0 {
 			if m, _ := t.Member(replicas[0]); m.takes(kind) {

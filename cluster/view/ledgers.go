@@ -89,7 +89,7 @@ func (t *Table) Ledgers() (l Ledgers) {
 	return Ledgers{}
 }
 
-// Staying lists the silos that replicas of ledgers are placed on, by ID: those that live and do not leave.
+// Staying lists the silos that live and do not leave, by ID.
 func (t *Table) Staying() (silos []SiloID) {
 	for i := range t.Members {
 		if m := &t.Members[i]; m.State == Joining || m.State == Active {
@@ -99,9 +99,11 @@ func (t *Table) Staying() (silos []SiloID) {
 	return silos
 }
 
-// SameStaying says whether the same silos stay in two views, with the same zones. Then PlaceIn gives the same for both.
+// SameStaying says whether the same silos stay and may vote in two views, with the same zones. Then PlaceIn gives the same for both.
 func (t *Table) SameStaying(o *Table) bool {
-	return t.LeaderZone() == o.LeaderZone() && slices.EqualFunc(t.Staying(), o.Staying(), func(a, b SiloID) bool { return a == b && t.ZoneOf(a) == o.ZoneOf(b) })
+	same := func(a, b SiloID) bool { return a == b && t.ZoneOf(a) == o.ZoneOf(b) }
+
+	return t.LeaderZone() == o.LeaderZone() && slices.EqualFunc(t.eligibleVoters(), o.eligibleVoters(), same)
 }
 
 // Place chooses the replicas of each ledger among silos. Element n-1 has those of ledger n, the leader first. The order
@@ -114,9 +116,9 @@ func (t *Table) SameStaying(o *Table) bool {
 // They do not know each other's zones: the replicas move to those afterwards.
 func (l Ledgers) Place(silos []SiloID) [][]SiloID { return l.place(&Table{}, silos) }
 
-// PlaceIn is Place among the silos that stay in a view. Each replica goes to a zone that has the fewest of that
+// PlaceIn is Place among the silos that stay in a view and may vote. Each replica goes to a zone that has the fewest of that
 // ledger so far. The leaders are in the view's LeaderZone, if a silo stays there.
-func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.Staying()) }
+func (l Ledgers) PlaceIn(t *Table) [][]SiloID { return l.place(t, t.eligibleVoters()) }
 
 func (l Ledgers) place(t *Table, silos []SiloID) [][]SiloID {
 	silos = slices.Sorted(slices.Values(silos))

@@ -124,7 +124,8 @@ func (r Roster) demote() (VoterChange, bool) {
 	all, living := r.voters(anybody), r.voters(r.livesOrRestarts)
 	// helps: a majority would be smaller without the dead voters. That counts only once all wanted silos vote,
 	// because until then a replacement is coming, which is the better cure.
-	helps := len(r.Wanted) > 0 && r.voters(r.wants) == len(r.Wanted) && living/2 != all/2
+	wantedVote := len(r.Wanted) > 0 && r.voters(r.wants) == len(r.Wanted)
+	helps := wantedVote && living/2 != all/2
 	for _, answers := range []bool{false, true} {
 		for _, s := range r.Servers {
 			if !s.Voting || s.ID == r.Leader || r.wants(s.ID) || r.answers(s.ID) != answers || answers && r.demotedLater(s.ID) {
@@ -133,7 +134,9 @@ func (r Roster) demote() (VoterChange, bool) {
 			// A vote is needless if there are too many, or if its silo is dead and is gone for good, has departed or only
 			// enlarges the majority. dispensable checks that a majority of the remaining voters answers.
 			needless := all > r.Replicas || !r.livesOrRestarts(s.ID) && (helps || r.Gone(s.ID) || r.hasDeparted(s.ID))
-			if needless && dispensable(s.ID, r.Servers, r.answers) {
+			// A diskless silo loses its vote even if too few silos have disks to replace it.
+			barred := wantedVote && !r.Table.MayVote(s.ID)
+			if (needless || barred) && dispensable(s.ID, r.Servers, r.answers) {
 				return VoterChange{Op: DemoteVoter, ID: s.ID}, true
 			}
 		}

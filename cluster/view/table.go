@@ -32,6 +32,8 @@ type Table struct {
 
 	groupings map[string]wire.Grouping // of the kinds that have one
 
+	onlyDisksVote bool // see diskless.go
+
 	zoned         bool
 	zoneKeepers   [][]keeperEntry // the keepers of each zone; nil unless zoned
 	zoneKeepersOf [][]keeperEntry // by index in Members: the keepers of that member's zone
@@ -244,6 +246,7 @@ func (t *Table) index() {
 		}
 	}
 	t.indexZones()
+	t.indexDisks()
 	t.indexGroupings()
 }
 

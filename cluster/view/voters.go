@@ -84,7 +84,8 @@ type Electorate struct {
 // let no further failure pass, because it may come back and vote. That ends when it has Departed, provided that
 // three voters remain. So five silos that become four have three voters, as four new silos do.
 //
-// Voters are spread over zones: see voters_zones.go.
+// Voters are spread over zones: see voters_zones.go. Diskless silos among silos with disks are not counted, and lose their
+// votes like silos that leave: see diskless.go.
 //
 // To be removed is for good, so a voter is demoted first, whatever became of it, and a store without a vote
 // stays a replica, at little cost, until it is Gone: when it comes back it has its log, catches up and may be
@@ -103,7 +104,7 @@ func (e Electorate) Next() (VoterChange, bool) {
 type survey struct {
 	servers       map[SiloID]Server
 	serving       []Server // voters that are members and stay; founders that have not come yet, too
-	leaving       []Server // voters that leave
+	leaving       []Server // voters that leave, or that may not vote
 	dead          []Server // voters whose last incarnation has ended, and those that are gone
 	ready         []Server // non-voters that may be promoted
 	want          int      // how many voters there should be
@@ -112,14 +113,13 @@ type survey struct {
 
 func (e Electorate) survey() survey {
 	s := survey{servers: map[SiloID]Server{}}
-	for _, m := range e.Table.Members {
-		if m.State == Active || m.State == Joining {
-			s.want++
-		}
+	s.want = len(e.Table.eligibleVoters())
+	if e.Table.onlyDisksVote {
+		s.want = max(s.want, 1) // diskless voters keep their votes until a silo with a disk has one
 	}
 	voters := 0
 	for _, v := range e.Servers {
-		if v.Voting && !e.gone(v.ID) {
+		if v.Voting && !e.gone(v.ID) && e.Table.MayVote(v.ID) {
 			voters++
 		}
 	}
@@ -134,13 +134,15 @@ func (e Electorate) survey() survey {
 		s.servers[v.ID] = v
 		m, known := e.Table.Member(v.ID)
 		switch {
+		case v.Voting && !e.Table.MayVote(v.ID) && !e.gone(v.ID):
+			s.leaving = append(s.leaving, v)
 		case v.Voting && (known && !m.Alive() || !known && e.gone(v.ID)): // gone, and forgotten by the view
 			s.dead = append(s.dead, v)
 		case v.Voting && m.State == Leaving:
 			s.leaving = append(s.leaving, v)
 		case v.Voting:
 			s.serving = append(s.serving, v)
-		case m.State == Active && e.CaughtUp(v.ID):
+		case m.State == Active && e.CaughtUp(v.ID) && e.Table.MayVote(v.ID):
 			s.ready = append(s.ready, v)
 		}
 	}

@@ -25,7 +25,8 @@ func (e Electorate) spreadable(want int) int {
 	sizes := map[domain]int{}
 	for _, m := range e.Table.Members {
 		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == m.ID && v.Voting })
-		if m.State == Active || m.State == Joining || votes && !e.gone(m.ID) {
+		counts := m.State == Active || m.State == Joining || votes && !e.gone(m.ID)
+		if counts && e.Table.MayVote(m.ID) {
 			sizes[e.Table.domainOf(m.ID)]++
 		}
 	}
@@ -68,7 +69,7 @@ func (e Electorate) zoneVoters(s survey, id SiloID, more int) int {
 // while it is Awaited. A zone whose silos have departed is not lost, and keeps no vote.
 func (e Electorate) keepLostZoneVote(s *survey) {
 	alone := func(v Server) bool { return e.Table.countInZone(v.ID, s.serving) == 0 }
-	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.Staying()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
+	if !e.Table.Zoned() || s.want < 3 || len(s.serving) >= s.want || len(e.Table.eligibleVoters()) < s.want-1 || slices.ContainsFunc(s.ready, alone) {
 		return
 	}
 	i := slices.IndexFunc(s.dead, func(v Server) bool {
@@ -106,20 +107,27 @@ func (e Electorate) mayExchange(s survey) bool {
 	return len(s.serving) == s.want && len(s.dead)+len(s.leaving) == 0 && s.allCame(e.Table) && !slices.ContainsFunc(s.serving, silent)
 }
 
-// Successor names a voter that should lead in place of the leader, and can: Wanted, or else one in the leaders' zone.
+// Successor names a voter that should lead in place of the leader, and can: Wanted, or else one in the leaders' zone. A leader
+// that may not vote hands over to any voter that may, because it cannot take its own vote.
 func (e Electorate) Successor() (SiloID, bool) {
-	if e.Wanted != "" {
+	if e.Wanted != "" && e.Table.MayVote(e.Wanted) {
 		votes := slices.ContainsFunc(e.Servers, func(v Server) bool { return v.ID == e.Wanted && v.Voting })
 		return e.Wanted, e.Wanted != e.Leader && votes && e.CaughtUp(e.Wanted)
 	}
+
+	mustYield := !e.Table.MayVote(e.Leader)
 	zone := e.Table.LeaderZone()
-	if zone == "" || e.Table.ZoneOf(e.Leader) == zone {
+	if !mustYield && (zone == "" || e.Table.ZoneOf(e.Leader) == zone) {
 		return "", false
 	}
+
 	for _, v := range e.Servers {
-		if m, _ := e.Table.Member(v.ID); v.Voting && m.State == Active && m.Zone() == zone && e.CaughtUp(v.ID) {
+		m, _ := e.Table.Member(v.ID)
+		canLead := v.Voting && m.State == Active && e.CaughtUp(v.ID) && e.Table.MayVote(v.ID)
+		if canLead && (mustYield || m.Zone() == zone) {
 			return v.ID, true
 		}
 	}
+
 	return "", false
 }

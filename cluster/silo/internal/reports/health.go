@@ -17,6 +17,7 @@ import (
 // not fail, and clocks that differ.
 func (s *Reporter) WatchHealth() {
 	s.Health.Watch(s.examineDisks)
+	s.Health.Watch(s.examineDiskless)
 	s.Health.Watch(s.examineZones)
 	s.Health.Watch(s.examineLedger)
 	s.watchLinks()

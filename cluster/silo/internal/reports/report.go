@@ -105,7 +105,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		held, moving := v.Held(m.Run)
 		r.Members = append(r.Members, link.ReportMember{
 			ID: m.ID, Addr: m.Addr, Incarnation: m.Incarnation, State: m.State.String(), Slots: held, Moving: moving, Since: m.Since, Labels: m.Labels, Log: log, Zone: m.Zone(),
-			HandedOver: s.HandedOver(m), Stranded: s.Stranded(m.ID),
+			HandedOver: s.HandedOver(m), Stranded: s.Stranded(m.ID), Ineligible: !v.MayVote(m.ID),
 		})
 	}
 	// Add the stores that have a replica of a log, but are not in the view.

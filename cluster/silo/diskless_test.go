@@ -1,0 +1,73 @@
+package silo_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
+)
+
+// requireVoters requires that only these silos vote, in the membership log and in each further ledger.
+func requireVoters(t *testing.T, r *cluster.Report, want ...string) {
+	t.Helper()
+
+	var voters []string
+	for _, s := range r.Silos {
+		if s.Log == cluster.LogVoter {
+			voters = append(voters, s.Addr)
+		}
+	}
+	require.ElementsMatch(t, want, voters)
+
+	for _, ledger := range r.Ledgers {
+		var replicas []string
+		for _, replica := range ledger.Replicas {
+			replicas = append(replicas, replica.Addr)
+		}
+		require.ElementsMatch(t, want, replicas, "ledger %d", ledger.Number)
+	}
+}
+
+// Four diskless silos bootstrap the cluster, so they begin with all votes and lead all logs.
+func TestSilosWithDisksOutliveThoseWithout(t *testing.T) {
+	t.Parallel()
+
+	for _, ledgers := range []int{1, 3} {
+		t.Run(fmt.Sprint("ledgers=", ledgers), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				f := newFleet(t, 4, silo.Config{Ledgers: ledgers})
+				fill(t, f.up[0])
+				time.Sleep(11 * time.Second)
+				require.Empty(t, f.report().Warnings)
+
+				f.disks = map[int]*silo.Disk{4: silo.NewDisk(), 5: silo.NewDisk(), 6: silo.NewDisk()}
+				durable := []string{fleetAddr(4), fleetAddr(5), fleetAddr(6)}
+				f.start(4, 5, 6)
+				time.Sleep(15 * time.Second)
+				requireVoters(t, f.report(), durable...)
+
+				require.NoError(t, f.up[4].Stop(t.Context()))
+				time.Sleep(5 * time.Second)
+				requireVoters(t, f.report(), durable...)
+				f.start(4)
+				time.Sleep(11 * time.Second)
+
+				r := f.report()
+				requireVoters(t, r, durable...)
+				require.Empty(t, r.Problems)
+				require.Contains(t, strings.Join(r.Warnings, "\n"), "Config.DataDir")
+
+				f.kill(0, 1, 2, 3)
+				time.Sleep(15 * time.Second)
+				requireCapital(t, f.up[4])
+			})
+		})
+	}
+}
