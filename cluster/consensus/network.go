@@ -16,6 +16,7 @@ type Network struct {
 	mu     sync.Mutex
 	nodes  map[endpoint]*memoryListener
 	cuts   map[[2]string]bool
+	blocks map[[2]string]bool // by the dialling address and the dialled one
 	links  map[*link]struct{}
 	paused map[string]bool
 	delay  func(from, to string) time.Duration // see Delay
@@ -45,6 +46,19 @@ func (n *Network) Mend(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.cuts, pair(a, b))
+}
+
+// Block refuses the connections that one address opens to another, or stops doing so. Those that the other opens still work
+// in both directions, as behind a firewall.
+func (n *Network) Block(from, to string, blocked bool) {
+	n.mu.Lock()
+	if n.blocks == nil {
+		n.blocks = map[[2]string]bool{}
+	}
+	n.blocks[[2]string{from, to}] = blocked
+	n.mu.Unlock()
+
+	n.sever(func(l *link) bool { return blocked && l.from == from && l.to == to })
 }
 
 // Isolate cuts an address from every other one that is connected now.
@@ -154,7 +168,7 @@ func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.nodes[endpoint{to, group}]
 	reachable := l != nil && n.nodes[endpoint{from, group}] != nil && !n.cuts[pair(from, to)] && !n.paused[from] && !n.paused[to]
-	if !reachable {
+	if !reachable || n.blocks[[2]string{from, to}] {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
 	}

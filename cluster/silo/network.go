@@ -53,6 +53,14 @@ func (n *Network) Heal(a, b string) {
 	n.logs(a, b, n.log.Mend)
 }
 
+// Block acts like a firewall that rejects the connections which one node opens to another, or stops doing so. All messages in
+// that direction are lost. A Raft log goes on while the other node leads it, because followers answer over their leader's connection.
+func (n *Network) Block(from, to string, blocked bool) {
+	n.Wake()
+	n.Messages.Drop(from, to, blocked)
+	n.logs(from, to, func(from, to string) { n.log.Block(from, to, blocked) })
+}
+
 func (n *Network) logs(a, b string, do func(a, b string)) {
 	at, err := address.OfLog(a)
 	to, err2 := address.OfLog(b)

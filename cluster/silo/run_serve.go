@@ -168,6 +168,7 @@ func (s *run) serve(ctx context.Context) error {
 	s.self.Views.Subscribe(watcher.Moved)
 	driver := membership.NewDriver(membership.DriverConfig{
 		Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
+		Logs: s.ledgers.Logs, Locate: s.self.Store.Where,
 		WindDown: s.hosts.WindDown, Seal: s.hosts.Seal, Departed: s.rights.Departed, Needed: s.needsStore, HandedOver: s.rights.HasHandedOver,
 		Require: func(format int) {
 			if err := s.self.Store.Require(format); err != nil {

@@ -101,6 +101,7 @@
 //	Asked      to the Lead: another silo's Ask (its own too) arrived, see DecodeCommands
 //	Vote       to the Lead: another silo's Verdict (its own too) arrived, see DecodeVote
 //	Expel      to the Lead: an administrator wants a silo removed that cannot be told to stop
+//	Unreachable  to the Lead: most voters are running, but their messages do not arrive
 //
 // What goes out, and what the host does about it:
 //
@@ -161,6 +162,8 @@
 //
 // A silo that has handed its variables over and stays away for five minutes has departed. It then loses its vote, provided
 // that three voters remain. The leader records both times in the log ([Absent]), so an election does not restart them.
+//
+// A silo without a disk has no vote in any log while a silo with a disk lives or votes: see diskless.go.
 //
 // # Zones
 //

@@ -131,6 +131,8 @@ func (l *Lead) Step(now time.Duration, in Input, out []Effect) []Effect {
 		if k := l.records[in.Run]; k != nil {
 			k.over = true
 		}
+	case Unreachable:
+		l.restartSilences()
 	case Tick:
 		out = l.remove(l.batch(l.activate(l.gather(out))))
 	}

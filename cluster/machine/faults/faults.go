@@ -31,10 +31,11 @@ const (
 	ProcessWrites Fault = "process-writes" // replicas take the writes of a silo that has lost the process
 	Cause         Fault = "cause"          // background work reads any replica, even one that lacks the transaction that caused the work
 	OwnCommit     Fault = "own-commit"     // a node whose nearest replica lacks its commit tries no other
+	StepDown      Fault = "step-down"      // a leader that the other silos cannot reach keeps the lead
 )
 
 // Simulated lists the faults for which only the simulator has a checker.
-var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit}
+var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit, StepDown}
 
 // The faults that break a rule of the programming model. The search over programs finds them.
 const (

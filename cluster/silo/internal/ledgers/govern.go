@@ -69,6 +69,11 @@ func (s *Keeper) governLedger(ctx context.Context, r *Replica) {
 			again /= 5
 		}
 		if id, ok := s.roster(members, wanted).Successor(); ok && time.Since(failed) > again {
+			if !s.Membership.Reaches(ctx, id) {
+				failed = time.Now()
+				continue
+			}
+
 			to, _ := members.Find(string(id))
 			faults.Pause("ledgers/lead-handed-over")
 			if err := r.Group.HandTo(to.Server); err != nil {

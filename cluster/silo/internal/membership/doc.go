@@ -27,6 +27,7 @@
 //   - A group is a Raft group. To govern it is to add, promote, demote and remove its members, and to hand its lead over.
 //   - A store is gone when it will not come back: an administrator has expelled it, or it was silent for silo.Config.Forget.
 //   - A silo has departed when it has handed its variables over, and has been away for five minutes (absence.go).
+//   - A leader is unreachable when most voters answer its heartbeats, but none of their messages arrive (unreachable.go).
 //   - To vacate an address is to take it from a dead or moved store in a group, so that another store can have it.
 //   - The leaders' zone is silo.Config.LeaderZone: where the leaders of the groups should be.
 //   - A probe is the detector's message to another silo. A vote, in Voted and view.Verdict, is the detector's report to the

@@ -15,15 +15,19 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
-// Package silo calls Driver.Run once for each incarnation. It has three goroutines. One ticks the machines, and carries out
+// Package silo calls Driver.Run once for each incarnation. It has four goroutines. One ticks the machines, and carries out
 // their effects outside of Membership.mu. One follows the leadership of the membership log (leading). One changes who votes
-// (govern.go).
+// (govern.go). One steps down if the other silos cannot reach this one (unreachable.go).
 
 // DriverConfig is what [Driver] depends on.
 type DriverConfig struct {
 	Membership    *Membership
 	MembershipLog *consensus.Group // the log of the membership
 	LedgerLog     *consensus.Group // the log of ledger 0
+	// Logs returns all Raft groups of which this silo has a replica.
+	Logs func() map[string]*consensus.Group
+	// Locate returns the address at which a store was last reached, or "".
+	Locate func(store string) string
 	// WindDown waits for the background work in rows, and calls done as view.WindDown describes.
 	WindDown func(rows []view.Row, done func([]view.Row))
 	// Seal stops the work in rows, and calls drained for those in which it has ended.
@@ -58,6 +62,7 @@ func (d *Driver) Run(ctx context.Context) {
 	defer loops.Wait()
 	loops.Go(func() { d.leading(ctx) })
 	loops.Go(func() { d.govern(ctx) })
+	loops.Go(func() { d.watchReachability(ctx) })
 	tick := time.NewTicker(m.tickEvery())
 	defer tick.Stop()
 	for {

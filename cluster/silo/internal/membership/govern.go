@@ -161,7 +161,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 		}
 		return
 	}
-	d.handLead(group, members, e)
+	d.handLead(ctx, group, members, e)
 }
 
 // warnOfLostWrites logs the removal of a store that has not handed its variables over, unless an administrator has ordered it.

@@ -63,6 +63,7 @@ type Membership struct {
 	wake     chan struct{}             // one: there is something pending
 
 	format format
+	silent silentVoters
 
 	absent map[string]time.Duration // of govern's goroutine: see goneFromLedger
 
@@ -230,6 +231,7 @@ func (m *Membership) Asked(from actor.Peer, payload []byte) {
 		m.refuse("a request for the membership in another's name", from, nil)
 		return
 	}
+	m.noteAsked(run.ID)
 	m.step(view.Asked{Command: commands[0]})
 }
 

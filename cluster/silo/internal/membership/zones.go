@@ -2,6 +2,7 @@ package membership
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
@@ -57,7 +58,7 @@ type successor struct {
 // handLead hands the lead of a group to e.Successor. That is e.Wanted, the silo on which the ledger's grains are placed, or
 // else a voter in the leaders' zone. Such a voter must have been the choice for HandOverAgain. So a silo that has just given
 // the lead away, to stop, does not get it back. e.Wanted need not wait, because a silo that stops has no grains.
-func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e view.Electorate) {
+func (d *Driver) handLead(ctx context.Context, group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
 	h, now := d.successors[group], time.Now()
 	if !ok {
@@ -74,6 +75,10 @@ func (d *Driver) handLead(group *consensus.Group, members consensus.Members, e v
 		return
 	}
 	d.successors[group] = successor{tried: now}
+	if !d.Membership.Reaches(ctx, id) {
+		return
+	}
+
 	to, _ := members.Find(string(id))
 	faults.Pause("membership/lead-handed-to-successor")
 	if err := group.HandTo(to.Server); err != nil {

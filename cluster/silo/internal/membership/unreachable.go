@@ -1,0 +1,255 @@
+package membership
+
+import (
+	"context"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// Raft's heartbeats and their answers travel over connections that the leader has opened. Renewals and proposals travel over
+// those that the other silos open. So a leader that accepts no connections keeps the lead, and serves nobody. This file makes
+// it step down.
+//
+// A voter is cut off from a leader if it answers heartbeats, but no message of it arrives. A leader is unreachable if such
+// voters are a majority by themselves, because then they can go on without it. That never holds with one or two voters. Silos
+// that are down answer no heartbeats, and silos that start or stop answer pings, so neither count.
+//
+// A healthy cluster sends no pings for this. The leader of the membership log hears renewals. The leader of a ledger relies on
+// its lease, which the failure detectors end if no silo reaches it.
+
+const (
+	// heartbeatAge is the greatest age of the last answer to a heartbeat, for a voter that counts as running.
+	heartbeatAge = time.Second
+	// leastPatience is the shortest time for which a renewal or the answer to a ping is awaited, however short the lease is.
+	leastPatience = 2 * GovernEvery
+)
+
+// silentVoters has for how long no message has arrived from each voter that is watched. It counts rounds and reads no clock, so
+// that neither a pause of this process nor a test's idle period adds to it. The zero value is ready.
+type silentVoters struct {
+	mu      sync.Mutex
+	silence map[string]time.Duration // by store
+}
+
+// advance adds one round to the silence of the voters, and forgets all other stores.
+func (s *silentVoters) advance(voters map[string]consensus.Server) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	before := s.silence
+	s.silence = make(map[string]time.Duration, len(voters))
+	for id := range voters {
+		s.silence[id] = before[id] + GovernEvery
+	}
+}
+
+// heard ends the silence of a store.
+func (s *silentVoters) heard(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	delete(s.silence, id)
+}
+
+func (s *silentVoters) of(id string) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.silence[id]
+}
+
+// cutOff returns the running voters of a log that have been silent for at least a duration, if they are a majority.
+func (s *silentVoters) cutOff(members consensus.Members, least time.Duration) []consensus.Server {
+	var silent []consensus.Server
+	for _, member := range members.List {
+		if member.Voter && time.Since(member.LastContact) < heartbeatAge && s.of(member.ID) >= least {
+			silent = append(silent, member.Server)
+		}
+	}
+
+	if 2*len(silent) <= members.Voters() {
+		return nil
+	}
+
+	return silent
+}
+
+// suspectAfter is the silence after which a leader pings, and removes nobody. By default, two renewals are missing then.
+func (m *Membership) suspectAfter() time.Duration { return max(m.times.Lease*2/5, leastPatience) }
+
+// stepDownAfter is the silence after which a leader steps down. By default, its successor can still renew the leases in time.
+func (m *Membership) stepDownAfter() time.Duration {
+	return m.suspectAfter() + max(m.times.Lease/5, leastPatience)
+}
+
+// watchReachability gives up the lead of all logs whenever this silo is unreachable, until ctx ends.
+func (d *Driver) watchReachability(ctx context.Context) {
+	if faults.Is(faults.StepDown) {
+		return
+	}
+
+	var pings sync.WaitGroup
+	defer pings.Wait()
+
+	tick := time.NewTicker(GovernEvery)
+	defer tick.Stop()
+
+	for {
+		d.Membership.views.Lull.Await(ctx.Done())
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			backoff.Align(tick, GovernEvery)
+		}
+
+		d.checkReachability(ctx, &pings)
+	}
+}
+
+// checkReachability runs one round. It does not wait for its pings.
+func (d *Driver) checkReachability(ctx context.Context, pings *sync.WaitGroup) {
+	m := d.Membership
+	leased := m.isLeased()
+	watched := d.watchedLogs(leased)
+	voters := m.otherVoters(watched)
+	m.silent.advance(voters)
+
+	suspected := false
+	for group, members := range watched {
+		if m.silent.cutOff(members, m.suspectAfter()) == nil {
+			continue
+		}
+
+		suspected = true
+		if group == d.MembershipLog {
+			m.step(view.Unreachable{})
+		}
+
+		if cutOff := m.silent.cutOff(members, m.stepDownAfter()); cutOff != nil {
+			d.stepDown(cutOff)
+			m.silent.advance(nil) // after a failure, the next attempt waits as long as the first
+			return
+		}
+	}
+
+	if leased && !suspected {
+		return
+	}
+
+	for _, voter := range voters {
+		pings.Go(func() {
+			if d.ping(ctx, voter) {
+				m.silent.heard(voter.ID)
+			}
+		})
+	}
+}
+
+// watchedLogs returns the logs that this silo leads, with their members. While it has a lease, that leaves out the ledgers.
+func (d *Driver) watchedLogs(leased bool) map[*consensus.Group]consensus.Members {
+	watched := map[*consensus.Group]consensus.Members{}
+	watch := func(group *consensus.Group) {
+		if group.IsLeader() {
+			watched[group], _ = group.Members()
+		}
+	}
+
+	if leased {
+		watch(d.MembershipLog)
+		return watched
+	}
+
+	for _, group := range d.Logs() {
+		watch(group)
+	}
+
+	return watched
+}
+
+// otherVoters returns the voters of some logs by their stores, without this silo.
+func (m *Membership) otherVoters(logs map[*consensus.Group]consensus.Members) map[string]consensus.Server {
+	voters := map[string]consensus.Server{}
+	for _, members := range logs {
+		for _, member := range members.List {
+			if member.Voter && member.ID != string(m.self.ID) {
+				voters[member.ID] = member.Server
+			}
+		}
+	}
+
+	return voters
+}
+
+// stepDown gives up the lead of all logs. It prefers a successor that is cut off, because such a silo does not hand the lead back.
+// The choice is random, so that two unreachable silos do not keep choosing each other.
+func (d *Driver) stepDown(cutOff []consensus.Server) {
+	faults.Probe("membership/unreachable-leader-steps-down")
+	log := d.Membership.log
+	log.Warn("most voters answer Raft heartbeats but no other messages, so this silo gives up its leadership: check firewalls and routes to and from it")
+
+	successor := cutOff[rand.IntN(len(cutOff))]
+
+	var handovers sync.WaitGroup
+	for _, group := range d.Logs() {
+		handovers.Go(func() {
+			if group.HandTo(successor) == nil {
+				return
+			}
+
+			// The successor may have no vote in this log.
+			if err := group.StepDown(); err != nil {
+				log.Info("the lead could not be handed over", "group", group.ClusterID(), "error", err)
+			}
+		})
+	}
+	handovers.Wait()
+}
+
+// noteAsked ends the silence of a store whose request has arrived. Without a lease that proves too little: the others may have
+// removed this silo because its answers are lost.
+func (m *Membership) noteAsked(id view.SiloID) {
+	if m.isLeased() {
+		m.silent.heard(string(id))
+	}
+}
+
+func (m *Membership) isLeased() bool { return m.Standing().Leased(m.now()) }
+
+// ping reports whether a replica's silo answers. All silos may have moved, so the address in the log is the second choice.
+func (d *Driver) ping(ctx context.Context, to consensus.Server) bool {
+	addr := d.Locate(to.ID)
+	if addr == "" {
+		addr, _ = address.OfSilo(to.Addr) // checked when it was let in
+	}
+
+	return d.Membership.pingAt(ctx, view.SiloID(to.ID), addr)
+}
+
+// Reaches reports whether a member answers a ping. A leader asks before it hands the lead to a preferred silo, which may just have
+// stepped down because it is unreachable.
+func (m *Membership) Reaches(ctx context.Context, id view.SiloID) bool {
+	member, known := m.views.Current().Member(id)
+
+	return known && m.pingAt(ctx, id, member.Addr)
+}
+
+// pingAt asks for a service without a handler. A silo of any release refuses that at once, even while it starts or is overloaded.
+func (m *Membership) pingAt(ctx context.Context, id view.SiloID, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, m.stepDownAfter())
+	defer cancel()
+
+	_, err := m.node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true, Store: string(id)}, link.ServiceControlEcho, nil)
+
+	return err == nil || strings.Contains(err.Error(), actor.Waits)
+}
