@@ -99,7 +99,7 @@ var Workloads = []string{
 // Faults are the names of all kinds of fault.
 var Faults = []string{
 	"crash", "crash-leader", "crash-at-file", "power-cut", "stop", "drain", "remove", "scale-down", "join", "upgrade", "backup", "backup",
-	"cut", "cut-client", "partition", "one-way", "pause", "slow-link", "reset",
+	"cut", "cut-client", "partition", "one-way", "no-inbound", "no-outbound", "pause", "slow-link", "reset",
 	"stall-disk", "fail-disk", "fill-disk", "lose-disk", "damage-disk",
 }
 

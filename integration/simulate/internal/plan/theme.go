@@ -67,7 +67,7 @@ var themes = map[string]theme{
 	// Ledgers change their leaders during commits, and replicas that have fallen behind get snapshots.
 	"elections": {
 		workloads: []string{"transactions", "write-once"},
-		faults:    []string{"crash-leader", "crash-leader", "crash-at-file", "power-cut", "stop", "partition", "one-way", "pause"},
+		faults:    []string{"crash-leader", "crash-leader", "crash-at-file", "power-cut", "stop", "partition", "one-way", "no-inbound", "pause"},
 		settings: map[string][]int{
 			"silos": {3, 3, 4, 5}, "ledgers": {0, 2, 3}, "snapshot-kb": {16, 64}, "sales": {1}, "gap-ms": {700, 2000},
 		},

@@ -9,7 +9,7 @@ import (
 )
 
 // partitions are the faults that cut silos off. Supervisors note crashes, whichever fault has caused them.
-var partitions = []string{"cut", "partition", "one-way", "pause"}
+var partitions = []string{"cut", "partition", "one-way", "no-inbound", "no-outbound", "pause"}
 
 // failures records when silos have crashed, were cut off, or have reported a failed handover.
 type failures struct {

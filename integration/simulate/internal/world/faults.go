@@ -18,6 +18,7 @@ type fault struct {
 	a, b     *node // random ones, perhaps the same
 	duration time.Duration
 	until    context.Context // ends the fault before its duration
+	allLinks bool            // a fault of links concerns all those of the first node, in one direction
 }
 
 // faultKinds has a function for each name in plan.Faults.
@@ -37,6 +38,8 @@ var faultKinds = map[string]func(fault){
 	"cut-client":    fault.cutClient,
 	"partition":     fault.partition,
 	"one-way":       fault.oneWay,
+	"no-inbound":    fault.noInbound,
+	"no-outbound":   fault.noOutbound,
 	"pause":         fault.pause,
 	"slow-link":     fault.slowLink,
 	"reset":         fault.reset,
@@ -96,10 +99,13 @@ func (f fault) status() (status *cluster.Report) {
 	return status
 }
 
-// leader returns the leader of one of the two logs, or else the fault's first node.
+// leader returns the leader of one of the logs, or else the fault's first node.
 func (f fault) leader() *node {
 	status := f.status()
 	addr := pick(status.Leader, status.LedgerLeader)
+	if len(status.Ledgers) > 0 && oneIn(3) {
+		addr = pick(status.Ledgers...).Leader
+	}
 	for _, n := range f.site.nodes() {
 		if n.addr == addr {
 			return n

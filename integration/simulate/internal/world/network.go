@@ -24,6 +24,9 @@ type network struct {
 // link is one direction between two addresses.
 type link struct{ from, to string }
 
+// name is the key of the link in network.lasting.
+func (l link) name() string { return l.from + " to " + l.to }
+
 func newNetwork(latency time.Duration) *network {
 	n := &network{Network: silo.NewNetwork(), latency: latency, extra: map[link]time.Duration{}, heldUntil: map[link]time.Time{}, lasting: map[string]int{}}
 	n.Delay(n.delayOf)
@@ -78,6 +81,10 @@ func (n *network) cut(a, b string) (heal func()) {
 // links returns those from the fault's first node to its second, or all from it, or all to it.
 func (f fault) links() (all []link) {
 	shape := rand.IntN(3)
+	if f.allLinks {
+		shape = 1 + rand.IntN(2)
+	}
+
 	for _, n := range f.site.nodes() {
 		switch {
 		case n == f.a:
@@ -124,6 +131,58 @@ func (f fault) oneWay() {
 		f.site.network.holdBack(l, f.duration)
 	}
 	time.Sleep(f.duration)
+}
+
+// noInbound loses all that is sent to the fault's first node, over connections that the others open.
+func (f fault) noInbound() {
+	f.firewall(func(other string) link { return link{other, f.a.addr} })
+}
+
+// noOutbound loses all that the fault's first node sends, over connections that it opens.
+func (f fault) noOutbound() {
+	f.firewall(func(other string) link { return link{f.a.addr, other} })
+}
+
+// firewall blocks one direction between the fault's first node and all others. It may spare the client, and the port of the logs.
+func (f fault) firewall(linkWith func(other string) link) {
+	var others []string
+	for _, n := range f.site.nodes() {
+		if n != f.a {
+			others = append(others, n.addr)
+		}
+	}
+
+	withClient := len(others) > 0 && oneIn(2) // The client's link alone is the fault cut-client, which no status can show.
+	if withClient {
+		others = append(others, clientAddr)
+	}
+
+	withLogs := oneIn(2)
+	f.note("* the firewall of %s includes the client: %v, and the logs: %v", f.a.addr, withClient, withLogs)
+
+	for _, other := range others {
+		defer f.site.network.block(linkWith(other), withLogs)()
+	}
+	f.hold(f.duration)
+}
+
+// block loses the messages of a link, and breaks its connections when it heals. withLogs also refuses the logs' connections.
+func (n *network) block(l link, withLogs bool) (heal func()) {
+	name := l.name()
+	n.track(name, 1)
+	if withLogs {
+		n.Block(l.from, l.to, true)
+	} else {
+		n.Messages.Drop(l.from, l.to, true)
+	}
+
+	return func() {
+		if n.track(name, -1) == 0 {
+			n.Block(l.from, l.to, false)
+			n.Messages.Reset(l.from, l.to)
+			n.Messages.Reset(l.to, l.from)
+		}
+	}
 }
 
 // slowestLink is the most latency that one fault adds to a link.

@@ -121,7 +121,7 @@ func (n *network) isQuietSince(since time.Time, a, b string) bool {
 		}
 	}
 
-	for _, name := range []string{a, b, pairName(a, b)} {
+	for _, name := range []string{a, b, pairName(a, b), link{a, b}.name(), link{b, a}.name()} {
 		if n.lasting[name] > 0 || n.disturbedAt[name].After(since) {
 			return false
 		}
