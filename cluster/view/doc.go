@@ -69,7 +69,8 @@
 //     if the log has a later renewal of that silo. So whoever acquires the slots
 //     does so after the lease of their last holder has run out, whatever became of messages and leaders.
 //     Only an incarnation whose process is proven dead is removed sooner: see [OutlivedVersion].
-//     A member with a longer lease shows it: see [DistantVersion].
+//     A member with a longer lease shows it: see [DistantVersion]. A new leader may count from the moment when it applied
+//     that renewal as a follower: see renewal_ages.go.
 //   - Tokens travel with calls, replies and writes, and a [Fence] refuses those of activations that have
 //     successors: a late message does nothing.
 //
@@ -80,18 +81,20 @@
 //
 // # How a host drives this
 //
-// A silo runs four machines under one lock or on one goroutine, in the form of package machine:
+// A silo runs five machines under one lock or on one goroutine, in the form of package machine:
 //
 //	Registry   the log's state machine: consensus.FSM's Apply, Snapshot and Restore call Apply, Snapshot
-//	           and Restore; what Apply returns (after Restore: Current) goes into the other three
+//	           and Restore; what Apply returns (after Restore: Current) goes into the other four
 //	Keeper     every silo: joins, renews, takes and gives slots
 //	Detector   every silo: watches its neighbours
 //	Lead       the leader of the log, one for each term
+//	RenewalAges
+//	           every silo: notes when it applied each renewal, for a Lead that it may make later
 //
 // What comes in, and where it comes from:
 //
-//	Tick       every 50 ms, to all three
-//	Applied    each entry that the registry has applied, in order, to all three
+//	Tick       every 50 ms, to all four
+//	Applied    each entry that the registry has applied, in order, to all four
 //	Heard      to the Keeper: another silo, in a probe for example, named a view whose number is greater than the Table's
 //	Started    to the Keeper: the host is ready to serve, its log is caught up
 //	WoundDown  to the Keeper: rows of a WindDown can be sealed

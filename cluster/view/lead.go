@@ -91,11 +91,14 @@ type memberRecord struct {
 	over    bool                  // a later incarnation of its store wants to join, or it is to be expelled
 	votes   map[Run]time.Duration // who thinks it dead, and when each last said so
 	removal time.Duration         // when its removal was proposed last; negative: never
+
+	// inherited is the age of its last renewal at the election (renewal_ages.go). It is zero once the member has asked for another.
+	inherited time.Duration
 }
 
 // NewLead returns the machine of a leader whose first barrier is complete at now: a is what its registry
 // holds (see [Registry.Current]). Every member counts as renewed in this moment, because nobody could
-// renew while there was no leader.
+// renew while there was no leader. [Lead.Inherit] makes an exception for condemned members.
 func NewLead(cfg LeadConfig, now time.Duration, a Applied) *Lead {
 	cfg.Times = cfg.Times.withDefaults()
 	if cfg.Votes <= 0 {
@@ -156,6 +159,7 @@ func (l *Lead) applied(a Applied) {
 	for _, r := range a.Renewed {
 		if k := l.records[r.Run]; k != nil {
 			k.mark, k.renewed = r.Mark, l.now
+			k.inherited = 0
 		}
 	}
 }
@@ -168,6 +172,7 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 		for _, r := range c.Renewals {
 			if k := l.records[r.Run]; k != nil && r.Mark > k.mark {
 				k.asks = max(k.asks, r.Mark)
+				k.inherited = 0
 			}
 		}
 		return l.batch(out)
@@ -317,8 +322,8 @@ func (l *Lead) remove(out []Effect) []Effect {
 		if k.removal >= 0 && l.now-k.removal < t.Retry {
 			continue
 		}
-		// Safety: before Wait, 1.1 leases, the member's lease may still run. The second bound matters only with the hook.
-		if !l.hooks.noWait.On() && l.now-k.renewed < t.Wait() || l.now-k.renewed < 2*t.Renew {
+		// Safety: before Wait, 1.1 leases, the member's lease may still run. The second bound lets it renew after an election.
+		if !l.hooks.noWait.On() && l.leaseAge(r) < t.Wait() || l.now-k.renewed < 2*t.Renew {
 			continue
 		}
 		// Without a sign of death, wait for two leases.

@@ -263,9 +263,6 @@ func TestKilledAndPausedSilos(t *testing.T) {
 		require.True(t, w.sim.RunUntil(func() bool { return w.condemned(run) }, 3*time.Second), "seed %d: %v was killed, nobody saw", seed, run)
 		worst = max(worst, w.sim.Now()-from)
 		limit := 3 * time.Second
-		if led {
-			limit += 1200 * ms // an election and a barrier
-		}
 		require.True(t, w.sim.RunUntil(func() bool { return w.gone(run) }, limit), "seed %d: %v was killed and is a member still", seed, run)
 		if led {
 			leader = max(leader, w.sim.Now()-from)

@@ -111,6 +111,9 @@ type hooks struct {
 	noWait        faults.Switch // a member is removed at once when it is thought dead
 	noTokens      faults.Switch // a fence lets every token pass
 	stallsCount   faults.Switch // a leader that stood still takes the others for silent
+
+	stallsAge        faults.Switch // a jump of a follower's clock ages the renewals that it has applied
+	firstRenewalAges faults.Switch // a renewal gets the age of the member's first one
 }
 
 // switched returns the hooks that faults.Set has turned on for the whole process.

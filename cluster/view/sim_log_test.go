@@ -16,6 +16,8 @@ type simLog struct {
 	registry *Registry
 	applied  []Applied // by what each entry did
 
+	snapshots []Applied // the registry's state after each entry
+
 	term    int
 	leader  machine.NodeID
 	silo    *simSilo // the run that was elected: its successor on the same node does not lead
@@ -48,12 +50,15 @@ func (l *simLog) commit() {
 }
 
 func (l *simLog) append(entry []byte) {
+	before := l.registry.Current()
 	a, err := l.registry.Apply(entry)
 	if err != nil {
 		panic(err)
 	}
 	l.applied = append(l.applied, a)
+	l.snapshots = append(l.snapshots, l.registry.Current())
 	l.w.checkTable(a.Table)
+	l.w.checkRemovals(before, a.Table)
 }
 
 func (l *simLog) majority(of machine.NodeID) bool {
@@ -119,6 +124,7 @@ func (l *simLog) barrier(term int, silo *simSilo) {
 		silo.apply(len(l.applied))
 		silo.lead = NewLead(LeadConfig{}, silo.now(), l.registry.Current())
 		silo.lead.hooks = l.w.hooks
+		silo.lead.Inherit(silo.ages)
 	})
 }
 

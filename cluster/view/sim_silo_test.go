@@ -18,6 +18,7 @@ type simSilo struct {
 	run      Run
 	keeper   *Keeper
 	detector *Detector
+	ages     *RenewalAges
 	lead     *Lead // nil unless this silo leads, or believes so
 	term     int
 	leader   machine.NodeID // as far as it knows
@@ -55,17 +56,25 @@ func (w *simWorld) bootSilo(env *sim.Env[message]) sim.Handler[message] {
 	if env.ID()%2 == 1 {
 		kinds = append(kinds, "odd")
 	}
-	keeper, err := NewKeeper(KeeperConfig{Member: Member{Run: s.run, Addr: string(s.run.ID), Kinds: kinds}, MaxSealed: 1500})
+	config := KeeperConfig{Member: Member{Run: s.run, Addr: string(s.run.ID), Kinds: kinds}, MaxSealed: 1500}
+	if w.distant[env.ID()] {
+		config.Times.Lease = distantSimLease
+		config.Member.Versions = []Pair{DistantVersion(distantSimLease)}
+	}
+	keeper, err := NewKeeper(config)
 	if err != nil {
 		panic(err)
 	}
 	keeper.hooks, keeper.lease.hooks = w.hooks, w.hooks
 	s.keeper = keeper
 	s.detector = NewDetector(DetectorConfig{Self: s.run}, rand.New(rand.NewPCG(env.Rand().Uint64(), 1)))
+	s.ages = NewRenewalAges(Times{})
+	s.ages.hooks = w.hooks
 	w.running[env.ID()] = s
 	s.index = env.Rand().IntN(len(w.log.applied) + 1) // what its disk had of the log
 	if s.index > 0 {
 		s.keep(Applied{Table: w.log.applied[s.index-1].Table})
+		s.ages.Step(s.now(), w.log.snapshots[s.index-1], nil)
 	}
 	env.After(time.Duration(env.Rand().IntN(50))*time.Millisecond, func() { s.keep(Started{}) })
 	env.Every(50*time.Millisecond, s.tick)
@@ -78,16 +87,27 @@ func (s *simSilo) now() time.Duration { return s.w.clock(s.env.ID()) }
 func (s *simSilo) tick() {
 	s.keep(Tick{})
 	s.detect(Tick{})
+	s.ages.Step(s.now(), Tick{}, nil)
 	s.leads(Tick{})
 }
 
+// apply applies the log up to an index. A follower that is far behind may get a snapshot instead.
 func (s *simSilo) apply(upTo int) {
-	for ; s.index < upTo && !s.over; s.index++ {
-		a := s.w.log.applied[s.index]
-		s.keep(a)
-		s.detect(a)
-		s.leads(a)
+	if upTo-s.index > 3 && s.lead == nil && !s.over && s.env.Rand().IntN(2) == 0 {
+		s.index = upTo
+		s.applied(s.w.log.snapshots[upTo-1])
 	}
+
+	for ; s.index < upTo && !s.over; s.index++ {
+		s.applied(s.w.log.applied[s.index])
+	}
+}
+
+func (s *simSilo) applied(a Applied) {
+	s.keep(a)
+	s.detect(a)
+	s.ages.Step(s.now(), a, nil)
+	s.leads(a)
 }
 
 func (s *simSilo) keep(in Input) {

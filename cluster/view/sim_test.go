@@ -91,6 +91,8 @@ type simWorld struct {
 	paused map[machine.NodeID]bool
 	cut    map[sim.Link]bool
 
+	distant map[machine.NodeID]bool // its next incarnations have distantSimLease
+
 	fence    Fence // of the storage
 	versions map[wire.ID]uint64
 	turns    []*turn
@@ -220,6 +222,26 @@ func (w *simWorld) checkTable(t *Table) {
 		w.tables[id.String()] = r
 		if known && r.Holder != was.Holder && !r.Holder.IsZero() && r.Token <= was.Token {
 			w.fail("%v: token %d of %v follows token %d of %v", id, r.Token, r.Holder, was.Token, was.Holder)
+		}
+	}
+}
+
+// checkRemovals checks that an entry removes no member whose last lease still runs by that member's own clock. It goes by the
+// log, so it also covers a lease that the member has not learned of yet.
+func (w *simWorld) checkRemovals(before Applied, after *Table) {
+	for _, renewal := range before.Renewed {
+		if _, stays := after.Has(renewal.Run); stays {
+			continue
+		}
+
+		if successor, known := after.Member(renewal.Run.ID); known && successor.Outlived(renewal.Run) {
+			continue // its process is proven dead, and the lease has ended with it
+		}
+
+		member, _ := before.Table.Has(renewal.Run)
+		lease := max(Times{}.withDefaults().Lease, member.DistantLease())
+		if left := time.Duration(renewal.Mark) + lease - w.clock(siloNode(member.ID)); left > 0 {
+			w.fail("%v was removed at %v, %v before the end of its lease", member.Run, w.sim.Now(), left)
 		}
 	}
 }

@@ -151,6 +151,7 @@ func (d *Driver) leading(ctx context.Context) {
 		case m.lead == nil || m.term != state.Term:
 			// Each term begins with a new lead, and continues the silences of stores from the record in the log.
 			m.lead = view.NewLead(m.leadConfig(), m.now(), m.registry.Current())
+			m.lead.Inherit(m.ages)
 			m.term = state.Term
 			m.heard = nil
 			m.leads = time.Now()

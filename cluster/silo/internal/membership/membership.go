@@ -51,6 +51,7 @@ type Membership struct {
 	registry *view.Registry
 	keeper   *view.Keeper
 	detector *view.Detector
+	ages     *view.RenewalAges
 	lead     *view.Lead                // nil while this silo does not lead
 	term     uint64                    // of lead
 	leads    time.Time                 // since when
@@ -80,6 +81,7 @@ func New(c Config) (*Membership, error) {
 		times: c.Times, founders: c.Founders, forget: c.Forget,
 		registry:   view.NewRegistry(),
 		probeEvery: c.Detector.Interval,
+		ages:       view.NewRenewalAges(c.Times),
 		detector:   view.NewDetector(c.Detector, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		expelled:   map[view.SiloID]bool{}, wake: make(chan struct{}, 1),
 		serving: make(chan struct{}), left: make(chan struct{}), removed: make(chan struct{}),
@@ -168,6 +170,7 @@ func (m *Membership) stepAll(in view.Input) {
 	out := m.keeper.Step(now, in, m.effects[:0])
 	m.standing.Store(m.keeper.Standing())
 	out = m.detector.Step(now, in, out)
+	out = m.ages.Step(now, in, out)
 	if m.lead != nil {
 		out = m.lead.Step(now, in, out)
 	}
