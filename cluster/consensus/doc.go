@@ -186,6 +186,11 @@
 // or is expected ([Group.Expect]).
 // Silos set that for the membership log and ledger 0. No call waits for the followers of other ledgers.
 //
+// # A leader that crashes
+//
+// Followers do not wait for [Config.Heartbeat] if a majority of the voters finds the leader's port refused (refused.go), or
+// if the leader restarts and says so (crashed.go). The voter with the longest log then stands for election at once.
+//
 // # Distant followers
 //
 // With [Config.Distant], a follower is distant if none of its answers to heartbeats comes within a quarter of [Config.Beat].

@@ -401,6 +401,7 @@ func Open(ctx context.Context, cfg Config) (_ *Group, err error) {
 	if cfg.Lull != nil {
 		g.tasks.Go(g.followIdlePeriods)
 	}
+	g.tasks.Go(g.watchLeaderPort)
 	if cfg.Crashed {
 		g.tasks.Go(g.callSuccessor)
 	}

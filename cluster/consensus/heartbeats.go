@@ -13,9 +13,9 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 // SetHeartbeatHandler implements raft.Transport. Raft's handler is never called.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// receive hands raft the requests that are no heartbeats, until the transport is released. Two sorts never reach raft:
-// entries that would overwrite this replica's snapshot (refuses, mixed.go), and the question for the files of a broken
-// transfer (answerFetched, resume.go).
+// receive hands raft the requests that are no heartbeats, until the transport is released. Three sorts never reach raft:
+// entries that would overwrite this replica's snapshot (refuses, mixed.go), the question for the files of a broken
+// transfer (answerFetched, resume.go), and the question whether the leader is lost, if it is (answerRefused, refused.go).
 func (t *transport) receive() {
 	for {
 		select {
@@ -27,7 +27,7 @@ func (t *transport) receive() {
 			t.acceptAnyCandidate(rpc)
 			if refuses := t.refuses.Load(); refuses != nil && (*refuses)(rpc) {
 				rpc.Respond(&raft.AppendEntriesResponse{}, ErrClosed)
-			} else if !t.answerFetched(rpc) {
+			} else if !t.answerFetched(rpc) && !t.answerRefused(rpc) {
 				t.hand(rpc)
 			}
 		case <-t.quit:

@@ -5,13 +5,15 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 )
 
 // Network connects groups of one process in memory, for tests, and breaks the
 // connections on request. The zero value is ready. Addresses are any strings.
 //
-// What is cut is refused at once, and what was open is closed, as by a reset.
+// What is cut is unreachable at once, and what was open is closed, as by a reset. An address without a group refuses
+// connections, as a closed port does.
 type Network struct {
 	mu     sync.Mutex
 	nodes  map[endpoint]*memoryListener
@@ -167,10 +169,14 @@ func (n *Network) listen(addr string, group byte) (net.Listener, error) {
 func (n *Network) dial(from, to string, group byte) (net.Conn, error) {
 	n.mu.Lock()
 	l := n.nodes[endpoint{to, group}]
-	reachable := l != nil && n.nodes[endpoint{from, group}] != nil && !n.cuts[pair(from, to)] && !n.paused[from] && !n.paused[to]
+	reachable := n.nodes[endpoint{from, group}] != nil && !n.cuts[pair(from, to)] && !n.paused[from] && !n.paused[to]
 	if !reachable || n.blocks[[2]string{from, to}] {
 		n.mu.Unlock()
 		return nil, fmt.Errorf("%s from %s: %w", to, from, errUnreachable)
+	}
+	if l == nil {
+		n.mu.Unlock()
+		return nil, fmt.Errorf("%s from %s: %w", to, from, syscall.ECONNREFUSED)
 	}
 	near, far := n.pipe(from, to)
 	out := &link{Conn: near, net: n, from: from, to: to}

@@ -23,7 +23,7 @@ import (
 // Two layers connect the replicas. stream makes and accepts the connections. Each passes Config.Guard and then the greeting,
 // which refuses other clusters and removed stores. transport wraps raft's NetworkTransport on top of that, and records the
 // peers' answers to heartbeats. Raft calls it from many goroutines. Its other methods are in dial.go, heartbeats.go,
-// pace.go, idle.go, distant.go, resume.go and unused.go.
+// pace.go, idle.go, distant.go, refused.go, resume.go and unused.go.
 
 // transport is raft's own, over connections of one cluster.
 type transport struct {
@@ -36,6 +36,8 @@ type transport struct {
 
 	snapshots atomic.Pointer[diskSnapshots]       // nil in memory
 	refuses   atomic.Pointer[func(raft.RPC) bool] // nil without a snapshot: see guardSnapshot
+
+	refusal atomic.Pointer[refusal] // the last time that a leader's port was refused: see refused.go
 
 	ahead     *aheadLog     // nil in memory
 	pipelines atomic.Int64  // that are open
@@ -75,6 +77,7 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 	s := &stream{
 		self: cfg.Self, cluster: cfg.ClusterID, roster: roster, log: log, guard: cfg.Guard, locate: cfg.Locate,
 		accepted: make(chan net.Conn),
+		ended:    make(chan struct{}, 1),
 		closed:   make(chan struct{}),
 	}
 	s.life, s.end = context.WithCancel(context.Background())
@@ -291,6 +294,7 @@ type stream struct {
 	end  context.CancelFunc
 
 	accepted   chan net.Conn // unbuffered: raft takes them one by one
+	ended      chan struct{} // one: an accepted connection has ended, see watchLeaderPort
 	handshakes handshakeLimiter
 	refusals   logThrottle
 	closed     chan struct{}
@@ -359,6 +363,18 @@ func (t *tracked) Close() error {
 	return t.Conn.Close()
 }
 
+// admitted is an accepted connection that has passed the greeting. Raft closes it when the peer has.
+type admitted struct{ *tracked }
+
+func (a admitted) Close() error {
+	select {
+	case a.of.ended <- struct{}{}:
+	default:
+	}
+
+	return a.tracked.Close()
+}
+
 func (s *stream) listen() {
 	defer s.tasks.Done()
 	for {
@@ -410,7 +426,7 @@ func (s *stream) receive(c *tracked) {
 		return
 	}
 	select {
-	case s.accepted <- c:
+	case s.accepted <- admitted{c}:
 	case <-s.closed:
 		_ = c.Close()
 	}
