@@ -172,6 +172,7 @@ type connected struct {
 	log       *slog.Logger
 	peers     link.Peers
 	seeds     seeds
+	source    viewSource
 	past      past
 	kinds     map[string]wire.Kind
 	views     *view.Holder

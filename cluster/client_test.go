@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/cluster/discovery"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -67,11 +68,13 @@ func TestAnOldViewIsMended(t *testing.T) {
 	start("b").Handle(link.ServiceView, func(context.Context, actor.Peer, []byte) ([]byte, error) {
 		return views(2, view.Dead, view.Active).Append(nil), nil
 	})
-	c := withClient(&connected{node: start("client"), views: &view.Holder{}})
+	c := withClient(&connected{node: start("client"), views: &view.Holder{}, life: t.Context(), seeds: seeds{source: discovery.Static{}}})
 	c.views.Set(views(1, view.Active, view.Dead)) // and nobody is at a any more
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	c.awaitView(ctx, 2)
+	for c.views.Current().Number < 2 && ctx.Err() == nil {
+		c.awaitView(ctx, 2)
+	}
 	require.EqualValues(t, 2, c.views.Current().Number)
 }
 
@@ -101,14 +104,18 @@ func TestAClientAsksOneSiloForViews(t *testing.T) {
 			return nil, nil
 		})
 	}
-	c := withClient(&connected{node: start("client"), views: &view.Holder{}, life: t.Context()})
+	c := withClient(&connected{node: start("client"), views: &view.Holder{}, life: t.Context(), seeds: seeds{source: discovery.Static{}}})
 	c.views.Set(view.Frozen(7, nil, members...))
-	asked := c.askOne("")
-	require.NotEmpty(t, asked)
+	asked := c.refreshView(link.ViewIfLeased).answered
+	require.Len(t, asked, 1)
 	for range 10 {
-		require.Equal(t, asked, c.askOne(asked))
+		require.Equal(t, asked, c.refreshView(link.ViewIfLeased).answered)
 	}
-	cutOff.Store(asked)
-	require.Empty(t, c.askOne(asked), "then all are asked")
-	require.NotEqual(t, "z", c.askOne("z"), "it is no member any more")
+
+	cutOff.Store(asked[0])
+	c.refreshView(link.ViewIfLeased)
+	require.NotEqual(t, asked[0], c.source.choose(c.views.Current()), "the search has found a silo with a lease")
+
+	c.source.set("z")
+	require.NotEqual(t, "z", c.source.choose(c.views.Current()), "it is no member any more")
 }

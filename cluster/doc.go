@@ -46,6 +46,7 @@ package cluster
 //   - A silo answers an order with link.AdminOK, with a final refusal, or with link.AdminLater. After the last, most orders
 //     are repeated every 200 ms (orderEvery) for 10 seconds (notNowLimit), and then fail with ErrNotNow.
 //   - Data.ask (data.go) sends a records.Request to one silo after the other, until one answers.
+//   - A client gets its membership from one silo, and searches in parallel for another if that one fails (search.go).
 //   - askAny (seeds.go) tries several addresses. It returns nil if one has succeeded, and else the errors by address.
 //
 // # Terms

@@ -3,14 +3,11 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -18,8 +15,8 @@ import (
 )
 
 // How a client that dials silos finds its cluster, and follows its membership (a view). Connect calls find. After that the
-// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership. If only silos
-// of another cluster answer, or silos that have gone back in time (past.go), the client refuses everything with
+// goroutine of watchViews polls one silo, and the router calls awaitView when a call needs a newer membership (search.go). If
+// only silos of another cluster answer, or silos that have gone back in time (past.go), the client refuses everything with
 // ErrOtherCluster.
 
 // find asks the seeds for a view in which some silo is up.
@@ -53,7 +50,7 @@ func (c *connected) find(ctx context.Context) error {
 // fetchServing fetches the first view, from the silo at addr. One in which nobody is up is not kept: it is that
 // of a silo which starts, and has not read all of its log yet.
 func (c *connected) fetchServing(ctx context.Context, addr string) error {
-	err := c.fetch(ctx, addr, false, func(v *view.Table) error {
+	err := c.fetch(ctx, addr, nil, func(v *view.Table) error {
 		if len(v.Living()) == 0 {
 			return errFounding
 		}
@@ -68,15 +65,9 @@ func (c *connected) fetchServing(ctx context.Context, addr string) error {
 
 var errFounding = errors.New("the cluster is still being founded, or its silos are starting")
 
-// fetchView fetches a newer view from the silo at addr, if that has one.
-func (c *connected) fetchView(ctx context.Context, addr string) error {
-	return c.fetchNewer(ctx, addr, false)
-}
-
-// fetchNewer is fetchView. With leased, only a silo with a lease may answer: one without may be cut off, and not know the
-// newest membership.
-func (c *connected) fetchNewer(ctx context.Context, addr string, leased bool) error {
-	return c.fetch(ctx, addr, leased, func(v *view.Table) error {
+// fetchNewer fetches a newer view from the silo at addr, if that has one. The flags are link.ViewIfLeased and link.ViewWait.
+func (c *connected) fetchNewer(ctx context.Context, addr string, flags ...byte) error {
+	return c.fetch(ctx, addr, flags, func(v *view.Table) error {
 		if had := c.views.Current(); had != nil && !related(had, v) {
 			return errUnrelated
 		}
@@ -85,7 +76,7 @@ func (c *connected) fetchNewer(ctx context.Context, addr string, leased bool) er
 }
 
 // fetch fetches a view that is newer than the one that is known, and keeps it if check has nothing against it.
-func (c *connected) fetch(ctx context.Context, addr string, leased bool, check func(*view.Table) error) error {
+func (c *connected) fetch(ctx context.Context, addr string, flags []byte, check func(*view.Table) error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	// The request has the number of the known view, if there is one. The silo answers with nothing unless it has a newer
@@ -93,9 +84,7 @@ func (c *connected) fetch(ctx context.Context, addr string, leased bool, check f
 	var known []byte
 	if had := c.views.Current(); had != nil {
 		known = protowire.AppendVarint(nil, had.Number)
-	}
-	if leased {
-		known = append(known, link.ViewIfLeased)
+		known = append(known, flags...)
 	}
 	b, err := c.node.Request(ctx, addr, link.ServiceView, known)
 	if err != nil || known != nil && len(b) == 0 {
@@ -122,42 +111,27 @@ func related(a, b *view.Table) bool {
 	})
 }
 
-// watchViews keeps the client's membership fresh. It asks one silo for as long as that one serves, because each silo that is
-// asked costs a connection. If that fails it asks all members, and then the seeds.
+// watchViews keeps the client's membership fresh, and checks that the silos which answer are still its cluster.
 func (c *connected) watchViews() {
 	defer c.loops.Done()
+
 	tick := time.NewTicker(viewEvery)
 	defer tick.Stop()
-	for asked := ""; ; {
+
+	for {
 		c.views.Lull.Await(c.life.Done())
 		select {
 		case <-c.life.Done():
 			return
 		case <-tick.C:
 		}
-		if asked = c.askOne(asked); asked != "" {
-			c.noteReplaced(c.askPast(asked))
-			continue
-		}
-		if c.askSilos(c.life, c.views.Current().Number+1) {
-			var addrs []string
-			for _, m := range c.views.Current().Members {
-				addrs = append(addrs, m.Addr)
-			}
-			c.noteReplaced(c.askPast(addrs...))
-			continue
-		}
-		// No member answers: all are gone or have moved. A seed may know a newer membership.
-		addrs, _ := c.seeds.get(c.life) // there will be another time
-		refused := askAny(c.life, addrs, c.fetchView)
-		if refused == nil {
-			c.noteReplaced(c.askPast(addrs...))
-		}
-		for addr, err := range refused {
-			// The handshake has named another cluster, or the view there has none of this cluster's stores.
-			if foreign, ok := errors.AsType[*actor.Foreign](err); ok && foreign.Cluster != "" || errors.Is(err, errUnrelated) {
-				c.noteReplaced(fmt.Errorf("silo %s: %w", addr, ErrOtherCluster))
-			}
+
+		result := c.refreshView(link.ViewIfLeased)
+		switch {
+		case len(result.answered) > 0:
+			c.noteReplaced(c.askPast(result.answered...))
+		case result.replaced != nil:
+			c.noteReplaced(result.replaced)
 		}
 	}
 }
@@ -192,22 +166,6 @@ func (c *connected) noteReplaced(err error) {
 	}
 }
 
-// askOne asks the silo at addr for a newer membership, or a random living silo if that one is not up. It returns the address
-// to ask next time, or "" if the silo has not answered or has no lease.
-func (c *connected) askOne(addr string) string {
-	up := c.views.Current().Living()
-	if len(up) == 0 {
-		return ""
-	}
-	if !slices.ContainsFunc(up, func(m view.Member) bool { return m.Addr == addr }) {
-		addr = up[rand.IntN(len(up))].Addr
-	}
-	if c.fetchNewer(c.life, addr, true) != nil {
-		return ""
-	}
-	return addr
-}
-
 // moved is called with each new membership. It fails the requests in flight to silos that have died.
 func (c *connected) moved(t *view.Table) {
 	c.seenMu.Lock()
@@ -223,26 +181,3 @@ func (c *connected) moved(t *view.Table) {
 
 // viewEvery is how old a client's view may be before it asks.
 const viewEvery = 500 * time.Millisecond
-
-func (c *connected) awaitView(ctx context.Context, number uint64) { c.askSilos(ctx, number) }
-
-// askSilos asks one member after the other, until the client has a membership of at least that number. It asks the members
-// that it takes for dead only if no other answers: its own membership may be old. It returns false if nobody answers.
-func (c *connected) askSilos(ctx context.Context, number uint64) (answered bool) {
-	for _, up := range []bool{true, false} {
-		for _, s := range c.views.Current().Members {
-			if s.Alive() != up {
-				continue
-			}
-			err := c.fetchView(ctx, s.Addr)
-			answered = answered || err == nil
-			if ctx.Err() != nil || c.views.Current().Number >= number {
-				return true
-			}
-		}
-		if answered {
-			return true
-		}
-	}
-	return false
-}

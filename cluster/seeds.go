@@ -7,10 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/discovery"
@@ -75,37 +72,68 @@ func (s *seeds) get(ctx context.Context) ([]string, error) {
 // asksAtOnce is how many addresses are asked at the same time. An address that does not even refuse costs a second.
 const asksAtOnce = 8
 
-// askAny calls ask for the addresses in random order, several at a time. It returns nil as soon as one call has succeeded
-// and the others have ended. Otherwise it returns the errors by address, in a map that is not nil.
+// widenEvery is how often askAny doubles the number of addresses that it asks at the same time.
+const widenEvery = 100 * time.Millisecond
+
+// askAny calls ask for the addresses in random order. It begins with asksAtOnce at a time, and asks more while they are
+// silent, so that many silent addresses cost little more time than one. It returns nil as soon as one call has succeeded and
+// the others have ended. Otherwise it returns the errors by address, in a map that is not nil.
 func askAny(ctx context.Context, addrs []string, ask func(ctx context.Context, addr string) error) map[string]error {
-	ctx, found := context.WithCancel(ctx)
-	defer found()
-	var mu sync.Mutex
-	given, reasons := false, map[string]error{}
-	var asks errgroup.Group
-	asks.SetLimit(asksAtOnce)
-	for _, i := range rand.Perm(len(addrs)) {
-		asks.Go(func() error {
-			if ctx.Err() != nil {
-				return nil
-			}
-			err := ask(ctx, addrs[i])
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				given = true
-				found()
-			} else {
-				reasons[addrs[i]] = err
-			}
-			return nil
-		})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	widen := time.NewTicker(widenEvery)
+	defer widen.Stop()
+
+	type answer struct {
+		addr string
+		err  error
 	}
-	_ = asks.Wait() // what they say is in reasons
-	if given {
+	answers := make(chan answer) // unbuffered: the loop below takes every answer
+
+	waiting := shuffled(addrs)
+	running := 0
+	limit := asksAtOnce
+	found := false
+	reasons := map[string]error{}
+	for {
+		for len(waiting) > 0 && running < limit && ctx.Err() == nil {
+			addr := waiting[0]
+			waiting = waiting[1:]
+			running++
+			go func() { answers <- answer{addr, ask(ctx, addr)} }()
+		}
+		if running == 0 {
+			break
+		}
+
+		select {
+		case <-widen.C:
+			limit = min(2*limit, len(addrs))
+		case a := <-answers:
+			running--
+			if a.err != nil {
+				reasons[a.addr] = a.err
+				continue
+			}
+
+			found = true
+			cancel()
+		}
+	}
+
+	if found {
 		return nil
 	}
 	return reasons
+}
+
+// shuffled returns a copy in random order.
+func shuffled(addrs []string) []string {
+	addrs = slices.Clone(addrs)
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+
+	return addrs
 }
 
 // foreigners are those of the errors that say that two nodes do not belong together.

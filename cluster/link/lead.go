@@ -169,10 +169,19 @@ func (l *Leader) guess(try int) (LeaderAt, bool) {
 	}
 	if l.Hint != nil {
 		try /= 3 // each in turn, also where their number is a multiple of three
-	} else if l.Ledgers.Count > 0 {
-		try = rand.N(len(v.Members)) // any silo serves a client then, and they should share that work
+		return LeaderAt{ID: v.Members[try%len(v.Members)].ID}, true
 	}
-	return LeaderAt{ID: v.Members[try%len(v.Members)].ID}, true
+
+	// A client skips the dead members, because each may cost it a timeout. Any living one names the leader.
+	members := v.Living()
+	if len(members) == 0 {
+		members = v.Members
+	}
+	if l.Ledgers.Count > 0 {
+		try = rand.N(len(members)) // any silo serves a client then, and they should share that work
+	}
+
+	return LeaderAt{ID: members[try%len(members)].ID}, true
 }
 
 // name is what people call a ledger.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -58,6 +59,13 @@ const ServiceControlEcho = actor.OnControl | 63
 // ViewIfLeased may follow the number of the client's membership in a request of ServiceView. It says that only a silo with a
 // lease may answer, because a silo that is cut off may not know of a newer membership. Silos of the first release ignore it.
 const ViewIfLeased byte = 1
+
+// ViewWait may follow ViewIfLeased. It asks a silo that has no newer membership to wait up to ViewWaitTime for one. Silos of
+// release 0.5 and earlier ignore it, and answer at once.
+const ViewWait byte = 2
+
+// ViewWaitTime is how long a silo holds a request with ViewWait. It is well below the second that a client waits for the answer.
+const ViewWaitTime = 500 * time.Millisecond
 
 // Peers sends messages to silos by their ids, at the addresses that the membership has. A request goes only to a node that
 // has proved to be a silo. Nothing goes to a silo with another store.

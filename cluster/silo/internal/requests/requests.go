@@ -2,8 +2,7 @@ package requests
 
 import (
 	"context"
-
-	"google.golang.org/protobuf/encoding/protowire"
+	"sync/atomic"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -35,6 +34,7 @@ type Config struct {
 // Server has the handlers for calls, variables, dataflow, atomic blocks and the membership.
 type Server struct {
 	Config
+	viewWaiters atomic.Int64 // see awaitViewAfter
 }
 
 // New returns the Server of an incarnation. It starts nothing.
@@ -123,21 +123,6 @@ func (s *Server) serveSnapshots(ctx context.Context, from actor.Peer, b []byte) 
 		}
 	}
 	return s.Hosts.Flows.ServeRequest(ctx, from.Addr, b)
-}
-
-// serveView is the handler of link.ServiceView. It answers with the newest view, or with nothing if the request has the
-// number of that view or a later one.
-func (s *Server) serveView(_ context.Context, _ actor.Peer, payload []byte) ([]byte, error) {
-	t := s.Self.Views.Current()
-	known, n := protowire.ConsumeVarint(payload)
-	// With ViewIfLeased after the number, the asker wants no answer from a silo that may be cut off.
-	if n > 0 && len(payload) > n && payload[n] == link.ViewIfLeased && !s.Membership.Standing().Leased(s.Membership.Now()) {
-		return nil, actor.Refuse("this silo has no lease: others may have a newer membership")
-	}
-	if n > 0 && known >= t.Number {
-		return nil, nil
-	}
-	return t.ForClients(s.Membership.HasCopy).Append(nil), nil
 }
 
 // notice is the handler of link.ServiceBlocks. It must not wait: the reader of a connection calls it.
