@@ -497,6 +497,10 @@ bench-tunings: ## measure each mechanism that exists for speed, on and off, and 
 bench-idle: ## measure three idle silos, and the outage when one is killed, beside release 0.3 (five minutes)
 	$(GO) run ./integration/bench idle $(ARGS)
 
+.PHONY: bench-failover
+bench-failover: ## measure the outage after a silo's death, and removals beside busy loops, beside release 0.5 (12 minutes; ARGS="--only simulated", processes or busy: one part)
+	$(GO) run ./integration/bench failover $(ARGS)
+
 .PHONY: bench-disk
 bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (40 minutes, 20 GB of disk)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)

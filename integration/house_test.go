@@ -248,6 +248,7 @@ var house = []struct {
 	{path: "integration/internal/scaledown"},
 	{path: "integration/internal/marks"},
 	{path: "integration/internal/churn"},
+	{path: "integration/internal/failover"},
 	{path: "integration/internal/sealing"},
 	{path: "integration/internal/contexts"},
 	{path: "integration/internal/atomicity"},

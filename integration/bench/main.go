@@ -44,6 +44,7 @@ var program = report.Program{
 	releaseBenchmark,
 	tuningsBenchmark,
 	restBenchmark,
+	failoverBenchmark,
 	diskBenchmark,
 	syncBenchmark,
 	change.Benchmark,
