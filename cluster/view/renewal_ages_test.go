@@ -30,12 +30,14 @@ func TestWhenANewLeaderRemovesAMember(t *testing.T) {
 		unseen     bool          // the log has a renewal that the ages lack
 		acquitted  bool          // nobody votes against the member
 		asks       bool          // the member asks the new leader for a renewal
+		deaf       bool          // the new leader finds itself unreachable
 		want       time.Duration // from the election to the removal
 	}{
 		"the lease runs on through the election":           {leaderless: time.Second, want: wait - time.Second},
 		"after a long outage the member has time to ask":   {leaderless: time.Minute, want: time.Second},
 		"a long outage alone removes nobody":               {leaderless: time.Minute, acquitted: true, want: never},
 		"a member that asks gets the whole time":           {leaderless: time.Minute, asks: true, want: wait},
+		"an unreachable leader forgets the ages":           {leaderless: time.Minute, deaf: true, want: wait},
 		"a jump of the clock counts as one stall":          {leaderless: time.Second, jump: time.Hour, want: wait - time.Second - 150*ms},
 		"the age of an earlier renewal counts for nothing": {leaderless: time.Second, unseen: true, want: wait},
 	} {
@@ -57,6 +59,9 @@ func TestWhenANewLeaderRemovesAMember(t *testing.T) {
 			elected := r.now
 			r.lead = NewLead(LeadConfig{}, r.now, r.Current())
 			r.lead.Inherit(ages)
+			if test.deaf {
+				r.step(Unreachable{})
+			}
 
 			for !r.removed(victim) && r.now-elected < never {
 				for _, by := range others {

@@ -12,6 +12,7 @@ func (l *Lead) restartSilences() {
 	for _, record := range l.records {
 		if !record.over {
 			record.renewed = l.now
+			record.inherited = 0
 		}
 	}
 }
