@@ -144,6 +144,7 @@ var house = []struct {
 	{path: "cluster/internal/files/decode"},
 	{path: "cluster/internal/files"},
 	{path: "cluster/internal/deadletter"},
+	{path: "cluster/internal/survivors", not: []string{"actor"}},
 	{path: "cluster/reminder"},
 	// The parts of a silo.
 	{path: "cluster/internal/findings"},
@@ -167,6 +168,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/backups"},
 	{path: "cluster/silo/internal/feeds"},
 	{path: "cluster/silo/internal/rights"},
+	{path: "cluster/silo/internal/recovery"},
 	{path: "cluster/silo/internal/balance"},
 	{path: "cluster/silo/internal/bodies"},
 	{path: "cluster/silo/internal/undeclared"},

@@ -117,7 +117,15 @@ func vacant(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil { // it holds everything that the cluster does
 		return err
 	}
+	return CheckVacant(dir)
+}
+
+// CheckVacant returns an [ErrNotEmpty] if a directory exists and has contents.
+func CheckVacant(dir string) error {
 	there, err := os.ReadDir(dir)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
 	if err == nil && slices.ContainsFunc(there, isContent) {
 		err = fmt.Errorf("%s %w: name a new directory", dir, ErrNotEmpty)
 	}
@@ -298,6 +306,19 @@ func Prepare(dir, dataDir string) (*Manifest, error) {
 		return nil, errors.Join(err, os.RemoveAll(to))
 	}
 	return c.Manifest, syncDir(dataDir)
+}
+
+// CreatePending returns a Writer for the pending backup of a data directory, whose folder exists and has no manifest. It removes
+// what an earlier attempt has written, and leaves everything else there.
+func CreatePending(dataDir string) (*Writer, error) {
+	dir := Pending(dataDir)
+	for _, name := range []string{Ledger, Variables, filesDir, manifestFile + ".new"} {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return nil, err
+		}
+	}
+
+	return &Writer{dir: dir, files: map[string]File{}}, nil
 }
 
 // Discard removes the backup that Prepare has put into a data directory.

@@ -21,6 +21,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/operations"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/recovery"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/reports"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/rights"
@@ -29,6 +30,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // run is one incarnation of a silo: from when it asks to be a member until it has left, was removed, or stops. It makes its
@@ -98,6 +100,9 @@ func newRun(silo *server, views *view.Holder, abort context.CancelCauseFunc) *ru
 	s.restore = restore.New(restore.Config{
 		Log: s.silo.log, Views: views, Dir: s.config.dataDir(), Layout: s.config.ledgers(),
 		Lattices: s.lattices, Stores: s.stores, Invalid: invalid,
+		Amend: func(ledger *commit.Ledger, cluster string) error {
+			return recovery.WithholdRights(s.config.DataDir, ledger, cluster)
+		},
 	})
 	return s
 }
@@ -122,7 +127,7 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	}()
 	open := func(context.Context) error { return r.open(views) }
 	err = r.disks.UnlessStalled(func() error {
-		for _, step := range []func(context.Context) error{r.reachDisk, r.judgeByDirectory, open, r.found, r.host, r.serve, r.finish} {
+		for _, step := range []func(context.Context) error{r.reachDisk, r.recoverSurvivors, r.judgeByDirectory, open, r.found, r.host, r.serve, r.finish} {
 			if err := cmp.Or(step(ctx), r.disks.Stall()); err != nil {
 				return err
 			}
@@ -138,6 +143,23 @@ func (s *server) begin(ctx context.Context) (_ *run, err error) {
 	}
 	r.restore.End()
 	return r, nil
+}
+
+// recoverSurvivors turns what siloctl recover has put into the directory into a backup, which the later steps restore.
+func (s *run) recoverSurvivors(ctx context.Context) error {
+	if s.config.Disk != nil {
+		return nil
+	}
+
+	err := recovery.Run(ctx, recovery.Config{
+		Log: s.silo.log, Views: s.restore.Views, Kinds: s.silo.kinds, Build: s.silo.build, DataDir: s.config.DataDir,
+		StateCache: s.stores.Cache, AcceptSchemas: s.config.AcceptSchemas, Files: s.config.Files,
+	})
+	if err != nil {
+		return fmt.Errorf("silo: recovering a cluster from its survivors: %w", err)
+	}
+
+	return nil
 }
 
 // judgeByDirectory refuses a build that does not fit the directory, or the backup there. It only reads.

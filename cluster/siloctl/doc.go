@@ -32,13 +32,14 @@
 //	siloctl relink-region NAME   links a removed region again
 //	siloctl drop-global NAME     deletes a global variable or family in all regions
 //
-// Three are about backups. Their --help describes how to make and restore one:
+// Four are about backups and recovery. Their --help describes the steps:
 //
 //	siloctl backup DIR           writes a consistent copy of a running cluster into a new directory
 //	siloctl verify DIR           checks the integrity of a backup, and describes it
 //	siloctl restore DIR DATADIR  creates the data directory of a new cluster's first silo from a backup
+//	siloctl recover DIR...       does the same from the directories of surviving silos, after a quorum is permanently lost
 //
-// The last two do not contact any silo. They accept the connection flags, and ignore them.
+// The last three do not contact any silo. They accept the connection flags, and ignore them.
 //
 // Six show and change stored values as JSON, without the application's binary. They are for administrators:
 //

@@ -101,6 +101,8 @@ func (p program) run(ctx context.Context, args []string) int {
 		return p.deadLetters(ctx, args[1:])
 	case "migrations":
 		return p.migrations(ctx, args[1:])
+	case "recover":
+		return p.recoverCluster(ctx, args[1:])
 	}
 	for _, c := range commands {
 		if c.name == args[0] {
@@ -138,7 +140,7 @@ func commandNames() (names []string) {
 	for _, c := range localCommands {
 		names = append(names, c.name)
 	}
-	return append(names, "sagas", "dead-letters", "migrations")
+	return append(names, "recover", "sagas", "dead-letters", "migrations")
 }
 
 func (p program) command(ctx context.Context, c command, args []string) int {
@@ -340,5 +342,6 @@ func usage() string {
 	for _, c := range localCommands {
 		fmt.Fprintf(&b, "  %-20s %s\n", c.name+" "+c.argument, c.about)
 	}
+	fmt.Fprintf(&b, "  %-20s %s\n", "recover "+recoverArguments, recoverAbout)
 	return b.String() + "\n" + flagUsage(newFlags("siloctl", new(options), readTimeout)) + exitCodesHelp
 }

@@ -46,6 +46,16 @@ type Storage struct {
 	timeouts timeouts
 }
 
+// StorageOf returns the Storage of a cluster that no longer runs, only for [Storage.BackUp]. ledger is that cluster's ledger 0.
+func StorageOf(provider seam.Provider, cluster string, ledger *commit.Ledger) (*Storage, error) {
+	s := &Storage{provider: provider, cluster: cluster, ledger: blocks.Directory{Ledger: ledger}}
+	if !strings.HasPrefix(s.marker(), cluster+"/") {
+		return nil, fmt.Errorf("cluster %s had not finished restoring its files: restore its backup again", cluster)
+	}
+
+	return s, nil
+}
+
 // marker is empty until the cluster stores its first file.
 func (s *Storage) marker() string {
 	_, value, _ := s.ledger.Ledger.Get(markerKey)

@@ -42,6 +42,8 @@ type Config struct {
 	Lattices *versions.Lattices
 	Stores   *ledgerdb.Stores
 	Invalid  func(field, reason string) error // makes a *silo.ConfigError
+	// Amend may apply further entries to the backup's ledger, before the cluster with that id begins with it.
+	Amend func(ledger *commit.Ledger, cluster string) error
 }
 
 // Restore reads the backup in a data directory, if there is one.
@@ -151,7 +153,7 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	if written, _, _ := ledger.Get(history.Key); written == version {
 		return nil, errors.New("its ledger does not take the record of the restore")
 	}
-	return ledger, nil
+	return ledger, s.Amend(ledger, cluster)
 }
 
 // SeedViews is the membership that the new cluster begins with: nobody, and a number. The old cluster may have gone on after

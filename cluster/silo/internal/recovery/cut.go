@@ -1,0 +1,131 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The survivors' logs of several ledgers end at different moments. So one ledger may have its part of a transaction that another
+// knows nothing of. Such a ledger is ahead, and goes back to the entry before that part. This may put a third ledger ahead, so it
+// is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing Surveys 2002).
+
+// cut takes ledgers back until none is ahead.
+func (r *recovery) cut(ctx context.Context) error {
+	for {
+		tallies := r.tallies()
+		number, found := firstAhead(tallies)
+		if !found {
+			return nil
+		}
+
+		possible, err := r.takeBack(ctx, number, tallies)
+		if err != nil {
+			return err
+		}
+		if !possible {
+			return r.giveUpCut(ctx, number)
+		}
+	}
+}
+
+// tallies returns those of all ledgers that are not missing, by number.
+func (r *recovery) tallies() map[int]commit.Tallies {
+	all := map[int]commit.Tallies{}
+	for number, ledger := range r.ledgers {
+		if !r.isMissing(number) {
+			all[number] = ledger.Tallies()
+		}
+	}
+
+	return all
+}
+
+// takeBack replays a ledger up to its last state that is not ahead of the others. It reports false if the log has none.
+func (r *recovery) takeBack(ctx context.Context, number int, others map[int]commit.Tallies) (possible bool, _ error) {
+	end := r.ledgers[number].Pos()
+
+	var last uint64
+	err := r.replay(ctx, number, 0, func(l *commit.Ledger) bool {
+		if isAhead(number, l.Tallies(), others) {
+			return true
+		}
+
+		last = l.Pos()
+		possible = true
+
+		return false
+	})
+	if err != nil || !possible {
+		return false, err
+	}
+
+	r.Log.Warn("recovery: a ledger goes back, because another lacks its part of a transaction", "ledger", number, "from", end, "to", last)
+
+	return true, r.replay(ctx, number, last, func(l *commit.Ledger) bool { return l.Pos() >= last })
+}
+
+// giveUpCut handles a ledger that cannot go back far enough. If the plan accepts that, all ledgers keep all their entries.
+func (r *recovery) giveUpCut(ctx context.Context, ahead int) error {
+	err := r.inconsistent(fmt.Sprintf("ledger %d has parts of transactions that another ledger lacks, and no snapshot from before them", ahead))
+	if err != nil {
+		return err
+	}
+
+	for number := range r.tallies() {
+		if err := r.replay(ctx, number, math.MaxUint64, nil); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// firstAhead returns the lowest number of a ledger that is ahead.
+func firstAhead(tallies map[int]commit.Tallies) (number int, found bool) {
+	for _, number := range slices.Sorted(maps.Keys(tallies)) {
+		if isAhead(number, tallies[number], tallies) {
+			return number, true
+		}
+	}
+
+	return 0, false
+}
+
+// isAhead reports whether the ledger with the tallies own has its part of a transaction that one of the others lacks.
+func isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
+	for _, ours := range own.All {
+		other, exists := others[ours.Other]
+		if !exists {
+			continue
+		}
+
+		var theirs commit.Tally
+		if i := slices.IndexFunc(other.All, func(t commit.Tally) bool { return t.Other == number }); i >= 0 {
+			theirs = other.All[i]
+		}
+
+		if ours.Committed > kept(ours, theirs) || kept(theirs, ours) > theirs.Committed {
+			return true
+		}
+	}
+
+	return false
+}
+
+// kept counts the transactions of a coordinating ledger that take effect at a participant: those that it has finished, and those
+// that it has prepared and finds committed. In a consistent cut, that is exactly what the coordinating ledger has committed.
+func kept(coordinator, participant commit.Tally) uint64 {
+	count := participant.Finished
+	for _, sum := range coordinator.Decided {
+		if slices.Contains(participant.Prepared, sum) {
+			count++
+		}
+	}
+
+	return count
+}
