@@ -46,8 +46,9 @@
 //
 // If a call is cancelled or its own timeout passes before it is answered, it fails with grains.ErrUnknown, and the attempt cannot
 // commit, even in a read-only transaction. After three such attempts in a row, the transaction ends with the error of its atomic
-// block, or with ErrUnfinishedCall if that is nil. An error that has nothing to do with the call ends it at once. Only a local
-// call without location transparency returns its method's result instead.
+// block, or with ErrUnfinishedCall if that is nil. An error that has nothing to do with the call ends it at once. Without
+// location transparency there are two exceptions: a local call returns its method's result instead, and timeouts are retried until
+// the transaction's deadline.
 //
 // A transaction that begins in a //grain:readonly method is a [ReadAtomic]. If a read-only method is called inside a
 // writing transaction, or calls grains outside of any, only its own states are protected.

@@ -398,7 +398,7 @@ func (j *routedCall) fail(cause error, detail string) error {
 func (j *routedCall) lost(cause error, detail string) tryResult {
 	err := j.fail(cause, detail)
 	if j.c.In != nil {
-		j.c.In.Doom(err)
+		j.c.In.Doom(calling.AbortCause(err, j.inv.Method().Info().Of))
 	} else if j.c.Effects != nil && cause != wire.ErrNotExecuted && !j.inv.Traits().ReadOnly {
 		j.c.Effects.RecordEffects(wire.Changed)
 	}
@@ -477,8 +477,10 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 		if len(reply.Doomed) > 0 {
 			j.c.In.Doom(fmt.Errorf("silo %s: %w", addr, wire.DecodeError(reply.Doomed, nil)))
 		}
-		if err := j.c.In.DoomIfAbandoned(ctx, j.to, j.inv.Method().Info().Name); err != nil {
-			return tryResult{done: true, why: err}
+		if method := j.inv.Method().Info(); method.Of != nil && method.Of.Transparent {
+			if err := j.c.In.DoomIfAbandoned(ctx, j.to, method.Name); err != nil {
+				return tryResult{done: true, why: err}
+			}
 		}
 	}
 	if reply.Effects != 0 && j.c.Effects != nil {

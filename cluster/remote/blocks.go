@@ -69,7 +69,7 @@ func (a *attempt) ask(ctx context.Context, service session.Service, class sessio
 	err := a.pending.Run(ctx, func(ctx context.Context) (err error) {
 		reply, err = a.siloSession.ask(ctx, service, class, r)
 		if err != nil && !errors.Is(err, wire.ErrNotExecuted) {
-			cause := error(&wire.CallError{To: r.To, Method: r.Method.Name, Cause: err, Ended: ctx.Err()})
+			cause := calling.AbortCause(&wire.CallError{To: r.To, Method: r.Method.Name, Cause: err, Ended: ctx.Err()}, r.Method.Of)
 			a.abortCause.CompareAndSwap(nil, &cause) // The first loss may be why the other calls are cancelled.
 		}
 		return err

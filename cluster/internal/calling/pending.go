@@ -110,6 +110,19 @@ func (c *Cancellations) FinalError(failure, lost error) error {
 	return failure
 }
 
+// AbortCause returns what dooms the attempt of a lost call to an interface, which may be nil. A timeout counts for
+// [Cancellations] only with location transparency. Other programs rely on further attempts, for example during a failover.
+func AbortCause(lost error, of *wire.Interface) error {
+	call, ok := lost.(*wire.CallError)
+	if !ok || call.Ended != context.DeadlineExceeded || of != nil && of.Transparent {
+		return lost
+	}
+
+	cause := *call
+	cause.Ended = nil
+	return &cause
+}
+
 func isTransient(failure error) bool {
 	transient := []error{context.Canceled, context.DeadlineExceeded, wire.ErrUnknown, wire.ErrAborted, wire.ErrFenced}
 	return slices.ContainsFunc(transient, func(target error) bool { return errors.Is(wire.Undone(failure), target) })

@@ -104,8 +104,8 @@ func TestAnOperationThatEndsWithItsContextMatchesTheContextsError(t *testing.T) 
 	})
 }
 
-// With location transparency this holds for local calls too, which the search over programs checks.
-func TestATransactionThatAbandonsARemoteCallEndsAfterThreeAttempts(t *testing.T) {
+// With location transparency this holds for local calls and for timeouts too, which the search over programs checks.
+func TestATransactionThatCancelsARemoteCallEndsAfterThreeAttempts(t *testing.T) {
 	onCluster(t, func(t *testing.T, f *fixture) {
 		device, err := f.cluster.Device("ada").Online(t.Context())
 		require.NoError(t, err)
@@ -122,11 +122,35 @@ func TestATransactionThatAbandonsARemoteCallEndsAfterThreeAttempts(t *testing.T)
 
 		for _, caller := range []grains.Caller{f.cluster.Silo(1), f.cluster, device} {
 			for name, method := range methods {
-				for how, limit := range impatiences {
-					t.Logf("the method %s, and the caller (%T) leaves by a %s", name, caller, how)
-					f.checkAbandonedCall(caller, limit, method)
-				}
+				t.Logf("the method %s, and the caller is a %T", name, caller)
+				f.checkAbandonedCall(caller, impatiences["cancellation"], method)
 			}
+		}
+	})
+}
+
+func TestWithoutLocationTransparencyATransactionOutlastsTheTimeoutsOfItsCalls(t *testing.T) {
+	onCluster(t, func(t *testing.T, f *fixture) {
+		device, err := f.cluster.Device("ada").Online(t.Context())
+		require.NoError(t, err)
+
+		for _, caller := range []grains.Caller{f.cluster.Silo(1), f.cluster, device} {
+			key := f.keyOn(0)
+			recovered := time.Now().Add(time.Second)
+			slowAtFirst := f.action(func(ctx context.Context, self *account) error {
+				if time.Now().Before(recovered) {
+					time.Sleep(110 * time.Millisecond)
+				}
+				return self.Deposit(ctx, 1)
+			})
+
+			require.NoError(t, txn.Atomic(f.timeout(time.Minute), caller, func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+				defer cancel()
+
+				return GetAccount(caller, key).Run(ctx, slowAtFirst)
+			}))
+			require.Equal(t, 1, f.balance(key))
 		}
 	})
 }
