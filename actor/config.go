@@ -121,8 +121,8 @@ type Config struct {
 
 	// Timeout is the deadline of requests whose context has none. Default 30 s.
 	Timeout time.Duration
-	// DialTimeout bounds the wait for an address that does not even refuse.
-	// Default 1 s.
+	// DialTimeout bounds how long a request waits for a connection. The attempt to connect goes on: TCP gets twice this
+	// time, and the handshake two to eight times. Default 1 s.
 	DialTimeout time.Duration
 
 	// Logger receives handlers' panics and dropped garbage. Default

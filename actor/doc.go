@@ -76,8 +76,8 @@
 // Packages cluster and cluster/silo start nodes, and package cluster/link sends most requests.
 //
 //  1. [Node.RequestPeer] puts a call into the table of unanswered calls, and gives its envelope to the transport (request.go).
-//  2. The transport queues the envelope on a link (tcp.go, link.go). The link's goroutine dials, shakes hands (handshake.go,
-//     statement.go) and writes (stream.go, or bulk.go).
+//  2. The transport queues the envelope on a link (tcp.go, link.go). The link's goroutine dials (connect.go), shakes hands
+//     (handshake.go, statement.go) and writes (stream.go, or bulk.go).
 //  3. At the other node, the connection's reader decodes the envelope (incoming.go). Node.receive checks it (serve.go), and
 //     admits it within the limits (work.go).
 //  4. A worker runs the handler (worker_pool.go, served.go), and sends the reply over a link of its own node.

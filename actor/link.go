@@ -149,7 +149,7 @@ func (l *link) rouse() {
 func (l *link) run() {
 	defer l.tcp.node.forget(l.addr)
 	for {
-		conn, who, err := l.tcp.open(l.addr, l.channel)
+		conn, who, err := l.connect()
 		l.mu.Lock()
 		switch {
 		case err != nil:
@@ -362,7 +362,8 @@ func (l *link) flush(ctx context.Context) {
 		l.mu.Lock()
 		// The other end reads in order, so the pong of the newest ping confirms all before that ping. The numbers may wrap
 		// around.
-		done := l.bytes == 0 && int32(l.ponged-l.pings) >= 0 || !l.running
+		confirmed := l.bytes == 0 && int32(l.ponged-l.pings) >= 0
+		done := confirmed || !l.running || l.conn == nil && len(l.waiting) == 0
 		changed := l.changed
 		l.mu.Unlock()
 		if done {

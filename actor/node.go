@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
+
+	"github.com/martinelli-go/martinelli/actor/dial"
 )
 
 // A Node, its start and its stop, and what it knows of each other address (peer). request.go has the caller's side, and
@@ -46,6 +48,7 @@ type Node struct {
 	holding sync.Mutex // guards peer.held, and the removal of peers
 
 	guard           *Guard
+	dialer          dial.Dialer
 	store           string // of Config.Identity
 	work            work
 	workerPool      workerPool

@@ -118,35 +118,6 @@ func (t *tcp) admit(raw net.Conn, order uint64) {
 	t.serve(conn, Channel(ch), who, order)
 }
 
-// open dials and shakes hands. A kernel also accepts connections for a process
-// that is stopped or dying: an answer is waited for no longer than a dial.
-//
-// The silo there may want to be reached at another address: then that is tried,
-// once.
-func (t *tcp) open(addr string, ch Channel) (*watched, identity, error) {
-	until := time.Now().Add(t.node.cfg.DialTimeout)
-	secure, who, err := t.dial(addr, ch, until)
-	if elsewhere := (*moved)(nil); errors.As(err, &elsewhere) && elsewhere.to != addr {
-		secure, who, err = t.dial(elsewhere.to, ch, until)
-	}
-	if err != nil {
-		return nil, identity{}, err
-	}
-	return &watched{Conn: secure, over: make(chan struct{})}, who, nil
-}
-
-func (t *tcp) dial(addr string, ch Channel, until time.Time) (net.Conn, identity, error) {
-	conn, err := net.DialTimeout("tcp", addr, time.Until(until))
-	if err != nil {
-		return nil, identity{}, err
-	}
-	secure, who, err := t.node.guard.dial(conn, byte(ch), destination{addr: addr, older: t.node.showedOlder(addr)}, until)
-	if err != nil {
-		_ = conn.Close()
-	}
-	return secure, who, err
-}
-
 // send implements transport. It first tries the link that the peer has used last, which saves a lookup. A link that has
 // ended says errLinkOver, and then a new one is made.
 func (t *tcp) send(o outgoing) error {

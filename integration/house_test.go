@@ -107,6 +107,7 @@ var house = []struct {
 	{path: "cluster/machine/replay"}, // for tests
 	{path: "actor/certtest"},         // for tests
 	{path: "actor/porttest"},         // for tests
+	{path: "actor/dial"},
 	{path: "actor"},
 	{path: "cluster/overlay/host"},
 	{path: "cluster/live", not: []string{"actor", "grains/wire"}},

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -63,12 +64,46 @@ func (s *stream) find(peer string, timeout time.Duration) (net.Conn, error) {
 	return nil, failed
 }
 
-// connect begins a connection to a store at an address.
+// dialTCP looks addr up and connects, within timeout. A slow lookup goes on, and raft's next attempt uses its answer.
+func (s *stream) dialTCP(addr string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.life, timeout)
+	defer cancel()
+
+	target, err := s.dialer.Lookup(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+
+	return target.Connect(ctx, timeout)
+}
+
+// connect begins a connection to a store at an address. A peer that accepts connections but answers late gets more time with
+// each attempt.
 func (s *stream) connect(addr, store string, timeout time.Duration) (net.Conn, error) {
 	raw, err := s.dial(addr, timeout)
 	if err != nil {
 		return nil, err
 	}
+
+	if s.dialer == nil {
+		return s.handshake(raw, addr, store, timeout)
+	}
+
+	timeout = s.dialer.HandshakeTimeout(addr, timeout)
+	began := time.Now()
+
+	c, err := s.handshake(raw, addr, store, timeout)
+	if err == nil {
+		s.dialer.HandshakeSucceeded(addr)
+	} else if time.Since(began) >= timeout {
+		s.dialer.HandshakeTimedOut(addr)
+	}
+
+	return c, err
+}
+
+// handshake passes a new connection through the guard and the greeting. It closes raw on errors.
+func (s *stream) handshake(raw net.Conn, addr, store string, timeout time.Duration) (net.Conn, error) {
 	c := s.track(raw)
 	if s.guard != nil {
 		late := time.AfterFunc(timeout, func() { _ = raw.Close() }) // Guard.Dial takes no timeout

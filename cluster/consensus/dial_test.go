@@ -2,6 +2,9 @@ package consensus
 
 import (
 	"context"
+	"io"
+	"net"
+	"net/netip"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -9,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/martinelli-go/martinelli/actor/dial"
 )
 
 // onlyPeer has raft's own transport dial one address.
@@ -45,4 +50,44 @@ func TestAMemberThatMovedDoesNotAnswerForTheNextAtItsAddress(t *testing.T) {
 		_, err := g.beat(raft.ServerID(next.ID), raft.ServerAddress(next.Addr), g.raft.CurrentTerm())
 		require.Error(t, err)
 	})
+}
+
+// slowResolver answers 127.0.0.1 after a delay.
+type slowResolver time.Duration
+
+func (r slowResolver) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+	time.Sleep(time.Duration(r))
+	return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
+}
+
+// The lookup and the peer's answer each take longer than raft allows for a whole attempt.
+func TestASlowLookupAndASlowPeerOnlyDelayAConnection(t *testing.T) {
+	t.Parallel()
+	const timeout = 100 * time.Millisecond
+
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			time.AfterFunc(5*timeout/2, func() {
+				defer conn.Close()
+				_, _ = conn.Write([]byte{welcome})
+				_, _ = io.Copy(io.Discard, conn)
+			})
+		}
+	}()
+
+	s := &stream{life: t.Context(), roster: new(roster), dialer: &dial.Dialer{Resolver: slowResolver(5 * timeout)}}
+	s.dial = s.dialTCP
+	defer s.drop()
+
+	_, port, err := net.SplitHostPort(l.Addr().String())
+	require.NoError(t, err)
+
+	require.Eventually(t, func() bool {
+		_, err := s.connect("peer.test:"+port, "", timeout)
+		return err == nil
+	}, patienceOfTests, time.Millisecond)
 }

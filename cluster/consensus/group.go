@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/martinelli-go/martinelli/actor/dial"
 	"github.com/martinelli-go/martinelli/cluster/disk"
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
@@ -69,6 +70,8 @@ type Config struct {
 	// Guard, if set, begins every connection, before anything of this package:
 	// with TLS, say. Without it whoever knows the cluster's id is believed.
 	Guard Guard
+	// Dialer opens the TCP connections. Groups that share one share the addresses that it knows. Default: a new one.
+	Dialer *dial.Dialer
 	// Locate, if set, says where a store was reached last, or "": it may have moved since the log heard of it.
 	Locate func(store string) string
 

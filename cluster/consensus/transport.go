@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/martinelli-go/martinelli/actor/dial"
 	"github.com/martinelli-go/martinelli/cluster/internal/idle"
 	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 )
@@ -95,8 +97,9 @@ func newTransport(cfg Config, roster *roster, log *slog.Logger, bridge hclog.Log
 		}
 	} else {
 		s.listener = cfg.Listener
+		s.dialer = cmp.Or(cfg.Dialer, new(dial.Dialer))
 		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
-			c, err := (&net.Dialer{Timeout: timeout}).DialContext(s.life, "tcp", addr)
+			c, err := s.dialTCP(addr, timeout)
 			if err != nil {
 				return nil, err
 			}
@@ -289,6 +292,7 @@ type stream struct {
 	locate   func(store string) string
 	listener net.Listener
 	dial     func(addr string, timeout time.Duration) (net.Conn, error)
+	dialer   *dial.Dialer // nil in memory
 
 	life context.Context // of dials: raft cannot shut down while one lasts
 	end  context.CancelFunc

@@ -248,6 +248,7 @@ func (s *run) openLogs(ctx context.Context, config consensus.Config, cluster str
 	}
 	var port *consensus.Port
 	config.Guard = s.self.Node.Guard()
+	config.Dialer = s.self.Node.Dialer()
 	config.Locate = func(store string) string {
 		at, err := address.OfLog(s.self.Store.Where(store))
 		if err != nil {

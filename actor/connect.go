@@ -1,0 +1,156 @@
+package actor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/dial"
+)
+
+// How a link gets its connection. An attempt may take many seconds, because a name server is slow or the peer is busy.
+// Requests do not wait that long: they fail after Config.DialTimeout, so a dead peer is noticed quickly. The attempt goes
+// on, and a retry finds the connection open. Replies wait for the whole attempt. Dropping one would close the peer's
+// connection too, and both ends would have to start again.
+
+// Dialer returns the dialer of this node's TCP connections. Other connections of the process may share what it knows.
+func (n *Node) Dialer() *dial.Dialer { return &n.dialer }
+
+// Resolve waits until the names in addrs have been looked up, or ctx ends. It returns quickly for names that were resolved
+// before. Call it before requests that are not retried, so that a slow name server does not use up their time.
+func (n *Node) Resolve(ctx context.Context, addrs ...string) {
+	if n.cfg.Network != nil {
+		return
+	}
+
+	var lookups sync.WaitGroup
+	for _, addr := range addrs {
+		lookups.Go(func() { _, _ = n.dialer.Lookup(ctx, addr) }) // the request reports the error
+	}
+	lookups.Wait()
+}
+
+// The steps of an attempt, as the error of a request that has waited for one describes them.
+const (
+	stepLookup    = "the name server has not answered"
+	stepConnect   = "it does not accept connections"
+	stepHandshake = "it accepts connections but does not answer; if this is the second port of a silo, use the one before it"
+)
+
+// attempt opens one connection.
+type attempt struct {
+	node    *Node
+	channel Channel
+	step    atomic.Value // one of the step constants
+
+	// The result, which is set when run returns.
+	conn net.Conn
+	who  identity
+	err  error
+}
+
+// connect makes one attempt, on the link's goroutine. Meanwhile it refuses the waiting requests every DialTimeout.
+func (l *link) connect() (*watched, identity, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+
+	a := &attempt{node: l.tcp.node, channel: l.channel}
+	a.step.Store(stepLookup)
+
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		a.run(ctx, l.addr)
+	}()
+
+	timeout := l.tcp.node.cfg.DialTimeout
+	overdue := time.NewTicker(timeout)
+	defer overdue.Stop()
+
+	for {
+		select {
+		case <-overdue.C:
+			l.refuseAllButReplies(fmt.Errorf("no connection to %s within %v: %s: %w", l.addr, timeout, a.step.Load(), os.ErrDeadlineExceeded))
+			continue
+		case <-l.tcp.accepting: // this node has stopped
+			cancel()
+			<-done
+		case <-done:
+		}
+
+		if a.err != nil {
+			return nil, identity{}, a.err
+		}
+		return &watched{Conn: a.conn, over: make(chan struct{})}, a.who, nil
+	}
+}
+
+// refuseAllButReplies fails the requests that wait, and drops the notifications.
+func (l *link) refuseAllButReplies(why error) {
+	var refused []outgoing
+
+	l.mu.Lock()
+	for _, o := range l.takeWaiting() {
+		if o.env.Kind != Kind_KIND_REPLY {
+			refused = append(refused, o)
+			continue
+		}
+		l.waiting = append(l.waiting, o)
+		l.bytes += o.queued()
+	}
+	l.mu.Unlock()
+
+	l.refuse(refused, why)
+}
+
+// run connects to addr. The silo there may want to be reached at another address: then that is tried, once.
+func (a *attempt) run(ctx context.Context, addr string) {
+	a.conn, a.who, a.err = a.open(ctx, addr)
+
+	if elsewhere, ok := errors.AsType[*moved](a.err); ok && elsewhere.to != addr {
+		a.conn, a.who, a.err = a.open(ctx, elsewhere.to)
+	}
+}
+
+// open looks addr up, connects, and makes the handshake.
+func (a *attempt) open(ctx context.Context, addr string) (net.Conn, identity, error) {
+	n := a.node
+
+	a.step.Store(stepLookup)
+	target, err := n.dialer.Lookup(ctx, addr)
+	if err != nil {
+		return nil, identity{}, err
+	}
+
+	// This timeout does not grow. The kernel repeats its request less and less often, and would find a repaired route late.
+	timeout := 2 * n.cfg.DialTimeout
+
+	a.step.Store(stepConnect)
+	raw, err := target.Connect(ctx, timeout)
+	if err != nil {
+		return nil, identity{}, err
+	}
+
+	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	defer stop()
+
+	a.step.Store(stepHandshake)
+	until := time.Now().Add(n.dialer.HandshakeTimeout(addr, timeout))
+	conn, who, err := n.guard.dial(raw, byte(a.channel), destination{addr: addr, older: n.showedOlder(addr)}, until)
+	if err == nil {
+		n.dialer.HandshakeSucceeded(addr)
+		return conn, who, nil
+	}
+
+	_ = raw.Close()
+	if !time.Now().Before(until) {
+		n.dialer.HandshakeTimedOut(addr)
+	}
+
+	return nil, identity{}, err
+}
