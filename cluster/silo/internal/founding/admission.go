@@ -139,6 +139,9 @@ const readmitEvery, readmitMoved = 2 * time.Second, 100 * time.Millisecond
 
 // readmitTo sends the application for one log to the seeds and the log's members, until one of them answers.
 func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus.Group) {
+	// The deadline begins after the lookup, which a slow name server would use up each time.
+	addrs, _, _ := s.Joiner.resolveJoin(ctx) // after an error, the addresses that the log knows may suffice
+
 	ctx, cancel := context.WithTimeout(ctx, readmitEvery)
 	defer cancel()
 	own, err := address.OfLog(s.Self.Addr)
@@ -157,7 +160,6 @@ func (s *Admission) readmitTo(ctx context.Context, number byte, group *consensus
 	if err != nil {
 		return
 	}
-	addrs, _ := s.Joiner.resolveJoin(ctx) // after an error, the addresses that the log knows may suffice
 	members, _ := group.Members()
 	for _, m := range members.List {
 		if addr, err := address.OfSilo(m.Addr); err == nil {

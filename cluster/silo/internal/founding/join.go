@@ -151,30 +151,31 @@ func (s *Joiner) asker(giveUp context.CancelCauseFunc) func(ctx context.Context,
 // silent are the silos of a list that have not answered yet.
 type silent struct {
 	mu    sync.Mutex
-	addrs map[string]struct{}
+	addrs map[string]error // of the last request
 }
 
-func (s *silent) note(addr string, answers bool) {
+func (s *silent) note(addr string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if answers {
+	if err == nil {
 		delete(s.addrs, addr)
 		return
 	}
 	if s.addrs == nil {
-		s.addrs = map[string]struct{}{}
+		s.addrs = map[string]error{}
 	}
-	s.addrs[addr] = struct{}{}
+	s.addrs[addr] = err
 }
 
-// attrs names the silos that have yet to be started, for the log. It is empty if all answer.
+// attrs names the silos that have yet to be started, for the log, and why the first has not answered. It is empty if all answer.
 func (s *silent) attrs() []any {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.addrs) == 0 {
 		return nil
 	}
-	return []any{slog.String("start", strings.Join(slices.Sorted(maps.Keys(s.addrs)), ","))}
+	addrs := slices.Sorted(maps.Keys(s.addrs))
+	return []any{slog.String("start", strings.Join(addrs, ",")), slog.Any("cause", s.addrs[addrs[0]])}
 }
 
 // SayWaiting tells monitors what the start waits for, until stop is called. It also logs that if the wait is long.
@@ -195,7 +196,7 @@ func (s *Joiner) agree(ctx context.Context, list []string, giveUp context.Cancel
 	request := s.asker(giveUp)
 	return consensus.Found(ctx, s.Self.Store, s.Self.Addr, list, func(ctx context.Context, addr string) (consensus.Answer, error) {
 		b, err := request(ctx, addr, link.ServiceFounding, nil)
-		s.silent.note(addr, err == nil)
+		s.silent.note(addr, err)
 		if err != nil {
 			return consensus.Answer{}, err
 		}
@@ -256,7 +257,7 @@ const resolvePause = 500 * time.Millisecond
 
 // expected returns what Join yields, with an error unless that is Config.Expect addresses including this silo's.
 func (s *Joiner) expected(ctx context.Context) ([]string, error) {
-	seeds, err := s.resolveJoin(ctx)
+	seeds, ignored, err := s.resolveJoin(ctx)
 	switch {
 	case err != nil:
 	case len(seeds) != s.Expect:
@@ -264,13 +265,22 @@ func (s *Joiner) expected(ctx context.Context) ([]string, error) {
 	case !slices.Contains(seeds, s.Self.Addr):
 		err = fmt.Errorf("it lacks this silo's own address %s (Config.Advertise): %.500v", s.Self.Addr, seeds)
 	}
-	return seeds, err
+	return seeds, s.withIgnored(err, ignored)
 }
 
-// resolveJoin returns the addresses that Join has now.
-func (s *Joiner) resolveJoin(ctx context.Context) ([]string, error) {
-	seeds, err := s.Source.Seeds(ctx)
-	return address.Family(s.Self.Addr, s.Spell(seeds)), err
+// resolveJoin returns the addresses that Join has now. Those of the other IP version are ignored.
+func (s *Joiner) resolveJoin(ctx context.Context) (seeds, ignored []string, err error) {
+	all, err := s.Source.Seeds(ctx)
+	all = s.Spell(all)
+
+	seeds = address.Family(s.Self.Addr, all)
+	for _, addr := range all {
+		if !slices.Contains(seeds, addr) {
+			ignored = append(ignored, addr)
+		}
+	}
+
+	return seeds, ignored, err
 }
 
 // others returns addresses without this silo's.
@@ -303,8 +313,9 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 		}
 		return consensus.DecodeAdmission(b)
 	}
+	explain := s.explainWait()
 	for {
-		seeds, err := s.resolveJoin(ctx)
+		seeds, ignored, err := s.resolveJoin(ctx)
 		if seeds = s.others(seeds); err == nil && len(seeds) == 0 {
 			err = fmt.Errorf("%s yields no silo but this one", s.Source)
 		}
@@ -330,9 +341,11 @@ func (s *Joiner) join(ctx context.Context, giveUp context.CancelCauseFunc, store
 				return cluster, err
 			}
 		}
+		err = s.withIgnored(err, ignored)
 		if !backoff.Sleep(ctx, joinPause) {
 			return "", fmt.Errorf("%w (%w)", err, context.Cause(ctx))
 		}
+		explain(err)
 	}
 }
 

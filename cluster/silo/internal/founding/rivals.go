@@ -62,14 +62,17 @@ func (s *Joiner) RestoreAlone(ctx context.Context) error {
 // rival looks for a silo of Config.Join that restores a backup, or belongs to neither this cluster nor from, the one that
 // was backed up.
 func (s *Joiner) rival(ctx context.Context, from string) *Rival {
-	ctx, cancel := context.WithTimeout(ctx, 2*identity.AskTimeout)
-	defer cancel()
-	addrs, _ := s.resolveJoin(ctx) // a name may not resolve before the first silo serves
+	addrs, _, _ := s.resolveJoin(ctx) // a name may not resolve before the first silo serves
 	members := cmp.Or(s.Self.Views.Current(), &view.Table{})
 	addrs = slices.DeleteFunc(s.others(addrs), func(addr string) bool {
 		m, member := members.At(addr)
 		return member && m.Alive()
 	})
+	s.Self.Node.Resolve(ctx, addrs...) // each silo is asked only once
+
+	ctx, cancel := context.WithTimeout(ctx, 2*identity.AskTimeout)
+	defer cancel()
+
 	other, _ := errors.AsType[*Rival](lifetime.AtOnce(addrs, func(addr string) error {
 		var a foundingAnswer
 		b, err := s.Self.Node.RequestPeer(ctx, actor.Peer{Addr: addr, Silo: true}, link.ServiceFounding, nil)

@@ -110,9 +110,12 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 // to the address of its last incarnation, from where it may have been copied a moment ago. They also say whether the schemas
 // have changed meanwhile.
 func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
+	addrs := slices.DeleteFunc(append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr), func(addr string) bool { return addr == "" || addr == s.Self.Addr })
+	s.Self.Node.Resolve(ctx, addrs...) // each silo is asked only once
+
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
 	defer cancel()
-	addrs := slices.DeleteFunc(append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr), func(addr string) bool { return addr == "" || addr == s.Self.Addr })
+
 	var asks sync.WaitGroup
 	for _, addr := range addrs {
 		asks.Go(func() { _, _ = s.askSeed(ctx, addr) }) // a silo that knows better refuses, and then there is an OldCopy
