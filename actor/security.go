@@ -3,6 +3,7 @@ package actor
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,7 +22,7 @@ import (
 // whoever replaces them (certificate and key one right after the other) changes
 // what later connections use, without a restart. Files that cannot be read then
 // are logged, and those before them stay in use. Connections that are open stay
-// open, as they would with certificates that expire.
+// open, also when their certificates expire. A silo raises a health warning before that.
 type TLS struct {
 	// Cert and Key are this node's certificate, with those between it and the
 	// CA, and its private key, in PEM.
@@ -83,6 +84,10 @@ type keys struct {
 	read [3]stamp // of the files, when they were last tried
 	cert *tls.Certificate
 	pool *x509.CertPool
+
+	reloadErr   error               // of the last reload
+	chain       []*x509.Certificate // cert, and the intermediate certificates that it needs
+	authorities []*x509.Certificate // those of pool that are in use: see Certificates.CA
 }
 
 // stamp tells that a file has changed.
@@ -122,16 +127,70 @@ func (k *keys) load() error {
 	if err != nil {
 		return fmt.Errorf("certificate %s with key %s: %w", k.files.Cert, k.files.Key, err)
 	}
-	pem, err := os.ReadFile(k.files.CA)
+
+	var chain []*x509.Certificate
+	for _, der := range cert.Certificate {
+		parsed, err := x509.ParseCertificate(der)
+		if err != nil {
+			return fmt.Errorf("certificate %s: %w", k.files.Cert, err)
+		}
+		chain = append(chain, parsed)
+	}
+
+	trusted, err := readAuthorities(k.files.CA)
 	if err != nil {
-		return fmt.Errorf("CA: %w", err)
+		return err
 	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return fmt.Errorf("CA %s holds no certificate in PEM", k.files.CA)
+
+	k.cert = &cert
+	k.pool = x509.NewCertPool()
+	for _, ca := range trusted {
+		k.pool.AddCert(ca)
 	}
-	k.cert, k.pool = &cert, pool
+
+	needed, issuers := splitChain(chain, trusted)
+	k.chain = needed
+	k.authorities = nil
+	k.useAuthority(issuers)
+
 	return nil
+}
+
+// readAuthorities returns the certificates of a PEM file. It skips what x509.CertPool.AppendCertsFromPEM skips.
+func readAuthorities(path string) ([]*x509.Certificate, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("CA: %w", err)
+	}
+
+	var all []*x509.Certificate
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type != "CERTIFICATE" || len(block.Headers) > 0 {
+			continue
+		}
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, ca)
+		}
+	}
+
+	if len(all) == 0 {
+		return nil, fmt.Errorf("CA %s holds no certificate in PEM", path)
+	}
+	return all, nil
+}
+
+// reload reads the files again if they have changed. k.mu is held.
+func (k *keys) reload() {
+	now := k.stamps()
+	if now == k.read {
+		return
+	}
+
+	k.read = now
+	k.reloadErr = k.load()
+	if k.reloadErr != nil {
+		k.logger.Error("the files of TLS have changed and cannot be used: the certificates read before stay in use", slog.Any("error", k.reloadErr))
+	}
 }
 
 // config is for one connection, at either end of it. The verification is ours,
@@ -139,25 +198,21 @@ func (k *keys) load() error {
 // that it is.
 func (k *keys) config() *tls.Config {
 	k.mu.Lock()
-	if now := k.stamps(); now != k.read {
-		if err := k.load(); err != nil {
-			k.logger.Error("the files of TLS have changed and cannot be used: the certificates read before stay in use", slog.Any("error", err))
-		}
-		k.read = now
-	}
+	k.reload()
 	cert, pool := k.cert, k.pool
 	k.mu.Unlock()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*cert}, SessionTicketsDisabled: true,
 		DynamicRecordSizingDisabled: true,                                               // no batch is read before its end
 		ClientAuth:                  tls.RequireAnyClientCert, InsecureSkipVerify: true, // VerifyConnection verifies
-		VerifyConnection: func(s tls.ConnectionState) error { return verify(s.PeerCertificates, pool) },
+		VerifyConnection: func(s tls.ConnectionState) error { return k.verify(s.PeerCertificates, pool) },
 	}
 }
 
 var errNoCertificate = errors.New("no certificate was shown")
 
-func verify(chain []*x509.Certificate, pool *x509.CertPool) error {
+// verify checks a peer's chain against pool, and records which CA it needs.
+func (k *keys) verify(chain []*x509.Certificate, pool *x509.CertPool) error {
 	if len(chain) == 0 {
 		return errNoCertificate
 	}
@@ -165,11 +220,26 @@ func verify(chain []*x509.Certificate, pool *x509.CertPool) error {
 	for _, c := range chain[1:] {
 		between.AddCert(c)
 	}
-	_, err := chain[0].Verify(x509.VerifyOptions{
+	paths, err := chain[0].Verify(x509.VerifyOptions{
 		Roots: pool, Intermediates: between,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}, // a node accepts and dials with one certificate
 	})
-	return err
+	if err != nil {
+		return err
+	}
+
+	var issuers []*x509.Certificate
+	for _, path := range paths {
+		issuers = append(issuers, path[len(path)-1])
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	if pool == k.pool { // the files have not changed meanwhile
+		k.useAuthority(issuers)
+	}
+	return nil
 }
 
 // isSilo says whether a certificate that was verified is a silo's.

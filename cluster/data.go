@@ -242,6 +242,7 @@ func (d *Data) silosUp(ctx context.Context, anew bool) ([]string, error) {
 	if !anew && len(silos) > 0 {
 		return silos, nil
 	}
+	nodeOf(d.operator).Resolve(ctx, d.operator.seeds...)
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	silos, err := d.operator.silosUp(ctx)

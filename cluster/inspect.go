@@ -37,6 +37,9 @@ type Report struct {
 	// LedgerLeader is the address of the silo that leads the ledger, empty if no silo says that it does.
 	LedgerLeader string `json:"ledger_leader"`
 	Slots        int    `json:"slots"` // how many there are
+	// If Leader or LedgerLeader is empty, these have the address of a silo that the others follow, but that did not answer.
+	UnreachedLeader       string `json:"unreached_leader,omitempty"`
+	UnreachedLedgerLeader string `json:"unreached_ledger_leader,omitempty"`
 	// Ledgers are those that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
 	Ledgers []LedgerReport `json:"ledgers,omitempty"`
 	// Region has the links from other regions, and is nil without any. Each link that does not work is one of the Warnings.
@@ -104,6 +107,9 @@ type SiloReport struct {
 	// CallRate is the calls a second that count as its load. It is 0 without silo.Config.BalanceEvery.
 	CallRate uint64 `json:"calls_per_second,omitempty"`
 
+	follows         view.SiloID // the leader of the membership log, as it knows
+	followsInLedger view.SiloID // the same for the ledger
+
 	ineligible        bool // it may not vote, because it has no disk
 	clockWrong        bool // its clock is off by more than the error of the measurement explains
 	restarting        bool // the process that answers is newer than the one in the membership
@@ -140,7 +146,7 @@ type Inspection struct {
 	Schema bool
 }
 
-// inspectTimeout bounds the wait for one silo.
+// inspectTimeout bounds the wait for one silo, after the lookup of its name.
 const inspectTimeout = 2 * time.Second
 
 // Inspect asks each silo of a cluster for its state, including those that are down. One silo that answers is enough,
@@ -228,8 +234,9 @@ func localAddrFacing(ctx context.Context, addrs []string) string {
 
 // inspection collects what silos say.
 type inspection struct {
-	node *actor.Node
-	what Inspection
+	node         *actor.Node
+	what         Inspection
+	certificates *actor.Certificates // of node; nil without TLS
 
 	mu      sync.Mutex
 	reports map[string]*link.Report // by address
@@ -245,6 +252,7 @@ func newInspection(node *actor.Node, what Inspection) *inspection {
 
 func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspection) (*Report, error) {
 	in := newInspection(node, what)
+	in.certificates = node.Certificates()
 	if err := in.collect(ctx, seeds); err != nil {
 		return nil, err
 	}
@@ -252,6 +260,13 @@ func inspect(ctx context.Context, node *actor.Node, seeds []string, what Inspect
 		return in.sampleFlow(ctx)
 	}
 	return in.report(), nil
+}
+
+// checkOwnCertificate warns if the certificate of the inspecting node expires soon. The silos report only their own.
+func (in *inspection) checkOwnCertificate(out *Report) {
+	if in.certificates != nil && in.certificates.Own.Due() {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("this client's certificate %v. Replace its files", in.certificates.Own))
+	}
 }
 
 // collect asks the seeds until one answers, then all silos that any of the answers names.
@@ -341,6 +356,8 @@ func (in *inspection) behind() (all []string) {
 }
 
 func (in *inspection) ask(ctx context.Context, addr string) error {
+	in.node.Resolve(ctx, addr) // a slow name server must not make the silo seem down
+
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	asked := time.Now()
@@ -410,6 +427,8 @@ func (in *inspection) report() *Report {
 		if r := in.reports[m.Addr]; r != nil && r.Silo == m.ID {
 			s.Version, s.View, s.Leads, s.Term, s.Applied = r.Version, r.View, r.Leads, r.Term, r.Applied
 			s.LeadsLedger, s.LedgerTerm = r.LeadsLedger, r.LedgerTerm
+			s.follows = r.Leader
+			s.followsInLedger = r.Ledger
 			s.restarting = r.Incarnation > m.Incarnation
 			clock, compared := off[m.Addr]
 			s.setFigures(r, clock, compared, in.heard[m.Addr])
@@ -430,6 +449,7 @@ func (in *inspection) report() *Report {
 	in.addSchema(out)
 	in.addRegion(out)
 	in.addTroubles(out)
+	in.checkOwnCertificate(out)
 	return out
 }
 
@@ -514,10 +534,13 @@ func (r *Report) judge() {
 			r.Problems = append(r.Problems, says)
 		}
 	}
+	r.findUnreachedLeaders()
 	if 2*up <= voters {
-		wrong("%d of %d voting silos answer. Nothing can be decided without a majority: start the others", up, voters)
+		r.Problems = append(r.Problems, r.describeMinority(up, voters))
 	}
 	switch {
+	case r.UnreachedLeader != "":
+		wrong("the other silos follow silo %s as the leader of the membership log, but it does not answer this machine", r.UnreachedLeader)
 	case leaders == 0:
 		wrong("the membership log has no leader: nothing is decided until it has one")
 	case leaders > 1:

@@ -57,7 +57,7 @@ func (in *inspection) ledgers(out *Report, of view.Ledgers) {
 		if told.Leads {
 			l.Leader = by
 		} else {
-			out.Problems = append(out.Problems, fmt.Sprintf("ledger %d has no leader: blocks that use it fail until a majority of its replicas is up", number))
+			out.Problems = append(out.Problems, out.describeLeaderless(l))
 		}
 		for _, m := range l.Replicas {
 			if told.Leads && m.Voter && !m.Current {

@@ -43,6 +43,8 @@ import (
 //     That ends when it has been a member for a minute, or is restarted. Or only some silos have a DataDir.
 //     Each silo compares its clock with up to six others every 15 seconds; of
 //     two silos, both report the difference. [Inspect] compares all clocks itself, and calls a wrong one a problem.
+//     The name certificate means that its certificate or a CA in use has expired or soon will, or that its TLS files have
+//     changed and cannot be used. Soon is within 30 days, or 90 for a CA, and within the last tenth of the lifetime.
 //   - network: One silo has had no answer from another for ten seconds, to requests or to Raft heartbeats. The name has
 //     both addresses. This is also a problem. Each silo pings two others per second, each at most every four seconds, and
 //     waits three seconds for the answer. So a broken link is named within 30 seconds in a cluster of up to 30 silos.

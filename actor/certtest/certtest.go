@@ -20,15 +20,23 @@ import (
 type Authority struct {
 	// File is the authority's own certificate, in PEM.
 	File string
+	// Validity is that of the certificates that it issues from now on.
+	Validity Validity
 
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
+// Validity is the period in which a certificate is valid. The zero value is from an hour before its issue to a day after.
+type Validity struct{ From, To time.Time }
+
 // New makes an authority that keeps its files in dir.
-func New(dir string) (*Authority, error) {
-	a := &Authority{File: filepath.Join(dir, "ca.pem"), dir: dir}
+func New(dir string) (*Authority, error) { return NewValid(dir, Validity{}) }
+
+// NewValid is New for an authority that is valid in the given period, as are the certificates that it issues.
+func NewValid(dir string, validity Validity) (*Authority, error) {
+	a := &Authority{File: filepath.Join(dir, "ca.pem"), Validity: validity, dir: dir}
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "tests"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
@@ -56,6 +64,9 @@ func (a *Authority) sign(template *x509.Certificate, file string, parent *x509.C
 		return nil, nil, err
 	}
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour)
+	if a.Validity != (Validity{}) {
+		template.NotBefore, template.NotAfter = a.Validity.From, a.Validity.To
+	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, by)
 	if err != nil {
 		return nil, nil, err

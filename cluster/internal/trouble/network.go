@@ -8,6 +8,9 @@ const AreaNetwork = "network"
 // ElectionName is the Name of the trouble of a ledger that elects no leader.
 const ElectionName = "election"
 
+// CertificateName is the Name of the trouble of a certificate that expires, or cannot be read.
+const CertificateName = "certificate"
+
 const linkSeparator = " to "
 
 // LinkName is the Name of a trouble of AreaNetwork, which the silo at the address from reports about the one at to.

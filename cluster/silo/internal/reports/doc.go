@@ -2,7 +2,8 @@
 //
 // A [Reporter] reads the other parts when somebody asks: Serve answers link.ServiceReport (report.go), Measure answers a
 // scrape (metrics.go), and LiveFigures answers the live page (live.go). It also finds the troubles that concern several
-// silos: broken links (network.go), stalled disks (health.go), zones (zones.go) and clocks (clocks.go).
+// silos: broken links (network.go), stalled disks (health.go), zones (zones.go) and clocks (clocks.go). certificates.go
+// warns of certificates that expire.
 //
 // # Terms
 //

@@ -16,6 +16,7 @@ import (
 // WatchHealth looks for troubles among the silos: broken links, a ledger without a leader, stalled disks, zones that must
 // not fail, and clocks that differ.
 func (s *Reporter) WatchHealth() {
+	s.Health.Watch(s.examineCertificates)
 	s.Health.Watch(s.examineDisks)
 	s.Health.Watch(s.examineDiskless)
 	s.Health.Watch(s.examineZones)

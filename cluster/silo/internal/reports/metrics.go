@@ -9,8 +9,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -34,12 +36,13 @@ func Truth(is bool) float64 {
 
 // Measure tells the figures of an incarnation that serves.
 func (s *Reporter) Measure(out Sink) {
-	out.Gauge("martinelli_info", "The silo's address, its store and the version of Martinelli in its build, with the value 1.", 1,
-		"address", s.Self.Addr, "store", string(s.Self.ID), "version", versions.Module())
+	out.Gauge("martinelli_info", "The silo's address, its cluster, its store and the version of Martinelli in its build, with the value 1.", 1,
+		"address", s.Self.Addr, "cluster_id", s.Self.Cluster(), "store", string(s.Self.ID), "version", versions.Module())
 	s.measureCalls(out)
 	out.Gauge("martinelli_sessions", "Edge nodes and clients that are connected to this silo by WebSocket.", float64(s.Edges.Sessions()))
 	s.measureQuotas(out)
 	s.measureMembership(out)
+	s.measureSilos(out)
 	s.measureLedgers(out)
 	s.measureLinks(out)
 	s.measureRegion(out)
@@ -139,6 +142,30 @@ func (s *Reporter) measureMembership(out Sink) {
 		out.Gauge("martinelli_log_leader_known", "Whether the silo knows a leader of the log: 1 or 0. Without one nothing is decided.", Truth(stats.Leadership.Leader.ID != ""), "log", name)
 		out.Gauge("martinelli_log_waiting", "Entries that wait here to be appended to the log.", float64(stats.Waiting), "log", name)
 		out.Gauge("martinelli_log_snapshot_bytes", "Size of the newest snapshot of the log that the silo has taken or read since it started.", float64(log.SnapshotSize()), "log", name)
+	}
+}
+
+// measureSilos reports the silos that are down, since those cannot do that themselves. As in siloctl status, a silo that has
+// handed over its variables and its votes is not missed.
+func (s *Reporter) measureSilos(out Sink) {
+	v := s.Self.Views.Current()
+	stores, ledger := s.Ledgers.Members()
+
+	down := map[string]bool{} // by address, which a dead store may share with its successor
+	for _, store := range slices.Concat(stores.List, ledger.List) {
+		m, known := v.Member(view.SiloID(store.ID))
+		addr := m.Addr
+		if !known {
+			addr, _ = address.OfSilo(store.Addr) // checked when it was admitted
+		}
+
+		running := known && m.Alive()
+		missed := store.Voter || known && !s.HandedOver(m)
+		down[addr] = down[addr] || !running && missed
+	}
+
+	for addr, isDown := range down {
+		out.Gauge("martinelli_silo_down", "Whether a silo is down, and the cluster lacks its vote or its data: 1 or 0.", Truth(isDown), "silo", addr)
 	}
 }
 
