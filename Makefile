@@ -95,6 +95,10 @@ test-rest: ## test the packages PKG (default: those of this module that make tes
 test-deploy: ## check the manifest for Kubernetes against the published schema, and the queries of the dashboard
 	cd samples/deploy/validate && $(GO) test -vet=off ./...
 
+.PHONY: test-alerts
+test-alerts: ## test the alerting rules with promtool and the metrics of real silos; apt-get fetches promtool if it is missing
+	promtool=$$(.ci/promtool) && MARTINELLI_PROMTOOL="$$promtool" $(GO) test -vet=off -count=1 -run TestAlertingRules ./integration/internal/mishaps
+
 # A module of its own, too. Without msgpack Gin compiles in a few seconds.
 .PHONY: test-routers
 test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy
@@ -402,7 +406,7 @@ part-rental: test-rental
 # Applications are built without the tag faults.
 part-plain:
 	export GOFLAGS="$$GOFLAGS -tags="; mkdir -p bin && $(GO) build -o bin/wine-plain ./samples/wine/cmd/wine && bin/wine-plain
-part-modules: test-deploy lint-apart
+part-modules: test-deploy test-alerts lint-apart
 part-server: test-login test-caddy test-s3 lint-s3
 
 # With the variable, tests check out earlier releases and build them.

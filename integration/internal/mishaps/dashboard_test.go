@@ -16,11 +16,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/actor/certtest"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains/dataflow"
 )
 
-// scrape returns the labels of each metric: of a cluster in which everything fails, and of a silo with a disk.
+// scrape returns the labels of each metric: of a cluster in which everything fails, and of a silo with a disk and TLS.
 func scrape(t *testing.T) map[string][]string {
 	var texts []string
 	run(t, withAllWork(), func(ctx context.Context, w *world) {
@@ -31,22 +32,22 @@ func scrape(t *testing.T) map[string][]string {
 		time.Sleep(12 * time.Second)
 		texts = append(texts, w.get("/metrics")...)
 	})
-	s, err := silo.Start(t.Context(), silo.Config{DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	s, err := silo.Start(t.Context(), silo.Config{DataDir: t.TempDir(), TLS: issue(t, newAuthority(t, certtest.Validity{})), Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	answer := httptest.NewRecorder()
 	s.Handler().ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
 	require.NoError(t, s.Stop(t.Context()))
 
-	// Prometheus adds job and instance. Silos in one process do not compare their clocks.
+	// Prometheus adds job, namespace and instance. Silos in one process do not compare their clocks.
 	there := map[string][]string{"martinelli_clock_ahead_seconds": {"job", "instance"}}
 	// This cluster is no region. The tests of regions look for these names.
 	for _, name := range []string{"link_up", "lag_seconds", "erasure_due", "log_bytes", "log_limit_bytes"} {
-		there["martinelli_region_"+name] = []string{"job", "instance", "region"}
+		there["martinelli_region_"+name] = []string{"job", "namespace", "instance", "region"}
 	}
 	sample, label := regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? \S+$`), regexp.MustCompile(`(\w+)="`)
 	for _, text := range append(texts, answer.Body.String()) {
 		for _, line := range sample.FindAllStringSubmatch(text, -1) {
-			there[line[1]] = append(there[line[1]], "job", "instance")
+			there[line[1]] = append(there[line[1]], "job", "namespace", "instance")
 			for _, l := range label.FindAllStringSubmatch(line[2], -1) {
 				there[line[1]] = append(there[line[1]], l[1])
 			}
@@ -65,6 +66,7 @@ func TestDashboardAndAlertsNameWhatThereIs(t *testing.T) {
 	there := scrape(t)
 	metric := regexp.MustCompile(`\b(?:martinelli|go|process)_\w+`)
 	by, shown := regexp.MustCompile(`by \(([\w, ]+)\)`), regexp.MustCompile(`\{\{(?: \$labels\.)?(\w+) ?\}\}`)
+	joined := regexp.MustCompile(`group_left \((\w+)\) (\w+)`)
 	queries := 0
 	check := func(expr, text string) {
 		queries++
@@ -73,9 +75,14 @@ func TestDashboardAndAlertsNameWhatThereIs(t *testing.T) {
 		for _, name := range names {
 			assert.NotEmpty(t, there[name], expr)
 		}
+		known := there[names[0]]
+		if join := joined.FindStringSubmatch(expr); join != nil {
+			assert.Contains(t, there[join[2]], join[1], expr)
+			known = append(slices.Clone(known), join[1])
+		}
 		for _, labels := range slices.Concat(by.FindAllStringSubmatch(expr, -1), shown.FindAllStringSubmatch(text, -1)) {
 			for l := range strings.SplitSeq(labels[1], ", ") {
-				assert.True(t, slices.Contains(there[names[0]], l), "%s has no label %s", expr, l)
+				assert.True(t, slices.Contains(known, l), "%s has no label %s", expr, l)
 			}
 		}
 	}
@@ -97,7 +104,7 @@ func TestDashboardAndAlertsNameWhatThereIs(t *testing.T) {
 
 	text, err = os.ReadFile("../../../samples/deploy/alerts.yaml")
 	require.NoError(t, err)
-	alerts := regexp.MustCompile(`(?s)expr: ([^\n]+).*?annotations: ([^\n]+)`).FindAllStringSubmatch(string(text), -1)
+	alerts := regexp.MustCompile(`(?s)expr: (.+?)\n +(?:for|labels):.*?annotations: ([^\n]+)`).FindAllStringSubmatch(string(text), -1)
 	require.Len(t, alerts, strings.Count(string(text), "- alert:"))
 	for _, alert := range alerts {
 		check(alert[1], alert[2])

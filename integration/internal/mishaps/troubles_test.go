@@ -58,7 +58,11 @@ func run(t *testing.T, c silo.Config, test func(ctx context.Context, w *world)) 
 			c.Live.Loopback = true
 			s, err := silo.Start(ctx, c)
 			require.NoError(t, err)
-			defer func() { assert.NoError(t, s.Stop(ctx)) }()
+			defer func() {
+				if slices.Contains(w.silos, s) {
+					assert.NoError(t, s.Stop(ctx))
+				}
+			}()
 			w.silos = append(w.silos, s)
 		}
 		var err error
@@ -72,6 +76,17 @@ func run(t *testing.T, c silo.Config, test func(ctx context.Context, w *world)) 
 		time.Sleep(5 * time.Second) // the slots move
 		test(ctx, w)
 	})
+}
+
+// kill ends a silo as a crash does, and takes it out of w.silos.
+func (w *world) kill(i int) {
+	w.network.Kill(w.silos[i].Addr())
+
+	ended, cancel := context.WithCancel(w.t.Context())
+	cancel()
+	_ = w.silos[i].Stop(ended) // it can hand nothing over
+
+	w.silos = slices.Delete(w.silos, i, i+1)
 }
 
 // troubles returns those of the cluster by area and name. Its silos must be healthy.
