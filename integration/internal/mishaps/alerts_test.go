@@ -152,7 +152,8 @@ func certificateCases(t *testing.T) []alertCase {
 		{"a short-lived certificate", expiring(day, 8*time.Hour), nil},
 		{"a certificate expires in weeks", expiring(365*day, 20*day), []string{"CertificateIsDue"}},
 		{"a certificate expires in days", expiring(365*day, 2*day), []string{"CertificateExpires", "CertificateIsDue"}},
-		{"a certificate has expired", expiring(365*day, 2*day).with(t, "martinelli_certificate_expiry_seconds", constant(-60)), []string{"CertificateExpires", "CertificateIsDue"}},
+		{"a certificate has expired", expiring(365*day, 2*day).with(t, "martinelli_certificate_expiry_seconds", constant(-60)),
+			[]string{"CertificateExpires", "CertificateIsDue"}},
 	}
 }
 

@@ -3,7 +3,6 @@ package mishaps
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"net/http/httptest"
 	"os"
 	"regexp"
@@ -32,7 +31,7 @@ func scrape(t *testing.T) map[string][]string {
 		time.Sleep(12 * time.Second)
 		texts = append(texts, w.get("/metrics")...)
 	})
-	s, err := silo.Start(t.Context(), silo.Config{DataDir: t.TempDir(), TLS: issue(t, newAuthority(t, certtest.Validity{})), Logger: slog.New(slog.DiscardHandler)})
+	s, err := silo.Start(t.Context(), silo.Config{DataDir: t.TempDir(), TLS: issue(t, newAuthority(t, certtest.Validity{})), Logger: quiet})
 	require.NoError(t, err)
 	answer := httptest.NewRecorder()
 	s.Handler().ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))

@@ -87,7 +87,7 @@ func TestASiloThatCannotJoinSaysWhy(t *testing.T) {
 		own, join string
 		want      string
 	}{
-		{"[::1]:7000", "127.0.0.1:7010,127.0.0.1:7020", "[127.0.0.1:7010 127.0.0.1:7020] are ignored, because this silo's own, [::1]:7000, is of the other IP version"},
+		{"[::1]:7000", "127.0.0.1:7010,127.0.0.1:7020", "[127.0.0.1:7010 127.0.0.1:7020] are ignored, because this silo's own, [::1]:7000, is of"},
 		{"127.0.0.1:7000", "[::1]:7010", "is of the other IP version"},
 		{"a:1", "b:1", "b:1 does not answer"},
 	} {

@@ -110,7 +110,8 @@ func (s *Joiner) askSeed(ctx context.Context, addr string) (consensus.Answer, er
 // to the address of its last incarnation, from where it may have been copied a moment ago. They also say whether the schemas
 // have changed meanwhile.
 func (s *Joiner) CheckForOldCopy(ctx context.Context) error {
-	addrs := slices.DeleteFunc(append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr), func(addr string) bool { return addr == "" || addr == s.Self.Addr })
+	addrs := append(s.Self.Store.Places(identity.AskedAtOnce), s.Self.Before.Addr)
+	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return addr == "" || addr == s.Self.Addr })
 	s.Self.Node.Resolve(ctx, addrs...) // each silo is asked only once
 
 	ctx, cancel := context.WithTimeout(ctx, identity.AskTimeout)
