@@ -59,7 +59,7 @@ func (r *Report) describeMinority(answered, voters int) string {
 	if led := r.Leader != "" || r.UnreachedLeader != ""; led && 2*possible > voters {
 		return fmt.Sprintf("%d of %d voting silos answer this machine. The membership log still has a leader, so the others may be running", answered, voters)
 	}
-	return fmt.Sprintf("%d of %d voting silos answer. Nothing can be decided without a majority: start the others", answered, voters)
+	return fmt.Sprintf("%d of %d voting silos answer. Nothing can be decided without a majority: start the others. %s", answered, voters, adviceRecover)
 }
 
 // describeLeaderless returns the problem of one of several ledgers that no answering silo leads. Replicas do not report whom
@@ -75,5 +75,8 @@ func (r *Report) describeLeaderless(l LedgerReport) string {
 	if len(candidates) > 0 {
 		return fmt.Sprintf("the leader of ledger %d is unknown: it may be silo %s, which does not answer", l.Number, strings.Join(candidates, " or "))
 	}
-	return fmt.Sprintf("ledger %d has no leader: blocks that use it fail until a majority of its replicas is up", l.Number)
+	return fmt.Sprintf("ledger %d has no leader: blocks that use it fail until a majority of its replicas is up. %s", l.Number, adviceRecover)
 }
+
+// adviceRecover ends the problem of a log that has lost its quorum.
+const adviceRecover = "If a majority is permanently lost, see siloctl recover --help"

@@ -48,7 +48,7 @@ func TestProblems(t *testing.T) {
 		"behind": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { s.View = 4 })},
 			[]string{"silo c is behind: it has version 4 of the membership, the newest is 5. If this lasts, see whether the other silos reach both of its ports"}},
 		"half is no majority": {[]SiloReport{with("a", leads), with("b", down)},
-			[]string{"silo b is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, or remove it permanently: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others"}},
+			[]string{"silo b is dead: refused. It has recorded no handover, so it may have the only copy of some writes. Start it, or remove it permanently: siloctl remove b", "1 of 2 voting silos answer. Nothing can be decided without a majority: start the others. " + adviceRecover}},
 		"ended, and without a vote": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { down(s); s.Log, s.handedOver = LogNonVoter, true }),
 			with("c", func(s *SiloReport) { down(s); s.State, s.Log = stateAbsent, LogNonVoter })}, nil},
 		"two are down, and one of them votes": {[]SiloReport{with("a", leads), fine("b"), with("c", down), with("d", func(s *SiloReport) { down(s); s.Log = LogNonVoter })},
