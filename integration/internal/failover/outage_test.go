@@ -31,6 +31,8 @@ const (
 	wallets = 32
 	// killsPerCluster keeps the logs short, which each restart replays.
 	killsPerCluster = 20
+	// longestOutage is the wait of a last renewal for its batch, 1.1 leases, two ticks, and one pause of a call.
+	longestOutage = (200 + 2750 + 2*50 + 200) * time.Millisecond
 )
 
 // An outage lasts from the kill until a client has committed a deposit in every wallet.
@@ -60,8 +62,8 @@ func TestOutage(t *testing.T) {
 
 	if !*noLimits {
 		require.LessOrEqual(t, stats.Median(leader), 1.15*stats.Median(follower))
-		require.Less(t, slices.Max(follower), 3.1, "a batch of renewals, 1.1 leases and three ticks")
-		require.Less(t, slices.Max(leader), 3.1, "a batch of renewals, 1.1 leases and three ticks")
+		require.LessOrEqual(t, slices.Max(follower), longestOutage.Seconds())
+		require.LessOrEqual(t, slices.Max(leader), longestOutage.Seconds())
 	}
 }
 
