@@ -20,7 +20,7 @@ func TestStatusShowsEachLedger(t *testing.T) {
 	}})
 	t.Log("\n" + out.String())
 	require.Regexp(t, `1\W+a:1\W+2\W+30\W+4\W+a:1, b:1 \(behind\), c:1 \(no vote\)`, out.String())
-	require.Regexp(t, `2\W+nobody\W+0\W+0\W+0\W+gone`, out.String())
+	require.Regexp(t, `2\W+unknown\W+0\W+0\W+0\W+gone`, out.String())
 }
 
 func TestStatusShowsZones(t *testing.T) {

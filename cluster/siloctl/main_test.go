@@ -86,6 +86,16 @@ func TestOutput(t *testing.T) {
 	golden(t, "help-status", run(t, nil, "status", "--help").stdout)
 }
 
+func TestStatusNamesLeadersThatDoNotAnswer(t *testing.T) {
+	t.Parallel()
+	report := broken
+	report.UnreachedLeader = "b:1"
+	report.UnreachedLedgerLeader = "c:1"
+
+	got := run(t, is(report), "status", "--silos", "a:1")
+	require.Contains(t, got.stdout, "leader      b:1, which does not answer\nledger      c:1, which does not answer\n")
+}
+
 func golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name+".txt")

@@ -38,6 +38,12 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	if r.LedgerLeader != "" {
 		ledger = printable(r.LedgerLeader)
 	}
+	if r.UnreachedLeader != "" {
+		leader = printable(r.UnreachedLeader) + ", which does not answer"
+	}
+	if r.UnreachedLedgerLeader != "" {
+		ledger = printable(r.UnreachedLedgerLeader) + ", which does not answer"
+	}
 	fmt.Fprintf(w, "cluster     %s\nhealth      %s\nmembership  %d\nleader      %s\nledger      %s\n%s\n", printable(r.Cluster), health, r.View, leader, ledger, undeclaredLine(r))
 	zoned := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.Zone != "" })
 	counts := slices.ContainsFunc(r.Silos, func(s cluster.SiloReport) bool { return s.CallRate > 0 })
@@ -88,7 +94,7 @@ func printLedgers(w io.Writer, all []cluster.LedgerReport) {
 			}
 			replicas = append(replicas, name)
 		}
-		t.AppendRow(table.Row{l.Number, printable(cmp.Or(l.Leader, "nobody")), l.Term, l.Applied, l.Prepares, cmp.Or(strings.Join(replicas, ", "), none)})
+		t.AppendRow(table.Row{l.Number, printable(cmp.Or(l.Leader, "unknown")), l.Term, l.Applied, l.Prepares, cmp.Or(strings.Join(replicas, ", "), none)})
 	}
 	render(w, t)
 }
