@@ -2,6 +2,8 @@ package consensus
 
 import (
 	"fmt"
+	"log/slog"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -97,4 +99,34 @@ func TestConnectionsThatEndDeposeNobody(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.True(t, leader.leadsIn(term))
 	})
+}
+
+// The system's error must survive the dialer's wrapping.
+func TestAClosedTCPPortCountsAsRefused(t *testing.T) {
+	t.Parallel()
+
+	var groups [2]*Group
+	var servers []Server
+	var listeners []net.Listener
+	for i := range groups {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+
+		listeners = append(listeners, listener)
+		servers = append(servers, Server{ID: fmt.Sprint("store-", i), Addr: listener.Addr().String()})
+	}
+
+	for i := range groups {
+		g, err := Open(t.Context(), Config{
+			Self: servers[i], Founders: servers, ClusterID: "test", Listener: listeners[i], FSM: &journal{}, Logger: slog.New(slog.DiscardHandler),
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, g.Close()) })
+
+		groups[i] = g
+	}
+
+	require.False(t, groups[0].refusesConnections(servers[1]))
+	require.NoError(t, groups[1].Close())
+	eventually(t, func() bool { return groups[0].refusesConnections(servers[1]) })
 }
