@@ -101,8 +101,8 @@ func TestTheMajorityGoesOnWithoutAnUnreachableLeader(t *testing.T) {
 				time.Sleep(8 * time.Second)
 
 				// The membership's leader would give up all logs together, so the ledgers are tested on another silo.
-				for strings.Contains(test.name, "ledger") && test.leader(f.report()) == f.report().Leader {
-					f.restartSilo(f.report().Leader)
+				if strings.Contains(test.name, "ledger") {
+					f.moveMembershipLeadFrom(test.leader(f.report()))
 				}
 
 				before := f.report()
@@ -133,17 +133,16 @@ func TestTheMajorityGoesOnWithoutAnUnreachableLeader(t *testing.T) {
 	}
 }
 
-// restartSilo kills the silo at addr, and starts it again when the others have elected new leaders.
-func (f *fleet) restartSilo(addr string) {
-	for i := range len(f.up) {
-		if fleetAddr(i) == addr {
-			f.kill(i)
-			time.Sleep(5 * time.Second)
-			f.start(i)
+// moveMembershipLeadFrom has the silo at addr step down if it leads the membership log. It keeps the lead of its ledgers.
+func (f *fleet) moveMembershipLeadFrom(addr string) {
+	for _, s := range f.up {
+		if s.Addr() == addr {
+			require.NoError(f.t, silo.StepDownInMembership(s))
 		}
 	}
 
-	time.Sleep(5 * time.Second)
+	time.Sleep(time.Second)
+	require.NotEqual(f.t, addr, f.report().Leader)
 }
 
 // One of the four other voters reaches the leader, so the failure detectors keep it a member, and it is the only silo of the leaders' zone.
