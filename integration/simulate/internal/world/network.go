@@ -135,16 +135,16 @@ func (f fault) oneWay() {
 
 // noInbound loses all that is sent to the fault's first node, over connections that the others open.
 func (f fault) noInbound() {
-	f.firewall(func(other string) link { return link{other, f.a.addr} })
+	firewall(f, func(other string) link { return link{other, f.a.addr} })
 }
 
 // noOutbound loses all that the fault's first node sends, over connections that it opens.
 func (f fault) noOutbound() {
-	f.firewall(func(other string) link { return link{f.a.addr, other} })
+	firewall(f, func(other string) link { return link{f.a.addr, other} })
 }
 
 // firewall blocks one direction between the fault's first node and all others. It may spare the client, and the port of the logs.
-func (f fault) firewall(linkWith func(other string) link) {
+func firewall(f fault, linkWith func(other string) link) {
 	var others []string
 	for _, n := range f.site.nodes() {
 		if n != f.a {
