@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"math"
@@ -13,12 +14,16 @@ import (
 // The survivors' logs of several ledgers end at different moments. So one ledger may have its part of a transaction that another
 // knows nothing of. Such a ledger is ahead, and goes back to the entry before that part. This may put a third ledger ahead, so it
 // is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing Surveys 2002).
+//
+// A log may also end with entries of a deposed leader, which the old cluster has discarded. If such an entry decides a transaction,
+// the participants have aborted that, and may have committed others since. The tallies only count, so they would take one
+// transaction for the other. A ledger is therefore also ahead if it has committed a transaction that a participant has aborted.
 
 // cut takes ledgers back until none is ahead.
 func (r *recovery) cut(ctx context.Context) error {
 	for {
 		tallies := r.tallies()
-		number, found := firstAhead(tallies)
+		number, found := r.firstAhead(tallies)
 		if !found {
 			return nil
 		}
@@ -51,7 +56,7 @@ func (r *recovery) takeBack(ctx context.Context, number int, others map[int]comm
 
 	var last uint64
 	err := r.replay(ctx, number, 0, func(l *commit.Ledger) bool {
-		if isAhead(number, l.Tallies(), others) {
+		if r.isAhead(number, l.Tallies(), others) {
 			return true
 		}
 
@@ -86,9 +91,9 @@ func (r *recovery) giveUpCut(ctx context.Context, ahead int) error {
 }
 
 // firstAhead returns the lowest number of a ledger that is ahead.
-func firstAhead(tallies map[int]commit.Tallies) (number int, found bool) {
+func (r *recovery) firstAhead(tallies map[int]commit.Tallies) (number int, found bool) {
 	for _, number := range slices.Sorted(maps.Keys(tallies)) {
-		if isAhead(number, tallies[number], tallies) {
+		if r.isAhead(number, tallies[number], tallies) {
 			return number, true
 		}
 	}
@@ -97,8 +102,12 @@ func firstAhead(tallies map[int]commit.Tallies) (number int, found bool) {
 }
 
 // isAhead reports whether the ledger with the tallies own has its part of a transaction that one of the others lacks.
-func isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
+func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit.Tallies) bool {
 	for _, ours := range own.All {
+		if slices.ContainsFunc(ours.Decided, func(sum uint64) bool { return r.aborted[sum] }) {
+			return true
+		}
+
 		other, exists := others[ours.Other]
 		if !exists {
 			continue
@@ -128,4 +137,21 @@ func kept(coordinator, participant commit.Tally) uint64 {
 	}
 
 	return count
+}
+
+// noteAborts records the prepared transactions that the next entry of a participant's log aborts.
+func (r *recovery) noteAborts(participant *commit.Ledger, entry []byte) {
+	commands, _ := commit.DecodeEntry(entry) // Apply judges an invalid entry
+	for _, command := range commands {
+		finish, ok := command.(commit.Finish)
+		if !ok || finish.Commit {
+			continue
+		}
+
+		// Without a prepare, it is a late copy, and the transaction may have committed.
+		sum := binary.BigEndian.Uint64(finish.Sum[:])
+		if slices.ContainsFunc(participant.Tallies().All, func(t commit.Tally) bool { return slices.Contains(t.Prepared, sum) }) {
+			r.aborted[sum] = true
+		}
+	}
 }

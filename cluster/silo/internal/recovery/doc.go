@@ -2,7 +2,7 @@
 // of surviving silos into a new data directory (cluster/internal/survivors). [Run] turns those copies into a backup in the same
 // directory, which the silo then restores like any other:
 //
-//  1. It replays each ledger from its newest snapshot, with the application's types (replay.go).
+//  1. It replays each ledger from a snapshot, with the application's types (replay.go).
 //  2. With several ledgers, it takes back those that are ahead of others, so that no transaction is partially applied (cut.go).
 //  3. It merges the ledgers as a backup does. A prepared transaction commits if its coordinating ledger has committed it.
 //  4. It writes the variables of all survivors, and what the replay has done to variables, without the deleted ones.

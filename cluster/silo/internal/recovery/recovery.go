@@ -51,6 +51,7 @@ type recovery struct {
 	copies  survivors.Copies
 	stores  *ledgerdb.Stores
 	ledgers []*commit.Ledger // by number; a missing ledger is empty
+	aborted map[uint64]bool  // the transactions that a participant has aborted, by their sums as in a commit.Tally
 
 	nextProgress time.Time
 }
@@ -75,7 +76,7 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 
-	r := &recovery{Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), nextProgress: time.Now().Add(progressEvery)}
+	r := &recovery{Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), aborted: map[uint64]bool{}, nextProgress: time.Now().Add(progressEvery)}
 	_, err = backup.Read(backup.Pending(c.DataDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = r.makeBackup(ctx)

@@ -31,7 +31,13 @@ func (r *recovery) replayAll(ctx context.Context) error {
 			continue
 		}
 
-		if err := r.replay(ctx, number, math.MaxUint64, nil); err != nil {
+		// Ledger 0 is never a participant. The others start from their oldest snapshots, so that noteAborts sees all that it can.
+		var from uint64
+		if number == 0 {
+			from = math.MaxUint64
+		}
+
+		if err := r.replay(ctx, number, from, nil); err != nil {
 			return err
 		}
 		r.Log.Info("recovery: a ledger is replayed", "ledger", number, "position", r.ledgers[number].Pos())
@@ -143,6 +149,10 @@ func (p *replayer) restore(state io.Reader, files string) error {
 
 // Apply implements consensus.Replayer.
 func (p *replayer) Apply(position uint64, entry []byte) error {
+	if p.number > 0 {
+		p.noteAborts(p.ledger, entry)
+	}
+
 	p.ledger.Apply(position, entry)
 	p.progress("recovery: replaying a ledger", "ledger", p.number, "position", position, "of", p.end)
 
