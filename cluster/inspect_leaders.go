@@ -75,7 +75,7 @@ func (r *Report) describeLeaderless(l LedgerReport) string {
 	if len(candidates) > 0 {
 		return fmt.Sprintf("the leader of ledger %d is unknown: it may be silo %s, which does not answer", l.Number, strings.Join(candidates, " or "))
 	}
-	return fmt.Sprintf("ledger %d has no leader: blocks that use it fail until a majority of its replicas is up. %s", l.Number, adviceRecover)
+	return fmt.Sprintf("ledger %d has no leader: transactions that use it fail until a majority of its replicas is up. %s", l.Number, adviceRecover)
 }
 
 // adviceRecover ends the problem of a log that has lost its quorum.

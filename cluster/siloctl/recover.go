@@ -40,7 +40,8 @@ Flags:
   --to DATADIR  create this data directory (default: only show the report)
   --yes         do not ask for confirmation
   --partial     accept partially applied transactions: if a ledger has no surviving replica, or the silo
-                has refused to start because the survivors' logs and variables do not fit together
+                has refused to start because the survivors' logs and variables do not fit together. In that
+                case, even new transactions can lose their changes to variables: see docs/backups.md
   --json        print one JSON document instead of text
 `
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bank"
 )
@@ -62,6 +63,14 @@ func TestRecover(t *testing.T) {
 		fails(exitUnhealthy, "would change the survivor", old, "--to", filepath.Join(old, "next"), "--yes")
 		fails(exitUnhealthy, "is not empty", old, "--to", other, "--yes")
 		fails(exitUnhealthy, "add --yes", old, "--to", next)
+
+		link := filepath.Join(root, "link")
+		require.NoError(t, os.Symlink(filepath.Join(old, "variables"), link))
+		fails(exitUnhealthy, "would change the survivor", old, "--to", filepath.Join(link, "next"), "--yes")
+
+		require.NoError(t, os.Mkdir(backup.Pending(other), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(backup.Pending(other), "backup.json"), []byte("{}"), 0o600))
+		fails(exitUnhealthy, "has not finished restoring", other)
 
 		require.NoError(t, os.RemoveAll(filepath.Join(twin, "log", "raft")))
 		fails(exitUnhealthy, "usable replica of ledger 0", twin, "--to", next, "--yes", "--partial")

@@ -76,6 +76,11 @@ func (s *Survey) Check(dataDir string, partial bool) error {
 	}
 
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		// A symbolic link may lead into a survivor. The last elements of the path need not exist.
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			path = resolved
+		}
+
 		for _, survivor := range s.Survivors {
 			if sameDir(path, survivor.Dir) {
 				return fmt.Errorf("writing to %s would change the survivor %s: name a new directory outside it", dataDir, survivor.Dir)

@@ -59,7 +59,8 @@ func (r *Report) Risks() []string {
 			"What they took unseen can then be taken again.")
 	}
 
-	add("A log does not record which entries were committed, so all take effect. The last may be transactions whose callers got no answer.")
+	add("A log does not record which entries were committed, so all take effect. " +
+		"The last may be transactions whose callers got no answer, or learned from a later leader that they had aborted.")
 
 	if r.Ledgers > 1 {
 		add("If one ledger lacks its part of a transaction, the others go back to before that transaction. The silo logs how far.")

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/view"
 )
@@ -153,6 +154,9 @@ func (s *Survey) add(dir string) error {
 func (s *Survey) checkStore(dir string, store *consensus.StoppedStore) error {
 	if store.Cluster == "" {
 		return fmt.Errorf("%s has never belonged to a cluster: leave it out", dir)
+	}
+	if _, err := backup.Read(backup.Pending(dir)); !errors.Is(err, fs.ErrNotExist) { // its variables may be incomplete
+		return fmt.Errorf("%s has not finished restoring a backup: start its silo, which needs no other", dir)
 	}
 	if !hasContent(filepath.Join(dir, variablesDir)) {
 		return fmt.Errorf("%s has lost its directory %s: use another survivor, or restore a backup", dir, variablesDir)

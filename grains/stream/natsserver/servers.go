@@ -364,7 +364,8 @@ type emptied struct {
 func (s *node) beginEmpty(stores []string) {
 	cause := fmt.Errorf("the silos that had them are no members any more: %v", stores)
 	if s.at.Restoring {
-		cause = errors.New("the restored directory has none. Backups of earlier releases lack them, and their siloctl does not restore them: if the backup has a file named streams, restore it again with the siloctl of this release")
+		cause = errors.New("the restored directory has none. siloctl recover does not copy them, and backups of earlier releases lack them. " +
+			"If you have restored a backup that has a file named streams, restore it again with the siloctl of this release")
 	}
 	s.emptied.Store(&emptied{cause, time.Now()})
 	s.at.Logger.Error("streams, and states of grains that were kept with them, begin empty", slog.Any("cause", cause))
