@@ -244,7 +244,7 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 		v, err = a.runAtSecondary(ctx, *r)
 	}
 	if r.in != nil {
-		a.barIfBothUsed(r)
+		barIfBothUsed(a, r)
 	}
 	if v == notRun {
 		err = h.afterNotRun(a, err)

@@ -85,7 +85,7 @@ func (g *gate) barFromSecondary(block commit.ID) {
 
 // barIfBothUsed is called after a call of a transaction. Calls that it makes in parallel can reach both activations before either has
 // reported. That dooms the attempt, and each further one would do the same.
-func (a *activation) barIfBothUsed(r *request) {
+func barIfBothUsed(a *activation, r *request) {
 	attempt := r.in.Holder.Attempt
 	if a.hasUsedSecondary(r) && a.host.attempts.reported(attempt, a) {
 		a.gate.barFromSecondary(attempt.ID)
