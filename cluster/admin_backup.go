@@ -218,6 +218,8 @@ func (b *backingUp) choose(r *Report) (incarnations []string, err error) {
 				missing = append(missing, s.Addr)
 				incarnations = append(incarnations, fmt.Sprint(s.ID, s.Incarnation, s.State))
 			}
+		case s.Silent != "" && r.Leader == "" && r.UnreachedLeader == "":
+			return nil, b.refused(s.Addr, ErrUnreachable, "%s: wait until it answers, because a backup needs a quorum. %s", s.Silent, adviceRecover)
 		case s.Silent != "":
 			return nil, b.refused(s.Addr, ErrUnreachable, "%s: wait until it answers, or until the others have found it dead", s.Silent)
 		default:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
@@ -67,6 +68,9 @@ func (s *SiloReport) setFigures(r *link.Report, clock trouble.Clock, compared bo
 	}
 }
 
+// replacedSilo begins SiloReport.Silent if another store of the cluster answers at a silo's address.
+const replacedSilo = "another silo is there"
+
 // wrongWith says what is wrong with a silo, and what to do about it; "" if nothing is.
 func (r *Report) wrongWith(s *SiloReport) string {
 	others := 0
@@ -81,6 +85,12 @@ func (r *Report) wrongWith(s *SiloReport) string {
 	// The silo has ended and has no vote. It is mentioned only while its store is still in the membership log.
 	case !s.expected() && !s.downWithoutVote() && !s.cutOff():
 		return ""
+	case strings.Contains(s.Silent, errUnrelated.Error()):
+		return fmt.Sprintf("silo %s does not answer for this cluster: %s. If one of the two clusters was restored or recovered from the other, "+
+			"stop the silos of the old one, and start them with empty directories", s.Addr, s.Silent)
+	case s.State != stateUp && strings.HasPrefix(s.Silent, replacedSilo) && r.Leader != "":
+		return fmt.Sprintf("silo %s is %s: %s. %sUnless its directory will be used again, remove it permanently: siloctl remove %s",
+			s.Addr, s.State, s.Silent, s.describeHandover(), s.ID)
 	case s.State != stateUp && s.Silent == "":
 		return fmt.Sprintf("silo %s answers, but it is %s in version %d of the membership. If this lasts, see its log, and whether the other silos reach both of its ports", s.Addr, s.State, r.View)
 	case s.State != stateUp && !slices.ContainsFunc(r.Silos, func(o SiloReport) bool { return o.Leads }):

@@ -373,7 +373,7 @@ func (in *inspection) ask(ctx context.Context, addr string) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.cluster = cmp.Or(in.cluster, r.Cluster); r.Cluster != in.cluster {
-		return fmt.Errorf("it is a silo of another cluster, %s", r.Cluster)
+		return fmt.Errorf("%w, %s", errUnrelated, r.Cluster)
 	}
 	in.reports[addr], in.heard[addr] = r, answered
 	if clock, told := trouble.ReadClock(r.Now, asked, answered); told {
@@ -438,7 +438,7 @@ func (in *inspection) report() *Report {
 			}
 			s.OlderBuild = r.Flow == nil && (in.what.Grains || in.what.Flow > 0)
 		} else if r != nil {
-			s.Silent = fmt.Sprintf("another silo is there, %s", r.Silo)
+			s.Silent = fmt.Sprintf("%s, %s", replacedSilo, r.Silo)
 		}
 		out.Silos = append(out.Silos, s)
 	}

@@ -149,7 +149,8 @@ func (p program) surveyAndPrepare(ctx context.Context, o recoverOptions, documen
 
 	document.DataDir = o.to
 	fmt.Fprintf(text, "\n%s is ready. Start one silo with it as Config.DataDir: it replays the logs, and bootstraps a new cluster. "+
-		"Then start the others with empty directories.\n", printable(o.to))
+		"Then start the others with empty directories.\n"+
+		"Never start a silo with an old directory again, not even a survivor's: a majority of them would revive the old cluster.\n", printable(o.to))
 
 	return nil
 }

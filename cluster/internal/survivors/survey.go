@@ -117,7 +117,7 @@ func (s *Survey) add(dir string) error {
 	store, err := consensus.OpenStopped(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%s is not a data directory: name the Config.DataDir of a surviving silo", dir)
+		return fmt.Errorf("%s is not a data directory that a silo has run with: name the Config.DataDir of a surviving silo", dir)
 	case errors.As(err, new(*consensus.InUse)):
 		return inUse{dir, err}
 	case err != nil:

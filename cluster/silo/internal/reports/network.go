@@ -174,7 +174,7 @@ func (s *Reporter) examineLinks(f *wire.Findings) {
 	for _, p := range s.links.peers {
 		t := wire.Trouble{
 			Area: trouble.AreaNetwork, Name: trouble.LinkName(s.Self.Addr, p.addr),
-			Next:  "Check firewalls and routes in both directions, for both ports. If that takes long, and the other silos are a majority, stop one of the two",
+			Next:  "Check that the other silo runs. Check firewalls and routes in both directions, for both ports. If that takes long, and the other silos are a majority, stop one of the two",
 			Since: time.Now().Add(-linkRound * time.Duration(max(p.unanswered, p.logSilent))),
 		}
 		switch {
