@@ -152,5 +152,13 @@ func (a *attempt) open(ctx context.Context, addr string) (net.Conn, identity, er
 		n.dialer.HandshakeTimedOut(addr)
 	}
 
+	// Another silo may have the name's earlier address. A connection to the address that it names would stay open.
+	if _, isMoved := errors.AsType[*moved](err); isMoved {
+		a.step.Store(stepLookup)
+		if !target.IsCurrent(ctx, raw.RemoteAddr()) {
+			return nil, identity{}, fmt.Errorf("%s: the name server has not confirmed the last known address %v", addr, raw.RemoteAddr())
+		}
+	}
+
 	return nil, identity{}, err
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -105,6 +106,63 @@ func TestAReplyWaitsForASlowLookup(t *testing.T) {
 
 	close(resolver)
 	require.NoError(t, <-result)
+}
+
+// resolverFunc is a function that looks up a host.
+type resolverFunc func(host string) ([]netip.Addr, error)
+
+func (f resolverFunc) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+	return f(host)
+}
+
+// natListener gives its connections another local address than the one that was dialled, as behind NAT.
+type natListener struct{ net.Listener }
+
+func (l natListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return natConn{conn}, nil
+}
+
+type natConn struct{ net.Conn }
+
+func (natConn) LocalAddr() net.Addr { return &net.TCPAddr{} }
+
+// A silo behind NAT redirects those who dial it by another name. It may have got the last address of that name.
+func TestARedirectFromAReusedAddressWaitsForTheLookup(t *testing.T) {
+	t.Parallel()
+
+	for name, stillThere := range map[string]bool{"the name is an alias": true, "the name was another silo's": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+
+			l, addr := namedListener(t)
+			testServices(overTCP(t, Config{Listener: natListener{l}, Silo: true, Secret: "secret"}))
+
+			var isSlow atomic.Bool
+			n := overTCP(t, Config{Silo: true, Secret: "secret", DialTimeout: patience})
+			n.dialer.Resolver = resolverFunc(func(host string) ([]netip.Addr, error) {
+				if isSlow.Load() {
+					time.Sleep(500 * time.Millisecond)
+					if !stillThere {
+						return nil, &net.DNSError{Name: host, Err: "no such host", IsNotFound: true}
+					}
+				}
+				return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
+			})
+			n.Resolve(t.Context(), addr)
+			isSlow.Store(true)
+
+			_, err := n.Request(t.Context(), addr, echo, nil)
+			if stillThere {
+				require.NoError(t, err)
+			} else {
+				require.ErrorIs(t, err, ErrNotExecuted)
+			}
+		})
+	}
 }
 
 func TestTheDeadlineOfAHandshakeGrows(t *testing.T) {

@@ -9,8 +9,11 @@ import (
 
 // Target has the addresses of a host:port, in the order that the resolver prefers.
 type Target struct {
-	addrs   []string
-	confirm func(*net.TCPConn) // nil unless the addresses are of an earlier answer
+	addrs []string
+
+	// These are nil unless the addresses are of an earlier answer.
+	lookup  *lookup // has not confirmed them
+	confirm func(*net.TCPConn)
 }
 
 // nextAddressAfter is how long an address may stay silent before the next one is tried too (RFC 8305).
@@ -27,6 +30,21 @@ func (t *Target) Connect(ctx context.Context, timeout time.Duration) (net.Conn, 
 	}
 
 	return conn, err
+}
+
+// IsCurrent reports whether the name still leads to remote, the other end of a connection that Connect has returned. If the
+// addresses are of an earlier answer, it waits for the name server until ctx ends.
+func (t *Target) IsCurrent(ctx context.Context, remote net.Addr) bool {
+	if t.lookup == nil {
+		return true
+	}
+
+	select {
+	case <-t.lookup.done:
+		return t.lookup.leadsTo(remote)
+	case <-ctx.Done():
+		return false
+	}
 }
 
 type dialResult struct {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -37,6 +38,16 @@ type lookup struct {
 func (l *lookup) answered() bool {
 	dns, ok := errors.AsType[*net.DNSError](l.err)
 	return l.err == nil || ok && dns.IsNotFound
+}
+
+// leadsTo reports whether a finished lookup has found the address of a connection's other end.
+func (l *lookup) leadsTo(remote net.Addr) bool {
+	tcp, isTCP := remote.(*net.TCPAddr)
+
+	return slices.ContainsFunc(l.addrs, func(addr netip.Addr) bool {
+		// The system connects to this machine in place of an unspecified address.
+		return addr.IsUnspecified() || isTCP && tcp.IP.Equal(addr.AsSlice())
+	})
 }
 
 // Lookup resolves a host:port. It waits for the name server until ctx ends, or only briefly if it has an earlier answer.
@@ -125,7 +136,7 @@ func (d *Dialer) resolve(host string, n *name, l *lookup) {
 
 // reuse returns a target with the addresses of an earlier answer, which the lookup l has not confirmed.
 func (d *Dialer) reuse(host, port string, known []netip.Addr, l *lookup) *Target {
-	return &Target{addrs: withPort(known, port), confirm: func(conn *net.TCPConn) { d.confirm(conn, host, l) }}
+	return &Target{addrs: withPort(known, port), lookup: l, confirm: func(conn *net.TCPConn) { d.confirm(conn, host, l) }}
 }
 
 // confirmEvery is the pause between the lookups for a connection to a reused address, while the name server fails.
@@ -143,15 +154,9 @@ func (d *Dialer) confirm(conn *net.TCPConn, host string, l *lookup) {
 		l, _, _ = d.startLookup(host)
 	}
 
-	remote, _ := conn.RemoteAddr().(*net.TCPAddr)
-	for _, addr := range l.addrs {
-		// The system connects to this machine in place of an unspecified address.
-		if addr.IsUnspecified() || remote != nil && remote.IP.Equal(addr.AsSlice()) {
-			return
-		}
+	if !l.leadsTo(conn.RemoteAddr()) {
+		_ = conn.Close() // its user gets an error, and dials again
 	}
-
-	_ = conn.Close() // its user gets an error, and dials again
 }
 
 func isOpen(conn *net.TCPConn) bool {
