@@ -52,10 +52,15 @@ func (s *stream) find(peer string, timeout time.Duration) (net.Conn, error) {
 		}
 	}
 	var failed error
-	// The addresses share the timeout, so that a silent first one leaves time for the second.
+
+	// The addresses share the timeout, so that a silent first one leaves time for the second. A handshake whose deadline has
+	// grown may exceed its share, and the second address still gets its own.
 	until := time.Now().Add(timeout)
+	share := timeout / time.Duration(len(addrs))
 	for i, at := range addrs {
-		c, err := s.connect(at, store, time.Until(until)/time.Duration(len(addrs)-i))
+		remaining := time.Until(until) / time.Duration(len(addrs)-i)
+
+		c, err := s.connect(at, store, max(remaining, share))
 		if err == nil {
 			return c, nil
 		}

@@ -91,3 +91,33 @@ func TestASlowLookupAndASlowPeerOnlyDelayAConnection(t *testing.T) {
 		return err == nil
 	}, patienceOfTests, time.Millisecond)
 }
+
+// A proxy may accept connections at a store's last address, and never answer. The deadline of that handshake grows.
+func TestASilentAddressLeavesTimeForTheNext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = time.Second
+
+		s := &stream{roster: new(roster), dialer: new(dial.Dialer), locate: func(string) string { return "silent" }}
+		defer s.drop()
+
+		s.dial = func(addr string, timeout time.Duration) (net.Conn, error) {
+			if timeout <= 0 {
+				return nil, context.DeadlineExceeded
+			}
+
+			near, far := net.Pipe()
+			go func() { _, _ = io.Copy(io.Discard, far) }()
+			if addr != "silent" {
+				go func() { _, _ = far.Write([]byte{welcome}) }()
+			}
+
+			return near, nil
+		}
+
+		for attempt := range 4 {
+			_, err := s.find(string(peerAt("store", "logged")), timeout)
+			require.NoError(t, err, "attempt %d", attempt)
+		}
+	})
+}
