@@ -71,3 +71,22 @@ func TestSilosWithDisksOutliveThoseWithout(t *testing.T) {
 		})
 	}
 }
+
+// The last diskless voter is the leader. Until it has handed over, its crash would stop the log permanently.
+func TestADisklessLeaderHandsOverWithoutDelay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 3, silo.Config{})
+		fill(t, f.up[0])
+		time.Sleep(11 * time.Second)
+
+		f.disks = map[int]*silo.Disk{3: silo.NewDisk()}
+		f.start(3)
+		time.Sleep(4 * time.Second)
+		requireVoters(t, f.report(), fleetAddr(3))
+
+		f.kill(0, 1, 2)
+		time.Sleep(15 * time.Second)
+		requireCapital(t, f.up[3])
+	})
+}

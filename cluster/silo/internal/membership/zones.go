@@ -57,7 +57,8 @@ type successor struct {
 
 // handLead hands the lead of a group to e.Successor. That is e.Wanted, the silo on which the ledger's grains are placed, or
 // else a voter in the leaders' zone. Such a voter must have been the choice for HandOverAgain. So a silo that has just given
-// the lead away, to stop, does not get it back. e.Wanted need not wait, because a silo that stops has no grains.
+// the lead away, to stop, does not get it back. e.Wanted need not wait, because a silo that stops has no grains. Nor does a
+// diskless leader wait: it may be one of the last two voters, and its crash would then stop the log permanently.
 func (d *Driver) handLead(ctx context.Context, group *consensus.Group, members consensus.Members, e view.Electorate) {
 	id, ok := e.Successor()
 	h, now := d.successors[group], time.Now()
@@ -69,7 +70,7 @@ func (d *Driver) handLead(ctx context.Context, group *consensus.Group, members c
 	if h.id != id || now.Sub(h.seen) > HandOverAgain/2 {
 		h.id, h.since = id, now
 	}
-	fit := id == e.Wanted || now.Sub(h.since) >= HandOverAgain
+	fit := id == e.Wanted || !e.Table.MayVote(e.Leader) || now.Sub(h.since) >= HandOverAgain
 	if h.seen = now; !fit || now.Sub(h.tried) < HandOverAgain {
 		d.successors[group] = h
 		return
