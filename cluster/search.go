@@ -113,7 +113,7 @@ func (c *connected) waitAtSource() {
 	backoff.Sleep(c.life, c.source.pause-time.Since(began))
 }
 
-// searchResult says who has answered a request for a newer membership.
+// searchResult lists the silos that have answered a request for a newer membership.
 type searchResult struct {
 	answered []string
 	replaced error // an ErrOtherCluster, if nobody has answered and a seed belongs to another cluster

@@ -42,7 +42,7 @@ func (m *Membership) noteLeaving(t *view.Table) {
 	}
 }
 
-// Crashed says that a store is dead in the view, and that this silo has seen no graceful shutdown of it.
+// Crashed reports whether a store is dead in the view, and this silo has seen no graceful shutdown of it.
 func (m *Membership) Crashed(id view.SiloID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

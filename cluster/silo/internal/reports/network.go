@@ -73,7 +73,7 @@ func (s *Reporter) checkLinks() {
 	s.links.peers = make(map[view.Run]*peerLink, len(before))
 
 	var due []*peerLink
-	for _, m := range after(s.Self.Views.Current().Members, s.Self.ID) {
+	for _, m := range rotateAfter(s.Self.Views.Current().Members, s.Self.ID) {
 		// A silo that cannot reach the membership's leader is removed, and cannot join again. If it still answers
 		// heartbeats, it is running, and the leader reports the link.
 		contact, follows := contacts[m.ID]
@@ -108,8 +108,8 @@ func (s *Reporter) checkLinks() {
 	}
 }
 
-// after rotates the members so that they begin after a silo. Each silo thus pings other silos in the same round.
-func after(members []view.Member, self view.SiloID) []view.Member {
+// rotateAfter rotates the members so that they begin after a silo. So the silos do not all ping the same one in a round.
+func rotateAfter(members []view.Member, self view.SiloID) []view.Member {
 	next := slices.IndexFunc(members, func(m view.Member) bool { return m.ID == self }) + 1
 	return slices.Concat(members[next:], members[:next])
 }
