@@ -84,6 +84,7 @@ func TestADisklessLeaderHandsOverWithoutDelay(t *testing.T) {
 		f.start(3)
 		time.Sleep(4 * time.Second)
 		requireVoters(t, f.report(), fleetAddr(3))
+		require.ErrorContains(t, f.operator.Drain(t.Context(), fleetAddr(3), nil), "none can take this silo's vote")
 
 		f.kill(0, 1, 2)
 		time.Sleep(15 * time.Second)

@@ -99,12 +99,23 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 	if alone := hostedAlone(table, own); own.State == view.Active && len(alone) > 0 {
 		return access.Refused(link.AdminAlone, "no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(alone, ", "))
 	}
+	if own.State == view.Active && isOnlyPossibleVoter(table, own) {
+		return access.Refused(link.AdminAlone, "no other active silo has a data directory, so none can take this silo's vote. Start one with Config.DataDir first")
+	}
 	if no := s.keepsEvents(s.Self.ID); no != nil {
 		return no
 	}
 	s.Self.Log.Info("an administrator has this silo leave", "from", from.Addr, "principal", from.Principal)
 	s.Drain()
 	return &link.AdminReply{Status: link.AdminOK}
+}
+
+// isOnlyPossibleVoter reports whether other silos are active, and none of them may vote. They would stop without this silo.
+func isOnlyPossibleVoter(table *view.Table, own view.Member) bool {
+	others := slices.DeleteFunc(table.Living(), func(o view.Member) bool { return o.ID == own.ID || o.State != view.Active })
+	mayVote := func(o view.Member) bool { return table.MayVote(o.ID) }
+
+	return len(others) > 0 && !slices.ContainsFunc(others, mayVote)
 }
 
 // hostedAlone lists what nobody could take from a silo: the kinds that no other active one hosts.
