@@ -84,10 +84,44 @@ func TestADisklessLeaderHandsOverWithoutDelay(t *testing.T) {
 		f.start(3)
 		time.Sleep(4 * time.Second)
 		requireVoters(t, f.report(), fleetAddr(3))
-		require.ErrorContains(t, f.operator.Drain(t.Context(), fleetAddr(3), nil), "none can take this silo's vote")
 
 		f.kill(0, 1, 2)
 		time.Sleep(15 * time.Second)
 		requireCapital(t, f.up[3])
+	})
+}
+
+func TestDisklessSilosGoOnWhenTheOnlySiloWithADiskLeaves(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 3, silo.Config{})
+		fill(t, f.up[0])
+		f.disks = map[int]*silo.Disk{3: silo.NewDisk()}
+		f.start(3)
+		time.Sleep(15 * time.Second)
+		requireVoters(t, f.report(), fleetAddr(3))
+
+		require.NoError(t, f.up[3].Stop(t.Context()))
+		time.Sleep(5 * time.Second)
+		requireCapital(t, f.up[0])
+
+		f.start(3)
+		time.Sleep(15 * time.Second)
+		requireVoters(t, f.report(), fleetAddr(3))
+	})
+}
+
+func TestTheLastOfSeveralSilosWithDisksIsNotDrained(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 3, silo.Config{})
+		f.disks = map[int]*silo.Disk{3: silo.NewDisk(), 4: silo.NewDisk()}
+		f.start(3, 4)
+		time.Sleep(15 * time.Second)
+
+		require.NoError(t, f.up[4].Stop(t.Context()))
+		time.Sleep(5 * time.Second)
+
+		require.ErrorContains(t, f.operator.Drain(t.Context(), fleetAddr(3), nil), "none can take this silo's vote")
 	})
 }

@@ -5,6 +5,8 @@ import "slices"
 // A silo without a disk forgets its log and its votes when it ends. If such silos were the majority of a log, their end would
 // stop it permanently, although other silos have all the data. So only silos with a disk vote, where there are any.
 //
+// If the only silo with a disk leaves, the others go on in memory, and so they need the votes.
+//
 // The rule begins when all members say whether they have a disk, which release 0.5 does not. A leader of that release would undo
 // each change, and the votes and the lead would move back and forth.
 
@@ -34,8 +36,12 @@ func (t *Table) indexDisks() {
 	t.onlyDisksVote = false
 
 	anyDisk := false
+	disks := t.Disks()
 	for i := range t.Members {
 		m := &t.Members[i]
+		if (m.State == Leaving || m.State == Dead) && m.HasDisk() && disks == 1 {
+			return
+		}
 		if !m.Alive() && !m.Voter {
 			continue
 		}
@@ -47,6 +53,17 @@ func (t *Table) indexDisks() {
 	}
 
 	t.onlyDisksVote = anyDisk
+}
+
+// Disks counts the members that show a data directory, dead ones included.
+func (t *Table) Disks() (n int) {
+	for i := range t.Members {
+		if t.Members[i].HasDisk() {
+			n++
+		}
+	}
+
+	return n
 }
 
 // MayVote reports whether a store may have a vote in the Raft logs. It is false for a diskless silo among silos with disks.
@@ -63,4 +80,21 @@ func (t *Table) MayVote(id SiloID) bool {
 // eligibleVoters lists the silos that stay and may vote, by ID.
 func (t *Table) eligibleVoters() []SiloID {
 	return slices.DeleteFunc(t.Staying(), func(id SiloID) bool { return !t.MayVote(id) })
+}
+
+// awaitOnlyDisk keeps the votes from diskless silos while the only silo with a disk restarts after a crash. The view alone does
+// not tell that from a departure.
+func (e Electorate) awaitOnlyDisk(s *survey) {
+	hasCrashed := func(v Server) bool {
+		m, _ := e.Table.Member(v.ID)
+		return m.HasDisk() && e.Crashed != nil && e.Crashed(v.ID)
+	}
+	if e.Table.Disks() != 1 || !slices.ContainsFunc(s.dead, hasCrashed) {
+		return
+	}
+
+	s.ready = slices.DeleteFunc(s.ready, func(v Server) bool {
+		m, _ := e.Table.Member(v.ID)
+		return m.IsDiskless()
+	})
 }

@@ -76,7 +76,10 @@ func TestARestartGivesNoVoteToADisklessSilo(t *testing.T) {
 
 	c = newLogOf(t, "dmm")
 	c.put(Remove{Run: member(0, 1).Run})
-	require.Empty(t, c.settle(), "the only silo with a disk is dead in the view, and still leads")
+	e := c.electorate()
+	e.Crashed = func(SiloID) bool { return true }
+	_, changes := e.Next()
+	require.False(t, changes, "the only silo with a disk is dead in the view, and still leads")
 }
 
 func TestDisklessSilosLoseTheirVotesWhenTheUpgradeEnds(t *testing.T) {

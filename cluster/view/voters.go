@@ -146,6 +146,7 @@ func (e Electorate) survey() survey {
 			s.ready = append(s.ready, v)
 		}
 	}
+	e.awaitOnlyDisk(&s)
 	e.keepLostZoneVote(&s)
 	return s
 }

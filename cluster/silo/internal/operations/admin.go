@@ -100,7 +100,7 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 		return access.Refused(link.AdminAlone, "no other active silo hosts %s. Start one first. If those grains may be away, stop this silo like any other process", strings.Join(alone, ", "))
 	}
 	if own.State == view.Active && isOnlyPossibleVoter(table, own) {
-		return access.Refused(link.AdminAlone, "no other active silo has a data directory, so none can take this silo's vote. Start one with Config.DataDir first")
+		return access.Refused(link.AdminAlone, "no other active silo has a data directory, so none can take this silo's vote. Start one of those that have one first")
 	}
 	if no := s.keepsEvents(s.Self.ID); no != nil {
 		return no
@@ -111,11 +111,12 @@ func (s *Admin) drain(from actor.Peer, r *link.AdminRequest) *link.AdminReply {
 }
 
 // isOnlyPossibleVoter reports whether other silos are active, and none of them may vote. They would stop without this silo.
+// If it is the only one with a disk, they get the votes when it leaves.
 func isOnlyPossibleVoter(table *view.Table, own view.Member) bool {
 	others := slices.DeleteFunc(table.Living(), func(o view.Member) bool { return o.ID == own.ID || o.State != view.Active })
 	mayVote := func(o view.Member) bool { return table.MayVote(o.ID) }
 
-	return len(others) > 0 && !slices.ContainsFunc(others, mayVote)
+	return table.Disks() > 1 && len(others) > 0 && !slices.ContainsFunc(others, mayVote)
 }
 
 // hostedAlone lists what nobody could take from a silo: the kinds that no other active one hosts.
