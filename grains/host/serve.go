@@ -247,7 +247,14 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	} else {
 		r.inheritRoot(req.Within)
 	}
-	_, verdict, err := h.try(ctx, req.To, kind.Grain(), &r)
+
+	a, verdict, err := h.try(ctx, req.To, kind.Grain(), &r)
+	// If the activation has just ended, the next one can serve the call sooner than the caller would try again.
+	if verdict == notRun && err == errEnded && r.in == nil && len(r.chain) == 0 && r.background == nil && !r.traits.OneWay && !r.traits.Stream {
+		h.awaitSuccessor(ctx, a)
+		_, verdict, err = h.try(ctx, req.To, kind.Grain(), &r)
+	}
+
 	switch {
 	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):
 		return refuse(link.StatusReplyLost, ""), nil
