@@ -61,7 +61,8 @@ func TestProblems(t *testing.T) {
 			[]string{"silo c does not answer for this cluster: it is a silo of another cluster. If one of the two clusters was restored or recovered from the other, " +
 				"stop the silos of the old one, and start them with empty directories"}},
 		"a new store is at the address": {[]SiloReport{with("a", leads), fine("b"), with("c", func(s *SiloReport) { down(s); s.Silent, s.handedOver = replacedSilo, true })},
-			[]string{"silo c is dead: another silo is there. Unless its directory will be used again, remove it permanently: siloctl remove c"}},
+			[]string{"silo c is dead: another silo is there. It has handed its variables over, but those without another replica are unavailable while it has a vote. " +
+				"Unless its directory will be used again, remove it permanently: siloctl remove c"}},
 		"no leader": {[]SiloReport{fine("a"), fine("b")}, []string{"the membership log has no leader: nothing is decided until it has one"}},
 		"two leaders": {[]SiloReport{with("a", leads), with("b", func(s *SiloReport) { s.Leads, s.Term = true, 3 }), fine("c")},
 			[]string{"2 silos claim to lead the membership log: all except b are cut off, or have not heard yet that they were replaced"}},
