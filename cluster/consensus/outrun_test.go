@@ -227,6 +227,8 @@ func TestOneIdleConnectionIsKept(t *testing.T) {
 			all.Go(func() { p.append(0, 0, 0, 0) })
 		}
 		all.Wait()
+		synctest.Wait() // the follower briefly dials its leader when a connection ends
+
 		kept := 0
 		p.trans.stream.conns.Range(func(_, _ any) bool {
 			kept++
