@@ -7,29 +7,21 @@
 
 import { settingsKey } from "../calls.js";
 import { type Offline, socketKey } from "../client.js";
-import { filesOf } from "../files/database.js";
 import { DeviceFiles } from "../files/device.js";
 import { Uploader } from "../files/uploader.js";
 import { addressesOf, tokenOf } from "../http.js";
 import type { ThinStore } from "../thin.js";
+import { storeOf, type StoreName } from "./erase.js";
 import { built, type NodeFiles } from "./files.js";
 import { BrowserLine, type Connect } from "./line.js";
-import { lockName } from "./locks.js";
-import { cleared, type Message, type Settings } from "./messages.js";
+import { cleared, type Settings } from "./messages.js";
 import { Tab } from "./tab.js";
 import type { OfflineStore } from "./types.js";
 
-export type { NodeFiles };
+export type { NodeFiles, StoreName };
+export { erase } from "./erase.js";
 export type { Group, OfflineStatus, OfflineStore, PendingChanges, Refusal } from "./types.js";
 export { keysOf, Pending, Refusals } from "./types.js";
-
-/** Names a store. */
-export interface StoreName {
-  /** The principal that the silos know this user as, with the `Prefix` of their `EdgeConfig`. Nothing shows or is exchanged under another login. */
-  user: string;
-  /** Keeps applications apart that share an origin. */
-  app?: string | undefined;
-}
 
 export interface OfflineOptions extends StoreName {
   /** Where `Silo.Edges` is served. The default is "/edge" at the hosts of the client's `url`. */
@@ -47,13 +39,6 @@ export interface OfflineOptions extends StoreName {
 }
 
 const defaultKeep = 30 * 24 * 3600_000;
-
-/** The name of the database and of the channel. It begins the names of locks. */
-function storeOf({ user, app = "" }: StoreName): string {
-  if (!user || typeof user !== "string")
-    throw new TypeError("Set the option user of offline() to the principal of who has signed in, with the silos' Prefix");
-  return `martinelli/${encodeURIComponent(app)}/${encodeURIComponent(user)}`;
-}
 
 /** The option `offline` of `createClient`: variables and views then live in the browser, and all tabs of the user share them. */
 export function offline(options: OfflineOptions): Offline<OfflineStore> {
@@ -107,45 +92,4 @@ function protectUnsentChanges(tab: Tab): void {
     hasAsked = true;
     navigator.storage.persist().catch(() => undefined);
   });
-}
-
-/** Deletes a user's store, with its files and the changes that wait. It closes the store in all tabs first. */
-export async function erase(name: StoreName): Promise<void> {
-  const store = storeOf(name);
-  const channel = new BroadcastChannel(store);
-  // A tab that is just starting may miss the first message. It says hello then.
-  const tell = () => channel.postMessage({ type: "erase" } satisfies Message);
-  channel.onmessage = ({ data }: MessageEvent<Message>) => data.type === "hello" && tell();
-  tell();
-  try {
-    await navigator.locks.request(lockName(store, "office"), async () => {
-      await Promise.all([store, filesOf(store)].map(deleteDatabase));
-      await eraseJournal(store);
-    });
-  } finally {
-    channel.close();
-  }
-}
-
-function deleteDatabase(name: string): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    const request = indexedDB.deleteDatabase(name);
-    request.onsuccess = resolve;
-    request.onerror = () => reject(request.error ?? new Error(`The browser has not deleted the database ${name}`));
-  });
-}
-
-/** Deletes the write-ahead file of package cluster/edge/store. Its worker may take a moment to end. */
-async function eraseJournal(store: string): Promise<void> {
-  const directory = await navigator.storage.getDirectory().catch(() => undefined); // A private window may have none.
-  for (let tries = 1; ; tries++) {
-    try {
-      await directory?.removeEntry(`martinelli-journal-${encodeURIComponent(store)}`);
-      return;
-    } catch (error) {
-      if ((error as DOMException).name === "NotFoundError") return;
-      if (tries === 100) throw error;
-      await new Promise((resume) => setTimeout(resume, 100));
-    }
-  }
 }
