@@ -493,6 +493,10 @@ bench-regions: ## measure global writes in linked regions, and check a history w
 bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)
 
+.PHONY: bench-workflows
+bench-workflows: ## measure the CPU time of children, limited calls and bursts on one silo, against their bars (two minutes; Linux)
+	$(GO) run ./integration/bench workflows $(ARGS)
+
 .PHONY: bench-tunings
 bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside release 0.3 (ten minutes; ARGS="--only GatherTime": one)
 	$(GO) run -tags faults ./integration/bench tunings $(ARGS)

@@ -41,6 +41,7 @@ var program = report.Program{
 	placementBenchmark,
 	zonesBenchmark,
 	sagasBenchmark,
+	workflowsBenchmark,
 	releaseBenchmark,
 	tuningsBenchmark,
 	restBenchmark,

@@ -119,7 +119,7 @@ func (b *releaseBench) measurePair(ctx context.Context, pair int) error {
 	var contenders [2]*contender
 	for build, program := range b.programs {
 		b.Say("pair %d of %d: %s starts", pair+1, b.pairs, filepath.Base(program))
-		s, err := openErrands(ctx, b.Results, rig.Program([]string{program, child.Serve}, roleErrands))
+		s, err := openErrands(ctx, b.Results, silos, rig.Program([]string{program, child.Serve}, roleErrands))
 		if err != nil {
 			return err
 		}

@@ -38,13 +38,12 @@ var sagasBenchmark = report.Benchmark{
 	Name: "bench sagas", Results: "sagas.json",
 	About: "Measures sagas on three silo processes and on DBOS, and how soon silos follow a commit; two minutes.",
 	Parts: func(r *report.Run) []report.Part {
-		b := &sagaBench{bench: newBench(r), size: report.Plan(r, fullSagas, shortTxn), usualRuns: report.Plan(r, 500, 30)}
+		b := &sagaBench{bench: newBench(r), size: report.Plan(r, fullSagas, shortTxn)}
 		return []report.Part{
 			{Measure: b.open},
 			{Name: "lone", Measure: b.lone},
 			{Name: "following", Measure: b.following},
 			{Name: "rate", Measure: b.rate},
-			{Name: "growth", Measure: b.growth},
 		}
 	},
 }
@@ -52,22 +51,21 @@ var sagasBenchmark = report.Benchmark{
 type sagaBench struct {
 	*bench
 	size       txnPlan
-	usualRuns  int // of growth
 	store      *store
 	runs, paid atomic.Int64
 }
 
 func (b *sagaBench) open(ctx context.Context) (err error) {
-	if b.store, err = openErrands(ctx, b.Results, rig.Role(roleErrands, "")); err != nil {
+	if b.store, err = openErrands(ctx, b.Results, silos, rig.Role(roleErrands, "")); err != nil {
 		return err
 	}
 	b.Cleanup(b.store.discard)
 	return nil
 }
 
-// openErrands starts silos that host package errands too, and gives the store a client that knows the sagas.
-func openErrands(ctx context.Context, results string, launch rig.Launch) (*store, error) {
-	s, err := openStoreOf(ctx, results, silos, launch)
+// openErrands starts n silos that host package errands too, and gives the store a client that knows the sagas.
+func openErrands(ctx context.Context, results string, n int, launch rig.Launch) (*store, error) {
+	s, err := openStoreOf(ctx, results, n, launch)
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,11 @@
-// Package errands is what the benchmark of sagas runs: four sagas, and three things that follow a commit.
+// Package errands is what the benchmark of sagas runs: its sagas, and three things that follow a commit.
 package errands
 
 import (
 	"cmp"
 	"context"
+	"strconv"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
@@ -33,17 +35,33 @@ var Paying = txn.Saga("paying", txn.Step(pay, nil).Named("first"), txn.Step(pay,
 // Brood is the data of a parent.
 type Brood struct{ Children, Completed int }
 
-// Spawning has runs of Counting as its children.
-var Spawning = txn.Saga("spawning", txn.Children(Counting, 32,
-	func(b *Brood, i int) (Errand, bool) { return Errand{}, i < b.Children },
-	func(b *Brood, _ int, _ Errand, err error) {
-		if err == nil {
-			b.Completed++
-		}
-	}))
+// Calling has one call without a limit. The costs of children and of limits are compared with it.
+var Calling = txn.Saga("calling", txn.Call(count, nil))
+
+// Spawning has runs of Calling as its children, 100 at once.
+var Spawning = txn.Saga("spawning", txn.Children(Calling, 100, nextChild, childEnded))
+
+// SpawningMany is Spawning with ten times the children at once.
+var SpawningMany = txn.Saga("spawning-many", txn.Children(Calling, 1000, nextChild, childEnded))
 
 // Queueing has a call that few runs may make at once.
 var Queueing = txn.Saga("queueing", txn.Call(count, nil).ConcurrencyLimit(8))
+
+// Rate is how many calls per second Throttled makes for each first account.
+const Rate = 5
+
+// Throttled has a call with a rate limit.
+var Throttled = txn.Saga("throttled", txn.Call(count, nil).RateLimit(Rate, time.Second).LimitBy(firstAccount))
+
+func nextChild(b *Brood, i int) (Errand, bool) { return Errand{}, i < b.Children }
+
+func childEnded(b *Brood, _ int, _ Errand, err error) {
+	if err == nil {
+		b.Completed++
+	}
+}
+
+func firstAccount(e *Errand) string { return strconv.FormatInt(e.Accounts[0], 10) }
 
 func count(_ context.Context, _ grains.Caller, e *Errand) error {
 	e.Made++

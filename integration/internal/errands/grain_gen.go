@@ -166,8 +166,11 @@ func Shared() []grains.Kind {
 		},
 		txn.SagaKinds(Counting, codecErrand, nil),
 		txn.SagaKinds(Paying, codecErrand, nil),
+		txn.SagaKinds(Calling, codecErrand, nil),
 		txn.SagaKinds(Spawning, codecBrood, nil),
+		txn.SagaKinds(SpawningMany, codecBrood, nil),
 		txn.SagaKinds(Queueing, codecErrand, nil),
+		txn.SagaKinds(Throttled, codecErrand, nil),
 	)
 }
 
@@ -189,8 +192,11 @@ func GrainSchema() *wire.Schema {
 			{Name: "heights", Is: "view", Paged: true, Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[int64,FlagHeightRow]"}}}},
 			{Name: "saga:counting", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
 			{Name: "saga:paying", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
+			{Name: "saga:calling", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
 			{Name: "saga:spawning", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Brood"}}}},
+			{Name: "saga:spawning-many", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Brood"}}}},
 			{Name: "saga:queueing", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
+			{Name: "saga:throttled", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
 			{Name: "errands.Flag", Is: "grain", Ref: "Flag", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Raise", Args: []wire.FieldSchema{{Number: 1, Name: "way", Type: "string"}}}}},
