@@ -84,9 +84,20 @@
 //   - A text with a carriage return, with bytes that are not UTF-8, or with a formula after a semicolon, a tab or a line
 //     end. It becomes a string of JSON: '"x\u003b=1+1".
 //
-// Import refuses any other apostrophe at the start of a text: write two for one. It takes any line ends, empty rows, and
+// The exception is a cell of over 32,750 characters, which Excel breaks into several rows. Export writes it as JSON in which
+// no formula can begin, and import refuses the broken cell. Edit such a file with another program.
+//
+// Import keeps the apostrophe of a name like 's-Hertogenbosch or 't Hooft. It refuses any other apostrophe at the start of a
+// text: write two for one, or pass --keep-apostrophes if the file is not an export. It takes any line ends, empty rows, and
 // columns in any order and case. Spaces around a key do not count, unless an apostrophe stands before it. Those around a
 // text do.
+//
+// Lines above the header are skipped. Import prints the first ten and the range of the others. With --json, the member
+// lines_above_header lists them all.
+//
+// For a table from a database, --key-column id takes the keys from the column id, which also fills a field of that name. With
+// --entries, those are the keys of the map's entries. --ignore skips a column. With --null NULL, a cell NULL is empty, in
+// quotes too, and 'NULL is that text.
 //
 //   - Booleans may be true, t, yes, on, 1 or WAHR, for example.
 //   - The number 1,500 requires --decimal unless semicolons separate the cells, and 1.500 unless commas do.
@@ -106,7 +117,8 @@
 //
 // The memory of an export does not grow with the number of values. An import needs about 50 bytes of memory for each
 // line, and 34 on the disk. A state may be in one line only. --overwrite implies --create. The command names the first
-// ten lines that were kept, and each that is in doubt.
+// ten lines that were kept, and each that is in doubt. Of the errors in a file, it lists ten per column and ten for whole
+// lines. Errors that depend on the silos' limits or stored values show once the others are fixed.
 //
 // An export holds one whole variable in memory at a time. With --entries, an import sends up to 16,384 rows or 4 MiB in one
 // request, and the silo reads the whole variable for each request.

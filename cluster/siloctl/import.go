@@ -9,6 +9,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -27,7 +28,7 @@ import (
 // lines are only compared with their states.
 
 const importHelp = `FILE contains JSON Lines as siloctl export writes them, or CSV for one state of one --kind. The silos validate the
-whole file first, and the command reports the line of any error. With --check, it then writes nothing, and prints what
+whole file first, and the command lists the errors with their lines. With --check, it then writes nothing, and prints what
 the import would do. Otherwise the command stores each txn.State and grains.State separately, as put does:
 
   not stored, and the line has no tag  it is created
@@ -45,13 +46,14 @@ to each entry. Entries that are not in the file are not removed.
 If a silo fails, the lines that were sent to it are not sent again. Those whose values are not found afterwards are
 reported as in doubt. The exit code is 1 if a state was kept or is in doubt.
 After an interruption, run the command again. FILE.progress records the lines that must not be stored twice.
-CSV may be separated by commas, semicolons or tabs, and may have a title above the header and columns in any order.
+CSV may be separated by commas, semicolons or tabs, and may have its columns in any order. Lines above the header, such
+as a title, are skipped with a warning. For a table from a database, see --key-column, --ignore, --null and --keep-apostrophes.
 `
 
 type importOptions struct {
 	kind, encoding    string
 	progressFile      string
-	spelling          files.Spelling
+	table             files.Options
 	fromLine          int
 	check, skipOthers bool
 	variables         bool
@@ -72,21 +74,28 @@ func importFlags(f *flag.FlagSet, o *dataOptions) {
 	f.IntVar(&o.fromLine, "from-line", 1, "skip the lines before this `number`")
 	f.StringVar(&o.progressFile, "progress", "", "the `file` that records which lines were sent, until the import is done (default FILE.progress)")
 	f.StringVar(&o.encoding, "encoding", "", "the `name` of the file's encoding, if that is neither UTF-8 nor UTF-16, such as windows-1252")
+	f.StringVar(&o.table.Key, "key-column", "", "the `column` of a CSV file that has the keys (default key); it also fills a field of that name")
+	f.Func("ignore", "skip this `column` of a CSV file; may be repeated", func(name string) error {
+		o.table.Ignore = append(o.table.Ignore, name)
+		return nil
+	})
+	f.StringVar(&o.table.Null, "null", "", "read a CSV cell with this `text` as empty, such as NULL")
+	f.BoolVar(&o.table.KeepApostrophes, "keep-apostrophes", false, "keep an apostrophe at the start of a CSV cell; for files that are not exports")
 	f.Func("dates", "the `order` of day and month in a date such as 01/02/2026: dmy or mdy", func(order string) error {
-		if o.spelling.Dates = order; order != "dmy" && order != "mdy" {
+		if o.table.Dates = order; order != "dmy" && order != "mdy" {
 			return errors.New("it is neither dmy nor mdy")
 		}
 		return nil
 	})
 	f.Func("decimal", "the decimal `separator` in a number such as 1.500: . or , (default without --entries: a point in comma-separated files, a comma in semicolon-separated ones)", func(sign string) error {
-		if o.spelling.Decimal = sign; sign != "." && sign != "," {
+		if o.table.Decimal = sign; sign != "." && sign != "," {
 			return errors.New("it is neither a point nor a comma")
 		}
 		return nil
 	})
-	o.spelling.Zone = time.UTC
+	o.table.Zone = time.UTC
 	f.Func("zone", "the time `zone` of times without an offset, such as Europe/Berlin (default UTC)", func(name string) (err error) {
-		o.spelling.Zone, err = time.LoadLocation(name)
+		o.table.Zone, err = time.LoadLocation(name)
 		return err
 	})
 }
@@ -104,6 +113,8 @@ type imported struct {
 	InDoubt []int `json:"lines_in_doubt,omitempty"`
 	// FromLine is where to go on; 0 if the file is done.
 	FromLine int `json:"from_line,omitempty"`
+	// AboveHeader are the lines above the header of a CSV file that were skipped, except empty ones.
+	AboveHeader []int `json:"lines_above_header,omitempty"`
 }
 
 const (
@@ -121,11 +132,12 @@ type importer struct {
 	file         *os.File
 	done         imported
 	progress     *importProgress
-	overtaken    bool // a state has changed since an earlier run has stored its line
-	mayBePartial bool // a whole variable is in doubt
-	inDryRun     bool // the silos only check the lines
-	hasHeader    bool // the file is CSV
-	mayBeEntries bool // the file is CSV for a map or a set, and --entries is not given
+	errors       fileErrors // of the present pass
+	overtaken    bool       // a state has changed since an earlier run has stored its line
+	mayBePartial bool       // a whole variable is in doubt
+	inDryRun     bool       // the silos only check the lines
+	hasHeader    bool       // the file is CSV
+	mayBeEntries bool       // the file is CSV for a map or a set, and --entries is not given
 }
 
 func importFile(ctx context.Context, r *dataInvocation) (err error) {
@@ -283,9 +295,11 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	case in.entries:
 		in.hasHeader = true
 		t, err := entriesTable(in.to.Catalog, in.kind)
-		return files.ReadTable(text, t, in.spelling), err
+		return files.ReadTable(text, t, in.table), err
 	case files.IsLines(text) && in.state != "":
 		return nil, misuse("--state is for CSV: JSON Lines names the state in each line")
+	case files.IsLines(text) && (in.table.Key != "" || in.table.Ignore != nil || in.table.Null != ""):
+		return nil, misuse("--key-column, --ignore and --null are for CSV, and the file is JSON Lines")
 	case files.IsLines(text):
 		return files.ReadLines(text), nil
 	case in.kind == "":
@@ -294,37 +308,53 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	_, noEntries := in.to.EntryColumns(in.kind)
 	in.hasHeader, in.mayBeEntries = true, noEntries == nil
 	state, err := in.to.State(in.kind, in.state)
-	return files.ReadTable(text, files.Table{Kind: in.kind, State: state}, in.spelling), err
+	return files.ReadTable(text, files.Table{Kind: in.kind, State: state}, in.table), err
 }
 
-// each calls f with the rows to store, and counts the others.
-func (in *importer) each(ctx context.Context, f func(files.Row) error) error {
+// each calls f with the rows to store, and counts the others. It passes each error in a line to wrong, and goes on if that
+// returns nil.
+func (in *importer) each(ctx context.Context, f func(files.Row) error, wrong func(error) error) error {
 	rows, err := in.rows()
 	if err != nil {
 		return err
 	}
+
 	from := "" // the kind in the file, if --kind replaces it
-	in.done.Skipped = 0
-	for row, err := range rows {
+	visit := func(row files.Row) error {
 		isState := in.entries || row.Is == "" || row.Is == "txn.State" || row.Is == "grains.State" || row.Is == "variable" && in.takesVariable(row.Kind)
-		switch err = cmp.Or(err, context.Cause(ctx)); {
-		case err != nil:
-			return err
+		switch {
 		case row.Line < in.fromLine:
-			continue
+			return nil
 		case !isState && in.skipOthers:
 			in.done.Skipped++
-			continue
+			return nil
 		case !isState:
-			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported, and with --variables sets, maps and registers: give --skip-others", row.Is)}
+			return &files.LineError{Line: row.Line, Err: fmt.Errorf("it has a record of the sort %.50q, and only states can be imported, "+
+				"and with --variables sets, maps and registers: give --skip-others", row.Is)}
 		}
-		if from = cmp.Or(from, row.Kind); in.kind != "" && row.Kind != from {
+
+		from = cmp.Or(from, row.Kind)
+		if in.kind != "" && row.Kind != from {
 			return &files.LineError{Line: row.Line, Err: fmt.Errorf("--kind is for a file of one kind, and this has %.100q and %.100q", from, row.Kind)}
 		}
 		if err := in.move(&row.Record); err != nil {
 			return &files.LineError{Line: row.Line, Err: err}
 		}
-		if err := f(row); err != nil {
+		return f(row)
+	}
+
+	in.done.Skipped = 0
+	for row, err := range rows {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err == nil {
+			err = visit(row)
+		}
+		if errors.As(err, new(*files.LineError)) {
+			err = wrong(err)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -363,7 +393,7 @@ func (in *importer) move(r *cluster.Record) error {
 // states.
 func (in *importer) checkAll(ctx context.Context) error {
 	lines, warned := map[xxh3.Uint128]int{}, false // by state
-	err := in.each(ctx, func(row files.Row) error {
+	check := func(row files.Row) error {
 		checked, err := in.to.Check(row.Record)
 		state := xxh3.HashString128(checked.Record.Kind + " " + checked.Record.State + " " + row.Key + "\n" + checked.Entry)
 		if err == nil && lines[state] != 0 && in.entries {
@@ -381,7 +411,18 @@ func (in *importer) checkAll(ctx context.Context) error {
 		in.done.States++
 		in.showProgress("read %s", in.counted(in.done.States))
 		return nil
-	})
+	}
+	collect := func(err error) error {
+		in.errors.add(err)
+		return nil
+	}
+
+	in.table.Skipped = in.noteAboveHeader
+	err := in.each(ctx, check, collect)
+	in.table.Skipped = nil
+	in.warnOfMoreAboveHeader()
+
+	err = in.summarize(err)
 	switch {
 	case err != nil && in.mayBeEntries:
 		return fmt.Errorf("%w. If the file has a row for each entry, give --entries", err)
@@ -404,7 +445,7 @@ func (in *importer) dryRun(ctx context.Context, progressPath string) error {
 	}
 	before := in.done
 	in.inDryRun = true
-	err := in.storeAll(ctx)
+	err := in.summarize(in.storeAll(ctx))
 	in.inDryRun = false
 	if !in.check || err != nil {
 		in.done = before
@@ -422,20 +463,47 @@ func (in *importer) storeAll(ctx context.Context) error {
 	if in.entries {
 		most = records.MostEntries
 	}
-	in.done.FromLine = in.fromLine
-	err := in.each(ctx, func(row files.Row) (err error) {
-		if batch, bytes = append(batch, row), bytes+len(row.Value); len(batch) >= most || bytes >= importBytes {
-			err, batch, bytes = in.store(ctx, batch), nil, 0
+	store := in.store
+	if in.inDryRun {
+		store = in.checkBatch
+	}
+	add := func(row files.Row) error {
+		batch = append(batch, row)
+		bytes += len(row.Value)
+		if len(batch) < most && bytes < importBytes {
+			return nil
 		}
-		return err
-	})
+
+		full := batch
+		batch = nil
+		bytes = 0
+		return store(ctx, full)
+	}
+
+	in.done.FromLine = in.fromLine
+	err := in.each(ctx, add, func(err error) error { return err })
 	if err == nil {
-		err = in.store(ctx, batch)
+		err = store(ctx, batch)
 	}
 	if err == nil {
 		in.done.FromLine = 0
 	}
 	return err
+}
+
+// checkBatch is store for the dry run. The silos name one wrong line at a time, so it asks again without that line.
+func (in *importer) checkBatch(ctx context.Context, rows []files.Row) error {
+	for in.errors.total < errorsShown {
+		err := in.store(ctx, rows)
+		wrong, ok := errors.AsType[*files.LineError](err)
+		if !ok {
+			return err
+		}
+
+		in.errors.add(err)
+		rows = slices.DeleteFunc(rows, func(row files.Row) bool { return row.Line == wrong.Line })
+	}
+	return fmt.Errorf("the check has stopped after the %d errors above", errorsShown)
 }
 
 // send stores the rows that no earlier import has sent. The others get the tag cluster.Doubted, so the silo only compares
@@ -505,6 +573,9 @@ func (in *importer) store(ctx context.Context, rows []files.Row) (err error) {
 		verb = "checking"
 	}
 	in.whileWaiting(func() { results, earlier, err = in.send(ctx, rows) }, "the silos are %s %s from line %d on", verb, in.counted(len(rows)), rows[0].Line)
+	if in.inDryRun && errors.As(err, new(*cluster.RecordError)) && !errors.Is(err, grains.ErrUnknown) { // checkBatch may send these rows again
+		results = nil
+	}
 	d, whole := &in.done, true // whole: each row so far has an outcome
 	counts := map[cluster.PutOutcome]*int{cluster.Created: &d.Created, cluster.Replaced: &d.Replaced, cluster.Unchanged: &d.Unchanged, cluster.Kept: &d.Kept}
 	for i, result := range results {

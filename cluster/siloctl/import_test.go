@@ -155,3 +155,50 @@ func TestAnImportOfVariablesSaysHowToCompleteWhatIsInDoubt(t *testing.T) {
 		require.Contains(t, siloctl(exitHealthy, "import", fileWith(t, "new.jsonl", line), "--overwrite"), "1 replaced")
 	})
 }
+
+func TestAnImportNamesTheLinesAboveTheHeader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, siloctl := bankWith(t)
+		sorted := fileWith(t, "sorted.csv", "ada,1\n\nbob,2\nkey,value\nmia,3\n")
+
+		said := siloctl(exitHealthy, "import", sorted, "--kind", "Account")
+		require.Regexp(t, `(?s)line 1 is skipped.*"ada,1".*line 3 is skipped.*1 created`, said)
+		require.Equal(t, 2, strings.Count(said, "above the header"))
+		require.Regexp(t, `"lines_above_header":\s*\[\s*1,\s*3\s*\]`, siloctl(exitHealthy, "import", sorted, "--kind", "Account", "--json"))
+
+		long := fileWith(t, "long.csv", strings.Repeat("ada,1\n", 30)+"key,value\nmia,3\n")
+		require.Contains(t, siloctl(exitHealthy, "import", long, "--kind", "Account", "--check"), "30 lines are skipped in all, up to line 30")
+	})
+}
+
+func TestATableFromADatabaseIsImported(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := bankWith(t)
+		flags := []string{"--kind", "Account", "--key-column", "id", "--ignore", "created", "--ignore", "notes", "--null", "NULL"}
+
+		table := fileWith(t, "dump.csv", "id,created,value,notes\n's-Hertogenbosch,today,7,NULL\nbob,NULL,NULL,x\n")
+		require.Contains(t, siloctl(exitHealthy, append([]string{"import", table}, flags...)...), "2 created")
+		requireBalance(t, s, "'s-Hertogenbosch", 7)
+
+		siloctl(exitUsage, append([]string{"import", fileWith(t, "all.jsonl", `{"key":"a","value":1}`)}, flags...)...)
+	})
+}
+
+func TestAnImportListsSeveralErrors(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, siloctl := bankWith(t)
+		long := strings.Repeat("k", 40_000)
+
+		for file, want := range map[string]string{
+			"key,value\nada,1\n" + strings.Repeat("bob,x\n", 30) + "ada,2\n": `line 12: value: .*\n.*line 33: line 2 has the key.*\n.*31 errors, of which 11`,
+			"key,value\n" + long + "1,1\nada,1\n" + long + "2,1\n":           `line [24]: .*MaxKey.*\n.*line [24]: .*MaxKey.*\n.*the 2 errors`,
+			`{"key":"ada","value":1}` + "\n{\n" + `{"key":"b","value":"x"}`:  `line 2: .*\n.*line 3: .*\n.*the 2 errors`,
+		} {
+			require.Regexp(t, want+".*Nothing was stored", siloctl(exitUnhealthy, "import", fileWith(t, "wrong", file), "--kind", "Account"))
+		}
+		requireBalance(t, s, "ada", 0)
+	})
+}

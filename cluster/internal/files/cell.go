@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
@@ -27,12 +28,27 @@ const guard = "'"
 // emptyText is the cell of an empty text, where an empty cell means something else.
 const emptyText = guard + `""`
 
+// longestCell is how many UTF-16 code units of a cell Excel reads whole. Its limit is 32,767, and users report breaks from
+// 32,759 on. It continues a longer cell in a new row, where any character may begin a cell.
+const longestCell = 32_750
+
+func isTooLong(cell string) bool {
+	return len(cell) > longestCell && len(utf16.Encode([]rune(cell))) > longestCell
+}
+
 var (
 	// namedMonth begins a text such as "March 1" or "SEPT2".
 	namedMonth = regexp.MustCompile(`(?i)^(jan|feb|mar|mär|mrz|apr|may|mai|jun|jul|aug|sep|oct|okt|nov|dec|dez)[a-z]*[-./, ]*\d`)
 	// innerFormula matches a formula after a semicolon, a tab or a line end. A spreadsheet that splits at semicolons or tabs
 	// ignores quotes that follow a comma, so the formula would begin a cell there.
 	innerFormula = regexp.MustCompile(`[;\t\n][\s"]*[-=+@＝＋－＠]`)
+	// elision follows an apostrophe that is a part of a Dutch or Afrikaans name: 's-Hertogenbosch, 't Hooft, 'S-GRAVENHAGE.
+	elision = regexp.MustCompile(`^(?:s-|[stn] )\pL|^(?:S-|[STN] )\p{Lu}{2}`)
+	// jsonString matches a string in JSON.
+	jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	// formulaEscapes replaces the characters with which a formula begins, inside a string of JSON.
+	formulaEscapes = strings.NewReplacer("=", `\u003d`, "+", `\u002b`, "-", `\u002d`, "@", `\u0040`,
+		"＝", `\uff1d`, "＋", `\uff0b`, "－", `\uff0d`, "＠", `\uff20`)
 	// truths are what spreadsheets make of a boolean, in some of their languages.
 	truths = map[string]bool{"true": true, "wahr": true, "vrai": true, "verdadero": true, "false": false, "falsch": false, "faux": false, "falso": false}
 )
@@ -48,7 +64,7 @@ func needsGuard(text string) bool {
 // textCell returns the cell of a text, with a guard if it needs one.
 func textCell(text string) string {
 	switch {
-	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00") || innerFormula.MatchString(text):
+	case !utf8.ValidString(text) || strings.ContainsAny(text, "\r\x00") || innerFormula.MatchString(text) || isTooLong(text):
 		return guard + defused(transcode.AppendText(nil, text))
 	case needsGuard(text):
 		return guard + text
@@ -56,22 +72,30 @@ func textCell(text string) string {
 	return text
 }
 
-// defused returns the same JSON without an [innerFormula].
+// defused returns the same JSON without an [innerFormula]. If it is too long for Excel, no formula can begin anywhere in its strings.
 func defused(value []byte) string {
-	return innerFormula.ReplaceAllStringFunc(string(value), func(found string) string { return strings.Replace(found, ";", `\u003b`, 1) })
+	cell := innerFormula.ReplaceAllStringFunc(string(value), func(found string) string { return strings.Replace(found, ";", `\u003b`, 1) })
+	if isTooLong(cell) {
+		return jsonString.ReplaceAllStringFunc(cell, formulaEscapes.Replace)
+	}
+	return cell
 }
 
-// textOf is the inverse of textCell. It refuses an apostrophe that textCell would not have written. In 'tis, that may be a
-// part of the text, or a guard that is left from a text that was edited.
+// textOf is the inverse of textCell. It refuses an apostrophe that textCell would not have written, except in an [elision].
+// In 'A17, the apostrophe may be a part of the text, or a guard that is left from a text that was edited.
 func textOf(cell string) (string, error) {
 	rest, guarded := strings.CutPrefix(cell, guard)
 	if !guarded || needsGuard(rest) {
 		return rest, nil
 	}
+	if elision.MatchString(rest) {
+		return cell, nil
+	}
 	if text, err := transcode.Text([]byte(rest)); err == nil && rest[0] == '"' {
 		return text, nil
 	}
-	return cell, fmt.Errorf("%.50q begins with an apostrophe: write two if it is a part of the text, or else none", cell)
+	return cell, fmt.Errorf("%.50q begins with an apostrophe: write two if it is a part of the text, or else none. "+
+		"If the file is not an export, give --keep-apostrophes", cell)
 }
 
 // cellOf returns the cell of a value in JSON. typ is the type of its column.

@@ -1,8 +1,8 @@
 // Package files writes and reads the files of exports and imports: JSON Lines, and tables in CSV as spreadsheets save them.
 //
 // An export writes records through [NewLinesWriter] or [NewTableWriter]. An import decodes its file with decode.Text, asks [IsLines]
-// for the format, and reads it with [ReadLines] or [ReadTable]. table.go maps records to rows, cell.go maps values to cells, and
-// totals.go detects rows that are no records. The section "CSV" in siloctl's comment has the rules for users.
+// for the format, and reads it with [ReadLines] or [ReadTable]. table.go maps records to rows, header.go finds the columns,
+// cell.go maps values to cells, and totals.go detects rows that are no records. The section "CSV" in siloctl's comment has the rules for users.
 //
 // # Terms
 //

@@ -59,7 +59,10 @@ const (
 	byteOrderMark = "\ufeff"
 )
 
-var errNotUTF8 = errors.New("it is not UTF-8. Name the file's encoding, for example --encoding windows-1252")
+var (
+	errNotUTF8      = errors.New("it is not UTF-8. Name the file's encoding, for example --encoding windows-1252")
+	errNotOneObject = errors.New("JSON Lines has one whole object in each line. jq -c '.[]' makes that of an array")
+)
 
 // IsLines says whether a text is JSON Lines, or else a table.
 func IsLines(text *bufio.Reader) bool {
@@ -74,7 +77,7 @@ func isComment(line []byte) bool {
 	return bytes.HasPrefix(line, []byte("#")) || bytes.HasPrefix(line, []byte("//"))
 }
 
-// ReadLines yields the records of JSON Lines. An error is the last thing that it yields.
+// ReadLines yields the records of JSON Lines. In place of a wrong line it yields a [LineError].
 func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
 		lines, row := bufio.NewScanner(text), Row{Line: 1}
@@ -85,8 +88,10 @@ func ReadLines(text *bufio.Reader) iter.Seq2[Row, error] {
 				continue
 			}
 			if err := decodeLine(line, &row.Record); err != nil {
-				yield(Row{}, &LineError{row.Line, err})
-				return
+				if !yield(Row{}, &LineError{row.Line, err}) || errors.Is(err, errNotUTF8) || errors.Is(err, errNotOneObject) && row.Line == 1 {
+					return // The whole file has another encoding or format.
+				}
+				continue
 			}
 			if !yield(row, nil) {
 				return
@@ -122,7 +127,7 @@ func decodeLine(line []byte, r *cluster.Record) error {
 		return errors.New("JSON Lines has no comments: remove the line")
 	}
 	if line[0] != '{' || line[len(line)-1] != '}' {
-		return errors.New("JSON Lines has one whole object in each line. jq -c '.[]' makes that of an array")
+		return errNotOneObject
 	}
 	return json.Unmarshal(line, r)
 }

@@ -39,7 +39,7 @@ func read(file string, t Table, s Spelling, encoding string) (all []cluster.Reco
 		s.Zone = time.UTC
 	}
 	if !IsLines(text) {
-		rows = ReadTable(text, t, s)
+		rows = ReadTable(text, t, Options{Spelling: s})
 	}
 	for row, err := range rows {
 		if err != nil {
@@ -111,7 +111,7 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 		`line 4: home.zip.code: "1.000" may have decimals or`:      with("-5", "1.000"),
 		`line 4: weight: "1,500" may have decimals or thousands`:   with("1.5", `"1,500"`),
 		`line 2: weight: "1.500" may have decimals or thousands`:   "key\tweight\na\t1.500\n",
-		`line 4: name: "'t Hooft" begins with an apostrophe`:       with("'=Zoë", "'t Hooft"),
+		`line 4: name: "'A17" begins with an apostrophe`:           with("'=Zoë", "'A17"),
 		`line 4: active: "maybe"`:                                  with("true", "maybe"),
 		`line 4: it is not UTF-8`:                                  with("ö", "\xf6"),
 		`line 4: the key is empty`:                                 with("'007", ""),
@@ -136,7 +136,7 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 func TestAnyTextComesBackAndIsNoFormula(t *testing.T) {
 	t.Parallel()
 	texts := tableOf(" text")
-	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "|", "Total", "\r", "\n", " ", ",", ";", "1", "a", "true", "Mar", "€", "\xff", "\x00", `\`}), 0, 5)
+	pieces := rapid.SliceOfN(rapid.SampledFrom([]string{"'", `"`, "=", "+", "-", "@", "\t", "|", "Total", "\r", "\n", " ", ",", ";", "1", "a", "true", "s-", "t ", "Mar", "€", "\xff", "\x00", `\`}), 0, 5)
 	rapid.Check(t, func(t *rapid.T) {
 		key, text := strings.Join(pieces.Draw(t, "key"), ""), strings.Join(pieces.Draw(t, "text"), "")
 		require.NotRegexp(t, `^(\s|[-+=@€\d]|Mar ?1|true$)`, textCell(text))

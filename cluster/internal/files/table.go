@@ -210,144 +210,90 @@ func (c column) cell(value []byte) string {
 
 func (w tableWriter) Flush() error { return w.out.Flush() }
 
+// Options say how to read a table that is not quite an export.
+type Options struct {
+	Spelling
+	// Key names the column with the keys, in place of the column key. If the value has a field of that name, the column fills it too.
+	Key string
+	// Ignore names columns that are not read.
+	Ignore []string
+	// Null is the text of a cell that counts as empty, such as NULL. With a guard it is that text.
+	Null string
+	// KeepApostrophes says that the table has no guards, so a leading apostrophe is a part of its text.
+	KeepApostrophes bool
+	// Skipped, if set, is called for each line above the header that is not empty.
+	Skipped func(line int, text string)
+}
+
+// CellError says what is wrong with a cell.
+type CellError struct {
+	Column string
+	Err    error
+}
+
+func (e *CellError) Error() string { return e.Column + ": " + e.Err.Error() }
+func (e *CellError) Unwrap() error { return e.Err }
+
 // tableReader reads the rows below a header.
 type tableReader struct {
 	layout
-	Spelling
+	Options
 	csv      *csv.Reader
 	above    int   // lines above the header
 	width    int   // of the header, up to its last name
 	key, tag int   // the indexes of those two cells in a row; -1: none
 	cells    []int // for each of all, the index of its cell; -1: none
+	ignored  []int // the indexes of the cells that Options.Ignore names
 	header   []string
 	rows     int     // that were read
 	tallies  []tally // for each of all, what the rows so far have in it
 }
 
-// ReadTable yields the records of a table. An error is the last thing that it yields.
-func ReadTable(text *bufio.Reader, t Table, s Spelling) iter.Seq2[Row, error] {
+// ReadTable yields the records of a table, and in place of a wrong row a [LineError] for each of its errors. It ends early
+// after the errors of the header, and after an error that leaves the rest of the file unreadable.
+func ReadTable(text *bufio.Reader, t Table, o Options) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		r := &tableReader{layout: layoutOf(t), Spelling: s}
+		yieldErrors := func(errs []error) bool {
+			for _, err := range errs {
+				if !yield(Row{}, err) {
+					return false
+				}
+			}
+			return true
+		}
+
+		r := &tableReader{layout: layoutOf(t), Options: o}
 		r.strict = t.Entries != nil
-		err := r.readHeader(text)
-		for err == nil {
-			var row Row
-			if row, err = r.readRow(); err == nil && !yield(row, nil) {
+		if errs := r.readHeader(text); len(errs) > 0 {
+			yieldErrors(errs)
+			return
+		}
+
+		for more := true; more; {
+			cells, line, err := r.read()
+			if errors.Is(err, io.EOF) {
 				return
 			}
-		}
-		if !errors.Is(err, io.EOF) {
-			yield(Row{}, err)
-		}
-	}
-}
+			if err != nil {
+				more = yield(Row{}, err) && errors.Is(err, csv.ErrBareQuote) // After other errors it is unknown where a row begins.
+				continue
+			}
 
-// isHeader says whether some cells name a column that identifies a row, and at least so many columns in all.
-func (r *tableReader) isHeader(cells []string, least int) bool {
-	named, identifies := map[*int]bool{}, false
-	for _, name := range cells {
-		if cell := r.cellOf(name); cell != nil {
-			named[cell] = true
-			identifies = identifies || cell == &r.key
-			for i := range r.keyWidth {
-				identifies = identifies || cell == &r.cells[i]
+			if row, errs := r.rowOf(cells, line); len(errs) > 0 {
+				more = yieldErrors(errs)
+			} else {
+				more = yield(row, nil)
 			}
 		}
 	}
-	return identifies && len(named) >= least && (len(cells) > 1 || len(r.all) == 1 && r.isSet())
 }
 
-// findHeader opens r.csv at the first line that is a header with at least so many known columns. It tries each separator, and
-// takes the usual decimal sign from the one that works.
-func (r *tableReader) findHeader(text *bufio.Reader, least int) error {
-	head, _ := text.Peek(sampleSize)
-	skipped, above := 0, 0
-	for line := range strings.Lines(string(head)) {
-		for _, separator := range ",;\t|" {
-			open := func(from io.Reader) *csv.Reader {
-				cells := csv.NewReader(from)
-				cells.Comma, cells.FieldsPerRecord = separator, -1
-				cells.TrimLeadingSpace = separator != '\t' && strings.Contains(line, string(separator)+" ")
-				return cells
-			}
-			cells, _ := open(strings.NewReader(line)).Read() // a title need not be CSV
-			if r.isHeader(cells, least) {
-				r.above += above
-				r.csv, r.usual = open(text), map[rune]string{',': ".", ';': ","}[separator]
-				_, err := text.Discard(skipped)
-				return err
-			}
-		}
-		above, skipped = above+1, skipped+len(line)
+// atLine wraps each error in a LineError.
+func atLine(line int, errs []error) []error {
+	for i, err := range errs {
+		errs[i] = &LineError{line, err}
 	}
-	names := strings.TrimPrefix(r.recordKeyColumn()+" and "+r.names(), " and ")
-	return fmt.Errorf("no line is a header: it needs the columns %s, separated by commas, semicolons or tabs", names)
-}
-
-func (r *tableReader) names() string {
-	var names []string
-	for _, c := range r.all {
-		names = append(names, c.name)
-	}
-	return strings.Join(names, ", ")
-}
-
-func (r *tableReader) readHeader(text *bufio.Reader) error {
-	r.key, r.tag, r.cells = -1, -1, slices.Repeat([]int{-1}, len(r.all))
-	if r.findHeader(text, 2) != nil { // a title may have the word "key" too
-		if err := r.findHeader(text, 1); err != nil { // the error will name a wrong column
-			return err
-		}
-	}
-	header, line, err := r.read()
-	if err != nil {
-		return err
-	}
-	r.header, r.tallies = header, make([]tally, len(r.cells))
-	for at, name := range header {
-		switch cell := r.cellOf(name); {
-		case normalName(name) == "":
-			continue
-		case cell == nil:
-			return &LineError{line, fmt.Errorf("%s has no field %.50q: rename or remove that column. The fields are %s", strings.TrimPrefix(r.State.Name+" of "+r.Kind, " of "), name, r.names())}
-		case *cell >= 0:
-			return &LineError{line, fmt.Errorf("the column %.50q is there twice", name)}
-		default:
-			*cell, r.width = at, at+1
-		}
-	}
-	if r.Family && r.key < 0 {
-		return &LineError{line, fmt.Errorf("the header lacks the column %s: add it, with the key of the variable of %s that each row belongs to", variableColumn, r.Kind)}
-	}
-	if at := slices.Index(r.cells[:r.keyWidth], -1); at >= 0 {
-		return &LineError{line, fmt.Errorf("the header lacks the column %s, which identifies an entry: add it", r.all[at].name)}
-	}
-	if slices.Max(r.cells) < 0 {
-		return &LineError{line, fmt.Errorf("the header has none of the columns %s", r.names())}
-	}
-	return nil
-}
-
-// cellOf returns the variable of r that holds the index of the named column's cell; nil if there is no such column.
-func (r *tableReader) cellOf(name string) *int {
-	name = strings.TrimPrefix(name, guard)
-	at := slices.IndexFunc(r.all, func(c column) bool { return c.name == name })
-	if name = normalName(name); at < 0 {
-		at = slices.IndexFunc(r.all, func(c column) bool {
-			return normalName(c.name) == name || normalName(c.wholeName) == name || len(c.Path) == 0 && normalName(r.State.Name) == name
-		})
-	}
-	switch {
-	case name == "":
-		return nil
-	case name == r.recordKeyColumn():
-		return &r.key
-	case name == tagColumn:
-		return &r.tag
-	case at >= 0:
-		return &r.cells[at]
-	}
-	return nil
+	return errs
 }
 
 func isBlank(cell string) bool { return strings.TrimSpace(cell) == "" }
@@ -371,61 +317,88 @@ func (r *tableReader) read() (cells []string, line int, err error) {
 	return cells, line, nil
 }
 
-func (r *tableReader) readRow() (Row, error) {
-	cells, line, err := r.read()
-	if err != nil {
-		return Row{}, err
+// rowOf returns the record of a row, or all that is wrong with the row.
+func (r *tableReader) rowOf(cells []string, line int) (Row, []error) {
+	if err := r.checkShape(cells); err != nil {
+		return Row{}, []error{&LineError{line, err}}
 	}
+
+	hasNull := slices.ContainsFunc(cells, r.isNull)
+	for at, cell := range cells {
+		cells[at] = r.asExported(cell)
+	}
+
 	row := Row{cluster.Record{Kind: r.Kind, State: r.State.Name, Version: r.State.Version}, line}
 	if r.Entries != nil {
 		row.Is = records.IsEntry
 	}
-	if err := r.fill(&row.Record, cells); err != nil {
-		return Row{}, &LineError{line, err}
-	}
-	return row, nil
+	errs := r.fill(&row.Record, cells, hasNull)
+	return row, atLine(line, errs)
 }
 
-// fill sets the key, the tag and the value of a record from the cells of a row. It refuses a row that looks like no record,
-// unless the row has a tag or a guard before its key.
-func (r *tableReader) fill(record *cluster.Record, cells []string) (err error) {
+// checkShape refuses a row whose cells do not fit below the header.
+func (r *tableReader) checkShape(cells []string) error {
 	if len(cells) < r.width && r.tag != len(cells) || len(cells) < r.width-1 { // a new row needs no tag
 		return fmt.Errorf("it has %d cells, and the header has %d", len(cells), r.width)
 	}
 	for at, cell := range cells {
-		if !isBlank(cell) && at != r.key && at != r.tag && !slices.Contains(r.cells, at) {
+		if isFilled(cell) && at != r.key && at != r.tag && !slices.Contains(r.cells, at) && !slices.Contains(r.ignored, at) {
 			return fmt.Errorf("cell %d, %.50q, has no name in the header. If a text has the separator in it, put it in quotes", at+1, cell)
 		}
-	}
-	if r.key >= 0 && isBlank(cells[r.key]) {
-		return fmt.Errorf("the %s is empty", r.recordKeyColumn())
 	}
 	if slices.Equal(cells, r.header) {
 		return errors.New("it repeats the header: remove it")
 	}
+	return nil
+}
+
+func (o Options) isNull(cell string) bool { return o.Null != "" && strings.TrimSpace(cell) == o.Null }
+
+// asExported applies Null and KeepApostrophes to a cell.
+func (o Options) asExported(cell string) string {
+	switch {
+	case o.isNull(cell):
+		return ""
+	case o.KeepApostrophes && strings.HasPrefix(cell, guard):
+		return textCell(cell)
+	case o.Null != "" && cell == guard+o.Null:
+		return textCell(o.Null)
+	}
+	return cell
+}
+
+// fill sets the key, the tag and the value of a record from the cells of a row. It refuses a row that looks like no record,
+// unless the row has a tag or a guard before its key.
+func (r *tableReader) fill(record *cluster.Record, cells []string, hasNull bool) (errs []error) {
+	if r.key >= 0 && isBlank(cells[r.key]) {
+		return []error{fmt.Errorf("the %s is empty", r.recordKeyColumn())}
+	}
 	if r.tag >= 0 && r.tag < len(cells) {
 		record.Tag = strings.TrimSpace(cells[r.tag])
 	}
+
 	// The label is the cell in which people would write "Total": the key of the record, or the first one of an entry.
 	label := r.key
 	if r.Entries != nil && (r.key < 0 || isFilled(cells[r.cells[0]])) {
 		label = r.cells[0]
 	}
 	text, guarded := strings.CutPrefix(cells[label], guard)
-	like := r.looksLike(text, label, cells)
+	like := r.looksLike(text, label, cells, hasNull)
 	if like != "" && !guarded && record.Tag == "" {
-		return fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", text, like)
+		return []error{fmt.Errorf("%.50q looks like %s: remove the row. If it is a key, write an apostrophe before it", text, like)}
 	}
 	if _, err := textOf(cells[label]); like != "" && err != nil { // the apostrophe only says that the row is a record
 		cells[label] = textCell(text)
 	}
+
+	record.Value, errs = r.value(cells)
 	if r.key >= 0 {
+		var err error
 		if record.Key, err = textOf(trimKey(cells[r.key])); err != nil {
-			return fmt.Errorf("%s: %w", r.recordKeyColumn(), err)
+			errs = slices.Insert(errs, 0, error(&CellError{r.recordKeyColumn(), err}))
 		}
 	}
-	record.Value, err = r.value(cells)
-	return err
+	return errs
 }
 
 // trimKey removes the spaces around a key, unless it has a guard.
@@ -439,28 +412,35 @@ func trimKey(cell string) string {
 	return guard + strings.TrimSpace(cell) // an apostrophe after a space is no guard
 }
 
-// value returns the JSON of the value in a row.
-func (r *tableReader) value(cells []string) (_ []byte, err error) {
-	var value object
+// value returns the JSON of the value in a row, or an error for each wrong cell.
+func (r *tableReader) value(cells []string) (_ []byte, errs []error) {
 	if r.keyWidth > 0 && !slices.ContainsFunc(r.cells[:r.keyWidth], func(at int) bool { return isFilled(cells[at]) }) {
-		return nil, fmt.Errorf("%s: the cell is empty, and it identifies the entry: fill it in, or remove the row", r.all[0].name)
+		return nil, []error{&CellError{r.all[0].name, errors.New("the cell is empty, and it identifies the entry: fill it in, or remove the row")}}
 	}
+
+	var value object
 	for i, c := range r.all {
-		if r.cells[i] < 0 {
+		at := r.cells[i]
+		if at < 0 {
 			continue
 		}
-		cell, member := cells[r.cells[i]], []byte("null")
-		if i == 0 && r.keyWidth == 1 {
+
+		cell := cells[at]
+		if at == r.key || r.keyWidth == 1 && at == r.cells[0] {
 			cell = trimKey(cell)
 		}
-		if !c.Optional || isFilled(cell) {
-			if member, err = r.valueOf(c.Type, cell); err != nil {
-				return nil, fmt.Errorf("%s: %w", c.name, err)
-			}
+		if c.Optional && isBlank(cell) {
+			value.add(c.Path, []byte("null"))
+			continue
+		}
+
+		member, err := r.valueOf(c.Type, cell)
+		if err != nil {
+			errs = append(errs, &CellError{c.name, err})
 		}
 		value.add(c.Path, member)
 	}
-	return value.end(), nil
+	return value.end(), errs
 }
 
 // object makes JSON of the cells of a row, in the order of the columns.

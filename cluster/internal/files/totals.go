@@ -23,8 +23,9 @@ type tally struct {
 
 // looksLike says what a row seems to be if it is no record, or returns "". Call it once for each row, in their order. A row
 // of totals is known by its key. Under any other key it is known by its cells: each number is the sum of the numbers above
-// it, and a column of texts that all rows above have filled is empty. label is the index of the key's cell.
-func (r *tableReader) looksLike(key string, label int, cells []string) string {
+// it, and a column of texts that all rows above have filled is empty. label is the index of the key's cell. A row that had
+// an Options.Null comes from a database, so its empty cells prove nothing.
+func (r *tableReader) looksLike(key string, label int, cells []string, hasNull bool) string {
 	var columns, filled, sums int
 	var lacks bool
 	for i, c := range r.all {
@@ -51,9 +52,9 @@ func (r *tableReader) looksLike(key string, label int, cells []string) string {
 	}
 	r.rows++
 	switch {
-	case totalsLabel.MatchString(strings.TrimSpace(key)), r.rows > 2 && lacks && sums > 0 && sums == filled:
+	case totalsLabel.MatchString(strings.TrimSpace(key)), !hasNull && r.rows > 2 && lacks && sums > 0 && sums == filled:
 		return "the label of a row of totals"
-	case columns > 1 && filled == 0:
+	case !hasNull && columns > 1 && filled == 0:
 		return "a note or a heading, because all other cells are empty"
 	}
 	return ""
