@@ -410,6 +410,37 @@ func takeSagaRound(b []byte, v *sagaRound) (err error) {
 	return err
 }
 
+func putSagaUndecided(b []byte, v *sagaUndecided) []byte {
+	b = wire.AppendString(b, 1, string(v.Step))
+	b = wire.AppendString(b, 2, string(v.LoopEnd))
+	return b
+}
+
+func takeSagaUndecided(b []byte, v *sagaUndecided) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Step = string(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.LoopEnd = string(raw)
+		}
+	}
+	return err
+}
+
 // decodeSagaRecord decodes the message SagaRecord. Bytes alias b, unless their field is copied.
 func decodeSagaRecord(b []byte) (none sagaRecord, _ error) {
 	var v sagaRecord
@@ -473,6 +504,10 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 	b = wire.SealedUnlessEmpty(putSagaChildren(b, &v.Children), len(b)-3, 3)
 	b = wire.AppendUint(b, 38, uint64(v.Round))
 	b = wire.AppendUint(b, 39, uint64(v.RunningChildren))
+	for i := range v.Undecided {
+		b = append(b, 0x92, 0x03, 0)
+		b = wire.Sealed(putSagaUndecided(b, &v.Undecided[i]), len(b))
+	}
 	return b
 }
 
@@ -738,6 +773,14 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 				return f.Errorf("%d, of %d at most", raw, uint64(math.MaxUint32))
 			}
 			v.RunningChildren = int(raw)
+		case 50:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sagaUndecided
+			err = takeSagaUndecided(raw, &x)
+			v.Undecided = append(v.Undecided, x)
 		}
 	}
 	return err

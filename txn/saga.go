@@ -96,7 +96,8 @@ func (s SagaOf[T]) Keep(d time.Duration) SagaOf[T] {
 	return s
 }
 
-// Timeout fails a run with [ErrTimeout] if it has not completed within d. Compensations have no such limit.
+// Timeout fails a run with [ErrTimeout] if it has not completed within d. After that time, no step begins and no [StepOf.Else]
+// applies. The limit ends at the run's pivot, and compensations have none.
 func (s SagaOf[T]) Timeout(d time.Duration) SagaOf[T] {
 	s.timeout = d
 	return s
@@ -133,6 +134,9 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 // Moves has the runs of an earlier version go on with the present steps. A run moves when it next wakes: convert, which may be
 // nil, changes its data. The run then makes each present step that it has not made, in their order. Steps are matched by name.
 // What the run has slept before a step, or waited for its signal, counts when the run comes back to that step.
+//
+// A run that is inside a loop stays in it. If the loop now ends with a step that the run has made in this round, the run asks that
+// step's BackTo as soon as it has made the steps before it.
 //
 // A run cannot move while the present version lacks a [Call] that the run has begun, a compensation that it may need, or the pivot
 // that it has made. Declare Finishes too for such runs.
@@ -284,7 +288,8 @@ func (s StepOf[T]) Retry(tries int, pause time.Duration) StepOf[T] {
 }
 
 // Timeout bounds each try of a [Step] or a [Call] and of its compensation: 30 seconds by default. For an [Await] it bounds
-// the wait, after which the run fails with [ErrTimeout].
+// the wait, after which the run fails with [ErrTimeout]. For [Children] it bounds each transaction that starts and collects children,
+// and not the children: give their saga or their parent's a [SagaOf.Timeout].
 func (s StepOf[T]) Timeout(d time.Duration) StepOf[T] {
 	s.timeout = d
 	return s

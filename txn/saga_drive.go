@@ -521,6 +521,8 @@ func (d *sagaDriver) failed(ctx context.Context, plan *sagaPlan, s *sagaStep, ca
 		undoable := !r.Firm || slices.Contains(r.Undo, s.label)
 		spent := s.tries > 0 && r.Spent >= s.tries
 		switch mayFail := counts && r.Phase == Running; {
+		case mayFail && r.isPastDeadline(now): // The deadline may have cut the try off, and no Else catches it.
+			r.fail(timedOut, ErrTimeout.Error(), now)
 		case mayFail && s.catches() && (final || spent || outgrown):
 			r.catch(plan, s, cause, now)
 		case mayFail && !r.Past && (final || undoable && (spent || outgrown)):

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,12 +12,21 @@ import (
 
 // This file has the rules of loops. Going back makes the run forget the steps of the loop, with their signals and compensations,
 // and raises the round of each. The round is a part of a step's idempotency key, and of the address of its signal.
+//
+// A new version may put a loop's BackTo on a step that a run has already passed in its present round. The run must then still ask
+// it, or it would fall out of the loop. A run that has left the loop must not ask again. sagaRecord.Undecided tells the two apart.
 
 // sagaRound is the round of a step to which the run has gone back. Other steps are in round 1.
 type sagaRound struct {
 	Step      string `pb:"1"` // the name
 	Number    uint64 `pb:"2"`
 	Signalled uint64 `pb:"3"` // the last earlier round in which the step's signal came
+}
+
+// sagaUndecided is a step that the run has passed inside a loop, before asking that loop's BackTo.
+type sagaUndecided struct {
+	Step    string `pb:"1"` // the name
+	LoopEnd string `pb:"2"` // the name of the last step of its innermost loop, when the run passed it
 }
 
 // roundOf returns the round of the step with that name.
@@ -54,17 +64,83 @@ func (r *sagaRecord) keyOf(name string) string {
 func (r *sagaRecord) pass(s *sagaStep) error {
 	r.Done = append(r.Done, s.label)
 	r.Waits = slices.DeleteFunc(r.Waits, func(w sagaWait) bool { return w.Step == s.name })
-	if s.loop == nil {
-		return nil
+
+	if s.loop != nil {
+		return r.decideLoop(s)
 	}
+	if s.inLoop {
+		r.noteUndecided(s)
+	}
+
+	return nil
+}
+
+func (r *sagaRecord) isUndecided(s *sagaStep) bool {
+	return slices.ContainsFunc(r.Undecided, func(u sagaUndecided) bool { return u.Step == s.name })
+}
+
+func (r *sagaRecord) noteUndecided(s *sagaStep) {
+	if !r.isUndecided(s) {
+		r.Undecided = append(r.Undecided, sagaUndecided{Step: s.name, LoopEnd: s.loopEnd})
+	}
+}
+
+// owesDecision reports whether s ends a loop whose BackTo the run has yet to ask, although it has passed s.
+func (r *sagaRecord) owesDecision(s *sagaStep) bool {
+	return s.loop != nil && r.passed(s) && r.isUndecided(s)
+}
+
+// decideLoop asks the BackTo of s, and begins the next round if that says so.
+func (r *sagaRecord) decideLoop(s *sagaStep) error {
 	again, err := s.again(r.Data)
 	if err != nil {
 		return fmt.Errorf("the BackTo of %s: %w", s.name, err)
 	}
-	for i := 0; again && i < len(s.loop); i++ {
-		r.beginRound(s.loop[i].name)
+
+	for _, step := range s.loop {
+		r.Undecided = slices.DeleteFunc(r.Undecided, func(u sagaUndecided) bool { return u.Step == step.name })
+		if again {
+			r.beginRound(step.name)
+		}
 	}
+
 	return nil
+}
+
+// moveLoops adapts Undecided to the version to which the run moves.
+func (r *sagaRecord) moveLoops(to *sagaPlan) {
+	r.Undecided = slices.DeleteFunc(r.Undecided, func(u sagaUndecided) bool {
+		s := to.named(u.Step)
+		if s == nil || !s.inLoop {
+			return true
+		}
+
+		// If the run's loop still has its end, a BackTo on s belongs to a new inner loop, which the run has already left behind.
+		end := to.named(u.LoopEnd)
+		return s.loop != nil && end != nil && end != s && slices.Contains(end.loop, s)
+	})
+
+	r.inferUndecided(to)
+}
+
+// inferUndecided is for runs that release 0.5 has stored, without Undecided. Such a run counts as inside a loop of the new version
+// if the last step that it has passed ends that loop, and its present step is in the same round and does not follow the loop.
+func (r *sagaRecord) inferUndecided(to *sagaPlan) {
+	present := nameOf(r.Step)
+
+	for _, s := range slices.Backward(to.steps) {
+		if s.name == present {
+			return
+		}
+		if !r.passed(s) {
+			continue
+		}
+
+		if s.loop != nil && r.roundOf(s.name).Number == r.roundOf(present).Number {
+			r.noteUndecided(s)
+		}
+		return
+	}
 }
 
 // beginRound forgets what the step with that name has done.
@@ -111,6 +187,7 @@ func (p *sagaPlan) closeLoop() error {
 	}
 	last.loop = slices.Clone(p.steps[first:])
 	for _, s := range last.loop {
+		s.loopEnd = cmp.Or(s.loopEnd, last.name)
 		if s.inLoop = true; s.pivot {
 			return fmt.Errorf("its loop contains the pivot %s. Put the pivot before or after the loop", s.name)
 		}

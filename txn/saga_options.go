@@ -164,7 +164,8 @@ func (s SignalOf[V]) InRound(round int) SignalOf[V] {
 }
 
 // Round returns the round for which the run of an [Action] takes the signal. Give it the context of that action, or of a
-// grain that the action calls.
+// grain that the action calls. In a saga that does not await the signal, such as a child of the one that does, the result means
+// nothing: pass the round to that run in its data.
 func (s SignalOf[V]) Round(ctx context.Context) int { return signalRound(ctx, s.name) }
 
 // Dependency returns a value that the steps of a saga need, such as an HTTP client. Give it the context of an [Action], or of a

@@ -47,8 +47,8 @@ func (r *sagaRecord) fallBack(p *sagaPlan, s *sagaStep, cause error, now time.Ti
 
 // timeOut handles a run that is overdue. s is its step, or nil if p lacks it.
 func (r *sagaRecord) timeOut(p *sagaPlan, s *sagaStep, now time.Time) {
-	switch byRun := r.limit().Equal(r.Deadline); {
-	case !byRun && s != nil && s.catches():
+	switch {
+	case !r.isPastDeadline(now) && s != nil && s.catches():
 		r.catch(p, s, ErrTimeout, now)
 	case r.Past: // Only the Else of another build has given the wait an end.
 		r.Until = time.Time{}

@@ -67,6 +67,10 @@ type sagaRecord struct {
 	Parent   sagaParent   `pb:"36,omitempty"`
 	Children sagaChildren `pb:"37,omitempty"`
 
+	// Undecided has the steps that the run has passed inside a loop, since which it has not asked that loop's BackTo. Release 0.5
+	// drops it: see inferUndecided.
+	Undecided []sagaUndecided `pb:"50"`
+
 	// Only replies have these.
 	ID              string `pb:"29"`
 	Problem         string `pb:"30"` // why the build cannot go on
@@ -124,11 +128,15 @@ func (r *sagaRecord) passed(s *sagaStep) bool {
 	return slices.ContainsFunc(r.Done, func(label string) bool { return nameOf(label) == s.name })
 }
 
-// firstUnpassed returns the first step of p that the run has not passed, or nil.
-func (r *sagaRecord) firstUnpassed(p *sagaPlan) *sagaStep {
-	if i := slices.IndexFunc(p.steps, func(s *sagaStep) bool { return !r.passed(s) }); i >= 0 {
-		return p.steps[i]
+// firstPending returns the first step of p that the run has not passed, or whose BackTo it has yet to ask. It returns nil if there
+// is none.
+func (r *sagaRecord) firstPending(p *sagaPlan) *sagaStep {
+	for _, s := range p.steps {
+		if !r.passed(s) || r.owesDecision(s) {
+			return s
+		}
 	}
+
 	return nil
 }
 
@@ -142,7 +150,14 @@ func (r *sagaRecord) isUnderWay() bool {
 // step unless the run must first sleep, or get a permit. If no step remains, the run is completed.
 func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 	r.leavePosition()
-	for s := r.firstUnpassed(p); s != nil; s = r.firstUnpassed(p) {
+	for s := r.firstPending(p); s != nil; s = r.firstPending(p) {
+		if r.owesDecision(s) {
+			if err := r.decideLoop(s); err != nil {
+				return err
+			}
+			continue
+		}
+
 		made, at, err := s.evaluate(r.Data)
 		if err != nil {
 			return fmt.Errorf("the If or At of %s: %w", s.name, err)
@@ -173,8 +188,12 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 }
 
 // begin ends the sleep before a step. A Call may take effect from now on, so its compensation is recorded before its first
-// try.
+// try. A run whose deadline has passed begins nothing, least of all a pivot: it stays before the step, where it times out.
 func (r *sagaRecord) begin(s *sagaStep, now time.Time) {
+	if r.isPastDeadline(now) {
+		return
+	}
+
 	r.Change++
 	r.Begun, r.Due = true, time.Time{}
 	if s.sort == awaitStep {
@@ -253,6 +272,7 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.leavePosition()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
 	r.Done, r.Values, r.Waits, r.Pivots, r.Children = nil, nil, nil, nil, sagaChildren{}
+	r.Undecided = nil
 	if p != Abandoned { // the Undo of an abandoned run says what is left to do by hand
 		r.Undo = nil
 	}
@@ -270,13 +290,18 @@ func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 	r.Version, r.Plan, r.Data = to.version, to.hash, data
 	r.Tries, r.Error, r.Again = 0, "", time.Time{}
 	r.applyOptions(p, nil)
-	if r.Phase == Running && !r.Deadline.IsZero() && !r.Deadline.After(now) { // it must not begin a pivot now
+	if r.isPastDeadline(now) {
 		r.fail(timedOut, ErrTimeout.Error(), now)
 	}
-	if r.Phase != Running || r.isUnderWay() {
+	if r.Phase != Running {
 		return nil
 	}
-	if next := r.firstUnpassed(to); next != nil && next.label == r.Step {
+
+	r.moveLoops(to)
+	if r.isUnderWay() {
+		return nil
+	}
+	if next := r.firstPending(to); next != nil && next.label == r.Step {
 		return nil
 	}
 	r.noteWait(to.step(r.Step), now) // when the run comes back to the step, it does not wait again
@@ -300,6 +325,11 @@ func (r *sagaRecord) limit() time.Time {
 		return time.Time{}
 	}
 	return r.Deadline
+}
+
+// isPastDeadline reports whether the saga's own Timeout has ended the run's time.
+func (r *sagaRecord) isPastDeadline(now time.Time) bool {
+	return r.Phase == Running && !r.Past && !r.Deadline.IsZero() && !r.Deadline.After(now)
 }
 
 // overdue says whether the run has timed out.
@@ -348,6 +378,7 @@ func briefly(err error) string {
 func cloneSagaRecord(r sagaRecord) sagaRecord {
 	r.Done, r.Undo, r.Signals = slices.Clone(r.Done), slices.Clone(r.Undo), maps.Clone(r.Signals) // bytes are replaced, never changed
 	r.Waits, r.Pivots = slices.Clone(r.Waits), slices.Clone(r.Pivots)
+	r.Undecided = slices.Clone(r.Undecided)
 	r.Rounds, r.Children.Running, r.Children.Ended = slices.Clone(r.Rounds), slices.Clone(r.Children.Running), slices.Clone(r.Children.Ended)
 	return r
 }

@@ -108,3 +108,17 @@ func TestAStepKnowsTheRoundOfASignalInAnInnerLoop(t *testing.T) {
 		require.Equal(t, []int{1, 3}, rounds)
 	})
 }
+
+func TestAMovedRunStaysInALoopThatHasLostItsLastStep(t *testing.T) {
+	first := txn.Saga("s", payStep, roomStep.After(time.Hour).BackTo("pay", fewerThan(5)), seatStep)
+	second := txn.Saga("s", payStep.BackTo("pay", fewerThan(5)), seatStep).Version(2).Moves(1, nil)
+	with(t, 1, sagas{first}, func(t *testing.T, b *bench) {
+		run := b.start(first, "r", Trip{})
+		b.Advance(90 * time.Minute)
+		b.upgrade(0, second)
+		b.Advance(time.Hour)
+
+		b.completes(run, "pay", "room", "pay", "pay", "pay", "seat")
+		require.Len(t, b.of("r"), 4, "each round has its own key")
+	})
+}
