@@ -455,6 +455,8 @@
 //	  saves a grains.State or writes a variable
 //	a goroutine that makes calls with the context of grains.Parallel. This fails -strict only in a
 //	  a reentrant method or timer                      package with location transparency
+//	a Timeout on txn.Children; the Round of a signal a saga's Timeout; the round in the run's data. For
+//	  in a saga that never awaits it                   -strict, the same holds
 //	a function of grains.Parallel that uses a field  a local copy; set the field afterwards
 //	  of the grain
 //	a sum, count, average or fold after a Map,       flow.All around its input to count every

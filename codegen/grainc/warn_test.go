@@ -24,6 +24,24 @@ var H = txn.Saga("h", wait.Timeout(7).Pivot(), payStep.Timeout(8))`,
 			"9:83: warning: this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure()",
 			"10:53: warning: this Timeout is ignored",
 		}},
+	{name: "childtimeouts", source: `import "github.com/martinelli-go/martinelli/txn"
+func pay(context.Context, grains.Caller, *string) error { return nil }
+func next(*string, int) (string, bool) { return "", false }
+var Child = txn.Saga("child", txn.Call(pay, nil).Timeout(1)).Timeout(2)
+var A = txn.Saga("a", txn.Children(Child, 1, next, nil).Timeout(3))
+var B = txn.Saga("b", txn.Children(Child, 1, next, nil)).Timeout(4)`,
+		want: []string{"8:65: warning: this Timeout does not limit the children, only each transaction that starts and collects them: to limit each child, put .Timeout(…) on the child's saga"}},
+	{name: "foreignrounds", source: `import "github.com/martinelli-go/martinelli/txn"
+var G, H = txn.Signal[int]("g"), txn.Signal[int]("h")
+func note(context.Context, grains.Caller, *int, int) error { return nil }
+func round(ctx context.Context) int { return H.Round(ctx) }
+func askG(ctx context.Context, _ grains.Caller, n *int) error { *n = G.Round(ctx); return nil }
+func askH(ctx context.Context, _ grains.Caller, n *int) error { *n = round(ctx); return nil }
+func waitForG() txn.StepOf[int] { return txn.Await(G, note, nil) }
+var A = txn.Saga("a", txn.Call(askG, askH), txn.Await(G, note, nil))
+var B = txn.Saga("b", txn.Call(askH, nil), txn.Await(H, note, nil))
+var C = txn.Saga("c", txn.Call(askG, nil), waitForG())`,
+		want: []string{"7:46: warning: this Round means nothing in the saga a, which never awaits the signal h: call it in a step of the saga that does"}},
 	{name: "contexts", source: `import "github.com/martinelli-go/martinelli/txn"
 type X interface { grains.Keyed[string]; F(ctx context.Context) error }
 type holder struct { ctx context.Context }

@@ -155,6 +155,12 @@ func (c *checker) warn(pos token.Pos, format string, args ...any) {
 	c.problems = append(c.problems, load.Problem{Pos: c.program.Fset.Position(pos), Text: fmt.Sprintf(format, args...), Warning: true})
 }
 
+// warnLeniently is warn for code that release 0.5 accepted with -strict: see load.Problem.Lenient.
+func (c *checker) warnLeniently(pos token.Pos, format string, args ...any) {
+	c.warn(pos, format, args...)
+	c.problems[len(c.problems)-1].Lenient = true
+}
+
 func (c *checker) sort() {
 	slices.SortStableFunc(c.problems, func(a, b load.Problem) int {
 		if n := strings.Compare(a.Pos.Filename, b.Pos.Filename); n != 0 {

@@ -336,7 +336,6 @@ func isImplementation(t types.Type) bool {
 }
 
 func (s *turnSearch) warnOfGoroutine(at token.Pos) {
-	s.c.warn(at, "this goroutine makes a call with the context of %s, so other calls of the grain can run while the code that has started it "+
+	s.c.warnLeniently(at, "this goroutine makes a call with the context of %s, so other calls of the grain can run while the code that has started it "+
 		"is still running: make the calls with grains.Parallel, which gives up the turn once", s.turn)
-	s.c.problems[len(s.c.problems)-1].Lenient = true
 }

@@ -143,6 +143,8 @@ func (sr sagaReader) sagaVersion(s *Saga, number uint64, call *ast.CallExpr) {
 		loopsOrChildren = loopsOrChildren || loop != nil || one.sort == "Children"
 	}
 	sr.warnOfIgnoredTimeouts(steps)
+	sr.warnOfTimeoutsOfChildren(steps)
+	sr.warnOfForeignRounds(s, steps)
 	if number > 0 && len(labels) > 0 && !slices.Contains(labels, "") {
 		s.Versions = append(s.Versions, SagaVersion{number, "(" + strings.Join(labels, ", ") + ")", call.Pos(), extended && !loopsOrChildren})
 	}
@@ -211,23 +213,6 @@ func (sr sagaReader) loopLabel(backTo *ast.CallExpr) string {
 		return "back to " + target
 	}
 	return ""
-}
-
-// warnOfIgnoredTimeouts warns of each Await after a pivot whose Timeout would fail the run, which is no longer possible there.
-func (sr sagaReader) warnOfIgnoredTimeouts(steps []step) {
-	pivot := slices.IndexFunc(steps, func(s step) bool { return s.options["Pivot"] != nil })
-	if pivot < 0 {
-		return
-	}
-	for _, s := range steps[pivot+1:] {
-		timeout := s.options["Timeout"]
-		if s.sort != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
-			continue
-		}
-		if noLimit := sr.c.p.Info.Types[timeout.Args[0]].Value != nil && sr.number(timeout.Args[0]) == 0; !noLimit {
-			sr.c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
-		}
-	}
 }
 
 // callOf returns the call that an expression is, or that a package-level variable was declared with.

@@ -1,0 +1,109 @@
+package check
+
+import (
+	"go/ast"
+	"slices"
+)
+
+// This file warns of the options and calls in a saga that do not do what they seem to.
+
+// warnOfIgnoredTimeouts warns of each Await after a pivot whose Timeout would fail the run, which is no longer possible there.
+func (sr sagaReader) warnOfIgnoredTimeouts(steps []step) {
+	pivot := slices.IndexFunc(steps, func(s step) bool { return s.options["Pivot"] != nil })
+	if pivot < 0 {
+		return
+	}
+	for _, s := range steps[pivot+1:] {
+		timeout := s.options["Timeout"]
+		if s.sort != "Await" || timeout == nil || len(timeout.Args) == 0 || s.options["Else"] != nil || s.options["PauseOnFailure"] != nil {
+			continue
+		}
+		if noLimit := sr.c.p.Info.Types[timeout.Args[0]].Value != nil && sr.number(timeout.Args[0]) == 0; !noLimit {
+			sr.c.warn(timeout.Args[0].Pos(), "this Timeout is ignored, because a run cannot fail after its pivot, so the Await waits without limit: add .Else(…) to go on without the signal, or .PauseOnFailure() to pause the run")
+		}
+	}
+}
+
+// warnOfTimeoutsOfChildren warns of each Timeout on a step of Children.
+func (sr sagaReader) warnOfTimeoutsOfChildren(steps []step) {
+	for _, s := range steps {
+		timeout := s.options["Timeout"]
+		if s.sort != "Children" || timeout == nil || len(timeout.Args) == 0 {
+			continue
+		}
+
+		sr.c.warnLeniently(timeout.Args[0].Pos(), "this Timeout does not limit the children, only each transaction that starts and collects them: "+
+			"to limit each child, put .Timeout(…) on the child's saga; to limit all of them, put it on the parent's saga")
+	}
+}
+
+// warnOfForeignRounds warns where a step asks for the round of a signal that no step of its version awaits. It stays silent
+// unless it can read all steps.
+func (sr sagaReader) warnOfForeignRounds(saga *Saga, steps []step) {
+	var awaited []string
+	for _, s := range steps {
+		if s.sort == "" {
+			return
+		}
+		if s.sort != "Await" {
+			continue
+		}
+
+		name := sr.signalName(s.first.Args[0])
+		if name == "" {
+			return
+		}
+		awaited = append(awaited, name)
+	}
+
+	seen := map[*ast.BlockStmt]bool{}
+	for _, s := range steps {
+		for _, argument := range s.first.Args {
+			sr.visitCalls(functionOf(sr.c, argument).body, seen, func(call *ast.CallExpr) {
+				name := sr.signalOfRound(call)
+				if name == "" || slices.Contains(awaited, name) {
+					return
+				}
+
+				sr.c.warnLeniently(call.Pos(), "this Round means nothing in the saga %s, which never awaits the signal %s: "+
+					"call it in a step of the saga that does, and pass the number on in the data; for this step's own round, write txn.TryOf(ctx).Round",
+					saga.DeclaredName, name)
+			})
+		}
+	}
+}
+
+// visitCalls visits the calls in a function's body, which may be nil, and in the functions of this package that it calls.
+func (sr sagaReader) visitCalls(body *ast.BlockStmt, seen map[*ast.BlockStmt]bool, visit func(*ast.CallExpr)) {
+	if body == nil || seen[body] {
+		return
+	}
+	seen[body] = true
+
+	for node := range ast.Preorder(body) {
+		if call, ok := node.(*ast.CallExpr); ok {
+			visit(call)
+			sr.visitCalls(declaredFunction(sr.c, callee(sr.c.p.Info, call)).body, seen, visit)
+		}
+	}
+}
+
+// signalOfRound returns the name of the signal whose method Round is called, or "" for any other call.
+func (sr sagaReader) signalOfRound(call *ast.CallExpr) string {
+	method, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
+	if !ok || sr.ofTxn(call) != "Round" {
+		return ""
+	}
+
+	return sr.signalName(method.X)
+}
+
+// signalName returns the declared name of the signal that an expression stands for, or "" if it cannot be read.
+func (sr sagaReader) signalName(e ast.Expr) string {
+	declaration := sr.callOf(e)
+	if declaration == nil || sr.ofTxn(declaration) != "Signal" {
+		return ""
+	}
+
+	return sr.firstText(declaration)
+}
