@@ -28,7 +28,15 @@ func begin(_ context.Context, _ grains.Caller, p *Plan) error {
 	return nil
 }
 
-func nextCharge(p *Plan) time.Time { return p.Since.AddDate(0, p.Paid, 3*p.Declined) }
+// nextCharge returns the day of the month on which the subscription began, or the last day of a shorter month.
+func nextCharge(p *Plan) time.Time {
+	due := p.Since.AddDate(0, p.Paid, 0)
+	if due.Day() != p.Since.Day() { // The month is too short, so AddDate has run into the next one.
+		due = due.AddDate(0, 0, -due.Day())
+	}
+
+	return due.AddDate(0, 0, 3*p.Declined)
+}
 
 func charge(ctx context.Context, _ grains.Caller, p *Plan) error {
 	p.Paid, p.Declined = p.Paid+1, 0 // kept only if the step succeeds

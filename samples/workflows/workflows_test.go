@@ -47,6 +47,19 @@ func TestASubscriptionEndsByCancelOrByThreeRefusals(t *testing.T) {
 	})
 }
 
+func TestASubscriptionIsChargedOnceInEachMonth(t *testing.T) {
+	t.Parallel()
+	since := time.Date(2027, time.December, 31, 9, 0, 0, 0, time.UTC)
+
+	var days []string
+	for paid := range 5 {
+		days = append(days, nextCharge(&Plan{Since: since, Paid: paid}).Format("Jan 2"))
+	}
+
+	require.Equal(t, []string{"Dec 31", "Jan 31", "Feb 29", "Mar 31", "Apr 30"}, days)
+	require.Equal(t, "Mar 3", nextCharge(&Plan{Since: since, Paid: 2, Declined: 1}).Format("Jan 2"))
+}
+
 func TestABatchCountsEachItemOnce(t *testing.T) {
 	t.Parallel()
 	f := &fakeServices{delay: time.Second, answer: func(r request) (string, error) {
