@@ -109,6 +109,9 @@ func (h *MapHandle[K, V]) Set(ctx context.Context, k K, v V) error {
 // The read and the write are atomic only under txn.Validate. Otherwise two increments of a field may count as one. On a device,
 // a refusal shows the record as the device has it, with the refused fields, and Redo writes those fields to that record.
 //
+// Fields of the record that only another build has are kept. But a nested struct is written whole, so changing it drops its
+// unknown fields, unless it embeds grains.Unknown.
+//
 // Update works offline, among friends, in transactions and between regions. Reads, watches, views and queries see whole records.
 //
 // The silos accept or refuse a device's Set and its later updates separately, unless the device makes them in one group. If
