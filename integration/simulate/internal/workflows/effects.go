@@ -29,9 +29,10 @@ type Entry struct {
 
 // The values of Entry.What.
 const (
-	Prepared, Billed, Unbilled = "prepared", "billed", "unbilled"
-	Opened, Finished, Closed   = "opened", "finished", "closed"
-	Begun, Done, Undone        = "begun", "done", "undone"
+	Prepared, Billed, Unbilled          = "prepared", "billed", "unbilled"
+	Opened, Finished, Closed            = "opened", "finished", "closed"
+	Begun, Done, Undone                 = "begun", "done", "undone"
+	YearOpened, MonthBilled, YearClosed = "year-opened", "month-billed", "year-closed"
 )
 
 // Log has the effects of one run and its children, in the order of their commits.

@@ -151,7 +151,11 @@ func Shared() []grains.Kind {
 		txn.SagaKinds(RunBatch, codecBatch, errorTable, Answer.Codec(codecInt64)),
 		txn.SagaKinds(RunTimedBatch, codecBatch, errorTable, Answer.Codec(codecInt64)),
 		txn.SagaKinds(RunJob, codecJob, errorTable, Answer.Codec(codecInt64)),
+		txn.SagaKinds(RunContract, codecContract, errorTable, Answer.Codec(codecInt64)),
 		txn.SagaKinds(Deliver, codecDelivery, errorTable, Answer.Codec(codecInt64)),
+		txn.SagaKinds(RunExport, codecExport, errorTable, Answer.Codec(codecInt64)),
+		txn.SagaKinds(RunTimedExport, codecExport, errorTable, Answer.Codec(codecInt64)),
+		txn.SagaKinds(AcceptOffer, codecOffer, errorTable, Answer.Codec(codecInt64)),
 		txn.SagaKinds(Subscribe, codecSubscription, errorTable, Answer.Codec(codecInt64)),
 	)
 }
@@ -178,8 +182,24 @@ func GrainSchema() *wire.Schema {
 				{Is: "data", Types: []string{"Job"}},
 				{Is: "signal", Name: "answer", Types: []string{"int64"}},
 			}},
+			{Name: "saga:run-contract", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Contract"}},
+				{Is: "signal", Name: "answer", Types: []string{"int64"}},
+			}},
 			{Name: "saga:deliver", Is: "saga", Key: "string", Parts: []wire.PartSchema{
 				{Is: "data", Types: []string{"Delivery"}},
+				{Is: "signal", Name: "answer", Types: []string{"int64"}},
+			}},
+			{Name: "saga:run-export", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Export"}},
+				{Is: "signal", Name: "answer", Types: []string{"int64"}},
+			}},
+			{Name: "saga:run-timed-export", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Export"}},
+				{Is: "signal", Name: "answer", Types: []string{"int64"}},
+			}},
+			{Name: "saga:accept-offer", Is: "saga", Key: "string", Parts: []wire.PartSchema{
+				{Is: "data", Types: []string{"Offer"}},
 				{Is: "signal", Name: "answer", Types: []string{"int64"}},
 			}},
 			{Name: "saga:subscribe", Is: "saga", Key: "string", Parts: []wire.PartSchema{
@@ -202,6 +222,14 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Started", Type: "int64"},
 				{Number: 4, Name: "Results", Type: "[]Result"},
 			}},
+			"Contract": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "ID", Type: "int64"},
+				{Number: 2, Name: "Years", Type: "int64"},
+				{Number: 3, Name: "Months", Type: "int64"},
+				{Number: 4, Name: "Year", Type: "int64"},
+				{Number: 5, Name: "Month", Type: "int64"},
+				{Number: 6, Name: "Moved", Type: "bool"},
+			}},
 			"Delivery": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Host", Type: "string"},
 				{Number: 2, Name: "Broken", Type: "bool"},
@@ -211,11 +239,17 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "What", Type: "string"},
 				{Number: 2, Name: "Number", Type: "int64"},
 			}},
+			"Export": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Tenant", Type: "string"}}},
 			"Job": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Batch", Type: "int64"},
 				{Number: 2, Name: "Number", Type: "int64"},
 				{Number: 3, Name: "Declines", Type: "bool"},
 				{Number: 4, Name: "NotBefore", Type: "time"},
+			}},
+			"Offer": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Passes", Type: "bool"},
+				{Number: 2, Name: "FellBack", Type: "bool"},
+				{Number: 3, Name: "Paid", Type: "bool"},
 			}},
 			"Result": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Number", Type: "int64"},
@@ -369,6 +403,66 @@ func readJob(b []byte, v *Job) error {
 	}
 }
 
+func _(v *Contract) {
+	type runGoGenerate Contract
+	_ = runGoGenerate{v.ID, v.Years, v.Months, v.Year, v.Month, v.Moved}
+} // fails if there is a new field
+
+func appendContract(b []byte, v *Contract) []byte {
+	if v.ID != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.ID))
+	}
+	if v.Years != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Years))
+	}
+	if v.Months != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Months))
+	}
+	if v.Year != 0 {
+		b = wire.AppendVarint(append(b, 0x20), wire.ZigZag(v.Year))
+	}
+	if v.Month != 0 {
+		b = wire.AppendVarint(append(b, 0x28), wire.ZigZag(v.Month))
+	}
+	if v.Moved {
+		b = append(b, 0x30, 1)
+	}
+	return b
+}
+
+var fieldsOfContract = wire.Fields{
+	{0x08, "Contract.ID"},
+	{0x10, "Contract.Years"},
+	{0x18, "Contract.Months"},
+	{0x20, "Contract.Year"},
+	{0x28, "Contract.Month"},
+	{0x30, "Contract.Moved"},
+}
+
+func readContract(b []byte, v *Contract) error {
+	r := wire.NewReader(b, fieldsOfContract)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Contract.ID
+			v.ID = wire.ReadInt[int64](&r)
+		case 0x10: // Contract.Years
+			v.Years = wire.ReadInt[int](&r)
+		case 0x18: // Contract.Months
+			v.Months = wire.ReadInt[int](&r)
+		case 0x20: // Contract.Year
+			v.Year = wire.ReadInt[int](&r)
+		case 0x28: // Contract.Month
+			v.Month = wire.ReadInt[int](&r)
+		case 0x30: // Contract.Moved
+			v.Moved = r.Bool()
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *Delivery) { type runGoGenerate Delivery; _ = runGoGenerate{v.Host, v.Broken, v.Sent} } // fails if there is a new field
 
 func appendDelivery(b []byte, v *Delivery) []byte {
@@ -402,6 +496,72 @@ func readDelivery(b []byte, v *Delivery) error {
 			v.Broken = r.Bool()
 		case 0x18: // Delivery.Sent
 			v.Sent = wire.ReadInt[int](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Export) { type runGoGenerate Export; _ = runGoGenerate{v.Tenant} } // fails if there is a new field
+
+func appendExport(b []byte, v *Export) []byte {
+	if len(v.Tenant) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Tenant)
+	}
+	return b
+}
+
+var fieldsOfExport = wire.Fields{
+	{0x0a, "Export.Tenant"},
+}
+
+func readExport(b []byte, v *Export) error {
+	r := wire.NewReader(b, fieldsOfExport)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Export.Tenant
+			v.Tenant = r.Text()
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func _(v *Offer) { type runGoGenerate Offer; _ = runGoGenerate{v.Passes, v.FellBack, v.Paid} } // fails if there is a new field
+
+func appendOffer(b []byte, v *Offer) []byte {
+	if v.Passes {
+		b = append(b, 0x08, 1)
+	}
+	if v.FellBack {
+		b = append(b, 0x10, 1)
+	}
+	if v.Paid {
+		b = append(b, 0x18, 1)
+	}
+	return b
+}
+
+var fieldsOfOffer = wire.Fields{
+	{0x08, "Offer.Passes"},
+	{0x10, "Offer.FellBack"},
+	{0x18, "Offer.Paid"},
+}
+
+func readOffer(b []byte, v *Offer) error {
+	r := wire.NewReader(b, fieldsOfOffer)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // Offer.Passes
+			v.Passes = r.Bool()
+		case 0x10: // Offer.FellBack
+			v.FellBack = r.Bool()
+		case 0x18: // Offer.Paid
+			v.Paid = r.Bool()
 		default:
 			r.Skip()
 		}
@@ -587,6 +747,22 @@ func decodeBatch(b []byte) (v Batch, err error) {
 	return v, nil
 }
 
+func encodeContract(b []byte, v Contract) []byte {
+	if b != nil {
+		return appendContract(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendContract(s.Bytes(), &v))
+}
+
+func decodeContract(b []byte) (v Contract, err error) {
+	if err := readContract(b, &v); err != nil {
+		var none Contract // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeDelivery(b []byte, v Delivery) []byte {
 	if b != nil {
 		return appendDelivery(b, &v)
@@ -598,6 +774,38 @@ func encodeDelivery(b []byte, v Delivery) []byte {
 func decodeDelivery(b []byte) (v Delivery, err error) {
 	if err := readDelivery(b, &v); err != nil {
 		var none Delivery // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeExport(b []byte, v Export) []byte {
+	if b != nil {
+		return appendExport(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendExport(s.Bytes(), &v))
+}
+
+func decodeExport(b []byte) (v Export, err error) {
+	if err := readExport(b, &v); err != nil {
+		var none Export // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeOffer(b []byte, v Offer) []byte {
+	if b != nil {
+		return appendOffer(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendOffer(s.Bytes(), &v))
+}
+
+func decodeOffer(b []byte) (v Offer, err error) {
+	if err := readOffer(b, &v); err != nil {
+		var none Offer // a value that was decoded in part is not given away
 		return none, err
 	}
 	return v, nil
@@ -621,9 +829,12 @@ func decodeSubscription(b []byte) (v Subscription, err error) {
 
 var (
 	codecBatch        = wire.Codec[Batch]{Append: encodeBatch, Decode: decodeBatch, Clone: cloneBatch}
+	codecContract     = wire.Codec[Contract]{Append: encodeContract, Decode: decodeContract}
 	codecDelivery     = wire.Codec[Delivery]{Append: encodeDelivery, Decode: decodeDelivery}
+	codecExport       = wire.Codec[Export]{Append: encodeExport, Decode: decodeExport}
 	codecInt64        = wire.IntCodec[int64]()
 	codecJob          = wire.Codec[Job]{Append: encodeJob, Decode: decodeJob}
+	codecOffer        = wire.Codec[Offer]{Append: encodeOffer, Decode: decodeOffer}
 	codecSliceOfEntry = wire.Codec[[]Entry]{Append: encodeSliceOfEntry, Decode: decodeSliceOfEntry, Clone: cloneSliceOfEntry}
 	codecSubscription = wire.Codec[Subscription]{Append: encodeSubscription, Decode: decodeSubscription, Clone: cloneSubscription}
 )

@@ -18,7 +18,6 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/tally"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/growth"
-	"github.com/martinelli-go/martinelli/integration/simulate/internal/workflows"
 )
 
 const dataDir = "data"
@@ -97,7 +96,7 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 		all = append(all, login.Grains()...)
 	}
 	if w.plan.On("workflows") {
-		all = append(all, workflows.Grains(&service{w})...)
+		all = append(all, w.workflowKinds()...)
 	}
 	if w.plan.On("inflation") {
 		all = append(all, growth.Grains()...)

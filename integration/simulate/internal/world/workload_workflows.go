@@ -28,7 +28,7 @@ func startWorkflows(w *world) workload {
 			w.work.Go(func() { w.deliver(&deliveries, deliveryHosts[0]) })
 		}
 	}
-	return workload{
+	basics := workload{
 		check: func() {
 			w.awaitWorkflows("waiting-runs", deliveries.all())
 			w.awaitWorkflows("loops", subscriptions.all())
@@ -39,9 +39,16 @@ func startWorkflows(w *world) workload {
 		},
 		checkRestored: func(ctx context.Context, c grains.Caller, readAt int64) error {
 			_, err := checkWorkflows(ctx, c, readAt, slices.Concat(deliveries.all(), subscriptions.all(), batches.all()))
-			return err
+			if err != nil {
+				return err
+			}
+
+			// The restored cluster has repeated what the backup lacks, also the children that had not been started.
+			return callAttempts(w.attempts.all()).checkKeys()
 		},
 	}
+
+	return combined(basics, startExports(w), startContracts(w), startOffers(w))
 }
 
 var deliveryHosts = []string{"busy", "quiet"}
