@@ -12,6 +12,17 @@
 // One silo that answers is enough, and no majority is needed. With --json each of these commands prints one
 // document, the [cluster.Report], which has the counts of grains, the graph or the kinds if the command asks for them.
 //
+// docs/monitoring.md explains the main terms that members and status print. These are the others:
+//
+//	membership      the membership version, which increases when silos join or leave, and when slots move. A restored cluster
+//	                starts at a large number. Each silo's row shows the version it knows. In JSON it is "view"
+//	since           the membership version in which the silo entered its state
+//	leader, ledger  the leaders of the membership log and the ledger, even if only other silos reach them
+//	applied         the silo's position in the membership log, which may lag briefly
+//	version         Martinelli's version; v0.0.0 or (devel) if built from a clone
+//	incarnation     increases each time the silo joins
+//	store id        the id of the silo's DataDir, which survives restarts
+//
 // Four commands change the cluster. Silos accept them only from administrators, who present the cluster's secret
 // (--secret-file, or the environment variable MARTINELLI_SECRET) or a certificate with a name in the silos'
 // Config.Operators. A silo with neither TLS nor a secret accepts them from its own machine.
