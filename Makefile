@@ -165,7 +165,10 @@ web-tools: cluster/web/node_modules/.installed ## install the tools of the npm p
 bundle-dashboard = cd cluster/live/ui && node_modules/.bin/esbuild app=main.tsx index.html --bundle --minify --format=esm --target=es2022 \
 	--line-limit=500 --tsconfig=tsconfig.json --loader:.html=copy --log-level=warning --outdir=../../../$(1) \
 	--banner:js="$$(echo '/*! Preact'; cat node_modules/preact/LICENSE; echo; echo uPlot; cat node_modules/uplot/LICENSE; echo '*/')" \
-	--banner:css='/*! This includes the styles of uPlot, whose licence is in app.js. */'
+	--banner:css='/*! This includes the styles of uPlot, whose licence is in app.js. */' && \
+	node_modules/.bin/esbuild ../../web/src/login.ts --bundle --minify --format=esm --target=es2022 \
+	--line-limit=500 --tsconfig=tsconfig.json --log-level=warning --outdir=../../../$(1) \
+	--banner:js="$$(echo '/*! oidc-client-ts'; cat node_modules/oidc-client-ts/LICENSE; echo; echo jwt-decode; cat node_modules/jwt-decode/LICENSE; echo '*/')"
 
 .PHONY: dashboard
 dashboard: web-tools ## build the dashboard's page from cluster/live/ui into cluster/live/page

@@ -183,6 +183,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/operations"},
 	{path: "cluster/silo/internal/reports"},
 	{path: "cluster/silo/internal/dashboard"},
+	{path: "cluster/silo/internal/staff"},
 	// Roots.
 	{path: "cluster/silo"},
 	{path: "grains/graintest"},

@@ -20,6 +20,8 @@
 //	/login/  the page's requests to package login, with OIDC_ISSUER
 //	/        Config.Page
 //
+// With LIVE_STAFF_HOST, all requests for that host name go to silo.Silo.StaffHandler instead, where staff sign in to the dashboard.
+//
 // With REGION, the linked regions of REGIONS reach silo.Silo.RegionHandler at /.martinelli/region.
 //
 // GET /.martinelli/readyz is a readiness check for load balancers, and is always available. It returns 200 while the

@@ -44,6 +44,12 @@ var envVars = []struct{ name, example, field, about string }{
 	{"LIVE_VALUES", "true", "", "shows stored values on the live page"},
 	{"LIVE_REQUESTS", "true", "", "keeps the latest requests in memory, and shows them on the live page"},
 	{"LIVE_CHANGES", "true", "", "lets the live page edit data, call methods and control background work; includes LIVE_VALUES"},
+	{"LIVE_STAFF_HOST", "staff.example.com", "", "the host name at which staff sign in to the live page; the server answers it at the address HTTP"},
+	{"LIVE_STAFF_READERS", "role:support", "Live.Staff.Readers", "who may read all data there: roles, e-mail addresses or principals, separated by commas"},
+	{"LIVE_STAFF_EDITORS", "ada@example.com", "Live.Staff.Editors", "who may also edit data, call methods and control background work"},
+	{"LIVE_STAFF_DOMAINS", "example.com", "Live.Staff.Domains", "the e-mail domains whose users count by their role, or * if only you assign roles"},
+	{"LIVE_STAFF_AUDIENCE", "my-staff-client-id", "", "a separate client id for staff, so that the live page refuses the application's tokens"},
+	{"LIVE_STAFF_CLIENT_SECRET", providerSecret, "", "the secret of that client, if the provider requires one"},
 	{"PAGE_ELSEWHERE", "true", "", "responds with HTTP 421 instead of the page, so that martinelli dev forwards the request to Vite"},
 	{"LISTEN", "10.0.0.1:7000", "Listen", "the address at which other silos and siloctl reach this silo; default 127.0.0.1:7000"},
 	{"JOIN", "10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "Join", "the addresses of the cluster's silos, or where to discover them"},
@@ -108,6 +114,7 @@ type settings struct {
 	Config
 	http, monitor string
 	login         login.Config
+	staff         staffSite
 	token         string
 	backups       string
 	backupEvery   time.Duration
@@ -175,6 +182,7 @@ func readSettings(c Config, getenv func(string) string) (*settings, error) {
 	s := &settings{
 		Config: c, http: e.address("HTTP", "127.0.0.1:8080"), monitor: e.address("MONITOR", "127.0.0.1:9090"),
 		login:   e.login(),
+		staff:   e.staffSite(c.Silo.Live.Staff),
 		token:   e.secret("API_TOKEN"),
 		backups: getenv("BACKUPS"), backupEvery: e.period("BACKUP_EVERY", "24h"), backupKeep: e.count("BACKUP_KEEP", 7),
 		pageElsewhere: e.flag("PAGE_ELSEWHERE"),
@@ -224,6 +232,7 @@ func (e *environment) silo(c silo.Config) silo.Config {
 			c.Operators = []string{"ops", "silo"}
 		}
 	}
+	c.Live.Staff = e.staff(c.Live.Staff)
 	if !c.Live.Operators {
 		c.Live.Loopback = true
 	}

@@ -89,6 +89,9 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 		who, prefix = l.Who, "user:"
 		mux.Handle("/login/", l)
 		mux.Handle("/edge", running.Edges(who, silo.EdgeConfig{Prefix: prefix, NoBlocks: true}))
+		if err := s.mountStaff(running, mux, l); err != nil {
+			return err
+		}
 	}
 	if len(s.Serve) > 0 {
 		mux.Handle("/api/", http.StripPrefix("/api", running.API(who, silo.APIConfig{Prefix: prefix, Serve: s.Serve})))

@@ -15,6 +15,8 @@ type Guard struct {
 	Loopback bool
 	// Operator, if set, lets in the administrators whose certificates it accepts. The chain has not been verified.
 	Operator func(chain []*x509.Certificate) error
+	// Everybody lets in all requests but those of other sites. It is for a caller that has authenticated them.
+	Everybody bool
 }
 
 // check says why a request is refused.
@@ -24,6 +26,9 @@ func (g Guard) check(r *http.Request) error {
 	link := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
 	if site := r.Header.Get("Sec-Fetch-Site"); (site == "cross-site" || site == "same-site") && !link {
 		return errors.New("a page of another site has made this request")
+	}
+	if g.Everybody {
+		return nil
 	}
 	refusal := errors.New("the page is open to nobody")
 	if g.Loopback {

@@ -51,18 +51,22 @@ func Dashboard(g Guard, look func() *Snapshot, values Values, api http.Handler) 
 		_, _ = w.Write(b) // it fails only if the browser has gone
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		for name, value := range map[string]string{
-			"Content-Security-Policy": policy, "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
-			"Cross-Origin-Resource-Policy": "same-origin", "Referrer-Policy": "no-referrer",
-		} {
-			w.Header().Set(name, value)
-		}
+		setHeaders(w)
 		if err := g.check(r); err != nil {
 			http.Error(w, "refused: "+err.Error(), http.StatusForbidden)
 			return
 		}
 		paths.ServeHTTP(w, r)
 	})
+}
+
+func setHeaders(w http.ResponseWriter) {
+	for name, value := range map[string]string{
+		"Content-Security-Policy": policy, "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
+		"Cross-Origin-Resource-Policy": "same-origin", "Referrer-Policy": "no-referrer",
+	} {
+		w.Header().Set(name, value)
+	}
 }
 
 func serveFile(w http.ResponseWriter, r *http.Request, name string) {

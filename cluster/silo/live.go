@@ -93,12 +93,15 @@ type Live struct {
 	// Changes lets whoever can open the page edit data, call methods, and control background work. It also shows dead letters
 	// and the contents of files. No rule applies. The silo logs each change, with who has made it. It requires Values.
 	Changes bool
+	// Staff names who may sign in to the dashboard at [Silo.StaffHandler]. Of the other fields, only Requests affects them.
+	// Default: nobody.
+	Staff *Staff
 }
 
 func (l Live) isOpen() bool { return l.Loopback || l.Operators }
 
 func (l Live) newActivity() *activity.Log {
-	if !l.isOpen() {
+	if !l.isOpen() && l.Staff == nil {
 		return nil
 	}
 	return activity.New(l.Requests)
@@ -120,12 +123,12 @@ func (c Config) checkLive() error {
 	switch l := c.Live; {
 	case l.Operators && len(c.Operators) == 0:
 		return &ConfigError{"Live", "opens the page to administrators, and Config.Operators names none. Name them, or set Live.Loopback instead"}
-	case (l.Keys || l.Values || l.Requests) && !l.isOpen():
+	case (l.Keys || l.Values || l.Requests && l.Staff == nil) && !l.isOpen():
 		return &ConfigError{"Live", "has Keys, Values or Requests, but opens the page to nobody. Set Live.Loopback or Live.Operators"}
 	case l.Changes && !l.Values:
 		return &ConfigError{"Live", "has Changes, but would not show what can be changed. Set Live.Values too"}
 	}
-	return nil
+	return c.Live.Staff.check()
 }
 
 // liveState is what a silo keeps for live pages: its own, and those of other silos.
@@ -162,19 +165,30 @@ func (s *server) livePage(m *Monitor) http.Handler {
 			return err
 		}
 	}
-	var values live.Values
-	if c.Live.Values {
-		values = operations.Values(liveCluster{s, m}.admin)
+
+	who := func(r *http.Request) (name string, _ []string) {
+		if c.Live.Operators && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+			name, _ = nameOf(r.TLS.PeerCertificates) // A browser on this machine may show any certificate.
+		}
+		return cmp.Or(name, "a browser on the silo's machine"), nil
 	}
-	return live.Dashboard(guard, live.NewWatcher(s.life, liveCluster{s, m}).Look, values, dashboard.New(dashboard.Config{
-		Values: c.Live.Values, Requests: c.Live.Requests, Changes: c.Live.Changes, Life: s.life, Log: s.log, Admin: liveCluster{s, m}.admin,
-		Kinds: s.kinds, Engine: &s.door, Calls: api.NewAdministrator(c.Grains, &s.door, c.MaxMessage),
-		Who: func(r *http.Request) (name string) {
-			if c.Live.Operators && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-				name, _ = nameOf(r.TLS.PeerCertificates) // A browser on this machine may show any certificate.
-			}
-			return cmp.Or(name, "a browser on the silo's machine")
-		},
+	users := dashboard.Users{Who: who, ReadOnly: "This page is read-only. Set Config.Live.Changes or LIVE_CHANGES to allow this"}
+
+	cluster := liveCluster{silo: s, monitor: m, showsKeys: c.Live.Keys}
+	return cluster.page(guard, live.NewWatcher(s.life, cluster), c.Live, users)
+}
+
+// page makes a handler of the page. Of shown, it uses only the fields that say what the page shows and changes.
+func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, shown Live, users dashboard.Users) http.Handler {
+	var values live.Values
+	if shown.Values {
+		values = operations.Values(w.admin)
+	}
+
+	s := w.silo
+	return live.Dashboard(guard, watcher.Look, values, dashboard.New(dashboard.Config{
+		Values: shown.Values, Requests: shown.Requests, Changes: shown.Changes, Life: s.life, Log: s.log, Admin: w.admin,
+		Kinds: s.kinds, Engine: &s.door, Calls: api.NewAdministrator(s.config.Grains, &s.door, s.config.MaxMessage), Users: users,
 	}))
 }
 
@@ -205,8 +219,9 @@ func (s *server) administratorsOnly() func([]*x509.Certificate) (string, error) 
 
 // liveCluster is the cluster as a silo's live page reaches it.
 type liveCluster struct {
-	silo    *server
-	monitor *Monitor
+	silo      *server
+	monitor   *Monitor
+	showsKeys bool // as Live.Keys
 }
 
 // run returns the silo's present incarnation, or says why there is none.
@@ -269,7 +284,7 @@ func (w liveCluster) Ask(ctx context.Context, id, via string) (*live.Figures, er
 	if err != nil {
 		return nil, err
 	}
-	q := link.ReportRequest{Live: true, Keys: s.config.Live.Keys}
+	q := link.ReportRequest{Live: true, Keys: w.showsKeys}
 	if view.SiloID(id) == s.self.ID {
 		return s.reporter.LiveFigures(q.Keys), nil
 	}

@@ -24,6 +24,7 @@ import (
 //
 // It also ends the principal's observers, iterators, signed addresses of files and grants for friends. It takes a few round
 // trips, and rules then see all that was committed. If a silo does not answer, Revoke waits until that silo counts as dead.
+// A member of [Staff] must sign in to the dashboard again.
 //
 // Linked regions do the same when their links deliver the revocation, which follows this region's earlier global writes.
 // Revoke does not wait for them, but requires a majority of this region's silos. A user in another region may still see

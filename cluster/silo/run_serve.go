@@ -96,7 +96,7 @@ func (s *run) host(context.Context) (err error) {
 		Ledger: s.ledgers.Ledger, Eras: s.ledgers.Eras, Builds: s.builds, Variables: s.variables, Policy: policy, Hosts: s.hosts,
 		Past: s.past, Simulated: s.config.Network != nil, MaxMessage: s.config.MaxMessage, MaxKey: s.config.MaxKey,
 		Authorize: s.config.Authorize, AuthorizeRead: s.config.AuthorizeRead, Quota: s.config.Quota, QuotaOf: s.config.QuotaOf,
-		Friends: s.config.Friends, Logins: &s.silo.door.Logins, Activity: s.silo.activity,
+		Friends: s.config.Friends, Logins: &s.silo.door.Logins, Activity: s.silo.activity, HasStaff: s.config.Live.Staff != nil,
 	})
 	s.health.Watch(s.edges.Examine)
 	s.health.Watch(s.silo.api.Examine)

@@ -77,9 +77,21 @@ export class Failure extends Error {
 export const failureOf = (error: unknown) =>
   error instanceof Failure ? error : new Failure(error instanceof Error ? error.message : String(error));
 
+/** Staff sign in to this page: see staff.tsx. */
+export const isForStaff = document.querySelector('meta[name="martinelli-staff"]') !== null;
+
+let tokenOfStaff: (() => Promise<string>) | undefined;
+
+/** Makes all later requests carry a token. */
+export function authenticateWith(token: () => Promise<string>): void {
+  tokenOfStaff = token;
+}
+
 /** Returns a successful response, and throws a Failure for any other. */
 export async function send(address: string, init: RequestInit = {}): Promise<Response> {
-  const response = await fetch(address, init).catch(() => {
+  const headers = new Headers(init.headers);
+  if (tokenOfStaff) headers.set("Authorization", `Bearer ${await tokenOfStaff()}`);
+  const response = await fetch(address, { ...init, headers }).catch(() => {
     const doubt = init.method === "POST" ? " The request may have taken effect, so check before you repeat it." : "";
     throw new Failure(`The silo does not answer.${doubt}`);
   });

@@ -11,6 +11,7 @@ import { Overview } from "./overview";
 import { Empty, Loaded, Tabs } from "./parts";
 import { Requests } from "./requests";
 import { useRoute } from "./router";
+import { Account, Staff } from "./staff";
 
 const views = [
   { name: "", title: "Overview", View: Overview },
@@ -34,6 +35,7 @@ function App() {
         <strong>Martinelli</strong>
         <Tabs label="Views" tabs={views.map((v) => ({ title: v.title, href: `#/${v.name}`, isCurrent: v === view }))} />
         {config.data?.changes === false && <span class="badge">Read-only</span>}
+        <Account />
       </header>
       <main>
         <Loaded from={config}>
@@ -46,4 +48,9 @@ function App() {
   );
 }
 
-render(<App />, document.body.appendChild(document.createElement("div")));
+render(
+  <Staff>
+    <App />
+  </Staff>,
+  document.body.appendChild(document.createElement("div")),
+);

@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type Failure, failureOf, type Polled } from "./api";
+import { type Failure, failureOf, isForStaff, type Polled } from "./api";
 
 interface Parent {
   children?: ComponentChildren;
@@ -19,6 +19,7 @@ export const Problem = ({ error }: { error: Error | undefined }) =>
 
 /** Stands in for a view whose setting is off. */
 export function Off({ setting, children }: Parent & { setting: "Values" | "Requests" | "Changes" }) {
+  if (isForStaff && setting === "Changes") return <Empty>{children} Ask an administrator to add you to the dashboard's editors.</Empty>;
   return (
     <Empty>
       {children} Set <code>Config.Live.{setting}</code> or <code>LIVE_{setting.toUpperCase()}=true</code> to turn this on.

@@ -49,10 +49,17 @@ type Config struct {
 	Calls  *api.Administrator
 	// Admin returns that of the silo's present incarnation.
 	Admin func() (*operations.Admin, error)
-	// Who names the sender of a request, for the log.
-	Who func(*http.Request) string
+	Users Users
 
 	shared *singleflight.Group // lets concurrent readers share one round of requests to the silos
+}
+
+// Users describes those whom the caller lets in.
+type Users struct {
+	// Who names the sender of a request, for the log. The details are pairs of names and texts.
+	Who func(*http.Request) (principal string, details []string)
+	// ReadOnly is the answer to a request that requires Config.Changes, if that is off.
+	ReadOnly string
 }
 
 const (
@@ -74,7 +81,7 @@ func New(c Config) http.Handler {
 	open := setting{isOn: true}
 	values := setting{c.Values, "Keys and values may be personal data. Set Config.Live.Values or LIVE_VALUES to see them here"}
 	requests := setting{c.Requests, "The request log is off. Set Config.Live.Requests or LIVE_REQUESTS on all silos"}
-	changes := setting{c.Changes, "This page is read-only. Set Config.Live.Changes or LIVE_CHANGES to allow this"}
+	changes := setting{c.Changes, c.Users.ReadOnly}
 	paths := http.NewServeMux()
 	route := func(pattern string, needs setting, serve func(*request) (any, error)) {
 		paths.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { c.serve(w, r, needs, serve) })
@@ -203,7 +210,9 @@ const longestLogged = 1024
 
 // audit logs a change before it can take effect, and returns its author. more has pairs of names and texts.
 func (q *request) audit(action, kind, key string, more ...string) actor.Peer {
-	from := actor.Peer{Addr: q.r.RemoteAddr, Principal: q.Who(q.r)}
+	principal, details := q.Users.Who(q.r)
+	from := actor.Peer{Addr: q.r.RemoteAddr, Principal: principal}
+	more = append(details, more...)
 	var attrs []any
 	for _, s := range append([]string{"action", action, "kind", kind, "key", key, "principal", from.Principal, "from", from.Addr}, more...) {
 		attrs = append(attrs, wire.Cut(s, longestLogged))

@@ -44,6 +44,7 @@ type Config struct {
 	Logins     *logins.Registry
 	Activity   *activity.Log // nil without a live page
 	Simulated  bool          // the network is in memory
+	HasStaff   bool          // staff sign in to the dashboard, which needs the time of each revocation
 
 	// As in silo.Config.
 	MaxMessage    int

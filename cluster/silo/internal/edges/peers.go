@@ -97,7 +97,7 @@ func (s *Edges) ticketEpoch(ctx context.Context, principal string) ([]byte, erro
 // ticket of one cannot end alone. Its certificates and grants for friends end too, and so do its addresses of files.
 func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 	_, key, err := s.Hosts.Blocks.Load(ctx, ledgers.PeerKeyRecord)
-	if err == nil && len(key) == 0 { // nobody has ever had a ticket or an address
+	if err == nil && len(key) == 0 && !s.HasStaff { // nobody has ever had a ticket or an address
 		return nil
 	}
 	if err == nil {
@@ -114,7 +114,7 @@ func (s *Edges) EndTickets(ctx context.Context, principal string) error {
 
 // replaceEpoch writes a random epoch.
 func (s *Edges) replaceEpoch(ctx context.Context, record commit.StateKey) error {
-	return s.changeRecord(ctx, record, func([]byte) ([]byte, error) { return []byte(rand.Text()), ctx.Err() })
+	return s.changeRecord(ctx, record, func(previous []byte) ([]byte, error) { return nextEpoch(previous), ctx.Err() })
 }
 
 // loginRefused ends the tickets of a principal. It tries until ctx ends.

@@ -1,0 +1,15 @@
+// Package staff guards the dashboard for people who sign in with the application's login. silo.Staff describes it for users.
+//
+// [New] returns a handler with three sorts of paths:
+//
+//   - The files of the page, which are the same for every application and contain no data.
+//   - /login/, which the page needs to sign in.
+//   - All other paths, known or not. They pass [gate.serve], so a new route of the dashboard is guarded without further code.
+//
+// The gate verifies the bearer token of each request, finds the person in the [Roster], and asks the ledger when that person was
+// last revoked. It keeps no sessions, so any silo can answer any request. It accepts no cookie, and ignores the sender's address,
+// so another site or a proxy has nothing to borrow.
+//
+// A reader is kept from changes twice. The gate refuses every method but GET and HEAD, and passes the rest to a dashboard that has
+// changes turned off.
+package staff

@@ -1,0 +1,222 @@
+package staff
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/live"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Identity is what a login has verified about the sender of a request.
+type Identity struct {
+	Principal string
+	Claims    wire.Claims
+	// SignedIn is when the person last authenticated at the provider.
+	SignedIn time.Time
+}
+
+// Login is a *login.Login, which a silo must not import.
+type Login interface {
+	http.Handler
+	Identify(*http.Request) (Identity, error)
+}
+
+// Revocations tells the gate about Silo.Revoke. A principal that was never revoked has the zero time.
+type Revocations interface {
+	// RevokedAt requires a majority.
+	RevokedAt(ctx context.Context, principal string) (time.Time, error)
+	// LastKnownRevocation reads this silo's replica, which may be behind.
+	LastKnownRevocation(principal string) time.Time
+	// OnRevoke calls end when the principal is revoked, until stop is called.
+	OnRevoke(principal string, end func()) (stop func())
+}
+
+// Config is what the handler depends on.
+type Config struct {
+	Roster Roster
+	Login  Login
+	Log    *slog.Logger
+	// Revocations returns those of the silo's present incarnation, or says why there is none.
+	Revocations func() (Revocations, error)
+	// ForReaders and ForEditors serve the dashboard at /live/, without and with changes.
+	ForReaders, ForEditors http.Handler
+}
+
+// New returns the handler of the staff's host.
+func New(c Config) http.Handler {
+	paths := http.NewServeMux()
+	for path, file := range live.StaffFiles() {
+		paths.Handle("GET "+path, file)
+	}
+	paths.Handle("/login/", c.Login)
+	paths.HandleFunc("/", gate{c}.serve)
+	return paths
+}
+
+// ReadOnly is the answer to a reader who asks for what only editors get.
+const ReadOnly = "Your account may only read. Ask an administrator to add you to the dashboard's editors"
+
+const (
+	// sessionPath tells the page who has signed in. The page polls it, and closes its views when it is refused.
+	sessionPath = "/session"
+
+	// These bound the wait for the ledger.
+	ledgerTimeout, overviewTimeout = 10 * time.Second, time.Second
+)
+
+// overviewPaths show no stored values, and also answer without a majority, which is when operators need them most.
+var overviewPaths = []string{sessionPath, "/state.json", "/api/config", "/api/history", "/api/graph"}
+
+// downloadPaths are the reads that are logged.
+var downloadPaths = []string{"/api/csv", "/api/file"}
+
+var errRevoked = errors.New("your sign-in has been revoked. Sign in again")
+
+type gate struct{ Config }
+
+// serve is the only way from the staff's host to the dashboard.
+func (g gate) serve(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-store")
+
+	person, err := g.Login.Identify(r)
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+
+	granted := g.Roster.accessOf(person)
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	switch {
+	case granted == noAccess:
+		http.Error(w, notStaff(person), http.StatusForbidden)
+		return
+	case granted == readAccess && !isRead:
+		http.Error(w, ReadOnly, http.StatusForbidden)
+		return
+	}
+
+	revocations, err := g.Revocations()
+	if err != nil {
+		refuse(w, unavailable(err))
+		return
+	}
+
+	// Revoke stores its time first, and notifies the silos afterwards. Subscribing before the check therefore misses none.
+	ctx, cancel := context.WithCancelCause(context.WithValue(r.Context(), identityKey{}, person))
+	defer cancel(nil)
+	stop := revocations.OnRevoke(person.Principal, func() { cancel(errRevoked) })
+	defer stop()
+
+	r = r.WithContext(ctx)
+	response := &revocableWriter{ResponseWriter: w, ctx: ctx}
+	if err := checkRevocation(r, revocations, person); err != nil {
+		refuse(response, err)
+	} else {
+		g.route(response, r, person, granted)
+	}
+	response.finish()
+}
+
+func checkRevocation(r *http.Request, revocations Revocations, person Identity) error {
+	isOverview := slices.Contains(overviewPaths, r.URL.Path)
+	timeout := ledgerTimeout
+	if isOverview {
+		timeout = overviewTimeout
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+
+	revoked, err := revocations.RevokedAt(ctx, person.Principal)
+	if err != nil {
+		if !isOverview {
+			return unavailable(errors.New("it cannot reach a majority. The overview says why"))
+		}
+		revoked = revocations.LastKnownRevocation(person.Principal)
+	}
+
+	if !revoked.IsZero() && !person.SignedIn.After(revoked) {
+		return errRevoked
+	}
+	return nil
+}
+
+// route serves a request that has passed all checks.
+func (g gate) route(w http.ResponseWriter, r *http.Request, person Identity, granted access) {
+	if r.URL.Path == sessionPath {
+		w.Header().Set("Content-Type", "application/json")
+		session := map[string]any{"name": nameOf(person), "mayChange": granted == changeAccess}
+		_ = json.NewEncoder(w).Encode(session) // It fails only if the browser has gone.
+		return
+	}
+
+	if slices.Contains(downloadPaths, r.URL.Path) {
+		g.logDownload(r)
+	}
+
+	inner := r.Clone(r.Context())
+	inner.URL.Path = "/live" + r.URL.Path
+	inner.URL.RawPath = ""
+	if granted == changeAccess {
+		g.ForEditors.ServeHTTP(w, inner)
+	} else {
+		g.ForReaders.ServeHTTP(w, inner)
+	}
+}
+
+// longestLogged bounds each text in the log.
+const longestLogged = 1024
+
+func (g gate) logDownload(r *http.Request) {
+	principal, details := Author(r)
+	query := r.URL.Query()
+
+	var attrs []any
+	for _, text := range append([]string{"kind", query.Get("kind"), "key", query.Get("key"), "principal", principal, "from", r.RemoteAddr}, details...) {
+		attrs = append(attrs, wire.Cut(text, longestLogged))
+	}
+	g.Log.InfoContext(sparse.Always(r.Context()), "a member of staff requests a download from the dashboard", attrs...)
+}
+
+type identityKey struct{}
+
+// Author returns who has sent a request that has passed the gate. The details are pairs of names and texts for the log.
+func Author(r *http.Request) (principal string, details []string) {
+	person, _ := r.Context().Value(identityKey{}).(Identity)
+	return person.Principal, []string{"name", person.Claims.Name, "email", person.Claims.Email}
+}
+
+func nameOf(person Identity) string {
+	return cmp.Or(person.Claims.Email, person.Claims.Name, person.Principal)
+}
+
+// notStaff repeats what the person's own token says, so that an administrator sees what is missing. It does not reveal the roster.
+func notStaff(person Identity) string {
+	return fmt.Sprintf("Your account may not use the dashboard. Ask an administrator to add you to its readers or editors, and sign in again. "+
+		"Your principal is %s, your verified e-mail address is %s, and your roles are: %s",
+		person.Principal, cmp.Or(person.Claims.Email, "missing"), cmp.Or(strings.Join(person.Claims.Roles, ", "), "none"))
+}
+
+func unavailable(cause error) error {
+	return fmt.Errorf("the silo cannot check your sign-in: %w. Try again: %w", cause, wire.ErrNotExecuted)
+}
+
+// refuse answers 503 if the sign-in may be valid, and otherwise 401.
+func refuse(w http.ResponseWriter, err error) {
+	if errors.Is(err, wire.ErrNotExecuted) {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+
+	w.Header().Set("WWW-Authenticate", "Bearer")
+	http.Error(w, err.Error(), http.StatusUnauthorized)
+}

@@ -1,0 +1,65 @@
+package staff
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+)
+
+// revocableWriter passes nothing on once its request has been revoked, even if the route ignores the request's context.
+type revocableWriter struct {
+	http.ResponseWriter
+	ctx context.Context
+
+	hasBegun bool // The status has been sent.
+}
+
+func (w *revocableWriter) isRevoked() bool { return errors.Is(context.Cause(w.ctx), errRevoked) }
+
+// begin reports whether the route may send more.
+func (w *revocableWriter) begin() bool {
+	if w.isRevoked() {
+		return false
+	}
+	w.hasBegun = true
+	return true
+}
+
+func (w *revocableWriter) WriteHeader(status int) {
+	if w.begin() {
+		w.ResponseWriter.WriteHeader(status)
+	}
+}
+
+func (w *revocableWriter) Write(b []byte) (int, error) {
+	if !w.begin() {
+		return 0, errRevoked
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// FlushError is called by http.ResponseController.
+func (w *revocableWriter) FlushError() error {
+	if !w.begin() {
+		return errRevoked
+	}
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// Unwrap lets http.ResponseController set deadlines.
+func (w *revocableWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// finish ends a revoked response. Call it when the route has returned.
+func (w *revocableWriter) finish() {
+	if !w.isRevoked() {
+		return
+	}
+	if w.hasBegun {
+		panic(http.ErrAbortHandler) // The server drops the connection, so that a partial download does not look complete.
+	}
+
+	clear(w.Header()) // The route's headers may describe data.
+	w.Header().Set("Cache-Control", "no-store")
+	refuse(w.ResponseWriter, fmt.Errorf("%w. A change that was under way may have taken effect", errRevoked))
+}
