@@ -2,6 +2,7 @@ package helpdesk
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -9,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -184,7 +184,21 @@ func TestOnlyStaffGetAnythingFromAnyRoute(t *testing.T) {
 	})
 }
 
-var ledgerPosition = regexp.MustCompile(`martinelli_log_position\{log="ledger"\} (\d+)`)
+// stored returns all stored records. Counters would not do: reads append catch-up entries to the ledger, and run read-only transactions.
+func (o *office) stored(token string) string {
+	var all []string
+	var kinds []struct{ Name string }
+	require.NoError(o.t, json.Unmarshal([]byte(o.reads(0, token, "/values.json", http.StatusOK)), &kinds))
+	for _, kind := range kinds {
+		path := "/values.json?kind=" + kind.Name
+		var page struct{ Keys []string }
+		require.NoError(o.t, json.Unmarshal([]byte(o.reads(0, token, path, http.StatusOK)), &page))
+		for _, key := range page.Keys {
+			all = append(all, o.reads(0, token, path+"&key="+key, http.StatusOK))
+		}
+	}
+	return strings.Join(all, "\n")
+}
 
 func TestAReaderChangesNothing(t *testing.T) {
 	everythingAndStaff := everything
@@ -195,24 +209,15 @@ func TestAReaderChangesNothing(t *testing.T) {
 		token := o.signIn(reader)
 		o.reads(0, token, "/session", http.StatusOK) // The first sign-in stores the principal.
 		time.Sleep(10 * time.Second)
-		position := func() int {
-			w := httptest.NewRecorder()
-			o.page.ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
-			return must(strconv.Atoi(ledgerPosition.FindStringSubmatch(w.Body.String())[1]))
-		}
+		before := o.stored(token)
+		require.Contains(t, before, secretName)
 
 		queries := []string{anyQuery, "?kind=saga:refund&key=paused&which=unfinished", "?kind=tickets&key=absent", "?kind=long"}
 		for _, path := range allPaths(t) {
 			for _, method := range allMethods {
 				isRead := method == "GET" || method == "HEAD"
 				for _, query := range queries {
-					want := position()
-					if isRead && path == "/api/reminders" { // It catches up by an entry that changes nothing.
-						want++
-					}
-
 					w := o.ask(0, token, method, path+query, rename)
-					require.Equal(t, want, position(), "%s %s%s has written to the ledger", method, path, query)
 					if !isRead && !strings.HasPrefix(path, "/login/") {
 						require.Equal(t, http.StatusForbidden, w.Code, "%s %s", method, path)
 						require.Contains(t, w.Body.String(), "Ask an administrator")
@@ -225,7 +230,7 @@ func TestAReaderChangesNothing(t *testing.T) {
 			require.Contains(t, o.reads(0, token, path, http.StatusForbidden), "Ask an administrator")
 		}
 
-		require.Equal(t, secretName, must(GetCustomer(o, "grace").Name(o.ctx)))
+		require.Equal(t, before, o.stored(token))
 		require.NotContains(t, o.logged(), "makes a change")
 		require.Regexp(t, `requests a download.* kind=helpdesk.Customer .*email=rita@shop.example`, o.logged())
 		require.Contains(t, o.reads(0, token, "/api/config", http.StatusOK), `"changes":false`)
