@@ -224,7 +224,8 @@ package txn
 //	saga_pause.go    the transitions of Later, Else and PauseOnFailure
 //	saga_loop.go     those of loops, and the rounds of signals
 //	saga_children.go how a parent and its children call each other
-//	saga_limits.go   how a Call gets a permit, and the grain that gives it; internal/limiter has the rules
+//	saga_limits.go   how a Call gets a permit
+//	saga_limiter.go  the grain that gives permits; internal/limiter has the rules
 //	saga_peers.go    the calls between those grains
 //	saga_provide.go  how the values of Dependency reach the steps
 //	saga_list.go     List, and the summary of a run

@@ -39,6 +39,14 @@ func (m startMethod) ExamineRuns(ctx context.Context, e wire.Engine, f *wire.Fin
 	return nil
 }
 
+// ExamineLimits adds a health warning to f if a limiter on this silo may stand still. Every silo calls it.
+func (m startMethod) ExamineLimits(f *wire.Findings) {
+	m.program.unconfirmed.Report(f, wire.Trouble{
+		Area: wire.AreaSaga, Name: m.program.name, What: "runs wait for a concurrency limit whose permit may be lost",
+		Next: "Finish the upgrade, and check that the run with the permit answers. Otherwise the permit returns when the step's Timeout has passed",
+	})
+}
+
 // countRuns returns the length of a list, and its first run if size is 1.
 func (p *sagaProgram) countRuns(ctx context.Context, e wire.Engine, which Selection, size int) (total int, first sagaRecord, err error) {
 	_, entries := sagaRowCodecs()

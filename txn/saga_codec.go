@@ -91,7 +91,7 @@ type sagaReply struct {
 	Next  string       `pb:"4"`
 
 	// Only silos get these.
-	Waits  bool           `pb:"5"` // the run was waiting for the caller
+	Waits  bool           `pb:"5"` // the run was waiting for the caller, or uses its permit
 	Permit limiter.Permit `pb:"6,omitempty"`
 	Runs   []string       `pb:"7"`
 }

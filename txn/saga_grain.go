@@ -27,13 +27,17 @@ type sagaGrain struct {
 	wire.Grain
 	program *sagaProgram
 	run     State[sagaRecord]
-	limiter State[limiter.State] // only of a grain that has no run: see saga_limits.go
+	limiter State[limiter.State] // only of a grain that has no run: see saga_limiter.go
 
 	driverToken chan struct{} // capacity one. A turn takes the token out while it drives the run
 	end         *sagaEnd      // nil until a Wait needs it
 	calling     *runningCall  // the call that is under way, or nil
 	started     *sagaRecord   // what Start has just written, or nil: see begin
 	startedAt   time.Time     // when Start wrote it
+	batcher     callBatcher
+
+	permit   permitUse     // of a run
+	limiting limiterMemory // of a limiter
 }
 
 // sagaEnd is how advance tells the turns that serve Wait that the run has finished.
@@ -67,12 +71,13 @@ const (
 	opWake
 	opSwapPage
 	opAdmit
+	opUsesPermit
 )
 
 func (op sagaOp) name() string {
 	return [...]string{
 		"Advance", "Start", "Status", "Data", "Wait", "List", "Signal", "Cancel", "Resume", "Abandon", "Delete", "Repair",
-		"StartChild", "ChildEnded", "Collect", "Acquire", "Release", "Wake", "SwapPage", "Admit",
+		"StartChild", "ChildEnded", "Collect", "Acquire", "Release", "Wake", "SwapPage", "Admit", "UsesPermit",
 	}[op-opAdvance]
 }
 
@@ -126,7 +131,7 @@ func (p *sagaProgram) grain() grains.Kind {
 	for op := opStartChild; op <= opSwapPage; op++ {
 		methods = append(methods, silosMethod{op.method()})
 	}
-	methods = append(methods, opAdmit.reminder())
+	methods = append(methods, opAdmit.reminder(), silosMethod{opUsesPermit.method()})
 	// Sealed keeps clients from calling Advance, and from setting or clearing the run's reminder.
 	return wire.NewKind(SagaPrefix+p.name, wire.KindOptions{IdleAfter: time.Minute, Sealed: true}, func(at *wire.Grain) *sagaGrain {
 		g := &sagaGrain{program: p, driverToken: make(chan struct{}, 1)}
@@ -197,9 +202,11 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	case opCollect:
 		return g.serveCollect(ctx)
 	case opAcquire, opRelease:
-		return g.serveLimiter(ctx, op, q)
+		return g.batcher.serve(ctx, op, q, maxLimiterBatch, g.commitRequests)
 	case opWake:
 		return g.serveWake(ctx, q)
+	case opUsesPermit:
+		return sagaReply{Waits: g.permit.limiter == q.Name}, nil
 	case opSwapPage:
 		return g.serveSwapPage(ctx, q)
 	case opStartChild:

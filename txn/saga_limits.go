@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,17 +16,13 @@ import (
 	"github.com/martinelli-go/martinelli/txn/internal/limiter"
 )
 
-// This file applies the limits of a Call. Package limiter has the rules. Each step and key has a limiter: a grain of the saga's own
-// kind that has no run, and keeps a limiter.State. Each page of its queue is such a grain too.
+// This file is a run's side of the limits of a Call. Each step and key has a limiter, which saga_limiter.go implements.
 //
-// A run calls the limiter in its own turn, and stores in the same turn that it is queued. So the call that wakes it cannot come in
-// between. The limiter wakes runs outside of its turn.
+// A run calls the limiter in its own turn, and stores in the same turn that it is queued. So the call that wakes it can come in
+// between only if that transaction has to be retried: see permitUse. The limiter calls runs outside of its turn.
 
 // limiterPrefix begins the keys of limiters, and no id of a run of a saga with limits. The step's name and a hash of the key follow.
 const limiterPrefix = "martinelli.limit/"
-
-// limiterState is the number of the state that holds a limiter.State.
-const limiterState = 2
 
 const (
 	// leastTolerance is how long after its start time a permit can be used. docs/workflows.md has the guarantee that follows.
@@ -49,6 +44,14 @@ type heldPermit struct {
 	start time.Time
 	// release comes before the result is stored. After a crash in between, the run repeats the attempt, and releases it then.
 	release func()
+}
+
+// permitUse is what the driver is doing at a limiter, from before it asks for a permit until the attempt has ended. It is not
+// stored, because no attempt outlives the activation.
+type permitUse struct {
+	limiter string // its key; "" if the driver uses none
+	joining bool   // the limiter has queued the run, and the record does not say so yet
+	woken   bool   // the limiter has woken the run meanwhile
 }
 
 // hasLimits says whether any version of the saga has a limit.
@@ -89,6 +92,10 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	hash, id := sha256.Sum256([]byte(key)), d.GrainID().Key()
 	at := runRef{d.sagaGrain, d.program.name, fmt.Sprintf("%s%s/%x", limiterPrefix, s.name, hash[:16])}
 	lease := s.tolerance() + min(s.timeout, math.MaxInt64/2) + 2*callGrace
+
+	d.permit = permitUse{limiter: at.id}
+	defer func() { d.permit = permitUse{} }()
+
 	reply, err := at.call(ctx, opAcquire, sagaRequest{Name: id, Limit: limiter.Request{Lead: d.lead, Lease: lease}})
 	if errors.Is(err, wire.ErrOverloaded) { // Cancel and Status may run during the pause, so the record is read again.
 		d.refusals++
@@ -102,8 +109,11 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	}
 	permit := reply.Permit
 	if permit.Start.IsZero() {
+		d.permit.joining = true
 		return d.change(ctx, nil, func(r *sagaRecord, _ time.Time) error {
-			r.Queued = at.id
+			if !d.permit.woken {
+				r.Queued = at.id
+			}
 			return nil
 		})
 	}
@@ -120,7 +130,7 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 			begun = *r
 			return nil
 		})
-		if err != nil || !d.seen.isAt(&begun) || d.idle {
+		if err != nil || !d.seen.isAt(&begun) || !d.seen.Begun || d.idle {
 			return err
 		}
 	}
@@ -133,7 +143,8 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 	return d.change(ctx, nil, nil)
 }
 
-// release ends a lease. Under a burst, the limiter may refuse that for long. If it fails in the end, the lease expires.
+// release ends a lease. Under a burst, the limiter may refuse that for long. If it fails in the end, the limiter
+// finds out by checkLeases.
 func (d *sagaDriver) release(ctx context.Context, at runRef, q sagaRequest) {
 	for ctx.Err() == nil && time.Now().Before(q.Permit.Expires) {
 		if _, err := at.callPatiently(ctx, opRelease, q); !errors.Is(err, wire.ErrOverloaded) {
@@ -150,126 +161,13 @@ func (g *sagaGrain) serveWake(ctx context.Context, q sagaRequest) (sagaReply, er
 		switch {
 		case err != nil || !r.unfinished():
 			return sagaReply{}, err
+		case r.Queued != q.Name && g.permit.joining && g.permit.limiter == q.Name:
+			g.permit.woken = true
+			return sagaReply{Waits: true}, g.store(ctx, r)
 		case r.Queued != q.Name:
 			return sagaReply{}, g.store(ctx, r)
 		}
 		r.Queued = ""
 		return sagaReply{Waits: true}, g.storeAndWake(ctx, r, time.Now())
 	})
-}
-
-// limits returns those of a limiter's step in this build. A step that is gone has none.
-func (g *sagaGrain) limits() limiter.Limits {
-	name, _, _ := strings.Cut(strings.TrimPrefix(g.GrainID().Key(), limiterPrefix), "/")
-	plans := []*sagaPlan{g.program.present}
-	for _, version := range slices.Backward(slices.Sorted(maps.Keys(g.program.earlier))) {
-		plans = append(plans, g.program.earlier[version])
-	}
-	for _, plan := range plans {
-		if s := plan.named(name); s != nil && s.limited {
-			return s.limits()
-		}
-	}
-	return limiter.Limits{}
-}
-
-// serveLimiter runs the methods that runs call at a limiter.
-func (g *sagaGrain) serveLimiter(ctx context.Context, op sagaOp, q sagaRequest) (reply sagaReply, _ error) {
-	err := g.changeLimiter(ctx, func(_ context.Context, s *limiter.State) error {
-		if op == opAcquire {
-			reply.Permit = s.Acquire(g.limits(), q.Name, q.Limit, time.Now())
-		} else {
-			s.Release(q.Name, q.Permit)
-		}
-		return nil
-	})
-	return reply, err
-}
-
-// changeLimiter runs a transaction that changes the state of a limiter, and sets its reminder.
-func (g *sagaGrain) changeLimiter(ctx context.Context, change func(context.Context, *limiter.State) error) error {
-	return Atomic(ctx, g, func(ctx context.Context) error {
-		s, err := g.limiter.Read(ctx)
-		if err == nil {
-			err = change(ctx, &s)
-		}
-		if page, runs := s.Spill(); err == nil && runs != nil {
-			_, err = g.swapPage(ctx, page, runs)
-		}
-		if err != nil {
-			return err
-		}
-		at, ok := s.Due(g.limits(), time.Now())
-		if !ok {
-			return g.limiter.Delete(ctx)
-		}
-		return errors.Join(g.storeLimiter(ctx, s), setReminder(ctx, g, opAdmit, at))
-	})
-}
-
-func (g *sagaGrain) storeLimiter(ctx context.Context, s limiter.State) error {
-	return g.limiter.Update(ctx, func(kept *limiter.State) error {
-		*kept = s
-		return nil
-	})
-}
-
-// swapPage stores a page of the queue, or deletes it if runs is empty. It returns what the page had.
-func (g *sagaGrain) swapPage(ctx context.Context, page uint64, runs []string) ([]string, error) {
-	at := runRef{g, g.program.name, fmt.Sprintf("%s/%d", g.GrainID().Key(), page)}
-	reply, err := at.call(ctx, opSwapPage, sagaRequest{Runs: runs})
-	return reply.Runs, err
-}
-
-func (g *sagaGrain) serveSwapPage(ctx context.Context, q sagaRequest) (sagaReply, error) {
-	grains.Deactivate(g)
-	page, err := g.limiter.Read(ctx)
-	switch {
-	case err != nil:
-		return sagaReply{}, err
-	case len(q.Runs) == 0:
-		return sagaReply{Runs: page.Head}, g.limiter.Delete(ctx)
-	}
-	return sagaReply{Runs: page.Head}, g.storeLimiter(ctx, limiter.State{Head: q.Runs})
-}
-
-// admit is the method of a limiter's reminder. It wakes the runs for which there is room.
-func (g *sagaGrain) admit(ctx context.Context) error {
-	var runs []runRef
-	err := g.changeLimiter(ctx, func(ctx context.Context, s *limiter.State) (err error) {
-		if page, ok := s.Refill(); ok {
-			s.Head, err = g.swapPage(ctx, page, nil)
-		}
-		runs = nil
-		for _, id := range s.Admit(g.limits(), time.Now()) {
-			runs = append(runs, runRef{g, g.program.name, id})
-		}
-		return err
-	})
-	if err != nil || len(runs) == 0 {
-		return err
-	}
-	// After a failure, the reservation expires, and the run joins the queue again.
-	replies, errs, _ := callOutsideTurn(ctx, runs, opWake, sagaRequest{Name: g.GrainID().Key()})
-	var gone []string
-	for i, reply := range replies {
-		if errs[i] == nil && !reply.Waits {
-			gone = append(gone, runs[i].id)
-		}
-	}
-	if len(gone) == 0 {
-		return nil
-	}
-	return g.changeLimiter(ctx, func(_ context.Context, s *limiter.State) error {
-		for _, id := range gone {
-			s.Withdraw(id)
-		}
-		return nil
-	})
-}
-
-func limiterCodec() wire.Codec[limiter.State] {
-	return wire.Codec[limiter.State]{
-		Append: func(b []byte, s limiter.State) []byte { return s.Append(b) }, Decode: limiter.Decode, Clone: limiter.State.Clone,
-	}
 }

@@ -75,8 +75,11 @@ func (s StepOf[T]) RateLimit(n int, period time.Duration) StepOf[T] {
 }
 
 // ConcurrencyLimit lets at most n runs in the whole cluster attempt a [Call] or its compensation at once. n is at most 1,000.
-// An attempt counts until its function returns, or its context has ended for a second. If its silo is lost, it counts until the
-// run asks for its next permit, or until the step's Timeout has passed.
+// An attempt counts until its function returns, or its context has ended for a second.
+//
+// A permit can be lost with a message or a silo, even if its run then ends. While others wait for it, its run is asked every 20
+// seconds, and the permit returns a second after the run has denied using it. A run that cannot be asked keeps the permit until the
+// step's Timeout has passed, which is a health warning after five minutes. That includes permits from silos of release 0.5.
 func (s StepOf[T]) ConcurrencyLimit(n int) StepOf[T] {
 	s.concurrency, s.hasConcurrency, s.limited = n, true, true
 	return s

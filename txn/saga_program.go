@@ -42,6 +42,8 @@ type sagaProgram struct {
 	errors        *wire.ErrorTable                             // of the saga's package
 	data          dataCodec
 	dependencies  map[any]any // by a nil pointer to their type; see WithDependencies
+
+	unconfirmed wire.Failing // a queue on this silo waits for a permit whose run cannot be asked
 }
 
 // sagaPlan is the steps of one version.

@@ -105,6 +105,8 @@ func putLease(b []byte, v *Lease) []byte {
 		b = protowire.AppendFixed64(append(b, 0x09), uint64(v.Run))
 	}
 	b = wire.AppendTime(b, 2, v.Expires)
+	b = wire.AppendString(b, 3, string(v.ID))
+	b = wire.AppendTime(b, 4, v.Check)
 	return b
 }
 
@@ -128,6 +130,18 @@ func takeLease(b []byte, v *Lease) (err error) {
 				return bad
 			}
 			v.Expires = time.Time(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.ID = string(raw)
+		case 4:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.Check = time.Time(raw)
 		}
 	}
 	return err

@@ -5,6 +5,9 @@
 // room, [State.Admit] reserves it for the first runs of the queue, and the host wakes them to ask again. Only a permit has a start
 // time, and that is at most a few seconds ahead. So reservations that an outage has delayed cannot all start at once.
 //
+// A release can be lost, and a run can end or be deleted without one. So while the queue waits for a lease, [State.Check] has the
+// host ask the runs that hold one whether they still need it.
+//
 // The State has both ends of the queue. The host stores the middle in pages, so no operation costs more with a longer queue.
 package limiter
 
@@ -21,6 +24,8 @@ const (
 	horizon = time.Second
 	// ReservationTime is how long a woken run has to ask again.
 	ReservationTime = 10 * time.Second
+	// CheckInterval is how often the run of a lease is asked about it, while others wait.
+	CheckInterval = 20 * time.Second
 )
 
 // Limits are those of a step. A zero field is no limit.
@@ -46,10 +51,14 @@ type State struct {
 	Tail      []string `pb:"7"`
 }
 
-// Lease counts an attempt for the concurrency limit, until the run releases it or it expires.
+// Lease counts an attempt for the concurrency limit, until the run releases it, it is revoked, or it expires.
 type Lease struct {
 	Run     uint64    `pb:"1,fixed"` // a hash of the id
 	Expires time.Time `pb:"2"`
+
+	// Release 0.5 drops these when it stores the state.
+	ID    string    `pb:"3"` // of the run
+	Check time.Time `pb:"4"` // when the run is to be asked next
 }
 
 // Reservation keeps room for a run that is being woken.
@@ -95,9 +104,14 @@ func (s *State) nextStart(l Limits, now time.Time) time.Time {
 	return latest(s.earliest(l), now).Add(time.Duration(len(s.Reservations)) * l.Interval)
 }
 
-func (s *State) isFull(l Limits) bool {
-	return len(s.Reservations) >= PageSize || l.Concurrency > 0 && len(s.Leases)+len(s.Reservations) >= l.Concurrency
+func (s *State) isAtConcurrency(l Limits) bool {
+	return l.Concurrency > 0 && len(s.Leases)+len(s.Reservations) >= l.Concurrency
 }
+
+func (s *State) isFull(l Limits) bool { return len(s.Reservations) >= PageSize || s.isAtConcurrency(l) }
+
+// waitsForLease reports whether the concurrency limit holds up the queue.
+func (s *State) waitsForLease(l Limits) bool { return s.hasQueue() && s.isAtConcurrency(l) }
 
 func (s *State) hasRoom(l Limits, now time.Time) bool {
 	return !s.isFull(l) && (l.Interval == 0 || !s.nextStart(l, now).After(now.Add(horizon)))
@@ -141,7 +155,7 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 	}
 	if l.Concurrency > 0 {
 		permit.Expires = permit.Start.Add(r.Lease)
-		s.Leases = append(s.Leases, Lease{hash, permit.Expires})
+		s.Leases = append(s.Leases, Lease{Run: hash, Expires: permit.Expires, ID: run, Check: now.Add(CheckInterval)})
 	}
 	return permit
 }
@@ -150,6 +164,37 @@ func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 func (s *State) Release(run string, p Permit) {
 	hash := hashOf(run)
 	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.Equal(p.Expires) })
+}
+
+// Check returns the leases whose runs the host must ask now. It calls Revoke for each run that has no attempt under way.
+//
+// Leases that are nearly due come along, so that checks are rare. A new lease never does: it could have the same expiry as its
+// run's next one, to which the answer does not apply.
+func (s *State) Check(l Limits, now time.Time) (leases []Lease) {
+	s.expire(now)
+	if !s.waitsForLease(l) {
+		return nil
+	}
+
+	for i := range s.Leases {
+		lease := &s.Leases[i]
+		if lease.Check.Before(now.Add(CheckInterval / 2)) {
+			lease.Check = now.Add(CheckInterval)
+			leases = append(leases, *lease)
+		}
+	}
+
+	return leases
+}
+
+// Revoke lets a lease expire at end, unless it does so earlier. It leaves a later lease of the same run alone.
+func (s *State) Revoke(revoked Lease, end time.Time) {
+	for i := range s.Leases {
+		lease := &s.Leases[i]
+		if lease.Run == revoked.Run && lease.Expires.Equal(revoked.Expires) && lease.Expires.After(end) {
+			lease.Expires = end
+		}
+	}
 }
 
 // Withdraw ends the reservation of a run.
@@ -162,7 +207,7 @@ func (s *State) Withdraw(run string) {
 func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	s.expire(now)
 	if len(s.Head) == 0 && s.FirstPage == s.EndPage {
-		s.Head, s.Tail = s.Tail, nil
+		s.Head = s.cutTail()
 	}
 	for ; len(s.Head) > 0 && s.hasRoom(l, now); s.Head = s.Head[1:] {
 		// A run can be in the queue twice, for example after Resume.
@@ -173,14 +218,24 @@ func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	return runs
 }
 
-// Spill takes a full Tail out of the state, and returns the number of the page under which the host must store it.
+// cutTail takes up to a page of runs from the front of Tail.
+func (s *State) cutTail() []string {
+	n := min(len(s.Tail), PageSize)
+	runs := s.Tail[:n:n]
+	s.Tail = s.Tail[n:]
+
+	return runs
+}
+
+// Spill takes a full page out of Tail, and returns the number under which the host must store it. The host calls Spill until runs is nil.
 func (s *State) Spill() (page uint64, runs []string) {
 	if len(s.Tail) < PageSize {
 		return 0, nil
 	}
-	page, runs = s.EndPage, s.Tail
-	s.EndPage, s.Tail = s.EndPage+1, nil
-	return page, runs
+
+	s.EndPage++
+
+	return s.EndPage - 1, s.cutTail()
 }
 
 // Refill returns the page that the host must move to Head before it calls Admit.
@@ -192,7 +247,7 @@ func (s *State) Refill() (page uint64, ok bool) {
 	return s.FirstPage - 1, true
 }
 
-// Due returns when the host must call Admit next. ok is false if the state can be deleted.
+// Due returns when the host must call Check and Admit next. ok is false if the state can be deleted.
 func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 	consider := func(t time.Time) {
 		if !ok || t.Before(at) {
@@ -204,6 +259,9 @@ func (s *State) Due(l Limits, now time.Time) (at time.Time, ok bool) {
 	}
 	for _, lease := range s.Leases {
 		consider(lease.Expires)
+		if s.waitsForLease(l) {
+			consider(lease.Check)
+		}
 	}
 	switch {
 	case s.hasQueue() && !s.isFull(l) && l.Interval == 0:

@@ -35,7 +35,7 @@ type host struct {
 }
 
 func (h *host) spill() {
-	if page, runs := h.state.Spill(); runs != nil {
+	for page, runs := h.state.Spill(); runs != nil; page, runs = h.state.Spill() {
 		h.pages[page] = runs
 	}
 	require.LessOrEqual(h, len(h.state.Head)+len(h.state.Tail), 4*limiter.PageSize)
@@ -66,6 +66,11 @@ func (h *host) acquire() {
 }
 
 func (h *host) admit() {
+	for _, lease := range h.state.Check(h.limits, h.now) {
+		if _, holds := h.permits[lease.ID]; !holds {
+			h.state.Revoke(lease, h.now)
+		}
+	}
 	if page, ok := h.state.Refill(); ok {
 		h.state.Head = h.pages[page]
 		delete(h.pages, page)
@@ -132,4 +137,78 @@ func TestALateReleaseLeavesANewLeaseAlone(t *testing.T) {
 	require.NotZero(t, s.Acquire(limits, "a", request, now.Add(time.Second)), "the run replaces its own lease")
 	s.Release("a", old)
 	require.Zero(t, s.Acquire(limits, "b", request, now.Add(time.Second)))
+}
+
+func TestLeasesAreCheckedOnlyWhileRunsWait(t *testing.T) {
+	t.Parallel()
+	var s limiter.State
+	limits, request, now := limiter.Limits{Concurrency: 1}, limiter.Request{Lease: time.Hour}, time.Unix(2e9, 0)
+
+	permit := s.Acquire(limits, "holder", request, now)
+	due, _ := s.Due(limits, now)
+	require.Equal(t, permit.Expires, due)
+
+	s.Acquire(limits, "waiter", request, now)
+	require.Empty(t, s.Check(limits, now), "a new lease was checked")
+	due, _ = s.Due(limits, now)
+	require.Equal(t, now.Add(limiter.CheckInterval), due)
+
+	leases := s.Check(limits, due)
+	require.Len(t, leases, 1)
+	require.Equal(t, "holder", leases[0].ID)
+	require.Empty(t, s.Check(limits, due))
+
+	s.Revoke(leases[0], due.Add(time.Second))
+	require.Empty(t, s.Admit(limits, due))
+	require.Equal(t, []string{"waiter"}, s.Admit(limits, due.Add(time.Second)))
+}
+
+func TestALateRevocationLeavesANewLeaseAlone(t *testing.T) {
+	t.Parallel()
+	var s limiter.State
+	limits, request, now := limiter.Limits{Concurrency: 1}, limiter.Request{Lease: time.Hour}, time.Unix(2e9, 0)
+	s.Acquire(limits, "holder", request, now)
+	s.Acquire(limits, "waiter", request, now)
+
+	now = now.Add(limiter.CheckInterval)
+	leases := s.Check(limits, now)
+	require.NotZero(t, s.Acquire(limits, "holder", request, now))
+	s.Revoke(leases[0], now)
+
+	require.Empty(t, s.Admit(limits, now))
+}
+
+func TestALeaseOfRelease05CountsUntilItExpires(t *testing.T) {
+	t.Parallel()
+	limits, now := limiter.Limits{Concurrency: 1}, time.Unix(2e9, 0)
+	s := limiter.State{Leases: []limiter.Lease{{Run: 1, Expires: now.Add(time.Hour)}}, Tail: []string{"waiter"}}
+
+	require.Len(t, s.Check(limits, now), 1)
+	require.Empty(t, s.Admit(limits, now))
+	due, _ := s.Due(limits, now)
+	require.Equal(t, now.Add(limiter.CheckInterval), due)
+
+	require.Equal(t, []string{"waiter"}, s.Admit(limits, now.Add(time.Hour)))
+}
+
+func TestALargeBatchKeepsItsOrderInPages(t *testing.T) {
+	t.Parallel()
+	h := &host{T: t, limits: limiter.Limits{Concurrency: 1}, pages: map[uint64][]string{}}
+	var want, got []string
+	for i := range 500 {
+		want = append(want, fmt.Sprint(i))
+	}
+	h.state.Tail = slices.Clone(want)
+
+	for range want {
+		if page, ok := h.state.Refill(); ok {
+			h.state.Head = h.pages[page]
+			require.Len(t, h.state.Head, limiter.PageSize)
+		}
+		got = append(got, h.state.Admit(h.limits, h.now)...)
+		h.spill()
+		h.state.Withdraw(got[len(got)-1])
+	}
+
+	require.Equal(t, want, got)
 }

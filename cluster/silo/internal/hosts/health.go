@@ -65,6 +65,7 @@ func (s *Hosts) pollProviders() {
 func samePinger(a, b wire.Pinger) bool { return reflect.ValueOf(a).Comparable() && a == b }
 
 // pollSagas looks for runs of sagas that are stuck. For each saga, the holder of the slot of its empty key does that.
+// Each silo reports on its own limiters.
 func (s *Hosts) pollSagas() {
 	for _, runs := range s.sagas {
 		t := wire.Trouble{
@@ -72,6 +73,7 @@ func (s *Hosts) pollSagas() {
 			Next: "See with siloctl status whether each ledger has a leader, and whether the silos reach each other",
 		}
 		s.Health.Poll(health.ExamineEvery, t, func(ctx context.Context, f *wire.Findings) error {
+			runs.ExamineLimits(f)
 			if _, holds := s.Membership.Standing().Holds(wire.NewID(txn.SagaPrefix+runs.SagaName(), "")); !holds {
 				return nil
 			}

@@ -17,6 +17,7 @@ import (
 type saga interface {
 	SagaName() string
 	ExamineRuns(context.Context, wire.Engine, *wire.Findings) error
+	ExamineLimits(*wire.Findings)
 	RunsView() string
 	AnswerRuns(q *wire.Query, room int, read func(wanted func(string) bool, order int64, id string, each func(id, brief string)) (int, bool, error)) error
 }
