@@ -6,6 +6,9 @@
 //	s3:GetObject, s3:PutObject, s3:DeleteObject, s3:AbortMultipartUpload   on its objects
 //	s3:ListBucket, s3:ListBucketMultipartUploads, s3:GetBucketVersioning   on the bucket
 //
+// At Google Cloud Storage, files of over 8 MiB need storage.multipartUploads.create, which the role Storage Object User has.
+// Without it, such a file is sent in one request, which is not retried.
+//
 // Without s3:ListBucket, S3 answers a request for a missing object as if access were denied. An upload holds up to 8
 // MiB of memory. An erasure cannot see or reach what a soft delete retains. Google Cloud Storage enables that by
 // default, for seven days. Several clusters can share a bucket: the names of a cluster's objects begin with its id.
@@ -58,6 +61,7 @@ const (
 type Bucket struct {
 	client       minio.Core
 	name, prefix string
+	isGoogle     bool
 }
 
 // New checks a Config. It makes no request, so a silo starts while the server is down. siloctl status then shows that.
@@ -84,7 +88,7 @@ func New(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3: %w", err)
 	}
-	return &Bucket{*client, c.Bucket, strings.Trim(c.Prefix, "/")}, nil
+	return &Bucket{*client, c.Bucket, strings.Trim(c.Prefix, "/"), s3utils.IsGoogleEndpoint(*client.EndpointURL())}, nil
 }
 
 func (b *Bucket) objectOf(name string) string { return path.Join(b.prefix, name) }
@@ -101,6 +105,10 @@ func (b *Bucket) failed(what string, err error) error {
 
 // Put implements files.Provider.
 func (b *Bucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
+	if b.isGoogle && (size < 0 || size > partSize) {
+		return b.failed("storing "+name, b.putParts(ctx, b.objectOf(name), content, size))
+	}
+
 	if size >= 0 && size <= partSize { // From memory a request can be repeated, and no slow client lets it time out.
 		whole := make([]byte, size)
 		if _, err := io.ReadFull(content, whole); err != nil {

@@ -131,14 +131,28 @@ func (h *Host) newUpload(ctx context.Context, id wire.ID, described seam.Upload,
 	return u, err
 }
 
-// unquoted matches a parameter of a media type whose value has no quotes.
-var unquoted = regexp.MustCompile(`(;\s*[\w-]+=)([^";]+)`)
+// parameter matches a parameter of a media type. It captures the name, and the value with its equals sign.
+var parameter = regexp.MustCompile(`;\s*([\w-]+)\s*(=\s*"(?:[^"\\]|\\.)*"|=[^";]*)?`)
+
+// repairParameter handles what browsers accept or write: a value without the quotes that it needs, as in
+// video/webm;codecs=vp8,opus, and a name without a value, as in the image/png;base64 of a data URL. It drops the latter.
+func repairParameter(found string) string {
+	parts := parameter.FindStringSubmatch(found)
+	name, value := parts[1], strings.TrimPrefix(parts[2], "=")
+	switch {
+	case value == "":
+		return ""
+	case strings.HasSuffix(value, `"`):
+		return found
+	}
+	return ";" + name + `="` + value + `"`
+}
 
 // normalType returns a media type in one spelling, which is safe in a header.
 func normalType(given string) (string, error) {
 	base, parameters, err := mime.ParseMediaType(given)
-	if errors.Is(err, mime.ErrInvalidMediaParameter) { // Browsers omit the quotes, as in video/webm;codecs=vp8,opus.
-		base, parameters, err = mime.ParseMediaType(unquoted.ReplaceAllString(given, `$1"$2"`))
+	if errors.Is(err, mime.ErrInvalidMediaParameter) {
+		base, parameters, err = mime.ParseMediaType(parameter.ReplaceAllStringFunc(given, repairParameter))
 	}
 	if normal := mime.FormatMediaType(base, parameters); err == nil && strings.Contains(base, "/") && normal != "" && len(normal) <= maxType {
 		return normal, nil
