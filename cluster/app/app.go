@@ -38,6 +38,10 @@ type Config struct {
 	Routes func(s *silo.Silo, mux *http.ServeMux, who func(*http.Request) (principal string, err error))
 	// Packages names each Go package of the application once. They add to Silo.Grains, Silo.Rules and Serve.
 	Packages []Package
+	// Public names the served stores of files that callers without a login may read, if a rule allows rules.Anybody. Default: none.
+	Public []string
+	// AddressTime is how long the signed address of a file lasts. Default 10 minutes.
+	AddressTime time.Duration
 }
 
 // Main runs the command that os.Args names, and ends the process. The exit code is 0 after success or an orderly stop, 2 for an

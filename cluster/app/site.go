@@ -42,6 +42,8 @@ func (s *settings) newSite() (*site, error) {
 	switch {
 	case (hasPage || hasAPI || hasLogin) && len(s.Silo.Rules) == 0:
 		return nil, errors.New("app: Config.Silo.Rules is empty, so each caller of the page or the API could do everything. Add rules, such as rules.CallAll(GetAccount, rules.Owner)")
+	case len(s.Public) > 0 && !hasAPI:
+		return nil, errors.New("app: Config.Public names a store of files, but the API serves nothing. Add the store to Config.Packages or Config.Serve")
 	case hasPage && !hasLogin:
 		return nil, settingError("OIDC_ISSUER", "it is not set, and the users of the page must sign in. Register the page at an OpenID provider, and set this to the provider's address and OIDC_AUDIENCE to the client id")
 	case hasLogin && s.login.Audience == "":
@@ -94,7 +96,8 @@ func (s *site) mount(running *silo.Silo, mux *http.ServeMux) error {
 		}
 	}
 	if len(s.Serve) > 0 {
-		mux.Handle("/api/", http.StripPrefix("/api", running.API(who, silo.APIConfig{Prefix: prefix, Serve: s.Serve})))
+		api := running.API(who, silo.APIConfig{Prefix: prefix, Serve: s.Serve, Public: s.Public, AddressTime: s.AddressTime})
+		mux.Handle("/api/", http.StripPrefix("/api", api))
 	}
 	if s.page != nil {
 		mux.Handle("/", s.page)
