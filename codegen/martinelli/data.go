@@ -98,11 +98,21 @@ func (s *session) dataDirs() []string {
 func (s *session) startWithData(ctx context.Context, program string) (err error) {
 	for tried, dir := range s.dataDirs() {
 		isNew := !exists(s.path(dir))
+		if err := s.markIfUnused(dir); err != nil {
+			return err
+		}
+
 		if err = s.startServer(ctx, program, dir); err == nil {
 			s.announceData(dir, isNew, tried > 0)
 			return nil
 		}
-		if _, misfits := errors.AsType[*conflict](err); !misfits || tried == 0 && s.isOwnConflict(err) {
+
+		refusal, misfits := errors.AsType[*conflict](err)
+		if !misfits {
+			return err
+		}
+		refusal.lostLock = s.lostLock
+		if tried == 0 && s.isOwnConflict(err) {
 			return err
 		}
 		s.say("this build does not fit the data in %s, which stays as it is", filepath.FromSlash(dir))
@@ -121,6 +131,9 @@ func (s *session) announceData(dir string, isNew, afterMisfit bool) {
 	switch shown := filepath.FromSlash(dir); {
 	case afterMisfit && isNew:
 		s.say("using the new, empty data directory %s. The other data was written with other lock files, such as those of another branch, and returns with them", shown)
+		if len(s.seed) == 0 {
+			s.say("to fill each new directory, start dev with --seed")
+		}
 	case afterMisfit:
 		s.say("using the data directory %s, which fits these lock files", shown)
 	case dir != s.data:

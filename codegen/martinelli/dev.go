@@ -29,6 +29,7 @@ const (
 type devCommand struct {
 	addr  string
 	fresh bool
+	seed  string
 }
 
 // session is the state of one dev command, from its start to its end. All its methods run on one goroutine.
@@ -38,6 +39,11 @@ type session struct {
 	proxy  *proxy
 	vite   *vite   // nil without a page
 	server *server // the last good build; nil while none runs
+	// watcher knows the dependencies of the latest build. dependencyEdits counts the builds that have followed an edit of one.
+	watcher         *watcher
+	dependencyEdits int
+	// seed is the command of --seed, with its arguments.
+	seed []string
 	// generated is the module as the latest go generate has left it.
 	generated inputs
 	// data is the data directory of the last good build. emptied is the one that a fresh start has moved aside, until a server
@@ -69,7 +75,7 @@ func (c *devCommand) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer lock.Close()
-	s := &session{project: p, terminal: openTerminal()}
+	s := &session{project: p, terminal: openTerminal(), seed: strings.Fields(c.seed)}
 	if s.proxy, err = openProxy(c.addr, p); err != nil {
 		return err
 	}
@@ -116,6 +122,8 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 		return err
 	}
 	defer w.close()
+	s.watcher = w
+
 	s.say("building. The first time, this takes some minutes")
 	if fresh {
 		s.conflict, _ = errors.AsType[*conflict](s.generate(ctx))
@@ -137,8 +145,9 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 		case <-w.sources:
 			s.say("building")
 			err = s.rebuild(ctx)
-		case <-w.locks:
-			if !bytes.Equal(s.read().locks.hash(), s.generated.locks.hash()) { // otherwise grainc has written them
+		case <-w.derived:
+			if s.hasOnlyDerivedChange() {
+				s.say("building")
 				err = s.rebuild(ctx)
 			}
 		case errors := <-s.typeChecks:
@@ -155,6 +164,12 @@ func (s *session) serve(ctx context.Context, fresh bool) error {
 	return err
 }
 
+// hasOnlyDerivedChange reports whether something other than the latest go generate has changed the inputs of derivedHash. If
+// sources have changed too, their signal starts the build.
+func (s *session) hasOnlyDerivedChange() bool {
+	return !bytes.Equal(s.read().derivedHash(), s.generated.derivedHash()) && len(s.watcher.sources) == 0
+}
+
 // rebuild builds and restarts the server, or reports why it cannot. An error ends the session.
 func (s *session) rebuild(ctx context.Context) error {
 	began := time.Now()
@@ -169,6 +184,8 @@ func (s *session) rebuild(ctx context.Context) error {
 	case problem != nil:
 		return s.report(problem)
 	}
+
+	s.seedIfUnused(ctx)
 	if err := s.showGoodBuild(); err != nil {
 		return err
 	}
@@ -183,7 +200,12 @@ func (s *session) rebuild(ctx context.Context) error {
 // showGoodBuild reloads the page, which then shows no problem other than its type errors.
 func (s *session) showGoodBuild() error {
 	s.failed = false
-	if err := s.vite.showBuild(s.generated.nodeHash()); err != nil || s.typeProblem == "" {
+	shared := s.generated.nodeHash()
+	if s.dependencyEdits > 0 { // nodeHash does not read dependencies, so any edit there may concern the node.
+		shared = fmt.Append(shared, s.dependencyEdits)
+	}
+
+	if err := s.vite.showBuild(shared); err != nil || s.typeProblem == "" {
 		return err
 	}
 	return s.vite.showProblem(s.typeProblem)
@@ -203,8 +225,22 @@ func (s *session) update(ctx context.Context) error {
 
 // generate runs go generate. The error is a *conflict if a lock file refuses the change.
 func (s *session) generate(ctx context.Context) error {
+	var listing sync.WaitGroup
+	listing.Go(func() {
+		if all, err := s.listDependencies(ctx); err == nil { // Otherwise the last list is the best guess.
+			s.watcher.dependencies.Store(&all)
+		}
+	})
 	said, err := s.runGo(ctx, "generate", "./...")
-	s.generated, s.accepted = s.read(), nil
+	listing.Wait()
+
+	now := s.read()
+	if now.hasEditedDependency(s.generated) {
+		s.dependencyEdits++
+	}
+	s.generated = now
+	s.accepted = nil
+
 	if err != nil {
 		return lockConflict(err)
 	}
@@ -213,7 +249,9 @@ func (s *session) generate(ctx context.Context) error {
 	return nil
 }
 
-func (s *session) read() inputs { return readInputs(s.dir, func(string) {}) }
+func (s *session) read() inputs {
+	return readInputs(s.dir, *s.watcher.dependencies.Load(), func(string) {})
+}
 
 // runGo returns what a go command prints: as the error, if it fails.
 func (s *session) runGo(ctx context.Context, args ...string) (string, error) {

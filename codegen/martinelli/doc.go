@@ -33,8 +33,10 @@
 // That login runs in dev, so a built program lacks it. At another address the same names are new users.
 // Everything that dev stores is in the directory .martinelli.
 //
-// It builds when a Go file, an embedded file, go.mod or go.sum changes. Tests and generated files do not count, nor do other
-// modules. It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
+// It builds when a source file, an embedded file, go.mod or go.sum changes, also in a replaced, vendored or workspace module. Tests
+// do not count, nor does what its own go generate writes. In other modules and on network file systems it finds changes by
+// polling: every two seconds, or less often where reading is slow.
+// It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
 // does not start, the last good build goes on, and the error shows in the terminal and in the page. So do the page's type errors,
 // which its own TypeScript compiler finds in the background. No reload waits for that.
 //
@@ -46,6 +48,13 @@
 // A user has another principal in each directory, so the browser keeps a separate offline copy for each. Compatible branches share
 // a directory, as builds do in a rollback: one that writes a value erases the fields that it does not know. docs/changing.md says
 // how to merge branches. To delete a directory, stop dev first.
+//
+// With --seed, dev runs a command once the first server has started in an empty data directory: at the first start, after a fresh
+// start, and for another branch. The command is split at spaces, and runs in the module's root without a shell. It can call the
+// API at $MARTINELLI_URL, with a user's token from /_dev/token?name=ada. Or it imports a file, because siloctl finds the server
+// through $MARTINELLI_SILOS and $MARTINELLI_SECRET. A command that fails is not repeated.
+//
+//	go tool martinelli dev --seed "go tool siloctl import items.csv --kind items --entries --create"
 //
 // The server is linked without debug information, unless GOFLAGS has -ldflags. To attach a debugger, set GOFLAGS=-ldflags=-w=0.
 //
@@ -100,8 +109,8 @@ package main
 // For maintainers: main.go parses the command line, and runs a subcommand: new.go, build.go, dev.go or vendor.go. All work on a
 // project (project.go), and the first three install its page with client.go.
 // dev is one loop (session.serve) that waits for changed files
-// (watch.go), builds, replaces the server (server.go) and tells Vite (vite.go). Browsers reach both through proxy.go.
-// node.go decides when the offline node is built again, data.go chooses the data directory, and typecheck.go runs tsc.
+// (watch.go, dependencies.go), builds, replaces the server (server.go) and tells Vite (vite.go). Browsers reach both through proxy.go.
+// node.go decides when the offline node is built again, data.go chooses the data directory, seed.go fills a new one, and typecheck.go runs tsc.
 // The subcommand test is in test.go and search.go, and builds on cluster/machine/replay.
 //
 // # Terms

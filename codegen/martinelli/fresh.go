@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,10 +23,11 @@ import (
 // conflict is the error of a change that a lock file or the server refuses.
 type conflict struct {
 	error
-	hasData bool     // stored data is among the causes
-	locks   []string // the lock files that refuse, as grainc names them; none if the server has refused
-	methods []string // those whose changed signatures the user can accept
-	dir     string   // where grainc has run
+	hasData  bool     // stored data is among the causes
+	lostLock bool     // grainc has replaced a deleted lock file before the server refused
+	locks    []string // the lock files that refuse, as grainc names them; none if the server has refused
+	methods  []string // those whose changed signatures the user can accept
+	dir      string   // where grainc has run
 }
 
 var (
@@ -80,17 +82,60 @@ func (c *conflict) dataAdvice(hasTerminal bool) string {
 	if hasTerminal {
 		how = `type "fresh" and Enter in the terminal of dev`
 	}
-	keep := `Restore a deleted lock file from version control. Keep a migration until its backfill is done.`
 	if c.locks != nil {
 		moved = "The old data and " + strings.Join(c.locks, ", ") + " move"
-		keep = `Mark a renamed field with //grain:was, and a removed one with //grain:dropped. For another type, add a new
-  field, or write a migration.`
 	}
+
 	return fmt.Sprintf(`Stored data forbids this change. Undo it, or choose:
 - Keep the data. %s
-  See "Changing an application" (docs/changing.md) in Martinelli's manual.
 - If no deployed server has such data, begin with a fresh directory: %s.
-  %s into %s/old-TIME. Nothing is deleted.`, keep, how, moved, devDir)
+  %s into %s/old-TIME. Nothing is deleted.`, c.howToKeepData(), how, moved, devDir)
+}
+
+const (
+	changingPage = `"Changing an application" (docs/changing.md)`
+	sagasPage    = `"Change a saga" (docs/sagas.md)`
+)
+
+// remedies recognize the common refusals of grainc and the server by their messages.
+var remedies = []struct {
+	refusal      *regexp.Regexp
+	advice, page string
+}{
+	{regexp.MustCompile(`: saga .*: version\d+ was `),
+		"Give the saga's new steps the next .Version, and keep the old steps for unfinished runs with .Finishes or .Moves.", sagasPage},
+	{regexp.MustCompile(`: field \S+ is gone`),
+		"Mark a renamed field with //grain:was, and a removed one with //grain:dropped.", changingPage},
+	{regexp.MustCompile(`: field \S+ (was .* and is now|had an integer)`),
+		"For another type, add a new field, or write a migration.", changingPage},
+	{regexp.MustCompile(`the migration from .* is gone|has no migration from it`),
+		"Put the migration back: stored values still need it.", changingPage},
+}
+
+// howToKeepData returns the advice for each kind of refusal in c. Every refusal also names its own remedy, so the rare
+// ones need no more than the first line.
+func (c *conflict) howToKeepData() string {
+	lines := []string{"Each error above says how."}
+	if c.lostLock {
+		lines = append(lines, "Restore a deleted lock file from version control.")
+	}
+
+	var pages []string
+	for _, r := range remedies {
+		if !r.refusal.MatchString(c.Error()) {
+			continue
+		}
+		lines = append(lines, r.advice)
+		if !slices.Contains(pages, r.page) {
+			pages = append(pages, r.page)
+		}
+	}
+
+	if pages == nil {
+		pages = []string{changingPage}
+	}
+	lines = append(lines, "See "+strings.Join(pages, " and ")+" in Martinelli's manual.")
+	return strings.Join(lines, "\n  ")
 }
 
 // answer acts on a line from the terminal, if the advice has offered it.

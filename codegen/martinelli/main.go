@@ -28,6 +28,8 @@ flags of new:
 flags of dev:
   --http ADDRESS    the loopback address to listen on (default: 127.0.0.1:8080)
   --fresh           start with no data. The old data, and any lock files that reject your change, are moved aside
+  --seed COMMAND    run this command, such as "node seed.mjs", whenever the server starts with an empty data directory.
+                    It gets the addresses in $MARTINELLI_URL and $MARTINELLI_SILOS
 
 flags of build:
   -o FILE           the output file (default: bin/ followed by the module's name)
@@ -96,6 +98,7 @@ func parse(args []string) (subcommand, error) {
 		c := new(devCommand)
 		flags.StringVar(&c.addr, "http", "127.0.0.1:8080", "")
 		flags.BoolVar(&c.fresh, "fresh", false, "")
+		flags.StringVar(&c.seed, "seed", "", "")
 		return c, onlyFlags(flags, args[1:])
 	case "build":
 		c := new(buildCommand)

@@ -6,6 +6,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"go/format"
 	"io"
 	"io/fs"
 	"os"
@@ -127,7 +128,14 @@ func (c *newCommand) files(name string) (files, error) {
 		if folder == "service" && !c.noWeb || folder == "template" && isForPage && c.noWeb {
 			continue
 		}
-		all[file] = []byte(fill.Replace(string(text)))
+
+		text = []byte(fill.Replace(string(text)))
+		if path.Ext(file) == ".go" { // The module's path decides the order of the imports.
+			if text, err = format.Source(text); err != nil {
+				return nil, fmt.Errorf("format %s: %w", file, err)
+			}
+		}
+		all[file] = text
 	}
 	unit := unitsName.ReplaceAllLiteral(all[unitFile], []byte(name))
 	delete(all, unitFile)

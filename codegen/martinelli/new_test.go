@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"go/format"
 	"maps"
 	"os"
 	"path"
@@ -97,4 +98,22 @@ func TestWhatIsRefusedChangesNothing(t *testing.T) {
 	after, err := readFiles(os.DirFS(parent), ".")
 	require.NoError(t, err)
 	require.Equal(t, before, after)
+}
+
+func TestANewApplicationIsFormatted(t *testing.T) {
+	t.Parallel()
+	for _, module := range []string{"example.com/shop", "github.com/martinelli-go/martinelli-shop", "shop"} {
+		for _, noWeb := range []bool{false, true} {
+			all, err := (&newCommand{module: module, noWeb: noWeb}).files("shop")
+			require.NoError(t, err)
+
+			for name, text := range all {
+				if path.Ext(name) == ".go" {
+					formatted, err := format.Source(text)
+					require.NoError(t, err)
+					require.Equal(t, string(formatted), string(text), name)
+				}
+			}
+		}
+	}
 }

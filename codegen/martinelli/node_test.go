@@ -88,7 +88,7 @@ func TestWhichEditsBuildTheOfflineNode(t *testing.T) {
 		for name, text := range module {
 			require.NoError(t, files{name: []byte(text)}.write(dir))
 		}
-		return readInputs(dir, func(string) {}).nodeHash()
+		return readInputs(dir, nil, func(string) {}).nodeHash()
 	}
 	before := hash(shop)
 	const list, generated, prices = "list/list.go", "list/grain_gen.go", "prices/prices.go"

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -21,68 +22,104 @@ import (
 
 // This file tells dev when to build again. After any event of the file system, the watcher's goroutine waits for saveTime,
 // reads all inputs of the module, and compares their hashes with the last ones. So only a change of contents counts, and
-// lost events do no harm. Generated files are not among the sources, or each go generate would start another build.
-// session.serve receives the signals.
+// lost events do no harm. It also polls, because network file systems send no events, and dependencies are not watched.
+// Generated files are not among the sources, or each go generate would start another build. session.serve receives the signals.
 
-// saveTime is how long the steps of one save may take: many editors move the old file away, and then write the new one.
-const saveTime = 40 * time.Millisecond
+const (
+	// saveTime is how long the steps of one save may take: many editors move the old file away, and then write the new one.
+	saveTime = 40 * time.Millisecond
+	// The watcher polls after pollTime, or after pollFactor times the duration of its last read if that is longer.
+	pollTime   = 2 * time.Second
+	pollFactor = 20
+)
 
 const lockFile = "grain_gen.lock"
 
-// watcher signals when the sources or the lock files of a module have changed.
+// watcher signals when the inputs of a module have changed.
 type watcher struct {
-	dir    string
-	events *fsnotify.Watcher
-	// Each channel holds one signal, so a change during a build is not lost.
-	sources, locks chan struct{}
-	failed         chan error
+	dir          string
+	add          func(dir string) error // asks for the events of a directory
+	close        func() error           // ends the events, and with them the watcher's goroutines
+	dependencies atomic.Pointer[[]dependency]
+	// Each channel holds one signal, so a change during a build is not lost. derived signals a change of inputs.derivedHash.
+	sources, derived chan struct{}
+	failed           chan error
 }
 
 // watch watches a module until close is called.
 func watch(dir string) (*watcher, error) {
-	events, err := fsnotify.NewWatcher()
+	notifier, err := fsnotify.NewWatcher()
 	if err != nil {
 		return nil, fmt.Errorf("watch the files: %w", err)
 	}
-	w := &watcher{dir: dir, events: events, sources: make(chan struct{}, 1), locks: make(chan struct{}, 1), failed: make(chan error, 1)}
-	first, err := w.read()
-	if err != nil {
-		w.close()
-		return nil, err
+
+	w := &watcher{dir: dir, add: notifier.Add, close: notifier.Close}
+	if err := w.start(notifier.Events, notifier.Errors); err != nil {
+		return nil, errors.Join(err, w.close())
 	}
-	go w.follow(first)
 	return w, nil
 }
 
-func (w *watcher) close() { _ = w.events.Close() }
+func (w *watcher) start(events <-chan fsnotify.Event, losses <-chan error) error {
+	w.sources = make(chan struct{}, 1)
+	w.derived = make(chan struct{}, 1)
+	w.failed = make(chan error, 1)
+	w.dependencies.Store(new([]dependency))
 
-func (w *watcher) follow(last inputs) {
-	var due <-chan time.Time
+	touched := make(chan struct{}, 1) // one signal stands for any number of events
+	go drain(events, losses, touched)
+
+	first, err := w.read()
+	if err != nil {
+		return err
+	}
+	go w.follow(first, touched)
+	return nil
+}
+
+// drain receives events until they end, and then closes touched. It must never wait for a read: on Windows, fsnotify's Add
+// blocks while events are not received.
+func drain(events <-chan fsnotify.Event, losses <-chan error, touched chan<- struct{}) {
+	defer close(touched)
 	for open := true; open; {
 		select {
-		case _, open = <-w.events.Events:
-		case _, open = <-w.events.Errors: // events were lost
-		case <-due:
-			now, err := w.read()
-			if err != nil {
-				w.failed <- err
-				return
-			}
-			signalChange(w.sources, last.sources, now.sources)
-			signalChange(w.locks, last.locks, now.locks)
-			last, due = now, nil
-			continue
+		case _, open = <-events:
+		case _, open = <-losses:
 		}
-		if due == nil {
-			due = time.After(saveTime)
-		}
+		notify(touched)
 	}
 }
 
-func signalChange(c chan<- struct{}, before, after files) {
-	if bytes.Equal(before.hash(), after.hash()) {
-		return
+func (w *watcher) follow(last inputs, touched <-chan struct{}) {
+	for pause := pollTime; ; {
+		select {
+		case <-time.After(pause):
+		case _, open := <-touched:
+			if !open {
+				return
+			}
+			time.Sleep(saveTime)
+		}
+
+		began := time.Now()
+		now, err := w.read()
+		if err != nil {
+			w.failed <- err
+			return
+		}
+		pause = max(pollTime, pollFactor*time.Since(began))
+
+		if !bytes.Equal(last.sources.hash(), now.sources.hash()) {
+			notify(w.sources)
+		}
+		if !bytes.Equal(last.derivedHash(), now.derivedHash()) {
+			notify(w.derived)
+		}
+		last = now
 	}
+}
+
+func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -92,8 +129,8 @@ func signalChange(c chan<- struct{}, before, after files) {
 // read watches each directory before it reads there, so it misses no file of a new one.
 func (w *watcher) read() (inputs, error) {
 	var failure error
-	in := readInputs(w.dir, func(dir string) {
-		if err := w.events.Add(dir); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+	in := readInputs(w.dir, *w.dependencies.Load(), func(dir string) {
+		if err := w.add(dir); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
 			failure = fmt.Errorf("watch %s: %w. Close other programs that watch files, or raise the system's limit", dir, err)
 		}
 	})
@@ -102,26 +139,39 @@ func (w *watcher) read() (inputs, error) {
 
 // inputs is what a module is built from.
 type inputs struct {
-	sources   files // what people write
-	locks     files
-	generated files
+	sources      files // what people write
+	locks        files
+	generated    files
+	dependencies files // by absolute path, with a stamp in place of the contents
+}
+
+// derivedHash covers the inputs that go generate may write. A change there requires a build only if something else has made it.
+func (in inputs) derivedHash() []byte {
+	return slices.Concat(in.locks.hash(), in.generated.hash(), in.dependencies.hash())
 }
 
 // readInputs reads a module, and calls enter for each directory. It leaves out what cannot be read: the compiler reports that.
-func readInputs(root string, enter func(dir string)) inputs {
-	in := inputs{sources: files{}, locks: files{}, generated: files{}}
+func readInputs(root string, dependencies []dependency, enter func(dir string)) inputs {
+	in := inputs{sources: files{}, locks: files{}, generated: files{}, dependencies: files{}}
 	module := os.DirFS(root)
+	walked := map[string]bool{}
 	_ = fs.WalkDir(module, ".", func(dir string, entry fs.DirEntry, err error) error {
+		full := filepath.Join(root, dir)
 		switch {
 		case err != nil || !entry.IsDir():
 			return nil
-		case dir != "." && (isIgnored(dir) || exists(filepath.Join(root, dir, "go.mod"))):
+		case dir != "." && (isIgnored(dir) || exists(filepath.Join(full, "go.mod"))):
 			return fs.SkipDir
 		}
-		enter(filepath.Join(root, dir))
-		pkg, _ := build.ImportDir(filepath.Join(root, dir), 0) // it skips tests, and the swap files of editors
+
+		enter(full)
+		walked[full] = true
+		pkg, _ := build.ImportDir(full, 0) // it skips tests, and the swap files of editors
 		for _, name := range slices.Concat(pkg.GoFiles, pkg.CgoFiles, pkg.IgnoredGoFiles, pkg.InvalidGoFiles) {
 			in.addGo(module, path.Join(dir, name))
+		}
+		for _, name := range slices.Concat(pkg.CFiles, pkg.CXXFiles, pkg.HFiles, pkg.SFiles, pkg.SysoFiles) {
+			in.sources[path.Join(dir, name)], _ = fs.ReadFile(module, path.Join(dir, name))
 		}
 		for _, pattern := range pkg.EmbedPatterns {
 			in.addEmbedded(module, path.Join(dir, strings.TrimPrefix(pattern, "all:")), func(dir string) { enter(filepath.Join(root, dir)) })
@@ -131,15 +181,22 @@ func readInputs(root string, enter func(dir string)) inputs {
 		}
 		return nil
 	})
-	for _, name := range []string{"go.mod", "go.sum"} {
+
+	for _, name := range []string{"go.mod", "go.sum", "go.work"} {
 		in.sources[name], _ = fs.ReadFile(module, name)
+	}
+	for _, d := range dependencies {
+		if !walked[d.dir] {
+			in.addDependency(d)
+		}
 	}
 	return in
 }
 
+// isIgnored reports whether a directory is left out of the walk. A package there that the server imports is a dependency.
 func isIgnored(dir string) bool {
 	name := path.Base(dir)
-	return name[0] == '.' || name[0] == '_' || name == "node_modules" || name == "testdata" || dir == "vendor" || dir == "web"
+	return name[0] == '.' || name[0] == '_' || name == "node_modules" || name == "testdata" || dir == "vendor" || dir == builtPage
 }
 
 // addGo adds a Go file to generated or to sources.
@@ -157,9 +214,12 @@ func (in inputs) addGo(module fs.FS, name string) {
 
 // addEmbedded adds the files of a pattern of go:embed, but not the page, which Vite serves.
 func (in inputs) addEmbedded(module fs.FS, pattern string, enter func(dir string)) {
+	_, err := fs.Stat(module, "web/package.json")
+	hasPage := err == nil
+
 	matches, _ := fs.Glob(module, pattern)
 	for _, match := range matches {
-		if strings.HasPrefix(match+"/", builtPage+"/") {
+		if hasPage && strings.HasPrefix(match+"/", builtPage+"/") {
 			continue
 		}
 		enter(path.Dir(match))

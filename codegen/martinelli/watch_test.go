@@ -2,8 +2,13 @@ package main
 
 import (
 	"bytes"
+	"os"
+	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/fsnotify/fsnotify"
 	"github.com/stretchr/testify/require"
 )
 
@@ -17,6 +22,7 @@ func TestWhatAnEditChanges(t *testing.T) {
 		"mail/hello.txt":    nil,
 		"list/list.go":      []byte(list),
 		"list/grain_gen.go": []byte(generated),
+		"web/package.json":  nil,
 		"other/go.mod":      nil,
 	}
 	for _, c := range []struct {
@@ -40,6 +46,10 @@ func TestWhatAnEditChanges(t *testing.T) {
 		{file: "list/4913"},
 		{file: "list/list_test.go"},
 		{file: "list/grain_gen.lock", text: "x"},
+		{file: "web/web.go", text: "package web", sources: true},
+		{file: "web/api/api.go", text: "package api", sources: true},
+		{file: "list/sum.h", text: "x", sources: true},
+		{file: "web/main.tsx", text: "x"},
 		{file: "web/dist/index.html"},
 		{file: "web/node_modules/a/a.go"},
 		{file: ".martinelli/a.go"},
@@ -47,9 +57,9 @@ func TestWhatAnEditChanges(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		require.NoError(t, module.write(dir))
-		before := readInputs(dir, func(string) {})
+		before := readInputs(dir, nil, func(string) {})
 		require.NoError(t, files{c.file: []byte(c.text)}.write(dir))
-		after := readInputs(dir, func(string) {})
+		after := readInputs(dir, nil, func(string) {})
 		require.Equal(t, c.sources, !bytes.Equal(before.sources.hash(), after.sources.hash()), "sources: %+v", c)
 		require.Equal(t, c.shared, !bytes.Equal(before.nodeHash(), after.nodeHash()), "shared: %+v", c)
 	}
@@ -64,5 +74,75 @@ func TestANewDirectoryIsWatched(t *testing.T) {
 	for _, text := range []string{"package a", "package b"} {
 		require.NoError(t, files{"new/deep/a.go": []byte(text)}.write(dir))
 		<-w.sources
+	}
+}
+
+func TestABurstOfEventsDoesNotBlockTheWatcher(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		// As on Windows, add returns only when the pending events have been received.
+		events := make(chan fsnotify.Event)
+		w := &watcher{dir: t.TempDir()}
+		burst := 100
+		w.add = func(string) error {
+			for ; burst > 0; burst-- {
+				events <- fsnotify.Event{}
+			}
+			return nil
+		}
+		require.NoError(t, w.start(events, nil))
+
+		require.NoError(t, files{"a.go": []byte("package a")}.write(w.dir))
+		time.Sleep(3 * saveTime)
+		synctest.Wait()
+		require.Len(t, w.sources, 1)
+
+		close(events)
+		time.Sleep(time.Second)
+	})
+}
+
+func TestAChangeWithoutAnEventIsFound(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		events := make(chan fsnotify.Event)
+		w := &watcher{dir: t.TempDir(), add: func(string) error { return nil }}
+		require.NoError(t, w.start(events, nil))
+
+		require.NoError(t, files{"a.go": []byte("package a")}.write(w.dir))
+		time.Sleep(pollTime)
+		synctest.Wait()
+		require.Len(t, w.sources, 1)
+
+		close(events)
+		time.Sleep(time.Second)
+	})
+}
+
+func TestEachPackageOfTheBuildIsAnInput(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	shop := filepath.Join(root, "shop")
+	require.NoError(t, files{
+		"shop/go.mod":          []byte("module shop\n\ngo 1.26\n\nrequire lib v0.0.0\n\nreplace lib => ../lib\n"),
+		"shop/main.go":         []byte("package main\n\nimport (\n_ \"lib\"\n_ \"shop/_old\"\n)\n"),
+		"shop/_old/old.go":     []byte("package old\n"),
+		"lib/go.mod":           []byte("module lib\n\ngo 1.26\n"),
+		"lib/lib.go":           []byte("package lib\n\nimport _ \"embed\"\n\n//go:embed mail/a.txt\nvar mail string\n"),
+		"lib/mail/a.txt":       nil,
+		"lib/unused/unused.go": []byte("package unused\n"),
+	}.write(root))
+	dependencies, err := project{dir: shop}.listDependencies(t.Context())
+	require.NoError(t, err)
+
+	for name, counts := range map[string]bool{
+		"shop/_old/old.go": true, "lib/lib.go": true, "lib/new.go": true, "lib/mail/a.txt": true, "lib/go.mod": true,
+		"lib/lib_test.go": false, "lib/.lib.go": false, "lib/unused/unused.go": false, "shop/main.go": false, // That is a source.
+	} {
+		before := readInputs(shop, dependencies, func(string) {})
+		text, _ := os.ReadFile(filepath.Join(root, name))
+		require.NoError(t, files{name: append(text, '\n')}.write(root))
+		after := readInputs(shop, dependencies, func(string) {})
+		require.Equal(t, counts, !bytes.Equal(before.derivedHash(), after.derivedHash()), name)
 	}
 }

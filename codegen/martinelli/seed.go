@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// This file runs the command of --seed, once for each data directory, after the first server has started there.
+
+// unusedSuffix names a file beside a data directory in which no server has started yet. A failed start may leave files in
+// the directory, so its contents do not tell.
+const unusedSuffix = ".unused"
+
+// markIfUnused notes that a data directory is missing or empty, before a server tries to start there.
+func (s *session) markIfUnused(dir string) error {
+	if entries, _ := os.ReadDir(s.path(dir)); len(entries) > 0 {
+		return nil
+	}
+	return os.WriteFile(s.path(dir+unusedSuffix), nil, 0o600)
+}
+
+// seedIfUnused runs the command of --seed if the server is the first in its directory. It does not repeat a command that has
+// failed, because that may have stored a part of its data.
+func (s *session) seedIfUnused(ctx context.Context) {
+	wasUnused := os.Remove(s.path(s.server.data+unusedSuffix)) == nil
+	if !wasUnused || len(s.seed) == 0 {
+		return
+	}
+
+	dir := filepath.FromSlash(s.server.data)
+	s.say("seeding %s", dir)
+	if err := s.runSeed(ctx); err != nil {
+		s.say("the command of --seed has failed: %v. To seed %s again, start dev with --fresh", err, dir)
+	}
+}
+
+func (s *session) runSeed(ctx context.Context) error {
+	secret, _ := os.ReadFile(s.path(s.server.data, "secret")) // An application may set a secret of its own.
+
+	cmd := s.command(ctx, ".", s.seed[0], s.seed[1:]...)
+	cmd.Env = append(cmd.Env,
+		"MARTINELLI_URL="+s.proxy.url, "MARTINELLI_SILOS="+s.proxy.silo, "MARTINELLI_SECRET="+strings.TrimSpace(string(secret)),
+		"MARTINELLI_CA=", "MARTINELLI_CERT=", "MARTINELLI_KEY=")
+	p, err := s.group.Start(cmd)
+	if err != nil {
+		return err
+	}
+
+	if state := p.State(); !state.Success() {
+		return fmt.Errorf("%s: %v", s.seed[0], state)
+	}
+	return nil
+}
