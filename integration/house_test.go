@@ -396,6 +396,7 @@ var house = []struct {
 	{path: "integration/simulate/internal/app"},
 	{path: "integration/simulate/internal/growth"},
 	{path: "integration/simulate/internal/workflows"},
+	{path: "integration/simulate/internal/workflows/second"},
 	{path: "integration/simulate/internal/catalog/first"},
 	{path: "integration/simulate/internal/catalog/second"},
 	{path: "integration/simulate/internal/catalog/branch"},
