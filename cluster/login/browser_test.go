@@ -38,10 +38,13 @@ func TestSignInWithChromium(t *testing.T) {
 			Issuer: r.FormValue("issuer"), Audience: r.FormValue("audience"), ClientSecret: r.FormValue("secret"),
 			RolesClaim: r.FormValue("rolesClaim"), AuthParams: r.FormValue("authParams"),
 		}
-		if r.FormValue("vendor") == string(logintest.Google) { // The imitation cannot have Google's issuer.
+		isGoogle := r.FormValue("vendor") == string(logintest.Google)
+		if isGoogle { // The imitation cannot have Google's issuer.
 			config.AuthParams = googleParams
 		}
-		present.Store(must(New(c.Silo(0), config)))
+		l := must(New(c.Silo(0), config))
+		l.revokesAll = isGoogle
+		present.Store(l)
 		refuses.Store(false)
 	})
 	mux.HandleFunc("POST /test/provider", func(_ http.ResponseWriter, r *http.Request) {

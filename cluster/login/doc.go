@@ -6,6 +6,9 @@
 // grains.Claims. Package logintest has a provider for tests and development, and docs/security.md lists the settings
 // for common providers.
 //
+// If a token has no name, as Google's renewed tokens often do, the claims have the name of the person's last token that
+// had one. The e-mail address and the roles always come from the present token.
+//
 // # Principals
 //
 // A principal is "user:" followed by 26 random characters. It is created at a person's first login, and the ledger
@@ -35,7 +38,8 @@
 //
 // The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL"
 // erases them, and the record that leads to the principal, and ends its sessions. The person's open browser tabs are then
-// redirected to the provider.
+// redirected to the provider, after they have erased their offline data and revoked their refresh token. A browser that
+// was closed does that at its next start, if that is within 30 days.
 //
 // For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
 // by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time

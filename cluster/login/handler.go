@@ -2,10 +2,12 @@ package login
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
 	"path"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/login/internal/accounts"
 	"github.com/martinelli-go/martinelli/grains"
@@ -13,10 +15,11 @@ import (
 
 // ServeHTTP answers pages, with or without http.StripPrefix:
 //
-//	GET  /login/config  {"issuer", "client", "scope", "isDefaultScope", "authParams", "hasSecret"}
-//	GET  /login/user    {"principal", "name", "email", "roles"} of the bearer token
-//	POST /login/token   with a ClientSecret: the provider's token endpoint, for codes with PKCE and for refresh tokens
-//	POST /login/revoke  with a ClientSecret: the provider's revocation endpoint
+//	GET  /login/config   {"issuer", "client", "scope", "isDefaultScope", "authParams", "hasSecret", "revokesAll", "now"}
+//	GET  /login/user     {"principal", "name", "email", "roles"} of the bearer token
+//	GET  /login/erasure  {"at"}: when the token's person was last erased, in seconds since 1970, or 0 if not within 30 days
+//	POST /login/token    with a ClientSecret: the provider's token endpoint, for codes with PKCE and for refresh tokens
+//	POST /login/revoke   with a ClientSecret: the provider's revocation endpoint
 //
 // The status of /login/user is 401 for a bad token, and 503 if the silo cannot tell. After an erasure a renewed token would not
 // help, so WWW-Authenticate then has the error insufficient_user_authentication of RFC 9470. Pages of any origin may ask, because
@@ -33,6 +36,8 @@ func (l *Login) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		serve = l.serveConfig
 	case name == "user":
 		serve = l.serveUser
+	case name == "erasure":
+		serve = l.serveErasure
 	case name == "token" && hasSecret:
 		method, serve = http.MethodPost, l.relay.serveToken
 	case name == "revoke" && hasSecret:
@@ -57,12 +62,42 @@ func (l *Login) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	c := l.config
 	answer(w, http.StatusOK, map[string]any{
 		"issuer": c.Issuer, "client": l.provider.clients[0], "scope": cmp.Or(c.Scope, defaultScope), "isDefaultScope": c.Scope == "",
-		"authParams": c.AuthParams, "hasSecret": c.ClientSecret != "",
+		"authParams": c.AuthParams, "hasSecret": c.ClientSecret != "", "revokesAll": l.revokesAll, "now": time.Now().UnixMilli(),
 	})
 }
 
 func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
-	switch principal, claims, err := l.identify(r); {
+	principal, claims, err := l.identify(r)
+	if err != nil {
+		answerError(w, err)
+		return
+	}
+
+	answer(w, http.StatusOK, map[string]any{"principal": principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
+}
+
+// serveErasure lets a page find out why its user has a new principal. After an erasure it deletes the copies of the old one. After
+// a restore, or in another region, it must keep them.
+func (l *Login) serveErasure(w http.ResponseWriter, r *http.Request) {
+	key, _, err := l.verify(r)
+	if err != nil {
+		answerError(w, err)
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(r.Context(), askTime)
+	defer cancel()
+	at, err := accounts.GetSubject(l.principals.silo, key).LastErasure(ctx)
+	if err != nil {
+		answerError(w, errNoPrincipal)
+		return
+	}
+
+	answer(w, http.StatusOK, map[string]int64{"at": at})
+}
+
+func answerError(w http.ResponseWriter, err error) {
+	switch {
 	case errors.Is(err, grains.ErrNotExecuted):
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -70,11 +105,9 @@ func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("WWW-Authenticate", `Bearer error="insufficient_user_authentication"`)
 		w.Header().Set("Access-Control-Expose-Headers", "WWW-Authenticate")
 		http.Error(w, err.Error(), http.StatusUnauthorized)
-	case err != nil:
+	default:
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		http.Error(w, err.Error(), http.StatusUnauthorized)
-	default:
-		answer(w, http.StatusOK, map[string]any{"principal": principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
 	}
 }
 

@@ -39,6 +39,9 @@ type Config struct {
 	RolesClaim string
 	// Scope is what pages ask the provider for. Default "openid profile email offline_access", without offline_access if the
 	// provider's scopes_supported shows that it does not know that scope.
+	//
+	// At Keycloak, set "openid profile email". With offline_access it issues offline tokens, which still work after an administrator
+	// has signed the user out. Without it, a login lasts as long as the realm's SSO session: by default 30 idle minutes.
 	Scope string
 	// AuthParams is a query string that pages add to the authorization request, such as "prompt=consent". Users can read
 	// and change it, so it restricts nobody. The default is empty. For Google it is
@@ -122,6 +125,8 @@ type Login struct {
 	provider   *provider
 	relay      *relay
 	principals *principals
+	// revokesAll reports whether the revocation of one refresh token ends the user's logins on all devices, as it does at Google.
+	revokesAll bool
 }
 
 // New returns the Login of a silo that hosts [Grains]. It lasts as long as the silo, so call New once for each provider. The
@@ -138,7 +143,7 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 		return nil, errors.New("login: the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
 	}
 	c = c.withDefaults()
-	l := &Login{config: c, provider: newProvider(c), principals: newPrincipals(s)}
+	l := &Login{config: c, provider: newProvider(c), principals: newPrincipals(s), revokesAll: c.Issuer == googleIssuer}
 	l.principals.directory = siloEngine.Logins.Directory.Load
 	l.relay = newRelay(l.provider)
 	siloEngine.Logins.Add(source{l})
@@ -168,39 +173,60 @@ const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
 
 var errLogoutToken = errors.New("the token is a logout token. Send the ID token of a user")
 
+// identify returns the principal and the claims of a request. If its token has no name, the claims have the last known name.
 func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _ error) {
+	key, token, err := l.verify(r)
+	if err != nil {
+		return "", nil, err
+	}
+
+	found, err := l.principals.of(r.Context(), key, token)
+	if err != nil {
+		return "", nil, err
+	}
+
+	claims := &grains.Claims{Name: token.Name, Email: token.Email, Roles: token.Roles}
+	if token.Name == "" && found.name != "" {
+		// If the name would exceed the limit of claims, the user gets in without it.
+		named, _ := logins.Checked(grains.Claims{Name: found.name, Email: token.Email, Roles: token.Roles})
+		claims = cmp.Or(named, claims)
+	}
+	return found.principal, claims, nil
+}
+
+// verify checks the bearer token of a request. It returns the key of the person's accounts.Subject, and what the token says.
+func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ error) {
 	scheme, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	switch {
 	case !strings.EqualFold(scheme, "Bearer") || text == "":
-		return "", nil, errors.New("the request has no token. Sign in")
+		return "", verified, errors.New("the request has no token. Sign in")
 	case len(text) > maxToken:
-		return "", nil, fmt.Errorf("the token has %d bytes, of %d at most. Have the provider put fewer claims into it", len(text), maxToken)
+		return "", verified, fmt.Errorf("the token has %d bytes, of %d at most. Have the provider put fewer claims into it", len(text), maxToken)
 	}
 	token, err := l.provider.verify(r.Context(), text)
 	if err != nil {
-		return "", nil, err
+		return "", verified, err
 	}
 	if token.Subject == "" {
-		return "", nil, errors.New("the token has no subject. Send the ID token of a user")
+		return "", verified, errors.New("the token has no subject. Send the ID token of a user")
 	}
 	var all object
 	if err := token.Claims(&all); err != nil {
-		return "", nil, fmt.Errorf("the claims of the token cannot be read: %w", err)
+		return "", verified, fmt.Errorf("the claims of the token cannot be read: %w", err)
 	}
 	if party := all.text("azp"); all["azp"] != nil && !slices.Contains(l.provider.clients, party) {
-		return "", nil, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q, or add that client to the audience", party, l.provider.clients[0])
+		return "", verified, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q, or add that client to the audience", party, l.provider.clients[0])
 	}
 	if all.object("events")[logoutEvent] != nil {
-		return "", nil, errLogoutToken
+		return "", verified, errLogoutToken
 	}
 	claims, err := claimsOf(all, l.config.RolesClaim)
 	if err != nil {
-		return "", nil, err
+		return "", verified, err
 	}
-	verified := accounts.Token{Name: claims.Name, Email: claims.Email, Roles: claims.Roles, Issued: max(token.IssuedAt.Unix(), 0)}
+	verified = accounts.Token{Name: claims.Name, Email: claims.Email, Roles: claims.Roles, Issued: max(token.IssuedAt.Unix(), 0)}
 	verified.SignedIn = cmp.Or(all.seconds("auth_time"), verified.Issued)
-	principal, err = l.principals.of(r.Context(), keyOf(l.config.Issuer, token.Subject), verified)
-	return principal, claims, err
+	return keyOf(l.config.Issuer, token.Subject), verified, nil
 }
 
 // source is the logins.Source of a Login. Applications do not see its methods.

@@ -1,6 +1,7 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -26,7 +27,7 @@ const (
 	askTime, askAgainTime = 8 * time.Second, time.Second
 	// rememberTime is for how long a principal is kept in case the grain does not answer.
 	rememberTime = 24 * time.Hour
-	// maxRemembered bounds them. Each takes about 250 bytes.
+	// maxRemembered bounds them. Each takes about 250 bytes, and its name.
 	maxRemembered = 100_000
 )
 
@@ -49,18 +50,24 @@ type principals struct {
 	swept     time.Time
 }
 
-type remembered struct {
+// person is who a token stands for.
+type person struct {
 	principal string
-	issued    int64     // of the newest token that the grain was asked about
-	asked     time.Time // last, with or without an answer
+	name      string // the last known name, for tokens that have none
+}
+
+type remembered struct {
+	person
+	issued int64     // of the newest token that the grain was asked about
+	asked  time.Time // last, with or without an answer
 }
 
 func newPrincipals(silo grains.Caller) *principals {
 	return &principals{silo: silo, known: map[string]remembered{}}
 }
 
-// of returns the principal of a person. The grain hears of each newer token, because that may have other claims.
-func (p *principals) of(ctx context.Context, key string, t accounts.Token) (string, error) {
+// of returns the principal of a person, and the last known name. The grain hears of each newer token, because that may have other claims.
+func (p *principals) of(ctx context.Context, key string, t accounts.Token) (person, error) {
 	p.mu.Lock()
 	had, known := p.known[key]
 	forgotten := p.forgotten
@@ -71,7 +78,7 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 		return p.of(ctx, key, t)
 	}
 	if known && t.Issued <= had.issued && time.Since(had.asked) < askEvery {
-		return had.principal, nil
+		return had.person, nil
 	}
 	within := askTime
 	if known {
@@ -79,15 +86,15 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 	}
 	asking, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	principal, err := p.ask(asking, directory, key, t)
+	found, err := p.ask(asking, directory, key, t)
 	if ctx.Err() != nil { // The client has left, which says nothing about the cluster.
-		return "", errNoPrincipal
+		return person{}, errNoPrincipal
 	}
 	if errors.Is(err, accounts.ErrErased) {
 		if known { // This silo has missed the erasure.
 			p.forget(func(principal string) bool { return principal == had.principal })
 		}
-		return "", accounts.ErrErased
+		return person{}, accounts.ErrErased
 	}
 	p.failing.NoteFor(err, 2*askEvery)
 
@@ -95,26 +102,39 @@ func (p *principals) of(ctx context.Context, key string, t accounts.Token) (stri
 	defer p.mu.Unlock()
 	if err != nil {
 		if had, known = p.known[key]; !known {
-			return "", errNoPrincipal
+			return person{}, errNoPrincipal
 		}
-		principal = had.principal
+		found = person{had.principal, cmp.Or(t.Name, had.name)}
+	}
+	if t.Issued < had.issued && found.principal == had.principal { // An older token may have a former name.
+		found.name = cmp.Or(had.name, found.name)
 	}
 	if p.forgotten == forgotten { // Otherwise the answer may be older than an erasure.
-		p.remember(key, remembered{principal, max(t.Issued, had.issued), time.Now()})
+		p.remember(key, remembered{found, max(t.Issued, had.issued), time.Now()})
 	}
-	return principal, nil
+	return found, nil
 }
 
-func (p *principals) ask(ctx context.Context, directory *logins.Directory, key string, t accounts.Token) (principal string, err error) {
+func (p *principals) ask(ctx context.Context, directory *logins.Directory, key string, t accounts.Token) (person, error) {
+	var principal string
+	var err error
 	if directory.InUse() {
 		principal, err = accounts.LinkedPrincipal(ctx, p.silo, directory, key, t)
 	} else {
 		principal, err = accounts.Principal(ctx, p.silo, key, t)
 	}
-	if err == nil && directory.IsErased(principal) {
-		return "", accounts.ErrErased
+	if err != nil {
+		return person{}, err
 	}
-	return principal, err
+	if directory.IsErased(principal) {
+		return person{}, accounts.ErrErased
+	}
+	if t.Name != "" {
+		return person{principal, t.Name}, nil
+	}
+
+	record, err := accounts.GetUser(p.silo, principal).Record(ctx)
+	return person{principal, record.Last.Name}, err
 }
 
 // remember makes room by dropping any other. The caller holds mu.

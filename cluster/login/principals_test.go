@@ -2,6 +2,7 @@ package login
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
@@ -84,6 +85,66 @@ func TestLoginsRarelyCallAGrainOrWrite(t *testing.T) {
 		s.logins[0].principals.mu.Lock()
 		defer s.logins[0].principals.mu.Unlock()
 		require.Empty(s, s.logins[0].principals.known)
+	})
+}
+
+func TestATokenWithoutANameKeepsOnlyTheName(t *testing.T) {
+	simulate(t, graintest.Config{Silos: 3}, func(s *site) {
+		nameless := logintest.User{Subject: "Ada"}
+		callerAt := func(at int, token string) string {
+			_, caller := s.caller(s.apis[at], token)
+			return caller
+		}
+		first := s.token(ada)
+		principal := s.principal(0, first)
+
+		for at := range 3 {
+			require.Equal(s, principal+" Ada  []", callerAt(at, s.token(nameless)))
+		}
+		stored := s.record(principal)
+		require.Equal(s, "Ada", stored.Last.Name)
+		require.Empty(s, stored.Last.Roles)
+		s.principal(0, s.token(nameless))
+		require.Equal(s, stored, s.record(principal), "a missing name costs no write")
+
+		s.principal(1, s.token(logintest.User{Name: "Countess", Subject: "Ada"}))
+		renewed := s.token(nameless)
+		require.Equal(s, principal+" Countess  []", callerAt(0, renewed), "after a change of name at another silo")
+		time.Sleep(askEvery)
+		s.principal(0, first)
+		require.Equal(s, principal+" Countess  []", callerAt(0, renewed), "after an older token")
+
+		s.Partition(0)
+		_, user := s.ask(s.logins[0], s.token(nameless), "GET", "/login/user", "")
+		require.Contains(s, user, "Countess", "without a majority")
+		s.Heal()
+		s.Settle()
+
+		s.erase(principal)
+		require.NotContains(s, callerAt(0, s.token(nameless)), "Countess", "after an erasure")
+	})
+}
+
+func TestAPageLearnsTheTimeOfAnErasure(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		erasureOf := func(u logintest.User) int64 {
+			status, body := s.ask(s.logins[0], s.token(u), "GET", "/login/erasure", "")
+			require.Equal(s, http.StatusOK, status, body)
+			var erasure struct{ At int64 }
+			require.NoError(s, json.Unmarshal([]byte(body), &erasure))
+			return erasure.At
+		}
+		principal := s.principal(0, s.token(ada))
+		require.Zero(s, erasureOf(ada))
+
+		before := time.Now().Unix()
+		s.erase(principal)
+		s.principal(0, s.token(ada))
+		require.GreaterOrEqual(s, erasureOf(ada), before)
+		require.Zero(s, erasureOf(bob))
+
+		status, _ := s.ask(s.logins[0], "no token", "GET", "/login/erasure", "")
+		require.Equal(s, http.StatusUnauthorized, status)
 	})
 }
 

@@ -122,7 +122,8 @@ func TestTheSiloAddsTheClientSecret(t *testing.T) {
 		for vendor, params := range map[logintest.Vendor]string{logintest.Google: googleParams, logintest.Entra: "scope=offline_access"} {
 			l := s.imitate(vendor, Config{Audience: "shop,phone", ClientSecret: secret})
 			_, config := s.ask(l, "", "GET", "/login/config", "")
-			require.JSONEq(s, `{"issuer":"`+issuer+`","client":"shop","scope":"`+defaultScope+`","isDefaultScope":true,"authParams":"","hasSecret":true}`, config)
+			require.JSONEq(s, fmt.Sprintf(`{"issuer":%q,"client":"shop","scope":%q,"isDefaultScope":true,"authParams":"","hasSecret":true,
+				"revokesAll":false,"now":%d}`, issuer, defaultScope, time.Now().UnixMilli()), config)
 
 			status, first := s.post(l, "/login/token", s.codeGrant(params))
 			require.Equal(s, http.StatusOK, status, first)
@@ -143,6 +144,54 @@ func TestTheSiloAddsTheClientSecret(t *testing.T) {
 		}
 		status, _ := s.ask(s.logins[0], "", "POST", "/login/token", "")
 		require.Equal(s, http.StatusNotFound, status, "without a secret")
+	})
+}
+
+// renews reports whether the imitation accepts the refresh token of a login.
+func (s *site) renews(l *Login, tokens map[string]string) bool {
+	status, _ := s.post(l, "/login/token", refreshGrant+tokens["refresh_token"])
+	return status == http.StatusOK
+}
+
+func TestOnlyGoogleRevokesTheTokensOfAllDevices(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		for vendor, revokesAll := range map[logintest.Vendor]bool{logintest.Google: true, logintest.Cognito: false} {
+			l := s.imitate(vendor, Config{Audience: audience, ClientSecret: secret})
+			_, laptop := s.post(l, "/login/token", s.codeGrant(googleParams))
+			time.Sleep(time.Second)
+			_, phone := s.post(l, "/login/token", s.codeGrant(googleParams))
+
+			s.post(l, "/login/revoke", "token_type_hint=refresh_token&token="+laptop["refresh_token"])
+			require.Equal(s, !revokesAll, s.renews(l, phone), vendor)
+
+			_, later := s.post(l, "/login/token", s.codeGrant(googleParams))
+			require.True(s, s.renews(l, later), vendor)
+		}
+
+		google := must(New(s.Silo(0), Config{Issuer: googleIssuer, Audience: audience, Client: s.provider.Client()}))
+		_, config := s.ask(google, "", "GET", "/login/config", "")
+		require.Contains(s, config, `"revokesAll":true`)
+	})
+}
+
+func TestOnlyKeycloaksOfflineTokensOutlastASession(t *testing.T) {
+	simulate(t, graintest.Config{}, func(s *site) {
+		for _, c := range []struct {
+			vendor   logintest.Vendor
+			scope    string
+			outlasts bool
+		}{
+			{logintest.Keycloak, defaultScope, true},
+			{logintest.Keycloak, "openid profile email", false},
+			{logintest.Zitadel, defaultScope, false},
+		} {
+			l := s.imitate(c.vendor, Config{Audience: audience, ClientSecret: secret})
+			_, tokens := s.post(l, "/login/token", s.codeGrant("scope="+url.QueryEscape(c.scope)))
+			require.True(s, s.renews(l, tokens), c)
+
+			s.imitation.EndSessions()
+			require.Equal(s, c.outlasts, s.renews(l, tokens), c)
+		}
 	})
 }
 

@@ -1,6 +1,7 @@
 package logintest
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -48,10 +49,26 @@ type grant struct {
 	Type, Client string // Type is the grant_type that takes it
 	User         User
 	Generation   int64 // Provider.generation at the login
+	Offline      bool  // the scope had offline_access
 	// Only a code has these.
 	Challenge, Nonce string
 	Until            time.Time
 	Renewable        bool
+}
+
+// consent is a user's permission for a client, which all of the user's devices share.
+type consent struct{ client, subject string }
+
+func (g grant) consent() consent { return consent{g.Client, cmp.Or(g.User.Subject, g.User.Name)} }
+
+// hasEnded reports whether the user must sign in again.
+func (p *Provider) hasEnded(g grant) bool {
+	if withdrawn, ok := p.withdrawn.Load(g.consent()); ok && g.Generation < withdrawn.(int64) {
+		return true
+	}
+
+	outlastsSession := g.Offline && p.config.Imitate == Keycloak
+	return g.Generation < p.required.Load() || !outlastsSession && g.Generation < p.ended.Load()
 }
 
 func (p *Provider) seal(g grant) string {
@@ -92,7 +109,7 @@ func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 		Type: "authorization_code", Client: query.Get("client_id"), Generation: p.generation.Load(),
 		User:      User{Name: name, Email: r.PostFormValue("email"), Roles: roles, SignedIn: time.Now()},
 		Challenge: query.Get("code_challenge"), Nonce: query.Get("nonce"), Until: time.Now().Add(codeTime),
-		Renewable: p.config.Imitate.issuesRefreshToken(query),
+		Renewable: p.config.Imitate.issuesRefreshToken(query), Offline: hasWord(query, "scope", "offline_access"),
 	}))
 }
 
@@ -148,8 +165,15 @@ func refuse(w http.ResponseWriter, status int, code string) {
 // revoke ends a refresh token. As RFC 7009 requires, an unknown token is no error.
 func (p *Provider) revoke(w http.ResponseWriter, r *http.Request) {
 	client, ok := p.authenticate(w, r)
-	if token := r.PostFormValue("token"); ok && client != "" && p.unseal(token).Client == client {
-		p.revoked.Store(token, true)
+	token := r.PostFormValue("token")
+	g := p.unseal(token)
+	if !ok || client == "" || g.Client != client {
+		return
+	}
+
+	p.revoked.Store(token, true)
+	if p.config.Imitate == Google && !p.hasEnded(g) {
+		p.withdrawn.Store(g.consent(), p.generation.Add(1))
 	}
 }
 
@@ -171,18 +195,21 @@ func (p *Provider) exchange(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusBadRequest, "invalid_grant")
 		return
 	}
-	if g.Generation < p.generation.Load() {
+	if p.hasEnded(g) {
 		status, code := p.config.Imitate.signInError()
 		refuse(w, status, code)
 		return
 	}
+
+	claims := p.claims(g.Client, g.User, g.Nonce)
+	p.config.Imitate.adjustIssued(claims, g.Type == "refresh_token")
 	tokens := map[string]any{
-		"token_type": "Bearer", "access_token": rand.Text(), "expires_in": int(p.config.TokenTime.Seconds()),
-		"id_token": p.token(g.Client, g.User, g.Nonce),
+		"token_type": "Bearer", "access_token": rand.Text(), "expires_in": int(p.config.Imitate.accessTokenTime(p.config.TokenTime).Seconds()),
+		"id_token": p.token(claims),
 	}
 	// Google and Cognito do not repeat the refresh token at a renewal.
 	if v := p.config.Imitate; g.Renewable || g.Type == "refresh_token" && v != Google && v != Cognito {
-		tokens["refresh_token"] = p.seal(grant{Type: "refresh_token", Client: g.Client, User: g.User, Generation: g.Generation})
+		tokens["refresh_token"] = p.seal(grant{Type: "refresh_token", Client: g.Client, User: g.User, Generation: g.Generation, Offline: g.Offline})
 	}
 	answer(w, http.StatusOK, tokens)
 }

@@ -40,8 +40,11 @@ type Provider struct {
 	key    atomic.Pointer[jose.JSONWebKey] // private
 	secret []byte                          // seals codes and refresh tokens, so that the provider need not store them
 
-	generation atomic.Int64 // counts the calls of RequireSignIn
+	generation atomic.Int64 // counts the events that end earlier logins
+	required   atomic.Int64 // the generation that the last RequireSignIn has begun
+	ended      atomic.Int64 // the same for EndSessions
 	revoked    sync.Map     // has the revoked refresh tokens as keys
+	withdrawn  sync.Map     // maps a consent to the generation that its last revocation has begun
 }
 
 // New returns a provider. It does not listen: serve it at Config.Issuer.
@@ -84,9 +87,13 @@ type User struct {
 }
 
 // Token returns an ID token for the client whose id is audience.
-func (p *Provider) Token(audience string, u User) string { return p.token(audience, u, "") }
+func (p *Provider) Token(audience string, u User) string { return p.token(p.claims(audience, u, "")) }
 
-func (p *Provider) token(audience string, u User, nonce string) string {
+func (p *Provider) token(claims map[string]any) string {
+	return sign(jose.SigningKey{Algorithm: jose.ES256, Key: p.key.Load()}, claims)
+}
+
+func (p *Provider) claims(audience string, u User, nonce string) map[string]any {
 	now := time.Now()
 	claims := map[string]any{
 		"iss": p.config.Issuer, "aud": audience, "sub": p.config.Imitate.subject(audience, u), "name": u.Name,
@@ -102,13 +109,13 @@ func (p *Provider) token(audience string, u User, nonce string) string {
 		claims["nonce"] = nonce
 	}
 	p.config.Imitate.addClaims(claims, audience, u)
-	return sign(jose.SigningKey{Algorithm: jose.ES256, Key: p.key.Load()}, claims)
+	return claims
 }
 
 // LogoutToken returns a token of OpenID Connect Back-Channel Logout. It resembles an ID token, but must not pass as a login.
 func (p *Provider) LogoutToken(audience string, u User) string {
 	now := time.Now()
-	return sign(jose.SigningKey{Algorithm: jose.ES256, Key: p.key.Load()}, map[string]any{
+	return p.token(map[string]any{
 		"iss": p.config.Issuer, "aud": audience, "sub": p.config.Imitate.subject(audience, u), "jti": rand.Text(),
 		"iat": now.Unix(), "exp": now.Add(p.config.TokenTime).Unix(),
 		"events": map[string]any{"http://schemas.openid.net/event/backchannel-logout": struct{}{}},
@@ -117,7 +124,11 @@ func (p *Provider) LogoutToken(audience string, u User) string {
 
 // RequireSignIn makes the provider refuse all refresh tokens that it has issued so far, with the error of the imitated [Vendor].
 // ID tokens remain valid until they expire.
-func (p *Provider) RequireSignIn() { p.generation.Add(1) }
+func (p *Provider) RequireSignIn() { p.required.Store(p.generation.Add(1)) }
+
+// EndSessions signs all users out, as an administrator does. It is like [Provider.RequireSignIn], except that the offline tokens of
+// [Keycloak] keep working.
+func (p *Provider) EndSessions() { p.ended.Store(p.generation.Add(1)) }
 
 // Rotate withdraws the key, and signs with a new one from now on. Config.KeyFile keeps the first.
 func (p *Provider) Rotate() { p.use(newKey()) }

@@ -8,15 +8,17 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 )
 
-// Vendor is an identity provider whose documented behaviour a [Provider] can imitate. No imitation has been compared with the
+// Vendor is an identity provider whose documented or reported behaviour a [Provider] can imitate. No imitation has been compared with the
 // real service. Each assumes the settings at the provider that docs/security.md lists.
 type Vendor string
 
 const (
 	// Google requires a client secret, and refuses offline_access and prompt=login. It returns a refresh token only for
 	// access_type=offline with prompt=consent, as for a returning user. It has no roles, no auth_time and no logout endpoint.
+	// Its renewed tokens have no name. The revocation of one refresh token ends all that the user has for the client.
 	Google Vendor = "Google"
 	// Cognito refuses offline_access, and its logout endpoint requires logout_uri. Groups are in cognito:groups, and there are
 	// no roles.
@@ -24,10 +26,12 @@ const (
 	// Auth0 has the roles in [Auth0Roles]. After [Provider.RequireSignIn] it answers mfa_required, with status 403.
 	Auth0 Vendor = "Auth0"
 	// Keycloak has the roles in resource_access.CLIENT.roles, and the groups as realm roles in realm_access.roles.
+	// It returns a refresh token for any scope. Those for offline_access outlast [Provider.EndSessions].
 	Keycloak Vendor = "Keycloak"
 	// Entra has xms_edov in place of email_verified, and a different subject for each client. It omits the claim groups above
 	// 200 groups. It refuses prompt=consent, as a tenant does in which only administrators may consent. It requires the header
-	// Origin from a public client, and refuses it together with a secret.
+	// Origin from a public client, and refuses it together with a secret. Its token endpoint sets iat and nbf five minutes
+	// into the past, and its expires_in is that of the access token, which outlasts the ID token.
 	Entra Vendor = "Entra"
 	// Zitadel has the roles as the keys of the object urn:zitadel:iam:org:project:roles, and adds its project to the audience.
 	Zitadel Vendor = "Zitadel"
@@ -93,6 +97,26 @@ func (v Vendor) signInError() (status int, code string) {
 		return http.StatusBadRequest, "interaction_required"
 	}
 	return http.StatusBadRequest, "invalid_grant"
+}
+
+// accessTokenTime returns the field expires_in of a token response. Entra's access tokens last 75 minutes on average.
+func (v Vendor) accessTokenTime(idTokenTime time.Duration) time.Duration {
+	if v == Entra {
+		return idTokenTime * 5 / 4
+	}
+	return idTokenTime
+}
+
+// adjustIssued makes the changes that only the ID tokens of the token endpoint have.
+func (v Vendor) adjustIssued(claims map[string]any, isRenewal bool) {
+	if v == Google && isRenewal {
+		delete(claims, "name")
+	}
+	if v == Entra {
+		backdated := time.Now().Add(-5 * time.Minute).Unix()
+		claims["iat"] = backdated
+		claims["nbf"] = backdated
+	}
 }
 
 // subject returns the claim sub.

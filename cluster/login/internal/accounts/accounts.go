@@ -3,6 +3,7 @@
 package accounts
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -49,7 +50,8 @@ type Token struct {
 type Record struct {
 	// Subject is the key of the grain that leads here.
 	Subject string
-	// Last is the newest token that has changed anything, and Verified when a silo saw it.
+	// Last is the newest token that has changed anything, and Verified when a silo saw it. If that token has no name, Last has
+	// the name of an earlier one.
 	Last     Token
 	Verified time.Time
 }
@@ -80,6 +82,10 @@ type Subject interface {
 	//
 	//grain:idempotent
 	Drop(ctx context.Context, principal string, at int64, unshared bool) error
+	// LastErasure returns when a principal of the person was last deleted, in seconds since 1970. It is 0 after 30 days.
+	//
+	//grain:readonly
+	LastErasure(ctx context.Context) (int64, error)
 }
 
 type subject struct {
@@ -156,6 +162,14 @@ func (s *subject) Forget(ctx context.Context, principal string) error {
 	})
 }
 
+func (s *subject) LastErasure(ctx context.Context) (int64, error) {
+	if err := onlySilos(ctx); err != nil {
+		return 0, err
+	}
+
+	return txn.AtomicValue(ctx, s, s.erased.Read)
+}
+
 // User is a principal, which is its key.
 //
 //grain:kind login.User
@@ -184,10 +198,15 @@ func (u *user) Note(ctx context.Context, subject string, t Token) error {
 		return err
 	}
 	return u.record.Update(ctx, func(r *Record) error {
+		t.Name = r.nameAfter(t)
 		*r = Record{Subject: subject, Last: t, Verified: time.Now()}
 		return nil
 	})
 }
+
+// nameAfter returns the person's name once a token is stored. Google often omits the name from a renewed token. No other claim is
+// kept in this way, because e-mail addresses and roles grant access.
+func (r Record) nameAfter(t Token) string { return cmp.Or(t.Name, r.Last.Name) }
 
 // isOutdatedBy says whether a token is worth a write. An older one never is: it may have a role that was taken away, and two
 // tokens that come in turns would cost a write each.
@@ -195,7 +214,7 @@ func (r Record) isOutdatedBy(t Token) bool {
 	if t.Issued < r.Last.Issued {
 		return false
 	}
-	differs := t.Name != r.Last.Name || t.Email != r.Last.Email || !slices.Equal(t.Roles, r.Last.Roles)
+	differs := r.nameAfter(t) != r.Last.Name || t.Email != r.Last.Email || !slices.Equal(t.Roles, r.Last.Roles)
 	return differs && t.Issued > r.Last.Issued || time.Since(r.Verified) >= renewEvery
 }
 

@@ -25,7 +25,7 @@ func GetSubject(c grains.Caller, key string) Subject {
 
 type subjectRef struct{ wire.Ref }
 
-var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0x67ace2dd35768375, Lineage: 0xae0f87d71aa5295b}
+var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0x36d7f8e9c9ffd5ee, Lineage: 0xae0f87d71aa5295b}
 
 var refSubject = wire.RefType[Subject]{
 	Kind: "login.Subject",
@@ -59,6 +59,10 @@ func (r subjectRef) Adopt(ctx context.Context, a1 Token, a2 Offer) (string, erro
 func (r subjectRef) Drop(ctx context.Context, a1 string, a2 int64, a3 bool) error {
 	_, err := wire.Call(ctx, r.Ref, &methodSubjectDrop, argsSubjectDrop{a1, a2, a3})
 	return err
+}
+
+func (r subjectRef) LastErasure(ctx context.Context) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodSubjectLastErasure, struct{}{})
 }
 
 var methodSubjectFind = wire.Method[Token, string]{
@@ -223,9 +227,19 @@ var methodSubjectDrop = wire.Method[argsSubjectDrop, struct{}]{
 	},
 }
 
+var methodSubjectLastErasure = wire.Method[struct{}, int64]{
+	Number: 6, Name: "LastErasure", Of: &interfaceSubject,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (int64, error) {
+		return impl.(Subject).LastErasure(ctx)
+	},
+}
+
 // SubjectMethods is for the generated code of packages that implement Subject.
 func SubjectMethods() []wire.Handler {
-	return []wire.Handler{&methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop}
+	return []wire.Handler{&methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop, &methodSubjectLastErasure}
 }
 
 // GetUser returns the User of that key; it makes no call.
@@ -373,7 +387,7 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 4, "estimated", &impl.estimated, codecInt64)
 			wire.ExpireSlot(&impl.estimated, 2592000000000000 /* 720h0m0s */)
 			return impl
-		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop),
+		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop, &methodSubjectLastErasure),
 		wire.NewKind("login.User", wire.KindOptions{}, func(at *wire.Grain) *user {
 			impl := new(user)
 			wire.Bind(at, 1, "record", &impl.record, codecRecord)
@@ -402,6 +416,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 3, Name: "Forget"},
 				{Is: "method", Number: 4, Name: "Adopt"},
 				{Is: "method", Number: 5, Name: "Drop"},
+				{Is: "method", Number: 6, Name: "LastErasure"},
 			}},
 			{Name: "login.User", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "record", Types: []string{"Record"}},
@@ -424,6 +439,7 @@ func GrainSchema() *wire.Schema {
 					{Number: 2, Name: "at", Type: "int64"},
 					{Number: 3, Name: "unshared", Type: "bool"},
 				}},
+				{Number: 6, Name: "LastErasure", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
 			}},
 			{Name: "login.User", Is: "grain", Ref: "User", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Note", Args: []wire.FieldSchema{
