@@ -34,7 +34,10 @@ export class MartinelliError extends Error {
   declare readonly data?: Json | undefined;
   /** The step at which a saga failed. */
   declare readonly step?: string | undefined;
-  /** The application's own sentence, to show to the user: that of the rule that refused the request, or of what made a saga fail. */
+  /**
+   * The application's own sentence, to show to the user: that of the rule that refused the request, or of what made a saga fail.
+   * If no rule has given one, it begins with "no rule allows". That text is for developers, so show a sentence of your own instead.
+   */
   declare readonly reason?: string | undefined;
   /** The position of an event that cannot be read. Subscribe after `BigInt(at)` to skip it. */
   declare readonly at?: string | undefined;

@@ -12,6 +12,10 @@ export interface Config {
   authParams?: string;
   /** Token requests must go through the server, which adds the client secret. */
   hasSecret?: boolean;
+  /** The revocation of one refresh token ends the user's logins on all devices. */
+  revokesAll?: boolean;
+  /** The server's time, in milliseconds since 1970. */
+  now?: number;
 }
 
 export interface Tokens {
@@ -34,13 +38,29 @@ interface TokenResponse {
 /** The provider or the silos want the user to sign in again. */
 export class Refused extends Error {}
 
+/** A request has got no answer. It is a TypeError, like the errors of `fetch`. */
+export class Unreachable extends TypeError {}
+
+/** Waits for a request. It replaces the browser's "Failed to fetch" by a sentence that a page can show. */
+export async function reach<T>(whom: string, request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (cause) {
+    const isTimeout = cause instanceof Error && ["TimeoutError", "ErrorTimeout"].includes(cause.name);
+    if (!isTimeout && !(cause instanceof TypeError)) throw cause;
+    throw new Unreachable(`${whom} cannot be reached. Check your connection, and try again`, { cause });
+  }
+}
+
+const providerName = "The sign-in service";
+
 /** How long a request may take, in milliseconds. */
 export const requestTime = 8_000;
 /**
  * The `max_age` of a login, in seconds. It makes the provider send `auth_time`, by which silos recognize a login from before an
- * erasure.
+ * erasure. Keycloak before 26.8 adds it to the time of the login in 32 bits, and prompts at each visit once that sum overflows.
  */
-const longestLogin = 10 * 365 * 24 * 3600;
+const longestLogin = 5 * 365 * 24 * 3600;
 
 /** The error codes after which a renewal may succeed later. Any other ends the login, because providers add codes of their own. */
 const temporaryErrors = ["server_error", "temporarily_unavailable", "slow_down", "too_many_requests", "unknown_error"];
@@ -50,15 +70,21 @@ export class Provider {
   readonly #client: OidcClient;
   readonly #metadata: Partial<OidcMetadata>;
   readonly #authParams: URLSearchParams;
+  /** How many milliseconds the server's clock is ahead of this machine's, if the server has said. */
+  readonly #clockOffset: number | undefined;
+  readonly revokesAll: boolean;
 
-  private constructor(client: OidcClient, metadata: Partial<OidcMetadata>, authParams: URLSearchParams) {
+  private constructor(client: OidcClient, metadata: Partial<OidcMetadata>, config: Config, clockOffset: number | undefined) {
     this.#client = client;
     this.#metadata = metadata;
-    this.#authParams = authParams;
+    this.#authParams = new URLSearchParams(config.authParams);
+    this.#clockOffset = clockOffset;
+    this.revokesAll = config.revokesAll ?? false;
   }
 
   /** Fails if the provider is down, so the browser is not sent to a page that would not load. `server` is the address of the Login. */
   static async discover(config: Config, server: URL, redirectUri: string): Promise<Provider> {
+    const clockOffset = config.now === undefined ? undefined : config.now - Date.now();
     const settings = {
       authority: config.issuer,
       client_id: config.client,
@@ -68,7 +94,7 @@ export class Provider {
       filterProtocolClaims: false,
       requestTimeoutInSeconds: requestTime / 1000,
     };
-    const metadata = await new OidcClient(settings).metadataService.getMetadata();
+    const metadata = await reach(providerName, new OidcClient(settings).metadataService.getMetadata());
     if (config.hasSecret) {
       metadata.token_endpoint = new URL("token", server).href;
       if (metadata.revocation_endpoint) metadata.revocation_endpoint = new URL("revoke", server).href;
@@ -77,7 +103,7 @@ export class Provider {
     const supported = metadata.scopes_supported ?? [];
     const omitsOffline = config.isDefaultScope && supported.includes("email") && !supported.includes("offline_access");
     const scope = omitsOffline ? config.scope.replace(" offline_access", "") : config.scope;
-    return new Provider(new OidcClient({ ...settings, metadata, scope }), metadata, new URLSearchParams(config.authParams));
+    return new Provider(new OidcClient({ ...settings, metadata, scope }), metadata, config, clockOffset);
   }
 
   /** Returns the address at which the user signs in, and from which the browser returns to `page`. */
@@ -99,7 +125,7 @@ export class Provider {
 
   /** Exchanges the code in the provider's answer for tokens. */
   async redeem(answer: URL): Promise<Tokens> {
-    return tokensOf(await this.#client.processSigninResponse(answer.href));
+    return tokensOf(await reach(providerName, this.#client.processSigninResponse(answer.href)), this.#clockOffset);
   }
 
   /**
@@ -108,15 +134,15 @@ export class Provider {
    */
   async renew({ id, refresh, scope, profile }: Tokens): Promise<Tokens> {
     if (!refresh) throw new Refused("The token has expired");
-    const response = await fetch(await this.#client.metadataService.getTokenEndpoint(false), {
+    const request = fetch(await this.#client.metadataService.getTokenEndpoint(false), {
       method: "POST",
       headers: { Accept: "application/json" },
       body: new URLSearchParams({ grant_type: "refresh_token", refresh_token: refresh, client_id: this.#client.settings.client_id, scope }),
       signal: AbortSignal.timeout(requestTime),
     });
-    const result = await resultOf(response);
+    const result = await resultOf(await reach(providerName, request));
     if (!result.id_token || result.id_token === id) throw new Refused("The provider renews no ID tokens");
-    const renewed = tokensOf({ scope, ...result, refresh_token: result.refresh_token ?? refresh });
+    const renewed = tokensOf({ scope, ...result, refresh_token: result.refresh_token ?? refresh }, this.#clockOffset);
     // A later auth_time would pass for a new login, and undo an erasure. See OpenID Connect Core 1.0, section 12.2.
     const { sub, auth_time } = renewed.profile;
     if (sub !== profile.sub || (auth_time && auth_time !== profile.auth_time)) {
@@ -150,10 +176,22 @@ async function resultOf(response: Response): Promise<TokenResponse> {
   throw new Error(`The provider has not renewed the token: ${reason}. Try again`);
 }
 
-function tokensOf({ id_token: id, refresh_token: refresh, scope = "openid" }: TokenResponse): Tokens {
+function tokensOf({ id_token: id, refresh_token: refresh, scope = "openid" }: TokenResponse, clockOffset: number | undefined): Tokens {
   if (!id) throw new Error('The provider has sent no ID token. Put "openid" into the Scope of login.Config');
   const payload = atob((id.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/"));
   const profile = JSON.parse(new TextDecoder().decode(Uint8Array.from(payload, (byte) => byte.charCodeAt(0)))) as IdTokenClaims;
-  const life = 1000 * (profile.exp - profile.iat);
+  const life = lifeOf(profile, clockOffset);
   return { id, refresh, scope, profile, renewAt: Date.now() + life - Math.min(life / 2, 60_000) };
+}
+
+/**
+ * Returns for how many milliseconds the silos accept a new token. It goes by their clock, because Entra sets `iat` five minutes into
+ * the past, and `expires_in` describes the access token. The lower bound keeps a server with a wrong clock from causing a renewal per call.
+ */
+function lifeOf({ iat, exp }: IdTokenClaims, clockOffset: number | undefined): number {
+  const stated = 1000 * (exp - iat);
+  if (clockOffset === undefined) return stated;
+
+  const remaining = 1000 * exp - (Date.now() + clockOffset);
+  return Math.min(stated, Math.max(remaining, stated / 4));
 }

@@ -15,8 +15,12 @@
 //
 // Two rules keep users apart. An identity is stored only with tokens of the same person. And each read or update of the
 // record passes `#follow`, which hides and reloads a page that shows another principal.
+//
+// The offline data of an erased principal is erased too. The update that drops the identity lists the principal in `toErase`, where
+// it stays until its data is gone. So a reload or a crash in between only postpones that to the next start.
 
-import { type Config, Provider, Refused, requestTime, type Tokens } from "./login-provider.js";
+import { type Config, Provider, reach, Refused, requestTime, type Tokens, Unreachable } from "./login-provider.js";
+import { eraseAll } from "./offline/erase.js";
 import { SharedRecord } from "./shared-record.js";
 
 /** Who has signed in. The fields are as at the start of the page. */
@@ -29,7 +33,7 @@ export interface User {
   readonly roles: readonly string[];
   /** Returns a valid token, for the option `token` of a client. It rejects while it cannot renew one, and clients then try again. */
   readonly token: () => Promise<string>;
-  /** Signs out in all tabs, and leaves the page. The user's offline data stays, unless you `erase` it first. */
+  /** Signs out in all tabs, and leaves the page. The user's offline data stays, unless you have set `eraseOnSignOut`. */
   readonly signOut: () => Promise<void>;
 }
 
@@ -38,8 +42,16 @@ export interface SignInOptions {
   url?: string;
   /** Where the provider sends the browser back to. That page must call `signIn`. Default: "/" at the page's origin. */
   redirectUri?: string;
-  /** Sends the ID token as `id_token_hint` when signing out. That puts a valid token into an address, so set it only if you must. */
+  /**
+   * Sends the ID token as `id_token_hint` when signing out. That puts a valid token into a URL, and therefore into logs, so set it only
+   * if your provider requires it.
+   */
   signOutWithToken?: boolean;
+  /**
+   * Makes `signOut` erase the user's offline data at this origin, including the changes and files that wait. Warn the user first if
+   * `client.offline.status` counts any. The data of a deleted account is erased without this option too.
+   */
+  eraseOnSignOut?: boolean;
 }
 
 type Identity = Pick<User, "principal" | "name" | "email" | "roles">;
@@ -49,13 +61,19 @@ interface Stored {
   tokens: Tokens;
   /** It is missing until a silo has answered for the tokens. */
   identity: Identity;
+  /** The `iat` of the last token for which a silo has named that identity. */
+  confirmed: number;
   signedOut: boolean;
+  /** The principals whose offline data has yet to be erased. */
+  toErase: string[];
 }
 
 /** How long the start waits for a request before it goes on as the last user. In milliseconds. */
 const startTime = 2_000;
 /** The least time between two requests for the principal. */
 const checkPause = 5_000;
+/** How long a page waits for the erasure of offline data, which a frozen tab can hold up. */
+const eraseTime = 10_000;
 
 /** The user has been erased since the login. The silos now accept only a login at which the provider has prompted the user. */
 class Erased extends Refused {}
@@ -75,6 +93,7 @@ class Login {
   readonly #url: URL;
   readonly #redirectUri: string;
   readonly #signOutWithToken: boolean;
+  readonly #eraseOnSignOut: boolean;
   /** It names the record, and the lock under which a tab renews the tokens. */
   readonly #key: string;
   readonly #stored: SharedRecord<Stored>;
@@ -84,10 +103,11 @@ class Login {
   #checked = 0;
   #willCheck = false;
 
-  constructor({ url = "/login/", redirectUri = "/", signOutWithToken = false }: SignInOptions) {
+  constructor({ url = "/login/", redirectUri = "/", signOutWithToken = false, eraseOnSignOut = false }: SignInOptions) {
     this.#url = new URL(url.replace(/\/?$/, "/"), location.href);
     this.#redirectUri = new URL(redirectUri, location.href).href;
     this.#signOutWithToken = signOutWithToken;
+    this.#eraseOnSignOut = eraseOnSignOut;
     this.#key = `martinelli-login ${this.#url.href}`;
     this.#stored = new SharedRecord(this.#key, () => void this.#read());
   }
@@ -105,6 +125,7 @@ class Login {
       if (error instanceof Refused && (!isNew || (error instanceof Erased && !wasAsked))) return this.#redirect();
       throw error;
     }
+    await this.#eraseOfflineData();
     const { identity } = await this.#read();
     if (!identity) return this.start(); // Another tab has signed in or out meanwhile.
     this.#shown = identity.principal;
@@ -151,15 +172,59 @@ class Login {
       if (response.status === 401) throw refusal;
     }
     const identity = await jsonOf<Identity>(response);
-    await this.#update((stored) => (isSamePerson(stored.tokens, tokens) ? { ...stored, identity } : stored));
+    const erased = await this.#erasedPredecessors(identity, tokens);
+    await this.#update((stored) => {
+      if (!isSamePerson(stored.tokens, tokens)) return stored;
+      const toErase = without([...(stored.toErase ?? []), ...erased], identity.principal);
+      return { ...stored, identity, confirmed: tokens.profile.iat, toErase };
+    });
+  }
+
+  /**
+   * Returns the stored principal if an erasure has replaced it. The silos do not refuse the old login if the person has signed up
+   * again elsewhere, or if the provider omits `auth_time`. A restore or another region can change the principal too, so in case of doubt
+   * the data stays.
+   */
+  async #erasedPredecessors({ principal }: Identity, tokens: Tokens): Promise<string[]> {
+    const last = await this.#read();
+    if (!last.identity || last.identity.principal === principal || !isSamePerson(last.tokens, tokens)) return [];
+
+    try {
+      const { at } = await jsonOf<{ at: number }>(await this.#get("erasure", tokens.id));
+      return at >= (last.confirmed ?? 1) ? [last.identity.principal] : [];
+    } catch {
+      return []; // A silo of an earlier release cannot tell.
+    }
+  }
+
+  /** If it fails or takes too long, the page goes on, and the next start tries again. */
+  async #eraseOfflineData(): Promise<void> {
+    const { toErase = [] } = await this.#read();
+    if (toErase.length === 0) return;
+
+    const erasures = toErase.map(async (principal) => {
+      await eraseAll(principal);
+      await this.#update((stored) => ({ ...stored, toErase: without(stored.toErase ?? [], principal) }));
+    });
+    const finished = Promise.all(erasures).catch((error: unknown) =>
+      console.error("A former user's offline data is not erased yet:", error),
+    );
+    await Promise.race([finished, sleep(eraseTime)]);
   }
 
   /** Requests the user of a token. If that user was erased, it signs out in all tabs, so that no tab renews the tokens. */
-  async #user({ id }: Tokens): Promise<Response> {
-    const response = await this.#get("user", id);
-    if (!response.headers.get("WWW-Authenticate")?.includes("insufficient_user_authentication")) return response;
-    await this.#update((stored) => (stored.tokens?.id === id ? { signedOut: true } : stored));
-    throw new Erased(`The silos refuse the login: ${await response.text()}`);
+  async #user(tokens: Tokens): Promise<Response> {
+    const response = await this.#get("user", tokens.id);
+    if (!reportsErasure(response)) return response;
+
+    const refusal = new Erased(`The silos refuse the login: ${await response.text()}`);
+    // The page reloads only when the lock is free, and thus after the revocation.
+    await navigator.locks.request(this.#key, async () => {
+      await this.#update((stored) => (stored.tokens?.id === tokens.id ? afterSignOut(stored, true) : stored));
+      const provider = await this.#provider().catch(() => undefined);
+      await provider?.revoke(tokens);
+    });
+    throw refusal;
   }
 
   /** Renews the tokens if they are about to expire, or if the silos have refused them. One tab at a time does that. */
@@ -180,9 +245,14 @@ class Login {
   }
 
   async #redirect(): Promise<never> {
-    // After a sign-out the provider may still know the last user, and would not ask.
+    await this.#eraseOfflineData();
+
     const { signedOut = false } = await this.#read();
-    const url = await (await this.#provider()).signInUrl(location.href, signedOut);
+    const provider = await this.#provider().catch((cause: unknown) => {
+      throw signedOut && cause instanceof Unreachable ? new Unreachable(`You are signed out. ${cause.message}`, { cause }) : cause;
+    });
+    // After a sign-out the provider may still know the last user, and would not ask.
+    const url = await provider.signInUrl(location.href, signedOut);
     reloadOnReturn();
     location.assign(url);
     return new Promise(() => undefined);
@@ -198,7 +268,7 @@ class Login {
     if (page === undefined) return false; // This browser has not requested this answer, or has used it already.
     history.replaceState(null, "", page);
     const tokens = await provider.redeem(answer);
-    await this.#update((last) => (isSamePerson(last.tokens, tokens) ? { ...last, tokens } : { tokens }));
+    await this.#update((last) => (isSamePerson(last.tokens, tokens) ? { ...last, tokens } : { tokens, toErase: last.toErase ?? [] }));
     return true;
   }
 
@@ -206,12 +276,15 @@ class Login {
     this.#leave();
     const tokens = await navigator.locks.request(this.#key, async () => {
       const last = await this.#read();
-      await this.#update(() => ({ signedOut: true }));
+      await this.#update((stored) => afterSignOut(stored, this.#eraseOnSignOut));
       return last.tokens;
     });
+    await this.#eraseOfflineData();
+
     try {
       const provider = await this.#provider();
-      if (tokens) await provider.revoke(tokens);
+      // If a revocation ends the logins of all devices, only the deletion of the account calls for it.
+      if (tokens && (!provider.revokesAll || reportsErasure(await this.#get("user", tokens.id)))) await provider.revoke(tokens);
       location.assign(await provider.signOutUrl(this.#signOutWithToken ? tokens : undefined));
     } catch {
       location.reload(); // The provider is down, or has no page for signing out.
@@ -244,8 +317,21 @@ class Login {
 
   #get(path: string, token?: string): Promise<Response> {
     const headers = token ? { Authorization: `Bearer ${token}` } : {};
-    return fetch(new URL(path, this.#url), { headers, signal: AbortSignal.timeout(requestTime) });
+    return reach("The server", fetch(new URL(path, this.#url), { headers, signal: AbortSignal.timeout(requestTime) }));
   }
+}
+
+/** Returns the record without its user. */
+function afterSignOut({ identity, toErase = [] }: Partial<Stored>, mustErase: boolean): Partial<Stored> {
+  return { signedOut: true, toErase: identity && mustErase ? [...toErase, identity.principal] : toErase };
+}
+
+function without(principals: string[], principal: string): string[] {
+  return principals.filter((other) => other !== principal);
+}
+
+function reportsErasure(response: Response): boolean {
+  return response.headers.get("WWW-Authenticate")?.includes("insufficient_user_authentication") ?? false;
 }
 
 function isSamePerson(a: Tokens | undefined, b: Tokens): boolean {

@@ -29,6 +29,33 @@ test("the default scope loses offline_access only if the provider's list rules i
   }
 });
 
+test("a token is renewed before the silos take it for expired, whatever this machine's clock says", async () => {
+  const minute = 60_000;
+  const serverTime = Date.UTC(2001, 0);
+  for (const [issued, expires, now, expected] of [
+    [0, 60, serverTime, 59],
+    [-5, 60, serverTime, 59], // Entra
+    [-5, 10, serverTime, 9],
+    [10, 70, serverTime, 59], // The provider's clock is ahead.
+    [-120, -60, serverTime, 14], // The server's clock is far ahead.
+    [0, 60, undefined, 59], // The server is of an earlier release.
+  ] as const) {
+    const [iat = 0, exp = 0] = [issued, expires].map((minutes) => (serverTime + minutes * minute) / 1000);
+    const profile = { iss: issuer, aud: "shop", sub: "ada", iat, exp };
+    const provider = await discover({}, now ? { now } : {});
+    respond = () => Response.json({ id_token: `.${Buffer.from(JSON.stringify(profile)).toString("base64url")}.`, expires_in: 4500 });
+
+    const { renewAt } = await provider.renew({ id: "old", refresh: "refresh", scope, profile, renewAt: 0 });
+    assert.equal(Math.round((renewAt - Date.now()) / minute), expected, `from minute ${issued} to ${expires}`);
+  }
+});
+
+test("max_age does not overflow Keycloak's 32 bits before 2033", async () => {
+  const url = new URL(await (await discover({})).signInUrl("/", false));
+  const maxAge = Number(url.searchParams.get("max_age"));
+  assert(maxAge > 0 && Date.UTC(2033, 0) / 1000 + maxAge < 2 ** 31, String(maxAge));
+});
+
 test("a renewal either succeeds, may be repeated, or needs the user", async () => {
   const profile = { iss: issuer, aud: "shop", sub: "zoë?>", iat: 0, exp: 60, auth_time: 5 };
   const tokens: Tokens = { id: "old", refresh: "refresh", scope, profile, renewAt: 0 };

@@ -1,6 +1,7 @@
 // TestSignInWithChromium of package cluster/login starts this, and serves the site.
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Page } from "puppeteer-core";
 
@@ -45,6 +46,23 @@ async function principalOf(tab: Page): Promise<string> {
 const tokenOf = (tab: Page) => tab.evaluate(() => window.signedIn?.token());
 const callerOf = (tab: Page) => tab.evaluate(() => window.askGrain());
 
+/** Creates databases with the names of a user's offline store and files, for two applications. */
+async function storeFor(tab: Page, principal: string): Promise<void> {
+  const user = encodeURIComponent(principal);
+  for (const name of [`martinelli//${user}`, `martinelli/a%2Fb/${user} files`]) {
+    await tab.evaluate(async (name) => {
+      const opening = indexedDB.open(name);
+      await new Promise((resolve) => (opening.onsuccess = resolve));
+      opening.result.close();
+    }, name);
+  }
+}
+
+async function storesOf(tab: Page, principal: string): Promise<number> {
+  const databases = await tab.evaluate(() => indexedDB.databases());
+  return databases.filter(({ name }) => name?.includes(encodeURIComponent(principal))).length;
+}
+
 test("with oidc-provider", async (t) => {
   await order("login", { issuer: provider.issuer, audience: "shop", authParams: "prompt=consent" });
   const context = await browser.createBrowserContext();
@@ -73,7 +91,7 @@ test("with oidc-provider", async (t) => {
 
   await t.test("while the provider is down, the page starts as the last user and stays", async () => {
     provider.isDown = true;
-    await eventually(() => assert.rejects(tokenOf(tab), /fetch/));
+    await eventually(() => assert.rejects(tokenOf(tab), /The sign-in service cannot be reached/));
     await tab.reload();
     await shows(tab, "ada");
     provider.isDown = false;
@@ -107,6 +125,8 @@ test("with oidc-provider", async (t) => {
     await signInAs(away, "ada");
     await (await away.createCDPSession()).send("Storage.clearDataForOrigin", { origin: site, storageTypes: "indexeddb" });
 
+    await storeFor(tab, ada);
+    await storeFor(tab, "user:other");
     await order("erase", { principal: ada });
     const erased = Date.now();
     await eventually(() => assert(Date.now() > erased + 2000)); // A token is due for renewal, and times are whole seconds.
@@ -117,6 +137,7 @@ test("with oidc-provider", async (t) => {
     for (const each of [tab, other, away]) await each.waitForSelector("input[name=login]");
     await signInAs(tab, "ada");
     assert.notEqual(await principalOf(tab), ada);
+    assert.deepEqual([await storesOf(tab, ada), await storesOf(tab, "user:other")], [0, 2]);
     await other.goto(site);
     await shows(other, "ada");
     assert.equal(await principalOf(tab), await principalOf(other));
@@ -186,6 +207,9 @@ for (const [vendor, roles, settings] of [
     await signIn();
     assert.equal(await callerOf(tab), `${await principalOf(tab)} ${name} zoe@example.org [${roles}]`);
     assert.equal(new Set([await tokenOf(tab), await renew(tab), await renew(tab)]).size, 3);
+    await sleep(1000); // The next token is newer by its iat too.
+    await renew(tab);
+    assert.equal(await callerOf(tab), `${await principalOf(tab)} ${name} zoe@example.org [${roles}]`);
 
     await order("require-sign-in");
     await expire(tab);
@@ -198,6 +222,80 @@ for (const [vendor, roles, settings] of [
     await tab.close();
   });
 }
+
+/** Signs in at logintest, in a browser of its own. */
+async function deviceOf(name: string, address = site): Promise<Page> {
+  const tab = await (await browser.createBrowserContext()).newPage();
+  await tab.goto(address);
+  await submit(tab, { name });
+  await shows(tab, name);
+  return tab;
+}
+
+async function signOut(tab: Page): Promise<void> {
+  await tab.evaluate(() => void window.signedIn?.signOut());
+  await tab.waitForSelector("input[name=name]");
+}
+
+test("with several devices at an imitation of Google", async (t) => {
+  await order("provider", { vendor: "Google", secret });
+  await order("login", { vendor: "Google", issuer: `${site}/dev`, audience: "shop", secret });
+  const [laptop, phone] = [await deviceOf("Gus"), await deviceOf("Gus")];
+
+  await t.test("a sign-out leaves the other devices signed in", async () => {
+    await signOut(laptop);
+    assert.notEqual(await tokenOf(phone), await renew(phone));
+  });
+
+  await t.test("a device that was closed erases the old data, although the user has signed up again", async () => {
+    const erased = await principalOf(phone);
+    await storeFor(phone, erased);
+    await phone.goto(`${site}/login/config`); // The page is closed meanwhile.
+    await order("erase", { principal: erased });
+    await sleep(1000); // Times are whole seconds.
+    await submit(laptop, { name: "Gus" });
+    await shows(laptop, "Gus");
+
+    await phone.goto(site);
+    await eventually(async () => assert.equal(await principalOf(phone), await principalOf(laptop)));
+    assert.equal(await storesOf(phone, erased), 0);
+  });
+
+  await t.test("a sign-out after a deletion ends the other logins, whose renewal would create the user again", async () => {
+    await phone.goto(`${site}/login/config`);
+    await order("erase", { principal: await principalOf(laptop) });
+    await signOut(laptop);
+
+    await phone.evaluateOnNewDocument(() => {
+      const now = Date.now.bind(Date);
+      Date.now = () => now() + 10 * 3_600_000;
+    });
+    await phone.goto(site);
+    await phone.waitForSelector("input[name=name]");
+  });
+  await Promise.all([laptop.close(), phone.close()]);
+});
+
+test("a sign-out erases offline data only on request, and works without a network", async () => {
+  await order("provider");
+  await order("login", { issuer: `${site}/dev`, audience: "shop" });
+  const tab = await deviceOf("Ida");
+  const ida = await principalOf(tab);
+  await storeFor(tab, ida);
+  await signOut(tab);
+  await submit(tab, { name: "Ida" });
+  await shows(tab, "Ida");
+  assert.equal(await storesOf(tab, ida), 2);
+
+  await tab.goto(`${site}/other#erase`);
+  await shows(tab, "Ida");
+  await tab.setRequestInterception(true);
+  tab.on("request", (request) => void (request.url().includes("/login/") ? request.abort() : request.continue()));
+  await tab.evaluate(() => void window.signedIn?.signOut());
+  await shows(tab, "TypeError: You are signed out. The server cannot be reached. Check your connection, and try again");
+  assert.equal(await storesOf(tab, ida), 0);
+  await tab.close();
+});
 
 test("with logintest", async (t) => {
   await order("provider");

@@ -9,7 +9,7 @@ declare global {
 }
 
 try {
-  const user = await signIn({ signOutWithToken: location.hash === "#hint" });
+  const user = await signIn({ signOutWithToken: location.hash === "#hint", eraseOnSignOut: location.hash === "#erase" });
   window.askGrain = async () => {
     const headers = { Authorization: `Bearer ${await user.token()}` };
     return (await fetch("/api/grains/desks.Desk/front/Caller", { method: "POST", headers, body: "{}" })).json() as unknown;
