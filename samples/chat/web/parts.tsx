@@ -3,6 +3,7 @@ import { Component, type ComponentProps, type ReactNode, useState } from "react"
 
 export function explain(error: unknown): string {
   if (!(error instanceof MartinelliError)) return String(error);
+  if (error.reason?.startsWith("no rule allows")) return "You do not have permission.";
   return error.fate === "unknown" ? "The answer was lost. Look whether it has worked before you try again." : error.message;
 }
 

@@ -1,5 +1,5 @@
 import { keysOf } from "@martinelli/client/offline";
-import { useGrain, useLive, useOffline } from "@martinelli/client/react";
+import { useClient, useGrain, useLive, useOffline } from "@martinelli/client/react";
 import { useEffect, useState, useSyncExternalStore } from "react";
 
 import { Equipment } from "./Equipment.js";
@@ -18,16 +18,16 @@ const open = (org: string) => location.replace(`#org=${org}`);
 export function Organisations({ me }: { me: string }) {
   const link = new URLSearchParams(useSyncExternalStore(onHashChange, () => location.hash.slice(1)));
   const [named, secret] = [link.get("org") ?? "", link.get("secret")];
+  const client = useClient();
   const account = useGrain(Account(me));
   const orgs = useLive(Memberships(me));
   const [isFounding, setFounding] = useState(false);
   if (!orgs) return <p className="empty">Loading…</p>;
   const org = orgs.has(named) ? named : [...orgs.keys()][0];
 
-  async function found(fields: FormData) {
+  async function found(fields: FormData, signal: AbortSignal) {
     const id = crypto.randomUUID();
-    await account.found(id, fields.get("org") as string);
-    setFounding(false);
+    await client.grain(Account(me), { signal }).found(id, fields.get("org") as string);
     open(id);
   }
 
@@ -52,15 +52,16 @@ export function Organisations({ me }: { me: string }) {
               </option>
             ))}
           </select>
-          <button onClick={() => setFounding(!isFounding)}>New organisation</button>
+          <button onClick={() => setFounding(true)}>New organisation</button>
         </div>
       )}
       {(!org || isFounding) && (
         <section>
           {!org && <p className="empty">You are in no organisation. Create one, or open the link of an invitation.</p>}
-          <Form onSubmit={found}>
+          <Form onSubmit={found} onClose={() => setFounding(false)}>
             <input name="org" aria-label="Name of the organisation" placeholder="Name of the organisation" maxLength={50} required />
             <button className="primary">Create</button>
+            {org && <button type="reset">Cancel</button>}
           </Form>
         </section>
       )}

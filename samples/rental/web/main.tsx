@@ -6,13 +6,12 @@ import { createRoot } from "react-dom/client";
 
 import { Account, Memberships } from "./grain_gen.js";
 import { Organisations } from "./Organisations.js";
-import { Boundary, Failure, finishDeletion, Header, Notices } from "./parts.js";
+import { Boundary, Failure, Header, Notices } from "./parts.js";
 
 const root = createRoot(document.querySelector("main") ?? document.body);
 
 async function start() {
-  await finishDeletion();
-  const user = await signIn();
+  const user = await signIn({ eraseOnSignOut: true });
   const client = createClient({ url: "/api", token: user.token, offline: offline({ user: user.principal }) });
   const account = client.grain(Account(user.principal));
   client.onConnection(({ status }) => status === "online" && void account.refresh().catch(console.warn));
@@ -20,7 +19,7 @@ async function start() {
   client.offline.onStatus(({ error }) => error?.code === "WentBack" && void client.offline.handBack().catch(console.warn));
   root.render(
     <MartinelliProvider client={client}>
-      <Header title="Rental" user={user} onDelete={() => account.delete()}>
+      <Header title="Rental" user={user} onDelete={(signal) => client.grain(Account(user.principal), { signal }).delete()}>
         You will leave all organisations, and your name, e-mail address and photos will be erased. Your bookings stay, without your name.
       </Header>
       <Boundary name="Your organisations">

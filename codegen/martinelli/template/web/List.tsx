@@ -47,7 +47,6 @@ function Row({ id, item, isMine }: { id: string; item: Item; isMine: boolean }) 
 
   function edit(fields: FormData) {
     update(id, { text: fields.get("text") as string }).catch(report);
-    setEditing(false);
   }
 
   async function attach(photo: File) {
@@ -58,12 +57,10 @@ function Row({ id, item, isMine }: { id: string; item: Item; isMine: boolean }) 
   const photoButton = isMine && <PhotoButton onChoose={attach} />;
   return isEditing ? (
     <li>
-      <Form onSubmit={edit}>
+      <Form onSubmit={edit} onClose={() => setEditing(false)}>
         <input name="text" aria-label="Text" defaultValue={item.text} maxLength={200} required autoFocus />
         <button className="primary">Save</button>
-        <button type="button" onClick={() => setEditing(false)}>
-          Cancel
-        </button>
+        <button type="reset">Cancel</button>
       </Form>
     </li>
   ) : (

@@ -4,7 +4,7 @@ import { keysOf, offline } from "@martinelli/client/offline";
 import { MartinelliProvider } from "@martinelli/client/react";
 import { createRoot } from "react-dom/client";
 
-import { finishDeletion, Header } from "./Header.js";
+import { Header } from "./Header.js";
 import { Account, Items, Names } from "./grain_gen.js";
 import { List } from "./List.js";
 import { Boundary, Failure, Notices } from "./parts.js";
@@ -12,8 +12,7 @@ import { Boundary, Failure, Notices } from "./parts.js";
 const root = createRoot(document.querySelector("main") ?? document.body);
 
 async function start() {
-  await finishDeletion();
-  const user = await signIn();
+  const user = await signIn({ eraseOnSignOut: true });
   const client = createClient({ url: "/api", token: user.token, offline: offline({ user: user.principal }) });
   const account = client.grain(Account(user.principal));
   client.onConnection(({ status }) => status === "online" && void account.refresh().catch(console.warn));
@@ -22,7 +21,7 @@ async function start() {
   client.offline.onStatus(({ error }) => error?.code === "WentBack" && void client.offline.handBack().catch(console.warn));
   root.render(
     <MartinelliProvider client={client}>
-      <Header title="Our list" user={user} onDelete={() => account.delete()}>
+      <Header title="Our list" user={user} onDelete={(signal) => client.grain(Account(user.principal), { signal }).delete()}>
         Your name, e-mail address and photos will be erased. The texts of your items stay on the list.
       </Header>
       <Boundary name="The list">

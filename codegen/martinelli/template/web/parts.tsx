@@ -4,11 +4,15 @@ import type { FileRef } from "@martinelli/client/files";
 import { useFile, useRefusedUploads } from "@martinelli/client/files/react";
 import { Refusals } from "@martinelli/client/offline";
 import { useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";
-import { Component, type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
+import { Component, type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
 
 function messageOf(error: unknown) {
-  if (error instanceof MartinelliError) return error.reason ?? (error.code === "Denied" ? "You do not have permission." : error.message);
-  return error instanceof Error ? error.message : String(error);
+  if (!(error instanceof MartinelliError)) return error instanceof Error ? error.message : String(error);
+  if (error.code === "Timeout" && error.fate === "not-run") return "The server is not available, so nothing has changed. Try again later.";
+
+  // If no rule has given a reason, the server's text is meant for you, and not for your users.
+  const isPlainDenial = error.reason ? error.reason.startsWith("no rule allows") : error.code === "Denied";
+  return isPlainDenial ? "You do not have permission." : (error.reason ?? error.message);
 }
 
 export function Failure({ name, error, onRetry }: { name: string; error: unknown; onRetry: () => void }) {
@@ -31,29 +35,54 @@ export class Boundary extends Component<{ name: string; children: ReactNode }, {
   }
 }
 
-/** Clears its fields after a success. After an error it keeps them, and shows why. */
-export function Form({ onSubmit, children }: { onSubmit: (fields: FormData) => unknown; children: ReactNode }) {
+type FormProps = { onSubmit: (fields: FormData, signal: AbortSignal) => unknown; onClose?: () => void; children: ReactNode };
+
+/**
+ * Clears its fields after a success. After an error it keeps them, and shows why.
+ *
+ * A button of the type "reset" cancels it, and aborts the signal. Pass that signal to your calls, which would otherwise go on waiting
+ * for a connection. `onClose` is called after a success or a cancellation.
+ */
+export function Form({ onSubmit, onClose, children }: FormProps) {
   const [{ isBusy, problem }, setState] = useState({ isBusy: false, problem: "" });
+  const submission = useRef<AbortController>(undefined);
+
   async function submit(event: SyntheticEvent<HTMLFormElement>) {
     event.preventDefault();
     if (isBusy) return;
     const form = event.currentTarget;
+    submission.current = new AbortController();
+    const { signal } = submission.current;
     setState({ isBusy: true, problem: "" });
+
     try {
-      await onSubmit(new FormData(form));
-      form.reset();
-      setState({ isBusy: false, problem: "" });
+      await onSubmit(new FormData(form), signal);
     } catch (error) {
-      setState({ isBusy: false, problem: messageOf(error) });
+      if (!signal.aborted) setState({ isBusy: false, problem: messageOf(error) });
+      else if (error instanceof MartinelliError && error.fate === "unknown") report(tooLate);
+      return;
     }
+
+    if (signal.aborted) return;
+    submission.current = undefined;
+    form.reset();
   }
+
+  function reset() {
+    submission.current?.abort();
+    setState({ isBusy: false, problem: "" });
+    onClose?.();
+  }
+
   return (
-    <form aria-busy={isBusy} onSubmit={(event) => void submit(event)}>
+    <form aria-busy={isBusy} onSubmit={(event) => void submit(event)} onReset={reset}>
       {children}
       {problem && <p role="alert">{problem}</p>}
     </form>
   );
 }
+
+const tooLate = "It was too late to cancel. The request had been sent, and may take effect.";
 
 /** Shows an error among the notices. Use it as `.catch(report)`. */
 export function report(error: unknown) {

@@ -75,7 +75,7 @@ func TestRentalInChromium(t *testing.T) {
 	ada.deletesAccount()
 	ada.sees("An organisation needs an admin")
 	ada.shoots("rental-last-admin")
-	ada.clicks("dialog [type=button]")
+	ada.clicks("dialog [type=reset]")
 	bob.deletesAccount()
 	bob.waits(`document.querySelector("[name=name]")`)
 	ada.waits(`!document.body.innerText.includes("Bob")`)
