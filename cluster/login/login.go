@@ -215,7 +215,8 @@ func (l *Login) verify(r *http.Request) (key string, verified accounts.Token, _ 
 		return "", verified, fmt.Errorf("the claims of the token cannot be read: %w", err)
 	}
 	if party := all.text("azp"); all["azp"] != nil && !slices.Contains(l.provider.clients, party) {
-		return "", verified, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q, or add that client to the audience", party, l.provider.clients[0])
+		return "", verified, fmt.Errorf("the provider has given the token to the client %.100q. Sign in as the client %q, or add that client to the audience",
+			party, l.provider.clients[0])
 	}
 	if all.object("events")[logoutEvent] != nil {
 		return "", verified, errLogoutToken
