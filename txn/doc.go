@@ -223,9 +223,10 @@ package txn
 //	saga_wait.go     sleeps and timeouts in that state
 //	saga_pause.go    the transitions of Later, Else and PauseOnFailure
 //	saga_loop.go     those of loops, and the rounds of signals
-//	saga_children.go how a parent and its children call each other
+//	saga_children.go how a parent starts and collects children; the files beside it have their reports, and failures
 //	saga_limits.go   how a Call gets a permit
 //	saga_limiter.go  the grain that gives permits; internal/limiter has the rules
+//	saga_batch.go    how a grain serves many calls with one transaction
 //	saga_peers.go    the calls between those grains
 //	saga_provide.go  how the values of Dependency reach the steps
 //	saga_list.go     List, and the summary of a run

@@ -22,6 +22,7 @@ func putSagaChildren(b []byte, v *sagaChildren) []byte {
 	b = wire.AppendBool(b, 5, v.Waiting)
 	b = wire.AppendBool(b, 6, v.Cancelled)
 	b = wire.AppendBool(b, 7, v.Check)
+	b = wire.AppendTime(b, 8, v.Missing)
 	return b
 }
 
@@ -75,6 +76,12 @@ func takeSagaChildren(b []byte, v *sagaChildren) (err error) {
 				return bad
 			}
 			v.Check = bool(raw)
+		case 8:
+			raw, bad := f.Time()
+			if bad != nil {
+				return bad
+			}
+			v.Missing = time.Time(raw)
 		}
 	}
 	return err
@@ -142,6 +149,7 @@ func putSagaRequest(b []byte, v *sagaRequest) []byte {
 	for i := range v.Runs {
 		b = protowire.AppendString(append(b, 0x4a), string(v.Runs[i]))
 	}
+	b = wire.AppendBool(b, 15, v.Collect)
 	return b
 }
 
@@ -219,6 +227,12 @@ func takeSagaRequest(b []byte, v *sagaRequest) (err error) {
 				return bad
 			}
 			v.Runs = append(v.Runs, string(raw))
+		case 15:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Collect = bool(raw)
 		}
 	}
 	return err
@@ -248,6 +262,7 @@ func putSagaReply(b []byte, v *sagaReply) []byte {
 	for i := range v.Runs {
 		b = protowire.AppendString(append(b, 0x3a), string(v.Runs[i]))
 	}
+	b = wire.AppendBool(b, 15, v.Collected)
 	return b
 }
 
@@ -310,6 +325,12 @@ func takeSagaReply(b []byte, v *sagaReply) (err error) {
 				return bad
 			}
 			v.Runs = append(v.Runs, string(raw))
+		case 15:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Collected = bool(raw)
 		}
 	}
 	return err

@@ -72,6 +72,9 @@ type sagaRequest struct {
 	Size  int       `pb:"4,max=math.MaxUint32"` // of a page
 	Round uint64    `pb:"5"`                    // of the signal
 
+	// Collect is set by a child that can be collected while it waits for the reply to its report.
+	Collect bool `pb:"15"`
+
 	// Only silos send these. Name is then the key of the grain that calls.
 	Parent sagaParent      `pb:"6,omitempty"`
 	Limit  limiter.Request `pb:"7,omitempty"`
@@ -89,6 +92,9 @@ type sagaReply struct {
 	Page  []sagaRecord `pb:"2"`
 	Total int          `pb:"3,max=math.MaxUint32"`
 	Next  string       `pb:"4"`
+
+	// Collected tells a child that its parent has taken its result.
+	Collected bool `pb:"15"`
 
 	// Only silos get these.
 	Waits  bool           `pb:"5"` // the run was waiting for the caller, or uses its permit

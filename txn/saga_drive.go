@@ -42,7 +42,7 @@ func (g *sagaGrain) advance(ctx context.Context, tick wire.Tick) error {
 		return errLeaving
 	}
 	defer func() { g.driverToken <- struct{}{} }()
-	d := sagaDriver{sagaGrain: g}
+	d := sagaDriver{sagaGrain: g, isRetry: tick.Try > 0}
 	err := d.begin(ctx, tick)
 	if err != nil {
 		return err
@@ -116,6 +116,10 @@ type sagaDriver struct {
 	// position is a position of ledger 0 that covers the commit of seen, or 0 if none is known. It is the wire.Cause of the next
 	// try, which therefore sees the writes of the run's Start, its signals, its children and its earlier steps.
 	position uint64
+	// isRetry reports that an earlier call of advance for this tick has failed.
+	isRetry bool
+	// dropsAt is the Change of the record at which a child's result is dropped, because it makes the transaction too large.
+	dropsAt uint64
 	// triedMove says that this turn has tried to move the run.
 	triedMove bool
 	lead      time.Duration // for the next limiter.Request
@@ -313,6 +317,8 @@ func (d *sagaDriver) transact(ctx context.Context, plan *sagaPlan, s *sagaStep, 
 		return d.failed(ctx, plan, s.withTimeoutTries(), overran(own), isFinal(own) || !isFault(own))
 	case own != nil && (isFinal(err) || ownDeadline(err)):
 		return d.failed(ctx, plan, s.withTimeoutTries(), err, true)
+	case s.sort == childrenStep:
+		return d.childrenFailed(ctx, plan, s, err, isAnswer(err))
 	}
 	// If this block is in doubt, the block of failed either finds that it has committed, or keeps it from committing.
 	return d.failed(ctx, plan, s, err, isAnswer(err))

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2" // seeded by the system; crypto/rand would stay in every page
 	"strings"
 	"time"
 
@@ -38,6 +37,9 @@ type sagaGrain struct {
 
 	permit   permitUse     // of a run
 	limiting limiterMemory // of a limiter
+
+	reporting     bool // the run is a child, and waits for its parent's reply
+	batchHalvings int  // how often a batch of children was too large: see childrenFailed
 }
 
 // sagaEnd is how advance tells the turns that serve Wait that the run has finished.
@@ -198,7 +200,7 @@ func (g *sagaGrain) serve(ctx context.Context, op sagaOp, q sagaRequest) (sagaRe
 	case opWait, opStatus, opData:
 		return g.serveRead(ctx, op)
 	case opChildEnded:
-		return g.serveChildEnded(ctx, q)
+		return g.batcher.serve(ctx, op, q, childBatch, g.serveReports)
 	case opCollect:
 		return g.serveCollect(ctx)
 	case opAcquire, opRelease:
@@ -284,10 +286,10 @@ func (g *sagaGrain) storeAndWake(ctx context.Context, r sagaRecord, at time.Time
 	return g.remind(ctx, at)
 }
 
-// leaveMemory deactivates the grain after this turn, unless a Wait or a Call is under way. Later calls would have to wait for
-// that, also the one that cancels the Call.
+// leaveMemory deactivates the grain after this turn, unless a Wait, a Call or a report to the parent is under way. Later calls
+// would have to wait for that, also the one that cancels the Call or collects the child.
 func (g *sagaGrain) leaveMemory() {
-	if g.end == nil && g.calling == nil {
+	if g.end == nil && g.calling == nil && !g.reporting {
 		grains.Deactivate(g)
 	}
 }
@@ -349,7 +351,7 @@ func (g *sagaGrain) start(ctx context.Context, r *sagaRecord, q sagaRequest, now
 		return err
 	}
 	*r = sagaRecord{
-		Phase: Running, Nonce: fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64()), Version: p.present.version, Plan: p.present.hash,
+		Phase: Running, Nonce: nonceOf(ctx, q.Parent), Version: p.present.version, Plan: p.present.hash,
 		Data: data, Values: wire.ValuesOf(ctx).ForStorage(), Started: now, Keep: p.keep, Parent: q.Parent,
 	}
 	// The values of a context have a size limit, and each step adds its key to them. Find out now whether that fits.

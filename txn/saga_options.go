@@ -112,8 +112,17 @@ type childrenDeclaration struct {
 // If the run fails or is cancelled during the step, it cancels the children that are running, and waits for them before it
 // compensates earlier steps. Children that have completed are not compensated. The children of an abandoned run go on.
 //
-// The id of a child is that of its parent, a slash, i and a hash. A long id of the parent is cut to fit. Children get the context
-// values of the parent, and are kept for their own saga's Keep. Use [Ref] for a saga that is its own child.
+// If ended leaves too much data, or next returns too much, the run fails with [ErrRunLimit]. If either panics, it is retried. While
+// the run compensates, ended is still called. But if it then panics or leaves too much data, or the child's data cannot be decoded,
+// that result is dropped. If the silos no longer have the children's saga, the compensation is stuck for a day, and then goes on
+// without the children. A compensation that is already waiting notices this only after [Run.Resume]. [Status.Cause] lists the
+// numbers of the children whose results are missing. Compensations may exceed the limit on data by 64 KiB.
+//
+// The id of a child is that of its parent, a slash, i and a hash. A long id of the parent is cut to fit. The id and the child's
+// idempotency keys follow from the parent's key and from i. So a child that is started again after a restore has the same ones,
+// unless a silo of release 0.5 has started it either time. Let next return the same child for the same i, in whatever order
+// children finish. Children get the context values of the parent, and are kept for their own saga's Keep. Use [Ref] for a saga that
+// is its own child.
 func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (C, bool), ended func(data *T, i int, child C, err error)) StepOf[T] {
 	s := newStep[T](stepRules{sort: childrenStep, name: child.name, child: child.name, atOnce: atOnce, tries: 1, pause: time.Second, timeout: 30 * time.Second}, nil, nil)
 	if next == nil {

@@ -28,6 +28,10 @@ const SagaPrefix = "saga:"
 // maxSagaData bounds the encoded data of a run, and all its signals together. Each step writes them.
 const maxSagaData = 256 << 10
 
+// compensationHeadroom is by how much compensations may exceed maxSagaData. A run that has failed because its data are full must
+// still be able to note a refund.
+const compensationHeadroom = 64 << 10
+
 // sagaProgram is a compiled saga, as one build knows it. It handles the data of runs as bytes.
 type sagaProgram struct {
 	name          string
@@ -133,6 +137,14 @@ type dataCodec struct {
 	typed  any // the wire.Codec[T]
 	decode func([]byte) (any, error)
 	encode func(any) []byte
+
+	headroom int // by how many bytes withData lets the data exceed maxSagaData
+}
+
+// forCompensation returns the codec for a compensation.
+func (c dataCodec) forCompensation() dataCodec {
+	c.headroom = compensationHeadroom
+	return c
 }
 
 //go:noinline
@@ -141,7 +153,7 @@ func dataCodecOf[T any](codec wire.Codec[T]) dataCodec {
 		v, err := codec.Decode(b)
 		return &v, err
 	}
-	return dataCodec{codec, decode, func(data any) []byte { return codec.Append(nil, *data.(*T)) }}
+	return dataCodec{typed: codec, decode: decode, encode: func(data any) []byte { return codec.Append(nil, *data.(*T)) }}
 }
 
 // sagaKinds compiles a saga. For a wrong declaration it returns a kind that only carries the error, which keeps a node from
@@ -245,7 +257,7 @@ func compilePlan(p *sagaProgram, version uint32, steps []stepDeclaration, codec 
 
 // compileStep checks and compiles one step. For an Await it also adds the signal to p.signals.
 func compileStep(p *sagaProgram, d stepDeclaration, codec dataCodec, signals []SignalCodec) (*sagaStep, error) {
-	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec, d.undo)}
+	s := &sagaStep{stepRules: d.stepRules, do: bindAction(codec, d.do), undo: bindAction(codec.forCompensation(), d.undo)}
 	if d.do == nil && d.receive == nil && d.children == nil {
 		return nil, errors.New("its function is nil")
 	}
@@ -392,7 +404,8 @@ func withData(codec dataCodec, data []byte, f func(any) error) (changed []byte, 
 		_ = err.Error() // the Error method of a nil pointer may panic: let it do so under the recover above
 		return nil, err
 	}
-	if changed = codec.encode(v); len(changed) > maxSagaData {
+	changed = codec.encode(v)
+	if len(changed) > max(maxSagaData+codec.headroom, len(data)) { // Only compensations leave data above maxSagaData.
 		return nil, dataOutgrown{tooMuchData(len(changed))}
 	}
 	return changed, nil
