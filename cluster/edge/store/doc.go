@@ -15,7 +15,8 @@ package store
 //
 // store.go has the interface, and memory.go the store in memory. The native store is in bolt*.go. The browser's store is in
 // indexed_js.go (opening, connecting, loading) and indexed_write_js.go (writing). journal.go has the format of its write-ahead
-// file, and journal_file_js.go the I/O.
+// file, and journal_file_js.go the I/O. page_js.go takes the lock again after the back/forward cache,
+// and reaches IndexedDB again after the end of WebKit's storage process.
 //
 // # Terms
 //
@@ -41,5 +42,5 @@ package store
 //	lost                the browser has closed the connection, and may have deleted the database
 //	doubt               a transaction has ended with the connection, so the mark may name another epoch
 //
-// broken is set if a batch may be in the file although Write has failed. All later writes fail then. indexed.life ends when the
-// browser has deleted the database. indexed.connected repeats a transaction once on a new connection.
+// broken is set if a batch may be in the file although Write has failed, or if another tab has had the store. All later writes fail
+// then. indexed.life ends when the browser has deleted the database. indexed.connected repeats a transaction once on a new connection.

@@ -44,6 +44,10 @@ type indexed struct {
 	life context.Context // ends when the browser has deleted the database
 	gone func()          // ends life
 
+	opening  string      // the number of this Open: see page_js.go
+	unfollow func()      // ends followPage
+	returned atomic.Bool // the page has returned from the back/forward cache, and the lock must be taken again
+
 	mu       sync.Mutex
 	db       js.Value
 	unlisten func()   // ends the listeners that set lost
@@ -78,7 +82,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 	}
 	s.life, s.gone = context.WithCancel(context.Background())
 	var err error
-	if s.unlock, err = lock(ctx, "martinelli store "+dir); err != nil {
+	if s.unlock, err = lock(ctx, lockName(dir)); err != nil {
 		return nil, s.explain("open", err)
 	}
 	s.mu.Lock() // against reconnect
@@ -87,6 +91,7 @@ func Open(ctx context.Context, dir string) (Store, error) {
 		s.unlock()
 		return nil, s.explain("open", err)
 	}
+	s.unfollow = s.followPage()
 	s.ended = make(chan error, 1)
 	s.onComplete = js.FuncOf(func(js.Value, []js.Value) any { s.ended <- nil; return nil })
 	s.onAbort = js.FuncOf(func(tx js.Value, _ []js.Value) any { s.ended <- script.Thrown(tx.Get("error")); return nil })
@@ -113,8 +118,12 @@ func (s *indexed) connect(create bool) error {
 	if s.life.Err() != nil {
 		return ErrCleared
 	}
+	return withIndexedDB(func(factory js.Value) error { return s.connectBy(factory, create) })
+}
+
+func (s *indexed) connectBy(factory js.Value, create bool) error {
 	var request js.Value
-	if err := script.Try(func() { request = js.Global().Get("indexedDB").Call("open", s.name, 1) }); err != nil {
+	if err := script.Try(func() { request = factory.Call("open", s.name, 1) }); err != nil {
 		return err
 	}
 	missing := false
@@ -274,6 +283,7 @@ func (s *indexed) Close() error {
 	if s.closed {
 		return nil
 	}
+	s.relock()
 	s.closed = true
 	s.stop()
 	s.closeJournal()
@@ -285,6 +295,7 @@ func (s *indexed) disconnect() {
 	s.closeConnection()
 	s.onComplete.Release()
 	s.onAbort.Release()
+	s.unfollow()
 	s.unlock()
 }
 

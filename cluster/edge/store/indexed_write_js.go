@@ -64,7 +64,8 @@ func (s *indexed) startJournal(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.file = f; s.closed {
+	s.file = f
+	if s.closed || s.broken != nil {
 		s.stopJournal()
 	}
 }
@@ -94,6 +95,7 @@ func (s *indexed) closeJournal() {
 func (s *indexed) Write(ctx context.Context, batch []Record, durable bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.relock()
 	switch {
 	case s.closed:
 		return ErrClosed

@@ -61,6 +61,10 @@ func loadJournalFile(ctx context.Context, store string) (file []byte, err error)
 
 func readFile(ctx context.Context, name string) ([]byte, error) {
 	v := js.Global().Get("navigator").Get("storage")
+	if !v.Truthy() { // The browser had it when the file was written.
+		return nil, ErrUnavailable
+	}
+
 	for _, step := range []struct {
 		method string
 		args   []any

@@ -11,6 +11,8 @@ import (
 // lockWait is for a page that was reloaded: the page before it may hold the lock for a moment longer.
 const lockWait = time.Second
 
+func lockName(store string) string { return "martinelli store " + store }
+
 // lock takes a Web Lock. The browser releases it when the page ends.
 func lock(ctx context.Context, name string) (unlock func(), err error) {
 	// The lock is held until the promise that its callback returns is resolved.
