@@ -15,6 +15,7 @@ import (
 	"net/url"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -37,6 +38,11 @@ const (
 	maxSignature = 4 << 10
 	// saltBytes is the length of the random beginning of a signature, from which its own key is derived.
 	saltBytes = 16
+	// nameHeader has the file name of downloads, in percent-encoding. An address keeps it, and passes it on to package files/internal/host.
+	// It is a header because release 0.5 ignores those that it does not know, and refuses such parameters.
+	nameHeader = "Martinelli-File-Name"
+	// maxName is the most characters of that name.
+	maxName = 255
 )
 
 var (
@@ -62,6 +68,7 @@ type reader struct {
 	Claims    [][]byte  `json:"c"` // the name, the e-mail address and the roles; empty for a login without claims
 	Epoch     []byte    `json:"e"`
 	Expires   time.Time `json:"x"`
+	Filename  string    `json:"f,omitempty"`
 }
 
 func readerOf(v *gateway.Visitor, expires time.Time) reader {
@@ -132,7 +139,12 @@ func noSecrets(err error) error {
 }
 
 // address answers a request for the address of a file that the rules let the caller read.
-func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.Host, file wire.ID) error {
+func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.Host, file wire.ID, escapedName string) error {
+	name, err := url.PathUnescape(escapedName)
+	if err != nil || utf8.RuneCountInString(name) > maxName {
+		return front.Wrong(nameHeader, "the file name must be percent-encoded, and have at most %d characters", maxName)
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	if _, err := host.Stat(ctx, file); err != nil {
@@ -143,6 +155,7 @@ func (c *caller) address(ctx context.Context, w http.ResponseWriter, host seam.H
 		return tryAgain("the silo does not serve")
 	}
 	r := readerOf(c.visitor, time.Now().Add(c.AddressTime))
+	r.Filename = name
 	key, err := secrets.Key(ctx)
 	if err == nil {
 		r.Epoch, err = secrets.Epoch(ctx, string(r.Principal))
@@ -211,7 +224,10 @@ func (h *handler) fileByAddress(w http.ResponseWriter, r *http.Request, to *rout
 		return err
 	}
 	defer done()
-	return h.caller(v).serveFile(w, r.WithContext(ctx), to)
+
+	r = r.Clone(ctx)
+	r.Header.Set(nameHeader, url.PathEscape(signed.Filename))
+	return h.caller(v).serveFile(w, r, to)
 }
 
 type knownLoginKey struct{}

@@ -145,7 +145,7 @@ func (c *caller) serveFile(w http.ResponseWriter, r *http.Request, to *route) er
 		return err
 	}
 	if to.Op == "address" {
-		if err = c.address(ctx, w, host, id); err == nil {
+		if err = c.address(ctx, w, host, id, r.Header.Get(nameHeader)); err == nil {
 			c.Metrics.count(&to.Request, nil)
 		}
 		return err

@@ -5,8 +5,10 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"mime"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -164,6 +166,38 @@ func TestAddressesOfUnusualKeysAndLogins(t *testing.T) {
 			busy.Roles = append(busy.Roles, fmt.Sprintf("a role with the number %d", i))
 		}
 		require.Contains(t, c.want(413, 0, "GET /addresses/photos/a/b", c.as(busy)...), "fewer roles")
+	})
+}
+
+func TestAnAddressNamesItsDownload(t *testing.T) {
+	simulated(t, func(t *testing.T) {
+		c := openClub(t, 2)
+		named := func(escaped string) []string { return append(c.as(ada), "Martinelli-File-Name", escaped) }
+		for name, want := range map[string]string{
+			"":                            "b",
+			"Tax return 100%+.pdf":        "Tax return 100%+.pdf",
+			"Gärten 🍷.png":                "Gärten 🍷.png",
+			`a"; filename="b.exe`:         `a"; filename="b.exe`,
+			"a\r\nSet-Cookie: b":          "a__Set-Cookie: b",
+			`../..\a`:                     ".._.._a",
+			"a\u202egnp.exe":              "a_gnp.exe",
+			strings.Repeat("\u8a9e", 255): strings.Repeat("\u8a9e", 255),
+		} {
+			var answer struct{ Path string }
+			require.NoError(t, json.Unmarshal([]byte(c.want(200, 0, "GET /addresses/photos/a/b", named(url.PathEscape(name))...)), &answer))
+
+			w := httptest.NewRecorder()
+			c.handler(1).ServeHTTP(w, httptest.NewRequest("GET", answer.Path, nil))
+			header := w.Header().Get("Content-Disposition")
+			require.Regexp(t, `^[ -~]+$`, header)
+			_, parameters, err := mime.ParseMediaType(header)
+			require.NoError(t, err)
+			require.Equal(t, map[string]string{"filename": want}, parameters)
+		}
+
+		for _, escaped := range []string{"100%", strings.Repeat("a", 256)} {
+			require.Contains(t, c.want(400, 0, "GET /addresses/photos/a/b", named(escaped)...), "at most 255 characters")
+		}
 	})
 }
 

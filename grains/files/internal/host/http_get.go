@@ -46,7 +46,7 @@ func (h *Host) serveGet(w http.ResponseWriter, r *http.Request, q seam.Request) 
 		r.Header.Del("Range")
 	}
 	// The buffer has one byte more than a small file, because io.CopyBuffer refuses an empty one.
-	to := &response{Request: q, to: w, header: headerOf(q.ID.Key(), info), buffer: make([]byte, min(info.Size+1, sentAtOnce))}
+	to := &response{Request: q, to: w, header: headerOf(filenameOf(r, q.ID.Key()), info), buffer: make([]byte, min(info.Size+1, sentAtOnce))}
 	http.ServeContent(to, r, "", info.Time, content)
 	if to.failure != nil && !to.begun {
 		return to.failure
@@ -68,7 +68,7 @@ func abort(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func headerOf(key string, info seam.Info) http.Header {
+func headerOf(name string, info seam.Info) http.Header {
 	base, parameters, _ := mime.ParseMediaType(info.Type) // An unreadable type is an unknown one.
 	sent := plainBytes
 	if dispositions[base] != "" {
@@ -76,7 +76,7 @@ func headerOf(key string, info seam.Info) http.Header {
 		maps.DeleteFunc(parameters, func(_, value string) bool { return strings.Contains(value, ",") })
 		sent = mime.FormatMediaType(base, parameters)
 	}
-	filename := map[string]string{"filename": key[strings.LastIndexByte(key, '/')+1:]}
+	filename := map[string]string{"filename": name}
 	return http.Header{
 		"Content-Type":            {sent},
 		"Content-Disposition":     {mime.FormatMediaType(cmp.Or(dispositions[base], "attachment"), filename)},
