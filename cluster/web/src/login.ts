@@ -19,6 +19,7 @@
 // The offline data of an erased principal is erased too. The update that drops the identity lists the principal in `toErase`, where
 // it stays until its data is gone. So a reload or a crash in between only postpones that to the next start.
 
+import { withLock } from "./locks.js";
 import { type Config, Provider, reach, Refused, requestTime, type Tokens, Unreachable } from "./login-provider.js";
 import { eraseAll } from "./offline/erase.js";
 import { SharedRecord } from "./shared-record.js";
@@ -219,7 +220,7 @@ class Login {
 
     const refusal = new Erased(`The silos refuse the login: ${await response.text()}`);
     // The page reloads only when the lock is free, and thus after the revocation.
-    await navigator.locks.request(this.#key, async () => {
+    await withLock(this.#key, async () => {
       await this.#update((stored) => (stored.tokens?.id === tokens.id ? afterSignOut(stored, true) : stored));
       const provider = await this.#provider().catch(() => undefined);
       await provider?.revoke(tokens);
@@ -229,7 +230,7 @@ class Login {
 
   /** Renews the tokens if they are about to expire, or if the silos have refused them. One tab at a time does that. */
   async #validTokens(refused?: string): Promise<Tokens> {
-    return navigator.locks.request(this.#key, async () => {
+    return withLock(this.#key, async () => {
       const { tokens } = await this.#read();
       if (!tokens || this.#isLeaving) throw new Refused("The user has signed out");
       if (Date.now() < tokens.renewAt && tokens.id !== refused) return tokens;
@@ -274,7 +275,7 @@ class Login {
 
   async #signOut(): Promise<void> {
     this.#leave();
-    const tokens = await navigator.locks.request(this.#key, async () => {
+    const tokens = await withLock(this.#key, async () => {
       const last = await this.#read();
       await this.#update((stored) => afterSignOut(stored, this.#eraseOnSignOut));
       return last.tokens;
@@ -302,7 +303,7 @@ class Login {
   #follow(stored: Partial<Stored>): Partial<Stored> {
     if (this.#shown !== undefined && this.#shown !== stored.identity?.principal && !this.#isLeaving) {
       this.#leave();
-      void navigator.locks.request(this.#key, () => location.reload()); // A renewal under way would lose its refresh token.
+      void withLock(this.#key, () => location.reload()); // A renewal under way would lose its refresh token.
     }
     return stored;
   }

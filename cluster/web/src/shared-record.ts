@@ -1,4 +1,5 @@
 // The storage in which login.ts keeps the tokens for all tabs.
+import { withIndexedDB } from "./storage-window.js";
 
 /**
  * One record that all tabs of an origin share. It is in IndexedDB, because a tab may read an old value from localStorage, even
@@ -28,11 +29,8 @@ export class SharedRecord<T extends object> {
 
   /** It opens the database each time, because the browser may have deleted it. */
   async #transact(change?: (record: Partial<T>) => Partial<T>): Promise<Partial<T>> {
-    const database = await new Promise<IDBDatabase>((resolve, reject) => {
-      const opening = indexedDB.open(this.#name);
-      opening.onupgradeneeded = () => opening.result.createObjectStore("record");
-      opening.onsuccess = () => resolve(opening.result);
-      opening.onerror = () => reject(this.#failure(opening.error));
+    const database = await withIndexedDB((factory) => this.#open(factory)).catch((error: unknown) => {
+      throw this.#failure(error);
     });
     return new Promise<Partial<T>>((resolve, reject) => {
       const transaction = database.transaction("record", change ? "readwrite" : "readonly");
@@ -46,6 +44,15 @@ export class SharedRecord<T extends object> {
       transaction.oncomplete = () => resolve(record);
       transaction.onabort = () => reject(this.#failure(transaction.error));
     }).finally(() => database.close());
+  }
+
+  #open(factory: IDBFactory): Promise<IDBDatabase> {
+    return new Promise((resolve, reject) => {
+      const opening = factory.open(this.#name);
+      opening.onupgradeneeded = () => opening.result.createObjectStore("record");
+      opening.onsuccess = () => resolve(opening.result);
+      opening.onerror = () => reject(opening.error ?? new Error("IndexedDB has failed"));
+    });
   }
 
   #failure(cause: unknown): Error {

@@ -50,6 +50,12 @@ test("files go to the routes of their keys, with the login and their conditions"
   ]);
 });
 
+test("the name of a download goes to the silo as text, whatever it contains", async () => {
+  const { sent, fetch } = answering(Response.json({ path: "/files/photos/k?signed", expiresIn: 60 }));
+  await fileAddress(createHttpClient({ url: "http://127.0.0.1/api", fetch }), Photos("k"), { name: 'ä"\r\n🍷'.slice(0, -1) });
+  assert.deepEqual(sent, ["GET http://127.0.0.1/api/addresses/photos/k martinelli-file-name=%C3%A4%22%0D%0A%EF%BF%BD"]);
+});
+
 test("a failure says whether the file may be stored, and the next request goes to another silo", async () => {
   const { sent, fetch } = answering(refused(413, "FileQuota"), new Response("<html>"), new Error("lost"), new Response("<html>"));
   const client = createHttpClient({ url: ["http://127.0.0.1:1", "http://127.0.0.1:2"], fetch });

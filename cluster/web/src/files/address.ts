@@ -26,7 +26,11 @@ const mostFailures = 3;
 /** In milliseconds. An address that has worked for so long has not failed in a row. Timers also look at the clock at this interval. */
 const settleTime = 10_000;
 
-export function signAddress(client: HttpClient, ref: FileRef, what: Pick<Request, "signal" | "user" | "once">): Promise<FileAddress> {
+export function signAddress(
+  client: HttpClient,
+  ref: FileRef,
+  what: Pick<Request, "signal" | "user" | "once" | "name">,
+): Promise<FileAddress> {
   const asked = Date.now();
   return request(client, ref, { ...what, method: "GET", route: "addresses" }, async (response, base) => {
     const { path, expiresIn } = (parse(await response.text(), response) ?? {}) as { path?: string; expiresIn?: number };
@@ -94,6 +98,7 @@ export async function watchAddress(
   ref: FileRef,
   onAddress: (address: { url?: string; error?: MartinelliError }) => void,
   signal: AbortSignal,
+  name?: string,
 ): Promise<void> {
   const device = deviceOf(client);
   const file = fileId(ref.target);
@@ -109,10 +114,10 @@ export async function watchAddress(
 
   /** Returns a Blob for an upload that the silos do not have yet, and if they cannot sign an address, as those of release 0.4. */
   async function obtain(): Promise<FileAddress | Blob> {
-    const found = await device?.database.find(file);
+    const found = await device?.find(file);
     if (found?.upload) return found.blob;
     const what = { signal: life, user: device?.user, once: true };
-    return signAddress(client, ref, what).catch((error: unknown) => {
+    return signAddress(client, ref, { ...what, name }).catch((error: unknown) => {
       if (!["NotFound", "TooLarge"].includes(typed(error).code)) throw error;
       return request(client, ref, { ...what, method: "GET" }, wholeFile);
     });

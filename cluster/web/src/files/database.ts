@@ -1,8 +1,12 @@
 // The IndexedDB database in which a device keeps one user's files: the uploads that wait or were refused, and copies of shown files.
 // Blobs have an object store of their own, because Safari loses a Blob whose record is written again. Each method is one transaction,
 // so tabs need no other coordination. The database is created by the first write.
+//
+// A private window of Safari stores no Blob. If a transaction has other open requests when that fails, WebKit may never end it, and all
+// later ones wait. So a request that stores a Blob is always the only open one.
 import type { Problem } from "../errors.js";
 import type { FileRef } from "../schema.js";
+import { Connection, type ConnectionListener, resultOf } from "./connection.js";
 
 /** A saved file that the silos do not have yet. */
 export interface Upload {
@@ -60,13 +64,6 @@ export function filesOf(store: string): string {
   return `${store} files`;
 }
 
-function resultOf<T>(request: IDBRequest): Promise<T> {
-  return new Promise((resolve, reject) => {
-    request.onsuccess = () => resolve(request.result as T);
-    request.onerror = () => reject(request.error ?? new Error("IndexedDB has failed"));
-  });
-}
-
 function dropUpload({ uploads, blobs }: Stores, { id }: Upload): void {
   uploads.delete(id);
   blobs.delete(id);
@@ -77,35 +74,33 @@ function dropCopy({ copies, blobs }: Stores, file: string): void {
   blobs.delete(file);
 }
 
-export class FileDatabase {
-  readonly #name: string;
-  readonly #limits: CopyLimits;
-  readonly #onDeleted: () => void;
-  #opening: Promise<IDBDatabase | undefined> = Promise.resolve(undefined);
-  #isClosed = false;
+function createStores(database: IDBDatabase): void {
+  database.createObjectStore("uploads", { keyPath: "id", autoIncrement: true }).createIndex("file", "file");
+  database.createObjectStore("copies", { keyPath: "file" });
+  database.createObjectStore("blobs");
+}
 
-  constructor(name: string, limits: CopyLimits, onDeleted: () => void) {
-    this.#name = name;
+export class FileDatabase {
+  readonly #connection: Connection<Stores>;
+  readonly #limits: CopyLimits;
+
+  constructor(name: string, limits: CopyLimits, listener: ConnectionListener) {
+    this.#connection = new Connection(name, createStores, listener);
     this.#limits = limits;
-    this.#onDeleted = onDeleted;
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.disconnect();
+    this.#connection.close();
   }
 
   /** Closes the connection until the next use. That of a frozen tab would keep `erase` waiting. */
   disconnect(): void {
-    this.#opening = this.#opening.then((database) => {
-      database?.close();
-      return undefined;
-    });
+    this.#connection.disconnect();
   }
 
   /** Returns all uploads, oldest first. */
   async uploads(): Promise<Upload[]> {
-    return (await this.#transact("readonly", ({ uploads }) => resultOf<Upload[]>(uploads.getAll()))) ?? [];
+    return (await this.#connection.transact("readonly", ({ uploads }) => resultOf<Upload[]>(uploads.getAll()))) ?? [];
   }
 
   /** Returns an upload as it is now, unless it is gone. */
@@ -115,13 +110,20 @@ export class FileDatabase {
 
   /** Stores an upload durably. If the browser has no room, all copies make way for it. */
   async add(upload: Omit<Upload, "id">, blob: Blob): Promise<void> {
-    const add = async ({ uploads, blobs }: Stores) => blobs.add(blob, await resultOf<number>(uploads.add(upload)));
+    const add = async ({ uploads, blobs }: Stores) => {
+      const known = await resultOf<Upload[]>(uploads.index("file").getAll(upload.file));
+      if (known.some(({ version }) => version === upload.version)) return; // The connection was lost after the commit.
+
+      const id = await resultOf<number>(uploads.add(upload));
+      await resultOf(blobs.add(blob, id));
+    };
+
     try {
-      await this.#transact("create", add);
+      await this.#connection.transact("create", add, blob.size);
     } catch (error) {
       if ((error as DOMException).name !== "QuotaExceededError") throw error;
       await this.evict(0);
-      await this.#transact("create", add);
+      await this.#connection.transact("create", add, blob.size);
     }
   }
 
@@ -143,24 +145,25 @@ export class FileDatabase {
   }
 
   /**
-   * Returns what the device has for a key, unless the database fails: the silos may have the file. A copy counts as used.
+   * Returns what the device has for a key. A copy counts as used.
    * The Blob is a duplicate, because in Firefox one from the database cannot be read once its record is deleted.
    */
   async find(file: string, known?: Found): Promise<Found | undefined> {
+    const found = await this.#find(file);
+    if (!found) return undefined;
+    if (known?.version === found.version) return { ...found, blob: known.blob };
+
     try {
-      const found = await this.#find(file);
-      if (!found) return undefined;
-      if (known?.version === found.version) return { ...found, blob: known.blob };
       const duplicate = await new Response(found.blob.stream()).blob();
       return { ...found, blob: duplicate.slice(0, duplicate.size, found.blob.type) };
-    } catch {
-      await this.forget(file).catch(() => undefined); // A copy that cannot be read must make way for a new one.
-      return undefined;
+    } catch (error) {
+      await this.forget(file); // A copy that cannot be read must make way for a new one.
+      throw error;
     }
   }
 
   #find(file: string): Promise<Found | undefined> {
-    return this.#transact("readwrite", async ({ uploads, copies, blobs }) => {
+    return this.#connection.transact("readwrite", async ({ uploads, copies, blobs }) => {
       const upload = (await resultOf<Upload[]>(uploads.index("file").getAll(file))).at(-1);
       if (upload) return { upload, version: upload.version, blob: await resultOf<Blob>(blobs.get(upload.id)) };
       const copy = await resultOf<Copy | undefined>(copies.get(file));
@@ -173,22 +176,25 @@ export class FileDatabase {
   /** Keeps what a silo has just sent, confirmed or stored, if it fits into the limit. */
   async keep(file: string, { blob, version, tag }: Found): Promise<void> {
     if (Math.max(blob.size, smallestCopy) > this.#limits.bytes) return this.forget(file);
-    await this.#transact("create", async (stores) => {
+
+    const keep = async (stores: Stores) => {
       const known = await resultOf<Copy | undefined>(stores.copies.get(file));
+      const isNew = known?.version !== version;
+      if (isNew) await resultOf(stores.blobs.put(blob, file));
+
       stores.copies.put({ file, version, tag, size: blob.size, confirmed: Date.now(), used: Date.now() } satisfies Copy);
-      if (known?.version === version) return;
-      stores.blobs.put(blob, file);
-      await this.#evict(stores, this.#limits.bytes);
-    });
+      if (isNew) await this.#evict(stores, this.#limits.bytes);
+    };
+    await this.#connection.transact("create", keep, blob.size);
   }
 
   async forget(file: string): Promise<void> {
-    await this.#transact("readwrite", (stores) => dropCopy(stores, file));
+    await this.#connection.transact("readwrite", (stores) => dropCopy(stores, file));
   }
 
   /** Deletes the copies that have expired, and the least recently used ones beyond so many bytes. It never deletes an upload. */
   async evict(bytes = this.#limits.bytes): Promise<void> {
-    await this.#transact("readwrite", (stores) => this.#evict(stores, bytes));
+    await this.#connection.transact("readwrite", (stores) => this.#evict(stores, bytes));
   }
 
   async #evict(stores: Stores, bytes: number): Promise<void> {
@@ -205,50 +211,9 @@ export class FileDatabase {
   }
 
   #withUpload<T>({ id, version }: Upload, act: (stores: Stores, now: Upload) => T | Promise<T>): Promise<T | undefined> {
-    return this.#transact("readwrite", async (stores) => {
+    return this.#connection.transact("readwrite", async (stores) => {
       const now = await resultOf<Upload | undefined>(stores.uploads.get(id));
       return now?.version === version ? act(stores, now) : undefined;
     });
-  }
-
-  /** Runs `act`, and resolves when that is durable. Unless the mode is "create", it does nothing if there is no database. */
-  async #transact<T>(mode: "readonly" | "readwrite" | "create", act: (stores: Stores) => T | Promise<T>): Promise<T | undefined> {
-    const opening = this.#opening.then((open) => open ?? this.#open(mode === "create"));
-    this.#opening = opening.catch(() => undefined);
-    const database = await opening;
-    if (!database) return undefined;
-    const names = ["uploads", "copies", "blobs"] as const;
-    const transaction = database.transaction(names, mode === "readonly" ? mode : "readwrite", { durability: "strict" });
-    const committed = new Promise((resolve, reject) => {
-      transaction.oncomplete = resolve;
-      transaction.onabort = () => reject(transaction.error ?? new Error("The browser has aborted the transaction"));
-    });
-    const run = async () => act(Object.fromEntries(names.map((name) => [name, transaction.objectStore(name)])) as Stores);
-    const result = run().catch((error: unknown) => {
-      transaction.abort();
-      throw error;
-    });
-    return (await Promise.all([result, committed]))[0];
-  }
-
-  async #open(create: boolean): Promise<IDBDatabase | undefined> {
-    if (this.#isClosed) throw new Error("The client was closed, or its database was erased");
-    const request = indexedDB.open(this.#name, 1);
-    request.onupgradeneeded = () => {
-      if (!create) return request.transaction?.abort();
-      request.result.createObjectStore("uploads", { keyPath: "id", autoIncrement: true }).createIndex("file", "file");
-      request.result.createObjectStore("copies", { keyPath: "file" });
-      request.result.createObjectStore("blobs");
-    };
-    const database = await resultOf<IDBDatabase>(request).catch((error: unknown) => {
-      if (create || (error as DOMException).name !== "AbortError") throw error;
-    });
-    if (!database) return undefined;
-    database.onclose = database.onversionchange = () => {
-      database.close();
-      this.#opening = Promise.resolve(undefined);
-      this.#onDeleted();
-    };
-    return database;
   }
 }

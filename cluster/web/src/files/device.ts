@@ -4,9 +4,10 @@
 import type { HttpClient } from "../calls.js";
 import type { Client } from "../client.js";
 import { fromProblem, MartinelliError, notify, type Problem } from "../errors.js";
-import { onAbort } from "../retry.js";
+import { withLock } from "../locks.js";
+import { onAbort, sleep } from "../retry.js";
 import type { FileRef } from "../schema.js";
-import { type CopyLimits, FileDatabase, fileId, filesOf, type Upload } from "./database.js";
+import { type CopyLimits, FileDatabase, fileId, filesOf, type Found, type Upload } from "./database.js";
 
 /** A saved file that the silos have not stored. It stays on the device until `retry` or `dismiss`. */
 export interface RefusedUpload {
@@ -22,6 +23,9 @@ export interface RefusedUpload {
   /** Deletes it from the device. */
   dismiss(): Promise<void>;
 }
+
+/** The milliseconds after which the uploads are read again if that has failed. */
+const rereadTime = 2000;
 
 /** The listeners of all clients. One that is called for another client's file only looks at its own again. */
 const fileListeners = /* @__PURE__ */ new Map<string, Set<() => void>>();
@@ -42,6 +46,9 @@ export function deviceOf(client: HttpClient): DeviceFiles | undefined {
   return (client as Partial<Client<{ files?: DeviceFiles }>>).offline?.files;
 }
 
+/** What the device does with its database. One kind may fail while the others succeed. */
+type Work = "list" | "read" | "store" | "delete";
+
 export class DeviceFiles {
   readonly user: string;
   readonly database: FileDatabase;
@@ -50,6 +57,8 @@ export class DeviceFiles {
   refused: readonly RefusedUpload[] = [];
   /** Why an upload of this tab has failed, and will be repeated. */
   waits: string | undefined;
+  /** Why the database has failed. It ends when the same kind of work succeeds. */
+  error: MartinelliError | undefined;
   /** Is told how many waiting uploads were in a database that the browser has deleted. */
   onLost: ((uploads: number) => void) | undefined;
 
@@ -57,21 +66,23 @@ export class DeviceFiles {
   readonly #channel: BroadcastChannel;
   readonly #life = new AbortController();
   readonly #listeners = new Set<() => void>();
+  readonly #errors = new Map<Work, MartinelliError>();
   #refreshing: Promise<void> = Promise.resolve();
+  #willReread = false;
   /** It aborts when the client is closed, or the store is erased. */
   readonly life = this.#life.signal;
 
   constructor(store: string, user: string, limits: CopyLimits) {
     this.user = user;
     this.#name = filesOf(store);
-    this.database = new FileDatabase(this.#name, limits, () => this.#deleted());
+    this.database = new FileDatabase(this.#name, limits, { interrupted: () => void this.resume(), deleted: () => this.#deleted() });
     this.#channel = new BroadcastChannel(this.#name);
     this.#channel.onmessage = ({ data }: MessageEvent<string>) => void this.refresh().then(() => fileChanged(data));
     void this.refresh();
-    this.database.evict().catch(() => undefined); // The next copy that is kept evicts too.
+    void this.#optional("delete", this.database.evict());
   }
 
-  /** Calls the listener after each change of `waiting`, `refused` or `waits`. */
+  /** Calls the listener after each change of `waiting`, `refused`, `waits` or `error`. */
   readonly listen = (listener: () => void): (() => void) => {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
@@ -86,15 +97,50 @@ export class DeviceFiles {
 
   async save({ target }: FileRef, blob: Blob): Promise<void> {
     const file = fileId(target);
-    await this.database.add({ version: crypto.randomUUID(), file, target }, blob);
+    await this.#reported("store", this.database.add({ version: crypto.randomUUID(), file, target }, blob));
     await this.changed(file);
+  }
+
+  /** Is `database.find`, but a failure only sets `error`: the silos have the file. The same holds for `keep` and `forget`. */
+  find(file: string, known?: Found): Promise<Found | undefined> {
+    return this.#optional("read", this.database.find(file, known));
+  }
+
+  keep(file: string, found: Found): Promise<void> {
+    return this.#optional("store", this.database.keep(file, found));
+  }
+
+  forget(file: string): Promise<void> {
+    return this.#optional("delete", this.database.forget(file));
+  }
+
+  #optional<T>(work: Work, result: Promise<T>): Promise<T | undefined> {
+    return this.#reported(work, result).catch(() => undefined);
+  }
+
+  /** Passes a result on, and notes in `error` whether it is a failure. */
+  async #reported<T>(work: Work, result: Promise<T>): Promise<T> {
+    try {
+      const value = await result;
+      this.#errors.delete(work);
+      return value;
+    } catch (cause) {
+      if (!this.#errors.has(work)) this.#errors.set(work, storageFailed(work, cause));
+      throw cause;
+    } finally {
+      const [error] = this.#errors.values();
+      if (error !== this.error && !this.life.aborted) {
+        this.error = error;
+        this.#set(this.waiting, this.refused);
+      }
+    }
   }
 
   /** Deletes the waiting uploads of a file, and waits until no tab sends one. */
   async cancel(file: string): Promise<void> {
     for (const upload of this.waiting) if (upload.file === file) await this.database.delete(upload);
     await this.changed(file);
-    await navigator.locks.request(this.lockOf(file), () => undefined);
+    await withLock(this.lockOf(file), () => undefined);
   }
 
   /** Runs a direct upload. If it succeeds, it replaces the file's waiting uploads, which would otherwise overwrite it later. */
@@ -102,7 +148,7 @@ export class DeviceFiles {
     await this.refresh();
     const earlier = this.waiting.filter((upload) => upload.file === file);
     if (earlier.length === 0) return send();
-    const result = await navigator.locks.request(this.lockOf(file), async () => {
+    const result = await withLock(this.lockOf(file), async () => {
       const sent = await send();
       for (const upload of earlier) await this.database.delete(upload);
       return sent;
@@ -137,10 +183,32 @@ export class DeviceFiles {
     fileChanged(file);
   }
 
-  /** Reads the uploads again. If the database fails, the lists stay as they are. */
+  /** Reads the uploads again. If the database fails, the lists stay as they are until a later attempt succeeds. */
   refresh(): Promise<void> {
-    this.#refreshing = this.#refreshing.then(() => this.#read()).catch(() => undefined);
+    this.#refreshing = this.#refreshing.then(() => this.#reported("list", this.#read())).catch(() => void this.#reread());
     return this.#refreshing;
+  }
+
+  async #reread(): Promise<void> {
+    if (this.#willReread) return;
+
+    this.#willReread = true;
+    await sleep(rereadTime, this.life);
+    this.#willReread = false;
+    if (!this.life.aborted) await this.resume();
+  }
+
+  /** Catches up after a time in which this tab could not use the database, or did not hear the other tabs. */
+  async resume(): Promise<void> {
+    const before = this.#filesWithUploads();
+    await this.refresh();
+    if (this.#errors.has("list")) return;
+
+    for (const file of new Set([...before, ...this.#filesWithUploads()])) fileChanged(file);
+  }
+
+  #filesWithUploads(): string[] {
+    return [...this.waiting.map(({ file }) => file), ...this.refused.map(({ file }) => fileId(file.target))];
   }
 
   async #read(): Promise<void> {
@@ -161,7 +229,11 @@ export class DeviceFiles {
     const stored = await this.database.reread(upload);
     const retry = () => this.database.update(upload, { problem: undefined, replaces: undefined }).then(() => this.changed(file));
     const dismiss = () => this.database.delete(upload).then(() => this.changed(file));
-    return stored && { id, file: { target }, error: fromProblem(problem), blob: stored.blob, retry, dismiss };
+    if (!stored) return undefined;
+
+    const { type } = stored.blob;
+    const blob = stored.blob instanceof Blob ? stored.blob : new Blob([stored.blob], { type }); // See ../storage-window.ts.
+    return { id, file: { target }, error: fromProblem(problem), blob, retry, dismiss };
   }
 
   #set(waiting: readonly Upload[], refused: readonly RefusedUpload[]): void {
@@ -172,12 +244,16 @@ export class DeviceFiles {
   }
 
   #deleted(): void {
-    const lost = this.waiting;
-    if (lost.length > 0) this.onLost?.(lost.length);
-    const files = [...lost.map(({ file }) => file), ...this.refused.map(({ file }) => fileId(file.target))];
+    if (this.waiting.length > 0) this.onLost?.(this.waiting.length);
+    const files = this.#filesWithUploads();
     this.#set([], []);
     files.forEach(fileChanged);
   }
+}
+
+function storageFailed(work: Work, cause: unknown): MartinelliError {
+  const message = `The device cannot ${work} files (${String(cause)}). It may be full, or the window is private. Files need a connection meanwhile`;
+  return new MartinelliError({ code: "NoStorage", message, fate: "not-run", cause });
 }
 
 export function noStorage(cause: unknown): MartinelliError {

@@ -19,6 +19,14 @@ export interface FileOptions {
   signal?: AbortSignal | undefined;
 }
 
+export interface AddressOptions extends FileOptions {
+  /**
+   * The name under which a browser saves the file, such as the `name` of the uploaded `File`. It has at most 255 characters. The default
+   * is the end of the key, which browsers prefer to a link's attribute `download`. Silos up to release 0.5 ignore it.
+   */
+  name?: string | undefined;
+}
+
 export interface ChangeOptions extends FileOptions {
   /** The tag of the only file that may be changed, or "none" if there must be no file. Otherwise the error is "FileChanged". */
   if?: string | undefined;
@@ -61,7 +69,7 @@ export async function remove(client: HttpClient, ref: FileRef, options: ChangeOp
   await request(client, ref, { ...options, method: "DELETE", user: cancels ? device?.user : undefined }, ({ status }) => {
     if (status !== 204) throw badResponse("unknown", `status ${status}`);
   });
-  await device?.database.forget(file).catch(() => undefined); // The copy also goes when a silo says that the key has no file.
+  await device?.forget(file); // The copy also goes when a silo says that the key has no file.
   if (device) await device.changed(file);
   else fileChanged(file);
 }
@@ -94,6 +102,6 @@ export async function save(client: HttpClient, ref: FileRef, content: Blob): Pro
  * Returns a signed address of a file, for `<img src>`, `<video src>` or a link. It needs no login, supports ranges, and lasts for
  * `APIConfig.AddressTime`. The rules are asked at each request, for the present user. The error's code is "NoFile" if the key has none.
  */
-export function fileAddress(client: HttpClient, ref: FileRef, options: FileOptions = {}): Promise<FileAddress> {
-  return signAddress(client, ref, { signal: options.signal });
+export function fileAddress(client: HttpClient, ref: FileRef, options: AddressOptions = {}): Promise<FileAddress> {
+  return signAddress(client, ref, { signal: options.signal, name: options.name });
 }

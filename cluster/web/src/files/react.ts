@@ -10,7 +10,7 @@ import { useClient, useLogin, useStable } from "../context.js";
 import { type MartinelliError, typed } from "../errors.js";
 import { watchAddress } from "./address.js";
 import { deviceOf, type RefusedUpload } from "./device.js";
-import type { FileRef } from "./index.js";
+import type { AddressOptions, FileRef } from "./index.js";
 import { request, wholeFile } from "./request.js";
 import { type FileState, watchFile } from "./watch.js";
 
@@ -57,22 +57,22 @@ export function useFileUrl(ref: FileRef | null, version?: string | number): File
   return result && result.of === stable ? result.shown : loading;
 }
 
-type Watch<T> = (client: Client, ref: FileRef, report: (value: T) => void, signal: AbortSignal) => Promise<void>;
+type Watch<T> = (client: Client, ref: FileRef, report: (value: T) => void, signal: AbortSignal, name?: string) => Promise<void>;
 
 /** Returns what a watch has last reported for the present reference and login. */
-function useWatch<T>(ref: FileRef | null, watch: Watch<T>): T | undefined {
+function useWatch<T>(ref: FileRef | null, watch: Watch<T>, name?: string): T | undefined {
   const client = useClient();
   const stable = useStable(ref);
   const [result, setResult] = useState<{ of: FileRef; value: T }>();
   useEffect(() => {
     if (!stable) return;
     const ended = new AbortController();
-    void watch(client, stable, (value) => setResult({ of: stable, value }), ended.signal);
+    void watch(client, stable, (value) => setResult({ of: stable, value }), ended.signal, name);
     return () => {
       ended.abort();
       setResult(undefined);
     };
-  }, [client, stable, watch]);
+  }, [client, stable, watch, name]);
   return result?.of === stable ? result.value : undefined;
 }
 
@@ -95,9 +95,11 @@ export function useFile(ref: FileRef | null): FileState {
  *
  * The hook renews the address. If an element of the document uses it, that happens only when the element needs it, and a player goes on
  * from where it was. So give a link its own hook. It does not find a `<source>`, or a player in a shadow root.
+ *
+ * For a download, pass the file's `name`. Give the link the attribute `download={name}` too, which names a blob.
  */
-export function useFileAddress(ref: FileRef | null): FileUrl {
-  return useWatch<FileUrl>(ref, watchAddress) ?? loading;
+export function useFileAddress(ref: FileRef | null, options: Pick<AddressOptions, "name"> = {}): FileUrl {
+  return useWatch<FileUrl>(ref, watchAddress, options.name) ?? loading;
 }
 
 const noUploads: readonly RefusedUpload[] = [];

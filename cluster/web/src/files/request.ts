@@ -36,6 +36,8 @@ export interface Request {
   unless?: string | undefined;
   /** A PUT without contents asks whether the silo would accept an upload of this size. */
   checkSize?: number;
+  /** The file name of the downloads from an address. */
+  name?: string | undefined;
   /** The silo refuses the request if the login is not this principal's. Silos of release 0.4 do not check that. */
   user?: string | undefined;
 }
@@ -206,6 +208,8 @@ async function prepare(token: Token, address: string, { target }: FileRef, what:
     if (what.unless) headers.set("If-None-Match", `"${what.unless}"`);
     if (what.checkSize) headers.set("Martinelli-Check-Size", String(what.checkSize));
     if (what.user) headers.set("Martinelli-Principal", encodeURIComponent(what.user));
+    // A name that was cut may end in half a character, which encodeURIComponent refuses.
+    if (what.name) headers.set("Martinelli-File-Name", encodeURIComponent(what.name.replace(/\p{Surrogate}/gu, "\ufffd")));
     const key = encodeURIComponent(target.key ?? "");
     // URLs lose these segments, so such a key goes into the query.
     const url = `${address}/${what.route ?? "files"}/${target.name}/${["", ".", ".."].includes(key) ? `-?key=${key}` : key}`;

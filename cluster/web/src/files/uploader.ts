@@ -5,6 +5,7 @@
 // and each attempt replaces only the file with that tag. If the key has another file later, an earlier attempt has stored it, or somebody
 // else has. The silos keep nothing of a deleted file, so a new file that is deleted before its lost answer is noticed is stored again.
 import { MartinelliError, type Problem } from "../errors.js";
+import { withLock } from "../locks.js";
 import type { OfflineStore } from "../offline/types.js";
 import { defaultTimeout, sleep } from "../retry.js";
 import type { Socket } from "../socket.js";
@@ -54,12 +55,14 @@ export class Uploader {
     this.#store = store;
     store.onStatus(() => this.#advance()); // The status follows the device's uploads too.
     const freeze = ({ type }: Event) => {
-      this.#isFrozen = type === "freeze";
+      this.#isFrozen = type === "freeze" || type === "pagehide";
       this.#advance();
       if (this.#isFrozen) device.database.disconnect();
-      else void device.refresh();
+      else void device.resume();
     };
     for (const type of ["freeze", "resume"]) document.addEventListener(type, freeze, { signal: device.life });
+    // Only Chromium has those events. These tell of the back/forward cache.
+    for (const type of ["pagehide", "pageshow"]) addEventListener(type, freeze, { signal: device.life });
   }
 
   /** Ends the jobs that must not go on, and starts others. */
@@ -92,7 +95,7 @@ export class Uploader {
     const { signal } = job.life;
     this.#jobs.set(file, job);
     try {
-      await navigator.locks.request(this.#device.lockOf(file), { signal }, () => this.#settle(upload, job));
+      await withLock(this.#device.lockOf(file), () => this.#settle(upload, job), signal);
       if (this.#failures.delete(file)) this.#device.waits = undefined;
       await this.#device.changed(file);
     } catch (error) {
@@ -121,7 +124,7 @@ export class Uploader {
     try {
       const tag = await this.#send(upload, blob, signal);
       // The file is on the silos, so a copy that does not fit is no failure.
-      await database.keep(upload.file, { blob, version: upload.version, tag }).catch(() => undefined);
+      await this.#device.keep(upload.file, { blob, version: upload.version, tag });
       await database.finish(upload);
     } catch (error) {
       if (!(error instanceof MartinelliError) || !isRefusal(error)) throw error;

@@ -27,6 +27,9 @@ export interface FileState {
   readonly error?: MartinelliError | undefined;
 }
 
+/** For how many milliseconds a round waits for the device, before it asks a silo. */
+const deviceTime = 1000;
+
 /** The media types that no browser runs as a page. Silos send all others as plain bytes (grains/files/internal/host/http_get.go). */
 const harmless =
   /^(image\/(png|jpeg|gif|webp|avif|heic)|audio\/(mpeg|mp4|ogg|wav|webm)|video\/(mp4|ogg|webm|quicktime)|application\/(pdf|json|zip)|text\/(plain|csv))(;[^,]*)?$/;
@@ -44,6 +47,8 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
   let shown: (Found & { url: string }) | undefined;
   let round = new AbortController();
   let isPaused = false;
+  /** What the device has found too late for the last round. */
+  let late: Found | undefined;
 
   function show(state: FileState["state"], found?: Found, error?: MartinelliError): void {
     const last = shown;
@@ -52,10 +57,33 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
     if (last && last.url !== shown?.url) URL.revokeObjectURL(last.url);
   }
 
-  /** Returns the error after which to look again. The device's failures are ignored: the silos have the file. */
+  /** Returns what the device has, if it answers in time. A later answer begins a new round, unless the silos' file is better. */
+  async function findOnDevice(): Promise<Found | undefined> {
+    let found = late;
+    late = undefined;
+    if (found || !device) return found;
+
+    const own = round;
+    let isLate = false;
+    const answered = new AbortController();
+    void device.find(file, shown).then((answer) => {
+      found = answer;
+      answered.abort();
+      if (!isLate || !answer || own !== round || own.signal.aborted || (shown && !answer.upload)) return;
+      late = answer;
+      own.abort();
+    });
+
+    // The silos' file must not replace an upload that is shown.
+    await sleep(shown?.upload ? Infinity : deviceTime, AbortSignal.any([own.signal, answered.signal]));
+    isLate = true;
+    return found;
+  }
+
+  /** Returns the error after which to look again. The device's failures show only in the offline status: the silos have the file. */
   async function look(): Promise<MartinelliError | undefined> {
     const { signal } = round;
-    let found = await device?.database.find(file, shown);
+    let found = await findOnDevice();
     if (round.signal.aborted) return undefined;
     if (found?.upload) {
       const { problem } = found.upload;
@@ -74,14 +102,13 @@ export async function watchFile(client: Client, ref: FileRef, onState: (state: F
         return { blob: await wholeFile(response), version: tag, tag };
       });
       signal.throwIfAborted();
-      await device?.database.keep(file, found).catch(() => undefined);
-      signal.throwIfAborted();
+      void device?.keep(file, found);
       show("ready", found);
       return undefined;
     } catch (thrown) {
       const error = typed(thrown);
       const isGone = ["NoFile", "Denied"].includes(error.code);
-      if (isGone) await device?.database.forget(file).catch(() => undefined);
+      if (isGone) void device?.forget(file);
       if (signal.aborted || (found && !isGone)) return error;
       show(error.code === "NoFile" ? "missing" : isTransient(error) ? "offline" : "refused", undefined, error);
       return error;

@@ -1,6 +1,8 @@
 // The names of stores, and their deletion. ../login.ts uses this file too, so it must not import the worker or the client.
 
 import { filesOf } from "../files/database.js";
+import { withLock } from "../locks.js";
+import { repairStorage, storageWindow, withIndexedDB } from "../storage-window.js";
 import { lockName } from "./locks.js";
 import type { Message } from "./messages.js";
 
@@ -19,6 +21,11 @@ export function storeOf({ user, app = "" }: StoreName): string {
   return `martinelli/${encodeURIComponent(app)}/${encodeURIComponent(user)}`;
 }
 
+/** Some builds of WebKit have IndexedDB, but lack `navigator.storage` or some of its methods. */
+export function storageManager(): Partial<StorageManager> | undefined {
+  return navigator.storage;
+}
+
 /** Deletes a user's store, with its files and the changes that wait. It closes the store in all tabs first. */
 export async function erase(name: StoreName): Promise<void> {
   const store = storeOf(name);
@@ -28,8 +35,8 @@ export async function erase(name: StoreName): Promise<void> {
   channel.onmessage = ({ data }: MessageEvent<Message>) => data.type === "hello" && tell();
   tell();
   try {
-    await navigator.locks.request(lockName(store, "office"), async () => {
-      await Promise.all([store, filesOf(store)].map(deleteDatabase));
+    await withLock(lockName(store, "office"), async () => {
+      await Promise.all([store, filesOf(store)].map((name) => withIndexedDB((factory) => deleteDatabase(factory, name))));
       await eraseJournal(store);
     });
   } finally {
@@ -39,6 +46,9 @@ export async function erase(name: StoreName): Promise<void> {
 
 /** Erases a user's stores of all applications at this origin. */
 export async function eraseAll(user: string): Promise<void> {
+  await repairStorage(); // Without IndexedDB, the list of databases may just be empty.
+  const { indexedDB } = storageWindow();
+
   const apps = new Set([""]);
   const databases = "databases" in indexedDB ? await indexedDB.databases() : []; // Firefox has this method from release 126.
   for (const { name = "" } of databases) {
@@ -50,9 +60,9 @@ export async function eraseAll(user: string): Promise<void> {
   await Promise.all([...apps].map((app) => erase({ app, user })));
 }
 
-function deleteDatabase(name: string): Promise<unknown> {
+function deleteDatabase(factory: IDBFactory, name: string): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const request = indexedDB.deleteDatabase(name);
+    const request = factory.deleteDatabase(name);
     request.onsuccess = resolve;
     request.onerror = () => reject(request.error ?? new Error(`The browser has not deleted the database ${name}`));
   });
@@ -60,7 +70,9 @@ function deleteDatabase(name: string): Promise<unknown> {
 
 /** Deletes the write-ahead file of package cluster/edge/store. Its worker may take a moment to end. */
 async function eraseJournal(store: string): Promise<void> {
-  const directory = await navigator.storage.getDirectory().catch(() => undefined); // A private window may have none.
+  const directory = await storageManager()
+    ?.getDirectory?.()
+    .catch(() => undefined); // A private window may have none.
   for (let tries = 1; ; tries++) {
     try {
       await directory?.removeEntry(`martinelli-journal-${encodeURIComponent(store)}`);

@@ -108,11 +108,11 @@ export class Host {
   }
 
   receive(message: ToHost): void {
-    if (message.type === "stop") {
-      const task = this.#tasks.get(message.id);
-      if (task) this.#drop(task);
-      return;
-    }
+    // A tab that returns from the back/forward cache repeats its requests, maybe before this host has noticed that it had left.
+    const known = this.#tasks.get(message.id);
+    if (known) this.#drop(known);
+    if (message.type === "stop") return;
+
     const task = { id: message.id, tab: message.tab, life: new AbortController() };
     this.#tasks.set(task.id, task);
     this.#trackTab(task.tab);
@@ -132,7 +132,7 @@ export class Host {
   }
 
   #drop(task: Task): void {
-    this.#tasks.delete(task.id);
+    if (this.#tasks.get(task.id) === task) this.#tasks.delete(task.id);
     this.#unwatch(task);
     task.life.abort();
   }
@@ -144,6 +144,7 @@ export class Host {
 
   #end(task: Task, outcome: Omit<FromHost & { type: "end" }, "type" | "id">): void {
     this.#drop(task);
+    if (this.#tasks.has(task.id)) return; // The tab has repeated the request, and waits for the answer to that.
     // The tab repeats this at the next host, which has a new database.
     if (outcome.problem?.name !== cleared) this.#post({ type: "end", id: task.id, ...outcome });
   }

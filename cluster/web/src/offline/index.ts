@@ -11,7 +11,7 @@ import { DeviceFiles } from "../files/device.js";
 import { Uploader } from "../files/uploader.js";
 import { addressesOf, tokenOf } from "../http.js";
 import type { ThinStore } from "../thin.js";
-import { storeOf, type StoreName } from "./erase.js";
+import { storageManager, storeOf, type StoreName } from "./erase.js";
 import { built, type NodeFiles } from "./files.js";
 import { BrowserLine, type Connect } from "./line.js";
 import { cleared, type Settings } from "./messages.js";
@@ -90,6 +90,8 @@ function protectUnsentChanges(tab: Tab): void {
     // Firefox asks the user, so this waits until there is something to lose.
     if (hasAsked || state !== "offline" || pending === 0) return;
     hasAsked = true;
-    navigator.storage.persist().catch(() => undefined);
+    storageManager()
+      ?.persist?.()
+      .catch(() => undefined);
   });
 }

@@ -4,11 +4,16 @@
 // restarts it after a failure, and supplies it with tokens and with connections of WebRTC.
 //
 // All tabs hear all messages of the channel, and each message of a host has that host's id. A worker fails in one of
-// three stages: "download" of the program, "open" of the database, or "run" of the node. That does not keep the tab from
-// using another tab's host.
+// three stages: "download" of the program, "open" of the database, or "run" of the node. It may also lose its "storage" (storage.ts).
+// That does not keep the tab from using another tab's host.
+//
+// A page in the back/forward cache hears no messages, and WebKit releases its locks. Hosts then take the tab for closed. So when
+// the page returns, the line joins again under a new name.
 
 import { fromProblem, MartinelliError, type Problem } from "../errors.js";
+import { isAborted } from "../locks.js";
 import { onAbort } from "../retry.js";
+import { repairStorage, withStorageWorker } from "../storage-window.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { Announcement, FromHost, FromWorker, Message, Settings, Stage, ToHost, ToWorker } from "./messages.js";
 
@@ -18,6 +23,8 @@ export interface LineListener {
   message(message: FromHost): void;
   /** There is no host now. With an error, none is to be expected. */
   down(error?: MartinelliError): void;
+  /** The page has returned from the back/forward cache. Answers may be lost, and no host knows which writes the tab has made. */
+  returned(): void;
   erased(): void;
 }
 
@@ -35,15 +42,21 @@ export type Connect = (port: MessagePort, life: AbortSignal) => void;
 const mostCrashes = 3;
 const longestPause = 30_000;
 
+function newTabName(): string {
+  return crypto.getRandomValues(new Uint32Array(4)).join("-");
+}
+
 /** The line of a browser. It also runs this tab's worker. */
 export class BrowserLine implements Line {
-  readonly tab = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  tab = newTabName();
   readonly #settings: Settings;
   readonly #token: () => Promise<string | undefined>;
   readonly #onLoaded: () => void;
   readonly #connect: Connect | undefined;
   #listener!: LineListener;
   #life!: AbortSignal;
+  /** Aborting it releases the locks and the channel that belong to the present name of the tab. */
+  #membership = new AbortController();
   #channel: BroadcastChannel | undefined;
   #host: string | undefined;
   /**
@@ -55,7 +68,7 @@ export class BrowserLine implements Line {
   /** Aborting it ends the worker and its connections. */
   #worker: AbortController | undefined;
   #restart: ReturnType<typeof setTimeout> | undefined;
-  readonly #failures = { download: 0, open: 0, run: 0 };
+  readonly #failures = { download: 0, open: 0, run: 0, storage: 0 };
   /** Why this tab cannot be the host. */
   #error: MartinelliError | undefined;
 
@@ -69,9 +82,20 @@ export class BrowserLine implements Line {
   open(listener: LineListener, life: AbortSignal): void {
     this.#listener = listener;
     this.#life = life;
-    this.#join().catch((cause: unknown) => {
+    onAbort(life, () => this.#leave());
+
+    const start = async () => {
+      this.#followPage();
+      await this.#join();
+    };
+    this.#reportFailure(start());
+  }
+
+  #reportFailure(joining: Promise<void>): void {
+    joining.catch((cause: unknown) => {
+      if (isAborted(cause)) return; // The page was left before it had joined. It joins when it returns.
       const message = "This page has no workers or no Web Locks. Serve it by HTTPS or from localhost, and allow it to store data";
-      listener.down(new MartinelliError({ code: "NoStorage", message, fate: "not-run", cause }));
+      this.#listener.down(new MartinelliError({ code: "NoStorage", message, fate: "not-run", cause }));
     });
   }
 
@@ -83,23 +107,42 @@ export class BrowserLine implements Line {
     if (!this.#life.aborted) this.#channel?.postMessage(message);
   }
 
-  async #join(): Promise<void> {
+  #followPage(): void {
     const signal = this.#life;
     // A frozen tab would keep the store, and serve nobody.
     document.addEventListener("freeze", () => this.#stopWorker(), { signal });
     document.addEventListener("resume", () => this.#startWorker(), { signal });
     addEventListener("pagehide", () => this.#stopWorker(), { signal });
-    addEventListener("pageshow", ({ persisted }) => persisted && this.#startWorker(), { signal });
+    // It captures, so that it runs before the application's listeners, which may write.
+    addEventListener("pageshow", ({ persisted }) => persisted && this.#rejoin(), { signal, capture: true });
+  }
 
+  async #join(): Promise<void> {
+    const { signal } = this.#membership;
     await hold(lockName(this.#settings.store, "tab", this.tab), signal);
-    const channel = (this.#channel = new BroadcastChannel(this.#settings.store));
-    channel.onmessage = ({ data }: MessageEvent<Message>) => this.#receive(data);
-    onAbort(signal, () => {
-      this.#stopWorker();
-      channel.close();
-    });
+    if (signal.aborted) return;
+
+    this.#channel = new BroadcastChannel(this.#settings.store);
+    this.#channel.onmessage = ({ data }: MessageEvent<Message>) => this.#receive(data);
     this.#post({ type: "hello" });
     this.#startWorker();
+  }
+
+  #leave(): void {
+    this.#membership.abort();
+    this.#stopWorker();
+    this.#channel?.close();
+    this.#channel = undefined;
+    this.#host = undefined;
+    this.#lastHost = undefined;
+  }
+
+  #rejoin(): void {
+    this.#leave();
+    this.#membership = new AbortController();
+    this.tab = newTabName();
+    this.#reportFailure(this.#join());
+    this.#listener.returned();
   }
 
   #receive(message: Message): void {
@@ -117,7 +160,8 @@ export class BrowserLine implements Line {
     const isOutdated = announcement.build !== build && announcement.since < opened && !this.#error;
     if (this.#host || isOutdated) return;
     this.#host = this.#lastHost = announcement.host;
-    onReleased(lockName(store, "host", this.#host), this.#life, () => {
+    this.#failures.storage = 0;
+    onReleased(lockName(store, "host", this.#host), this.#membership.signal, () => {
       this.#host = undefined;
       this.#seekHost();
     });
@@ -132,8 +176,8 @@ export class BrowserLine implements Line {
   }
 
   #startWorker(): void {
-    if (this.#worker || this.#life.aborted) return;
-    const worker = new Worker(new URL("./worker.js", import.meta.url), { type: "module" });
+    if (this.#worker || !this.#channel) return;
+    const worker = withStorageWorker(() => new Worker(new URL("./worker.js", import.meta.url), { type: "module" }));
     const { signal } = (this.#worker = new AbortController());
     onAbort(signal, () => worker.terminate());
     const tell = (message: ToWorker) => worker.postMessage(message);
@@ -169,7 +213,8 @@ export class BrowserLine implements Line {
 
   /**
    * Handles a failure of this tab's worker. A crashed node restarts at once, a few times. A download is tried again
-   * after a pause. A failure to open the database is not tried again here.
+   * after a pause. So is lost storage, which counts as an error only if several new workers lack it too. A failure to open the database
+   * is not tried again here.
    */
   #failed(stage: Stage, problem: Problem): void {
     this.#stopWorker();
@@ -178,7 +223,12 @@ export class BrowserLine implements Line {
       this.#startWorker();
       return;
     }
-    if (stage === "download") this.#restart = setTimeout(() => this.#startWorker(), Math.min(250 * 2 ** failures, longestPause));
+
+    if (stage === "storage") void repairStorage();
+    const pause = Math.min(250 * 2 ** failures, longestPause);
+    if (stage === "download" || stage === "storage") this.#restart = setTimeout(() => this.#startWorker(), pause);
+    if (stage === "storage" && failures <= mostCrashes) return;
+
     this.#error = fromProblem({ ...problem, fate: "not-run" });
     this.#seekHost();
   }

@@ -27,5 +27,6 @@ export function hold(name: string, signal?: AbortSignal): Promise<void> {
 
 /** Calls `act` when nobody holds a lock any more, unless the signal aborts first. */
 export function onReleased(name: string, signal: AbortSignal, act: () => void): void {
-  navigator.locks.request(name, { mode: "shared", signal }, () => undefined).then(act, () => undefined);
+  const released = () => signal.aborted || act();
+  navigator.locks.request(name, { mode: "shared", signal }, () => undefined).then(released, () => undefined);
 }

@@ -77,8 +77,8 @@ export interface Settings {
 export type ToWorker =
   { type: "start"; settings: Settings; hasRelay: boolean } | { type: "token"; id: number; token: string; failure: string };
 
-/** How far a worker has come: it downloads the program, opens the database, or runs the node. */
-export type Stage = "download" | "open" | "run";
+/** How far a worker has come: it downloads the program, opens the database, or runs the node. "storage": it has lost IndexedDB. */
+export type Stage = "download" | "open" | "run" | "storage";
 
 export type FromWorker =
   | { type: "loaded" }

@@ -56,6 +56,13 @@ export class Requests {
     }
   }
 
+  /** Fails the open writes, so that they are not repeated. */
+  abandonWrites(error: MartinelliError): void {
+    for (const [id, { ask }] of [...this.#open]) {
+      if (ask.op === "write") this.#end(id, error);
+    }
+  }
+
   #end(id: string, error: MartinelliError | undefined, json?: string): void {
     const request = this.#open.get(id);
     this.#open.delete(id);

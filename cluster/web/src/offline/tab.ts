@@ -50,6 +50,11 @@ function staleError(): MartinelliError {
   return new MartinelliError({ code: "NotHeld", message, fate: "not-run" });
 }
 
+function leftError(): MartinelliError {
+  const message = "The page was left while this change was being stored. Read before you repeat it";
+  return new MartinelliError({ code: "Unknown", message, fate: "unknown" });
+}
+
 /** The node has pages only of what it computes itself. */
 function needsSilo({ kind, local }: Target): boolean {
   return kind === "query" && !local;
@@ -99,7 +104,12 @@ export class Tab implements OfflineStore {
     this.#timeout = timeout;
     this.requests = new Requests(line);
     line.open(
-      { message: (message) => this.#receive(message), down: (error) => this.#down(error), erased: () => this.#close(closedError()) },
+      {
+        message: (message) => this.#receive(message),
+        down: (error) => this.#down(error),
+        returned: () => this.#returned(),
+        erased: () => this.#close(closedError()),
+      },
       this.#life.signal,
     );
   }
@@ -200,9 +210,16 @@ export class Tab implements OfflineStore {
     });
   }
 
-  /** A client that has no uploads gets no statuses from its files. */
+  /** A client gets statuses from its files only if it has uploads, or if their database fails. */
   #filesChanged(): void {
-    if (this.files?.waiting.length || this.status.pending !== (this.#node?.pending ?? 0)) this.#tellStatus();
+    const hasUploads = this.files?.waiting.length || this.status.pending !== (this.#node?.pending ?? 0);
+    const isErrorNew = !this.#node?.storage && this.status.storageError !== this.#ownStorageError();
+    if (hasUploads || isErrorNew) this.#tellStatus();
+  }
+
+  /** Returns the storage error to show if the node has none. */
+  #ownStorageError(): MartinelliError | undefined {
+    return this.#clearing.loss ?? this.files?.error;
   }
 
   async #flush(options?: CallOptions): Promise<void> {
@@ -497,6 +514,12 @@ export class Tab implements OfflineStore {
     this.#tellStatus();
   }
 
+  /** A host deletes the receipt of a tab that has left. So the write that was under way would be made twice if it were repeated. */
+  #returned(): void {
+    this.#down();
+    this.requests.abandonWrites(leftError());
+  }
+
   #state(): OfflineStatus["state"] {
     if (this.#life.signal.aborted) return "closed";
     if (this.#failure) return "unavailable";
@@ -512,7 +535,7 @@ export class Tab implements OfflineStore {
     this.status = {
       state: this.#state(),
       error,
-      storageError: storage ? fromProblem(storage) : this.#clearing.loss,
+      storageError: storage ? fromProblem(storage) : this.#ownStorageError(),
       waits: waits || this.files?.waits,
       unsaved,
       pending: pending + (this.files?.waiting.length ?? 0),

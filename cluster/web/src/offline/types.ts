@@ -22,6 +22,7 @@ export interface OfflineStatus {
   readonly error?: MartinelliError | undefined;
   /**
    * Why copies cannot be stored now. They are kept in memory meanwhile.
+   * The code is "NoStorage" if that concerns files, as in a private window of Safari.
    * Otherwise it is "Lost" once changes have gone with a deleted database, until the client closes. `data.changes` counts them.
    */
   readonly storageError?: MartinelliError | undefined;

@@ -11,11 +11,13 @@
 //  3. It says "hello", so that a host of another build resigns, and waits for "office".
 //  4. With "office" it checks the candidates again, opens the node, and holds a "host" lock, by which tabs notice its end.
 //  5. When the Host is spent, by resigning or losing its database, the worker releases both and goes back to 2.
+import { lostStorage } from "../storage-window.js";
 import { Host } from "./host.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { FromHost, FromWorker, Message, Settings, Stage, ToWorker } from "./messages.js";
 import { download, type EdgeNode, problemOf, run, type TokenSource } from "./program.js";
 import { StandIn } from "./rtc.js";
+import { guardStorage } from "./storage.js";
 
 /** A worker that has downloaded its program. It holds a lock whose name has its build, and the time when its tab was opened. */
 interface Candidate {
@@ -40,6 +42,12 @@ function tell(message: FromWorker, ...transfer: Transferable[]): void {
 function fail(error: unknown): void {
   tell({ type: "failed", stage, problem: problemOf(error) });
   close();
+}
+
+/** Ends the worker, because it can no longer reach IndexedDB. Its tab starts another. */
+function failStorage(error: DOMException): void {
+  stage = "storage";
+  fail(error);
 }
 
 const askToken: TokenSource = (answer) => {
@@ -116,9 +124,12 @@ async function competeForHost(settings: Settings): Promise<never> {
       if ((await newestCandidate(store)).build !== build) return;
       stage = "open";
       const open = await (running ??= run(program, () => fail("The node has crashed. The console says why")));
-      const node = await whenFree(() => open(settings, askToken));
+      const node = await whenFree(() => open(settings, askToken)).catch(async (error: unknown) => {
+        if (await lostStorage()) stage = "storage";
+        throw error;
+      });
       stage = "run";
-      await serve(settings, channel, node);
+      await serve(settings, channel, guardStorage(node, failStorage));
     });
   }
 }
