@@ -182,7 +182,7 @@ lint-web: web-tools ## check the TypeScript with tsc, ESLint and Prettier, and t
 	@diff -rq bin/dashboard cluster/live/page || { echo "The dashboard's page is stale. Run make dashboard."; exit 1; }
 	$(NPM_BIN)/eslint -c cluster/web/eslint.config.js --max-warnings 0 $(TYPESCRIPT)
 	$(NPM_BIN)/prettier --config cluster/web/package.json --check $(TYPESCRIPT) cluster/live/ui/*.css
-	if ruff=$$(.ci/conda ruff); then "$$ruff/ruff" check --no-cache integration/internal/web/clients; else echo "Ruff is skipped."; fi
+	if ruff=$$(.ci/conda ruff); then "$$ruff/ruff" check --no-cache integration/internal/web/clients cluster/web/test/webkit; else echo "Ruff is skipped."; fi
 
 .PHONY: test-web
 test-web: web-tools ## test the npm package under Node.js, against silos of which one is killed
@@ -201,6 +201,13 @@ test-offline: web-tools ## build two Vite applications with the offline node, an
 .PHONY: test-firefox
 test-firefox: ## run test-offline in Firefox, which apt-get installs if it is missing
 	TEST_BROWSER=firefox $(MAKE) test-offline
+
+.PHONY: test-webkit
+test-webkit: web-tools ## run test-offline and a new application in WebKitGTK, which apt-get installs if it is missing
+	@.ci/webkit
+	$(GO) build -o bin/web-server ./integration/internal/web/server
+	cd cluster/web && npm run test:webkit
+	MARTINELLI_FIRST_HOUR=1 MARTINELLI_WEBKIT=1 $(GO) test -vet=off -count=1 -timeout 20m -run WebKit ./integration/firsthour
 
 .PHONY: test-login
 test-login: web-tools ## test signIn in Chromium, with oidc-provider from npm and with the login of martinelli dev
@@ -383,7 +390,7 @@ lint-apart: ## check the two modules that import nothing of Martinelli, but Kube
 # The parts of make check-release. Each compiles something that the gate does not: for WebAssembly, with the race detector,
 # without the tag faults, an earlier release, or large dependencies of its own. The gate, .ci/run, adds one of them, which may take 15 minutes on two cores.
 # A long part has slices. SLICE is any number, and chooses one. The other parts ignore it.
-PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline board rental plain modules releases first-hour server
+PARTS := race-silo race-hosts wasm wasm-builds cross browser demo offline webkit board rental plain modules releases first-hour server
 
 .PHONY: check-release
 check-release: ## run all that the gate .ci/run leaves out (PART=wasm: one of those that make parts lists; SLICE=2: a slice of a long one)
@@ -404,6 +411,7 @@ part-cross: lint-cross
 part-browser: test-browser
 part-demo: demo-edge demo-regions
 part-offline: test-offline
+part-webkit: test-webkit
 part-board: test-board
 part-rental: test-rental
 # Applications are built without the tag faults.

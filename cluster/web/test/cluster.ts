@@ -13,8 +13,8 @@ export interface Silo {
   kill(): Promise<void>;
 }
 
-/** Returns an address for a silo. As in actor/porttest, whoever listens on the first of ten ports has them all. */
-async function reserve(): Promise<string> {
+/** Returns an address for a server. As in actor/porttest, whoever listens on the first of ten ports has them all. */
+export async function reserve(): Promise<string> {
   for (;;) {
     const guard = 10_000 + 10 * Math.floor(Math.random() * 1000);
     try {

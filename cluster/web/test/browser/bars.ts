@@ -5,7 +5,7 @@ import type { Page } from "puppeteer-core";
 
 import { Items, Likes } from "../app.js";
 import { eventually } from "../cluster.js";
-import { becomes, shows, type World } from "./world.js";
+import { becomes, isWebKit, shows, type World } from "./world.js";
 
 export async function neverWentBack(tab: Page, last: number): Promise<void> {
   const likes = await tab.evaluate(() => app.likes);
@@ -62,7 +62,7 @@ export async function threeTabs(world: World, each: number): Promise<{ made: num
   await second.evaluate(() => app.deafen());
   await write(second, each);
   await becomes(third, () => app.client.offline.status.pending, 6 * each + 1);
-  await becomes(third, () => app.usesJournal(), true);
+  if (!isWebKit) await becomes(third, () => app.usesJournal(), true); // WebKitGTK lacks createSyncAccessHandle.
   await write(third, each);
   await world.kill(first);
   await stored(second, third);

@@ -9,7 +9,7 @@ import { download, remove, upload } from "../../src/files/index.js";
 import { by, file, string } from "../../src/schema.js";
 import { Banned, Items } from "../app.js";
 import { eventually, startSilo } from "../cluster.js";
-import { becomes, type Exchange, isFirefox, shows, World } from "./world.js";
+import { becomes, type Exchange, isChromium, shows, World } from "./world.js";
 
 const Photos = by(string, file("photos"));
 const storage = await mkdtemp(`${tmpdir()}/martinelli-files-`);
@@ -167,31 +167,35 @@ test("copies stay within their limit, and waiting uploads are never evicted", as
   assert.deepEqual(uploads(), []);
 });
 
-test("a full device gives up its copies for an upload, and then refuses to save", { skip: isFirefox }, async () => {
-  const tab = await open("flo");
-  const fill = (key: string, size: number) => {
-    const chunks = Array.from({ length: size / 50_000 }, () => crypto.getRandomValues(new Uint8Array(50_000)));
-    return app.codeOf(app.files.save(app.client, app.files.Photos(key), new Blob(chunks)));
-  };
-  const session = await tab.createCDPSession();
-  const origin = new URL(tab.url()).origin;
-  await tab.evaluate(fill, "f1", 1_000_000);
-  await tab.evaluate(() => app.client.offline.flush());
-  await goOffline(tab);
-  await tab.reload(); // Space is free only when no page has a Blob of it.
-  await becomes(tab, () => app.client.connection.status, "offline");
-  const { usage } = await session.send("Storage.getUsageAndQuota", { origin });
-  await session.send("Storage.overrideQuotaForOrigin", { origin, quotaSize: usage + 500_000 });
-  try {
-    // The browser looks at its quota only now and then.
-    await becomes(tab, () => app.files.hasRoomFor(900_000), false);
-    assert.equal(await tab.evaluate(fill, "f2", 900_000), "undefined");
-    assert.equal(await tab.evaluate(fill, "f3", 5_000_000), "NoStorage");
-    await shows(tab, "offline, 1 pending");
-  } finally {
-    await session.send("Storage.overrideQuotaForOrigin", { origin });
-  }
-});
+test(
+  "a full device gives up its copies for an upload, and then refuses to save",
+  { skip: !isChromium && "Only Chromium lets a test set the quota" },
+  async () => {
+    const tab = await open("flo");
+    const fill = (key: string, size: number) => {
+      const chunks = Array.from({ length: size / 50_000 }, () => crypto.getRandomValues(new Uint8Array(50_000)));
+      return app.codeOf(app.files.save(app.client, app.files.Photos(key), new Blob(chunks)));
+    };
+    const session = await tab.createCDPSession();
+    const origin = new URL(tab.url()).origin;
+    await tab.evaluate(fill, "f1", 1_000_000);
+    await tab.evaluate(() => app.client.offline.flush());
+    await goOffline(tab);
+    await tab.reload(); // Space is free only when no page has a Blob of it.
+    await becomes(tab, () => app.client.connection.status, "offline");
+    const { usage } = await session.send("Storage.getUsageAndQuota", { origin });
+    await session.send("Storage.overrideQuotaForOrigin", { origin, quotaSize: usage + 500_000 });
+    try {
+      // The browser looks at its quota only now and then.
+      await becomes(tab, () => app.files.hasRoomFor(900_000), false);
+      assert.equal(await tab.evaluate(fill, "f2", 900_000), "undefined");
+      assert.equal(await tab.evaluate(fill, "f3", 5_000_000), "NoStorage");
+      await shows(tab, "offline, 1 pending");
+    } finally {
+      await session.send("Storage.overrideQuotaForOrigin", { origin });
+    }
+  },
+);
 
 test("a waiting upload does not overwrite a later direct one", async () => {
   const tab = await open("fay");
@@ -265,47 +269,55 @@ test("another cluster at the old address gets no waiting upload", async () => {
   assert.deepEqual(uploads(), []);
 });
 
-test("a video seeks before it has loaded, and plays on when its address expires", { skip: isFirefox }, async () => {
-  const maker = await open("kim");
-  await maker.evaluate(async () => {
-    await app.files.save(app.client, app.files.Scans("film,1"), await app.files.webm(240));
-    await app.client.offline.flush();
-  });
-  assert.deepEqual(uploads(), [204, 201]);
-  await maker.close();
+test(
+  "a video seeks before it has loaded, and plays on when its address expires",
+  { skip: !isChromium && "The video is made for Chromium" },
+  async () => {
+    const maker = await open("kim");
+    await maker.evaluate(async () => {
+      await app.files.save(app.client, app.files.Scans("film,1"), await app.files.webm(240));
+      await app.client.offline.flush();
+    });
+    assert.deepEqual(uploads(), [204, 201]);
+    await maker.close();
 
-  const tab = await world.open("/?user=lee&film=film,1");
-  await becomes(tab, () => app.files.video().duration, 240);
-  await tab.evaluate(() => (app.files.video().currentTime = 60));
-  await becomes(tab, () => [app.files.video().currentTime, app.files.video().seeking, app.files.video().readyState > 1], [60, false, true]);
-  const loaded = await tab.evaluate(() => {
-    const { buffered } = app.files.video();
-    return Array.from({ length: buffered.length }, (_, i) => buffered.end(i) - buffered.start(i)).reduce((sum, seconds) => sum + seconds);
-  });
-  assert.ok(loaded < 200, `${loaded} seconds have loaded`);
-  assert.ok(exchanges.some(({ url, status }) => url.includes("martinelli-signature") && status === 206));
+    const tab = await world.open("/?user=lee&film=film,1");
+    await becomes(tab, () => app.files.video().duration, 240);
+    await tab.evaluate(() => (app.files.video().currentTime = 60));
+    await becomes(tab, () => [app.files.video().currentTime, app.files.video().seeking, app.files.video().readyState > 1], [
+      60,
+      false,
+      true,
+    ]);
+    const loaded = await tab.evaluate(() => {
+      const { buffered } = app.files.video();
+      return Array.from({ length: buffered.length }, (_, i) => buffered.end(i) - buffered.start(i)).reduce((sum, seconds) => sum + seconds);
+    });
+    assert.ok(loaded < 200, `${loaded} seconds have loaded`);
+    assert.ok(exchanges.some(({ url, status }) => url.includes("martinelli-signature") && status === 206));
 
-  const address = await tab.evaluate(async () => {
-    const video = app.files.video();
-    video.playbackRate = 2;
-    await video.play();
-    // A new address begins at zero, so positions count only while the video plays.
-    video.ontimeupdate = () => video.readyState > 2 && video.currentTime < 60 && (document.title = "it went back");
-    return video.src;
-  });
-  await untilExpired(address);
-  assert.equal(await tab.evaluate(() => app.files.video().paused), false);
-  // A running download outlasts its address. Without it, the browser must ask for another range.
-  for (const exchange of exchanges) exchange.abort();
-  await eventually(async () => assert.notEqual(await tab.evaluate(() => app.files.video().src), address));
-  await becomes(tab, () => app.files.video().readyState > 2 && !app.files.video().paused, true);
-  const position = await tab.evaluate(() => app.files.video().currentTime);
-  await eventually(async () => assert.ok((await tab.evaluate(() => app.files.video().currentTime)) > position + 2));
-  assert.deepEqual(await tab.evaluate(() => [app.files.video().playbackRate, document.title === "it went back"]), [2, false]);
+    const address = await tab.evaluate(async () => {
+      const video = app.files.video();
+      video.playbackRate = 2;
+      await video.play();
+      // A new address begins at zero, so positions count only while the video plays.
+      video.ontimeupdate = () => video.readyState > 2 && video.currentTime < 60 && (document.title = "it went back");
+      return video.src;
+    });
+    await untilExpired(address);
+    assert.equal(await tab.evaluate(() => app.files.video().paused), false);
+    // A running download outlasts its address. Without it, the browser must ask for another range.
+    for (const exchange of exchanges) exchange.abort();
+    await eventually(async () => assert.notEqual(await tab.evaluate(() => app.files.video().src), address));
+    await becomes(tab, () => app.files.video().readyState > 2 && !app.files.video().paused, true);
+    const position = await tab.evaluate(() => app.files.video().currentTime);
+    await eventually(async () => assert.ok((await tab.evaluate(() => app.files.video().currentTime)) > position + 2));
+    assert.deepEqual(await tab.evaluate(() => [app.files.video().playbackRate, document.title === "it went back"]), [2, false]);
 
-  // A viewer pauses for long, and then goes back to a part that has never loaded.
-  await untilExpired(await tab.evaluate(() => (app.files.video().pause(), app.files.video().src)));
-  await tab.evaluate(() => (app.files.video().currentTime = 40));
-  await becomes(tab, () => app.files.video().readyState > 1 && [app.files.video().currentTime, app.files.video().seeking], [40, false]);
-  assert.deepEqual(await tab.evaluate(() => [app.files.video().paused, app.files.video().error]), [true, null]);
-});
+    // A viewer pauses for long, and then goes back to a part that has never loaded.
+    await untilExpired(await tab.evaluate(() => (app.files.video().pause(), app.files.video().src)));
+    await tab.evaluate(() => (app.files.video().currentTime = 40));
+    await becomes(tab, () => app.files.video().readyState > 1 && [app.files.video().currentTime, app.files.video().seeking], [40, false]);
+    assert.deepEqual(await tab.evaluate(() => [app.files.video().paused, app.files.video().error]), [true, null]);
+  },
+);

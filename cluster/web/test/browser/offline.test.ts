@@ -10,7 +10,7 @@ import { YjsProvider } from "../../src/yjs/index.js";
 import { Awareness, Banned, Cards, Columns, Drafts, Items, Likes, Notes, Prices, Texts, Title } from "../app.js";
 import { eventually, startSilo } from "../cluster.js";
 import { neverWentBack, paintsBeforeTheNode, threeTabs } from "./bars.js";
-import { becomes, isFirefox, shows, World } from "./world.js";
+import { becomes, isChromium, shows, World } from "./world.js";
 
 const world = new World();
 before(() => world.start());
@@ -246,7 +246,7 @@ test("the store goes to the newest build, and comes back when that closes", asyn
   await shows(old, "online, 0 pending, 4 likes, 0 items");
 });
 
-test("a frozen tab gives the store up", { skip: isFirefox && "Firefox freezes no tabs" }, async () => {
+test("a frozen tab gives the store up", { skip: !isChromium && "Only Chromium freezes tabs" }, async () => {
   const frozen = await world.open("/?user=ida");
   await shows(frozen, "online, 0 pending, 0 likes, 0 items");
   const other = await world.open("/?user=ida");
@@ -408,7 +408,7 @@ test("a card goes from one list to another, or stays", async () => {
 
 /** Deletes a user's database as a browser does that is short of space, or as a script of the page does. */
 async function deleteDatabase(tab: Page, user: string, by: "browser" | "script"): Promise<void> {
-  if (by === "browser" && !isFirefox) {
+  if (by === "browser" && isChromium) {
     const origin = new URL(tab.url()).origin;
     await (await tab.createCDPSession()).send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb,file_systems" });
     return;

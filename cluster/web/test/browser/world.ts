@@ -12,16 +12,26 @@ import { type Browser, launch, type Page } from "puppeteer-core";
 
 import { type Client, createClient } from "../../src/node.js";
 import { eventually, type Silo, startCluster } from "../cluster.js";
+import { WebKit, type WebKitOptions } from "../webkit/driver.js";
 
 export const isFirefox = process.env.TEST_BROWSER === "firefox";
+export const isWebKit = process.env.TEST_BROWSER === "webkit";
+/** Only Chromium has the DevTools protocol, which freezes tabs and sets quotas. */
+export const isChromium = !isFirefox && !isWebKit;
 const types: Record<string, string> = { ".html": "text/html", ".js": "text/javascript", ".wasm": "application/wasm" };
 
 function find(...names: string[]): string {
   return execFileSync("sh", ["-c", names.map((name) => `command -v ${name}`).join(" || ")], { encoding: "utf8" }).trim();
 }
 
-/** Both browsers stay on this machine. Firefox sends all that is not for it to a proxy at `port`, which refuses. */
+/** WebKit has only those methods of a Browser and its Pages that the tests use. */
+async function startWebKit(options?: WebKitOptions): Promise<Browser> {
+  return (await WebKit.start(options)) as unknown as Browser;
+}
+
+/** All browsers stay on this machine. Firefox sends all that is not for it to a proxy at `port`, which refuses. */
 export function startBrowser(port: number, ...chromiumArgs: string[]): Promise<Browser> {
+  if (isWebKit) return startWebKit();
   if (isFirefox) {
     const proxy = {
       type: 1,
@@ -111,6 +121,16 @@ export class World {
     this.#browser = await startBrowser(this.#port);
   }
 
+  get origin(): string {
+    return `http://127.0.0.1:${this.#port}`;
+  }
+
+  /** Replaces WebKit by one with other settings, and without data. */
+  async restartBrowser(options: WebKitOptions): Promise<void> {
+    await this.#browser?.close();
+    this.#browser = await startWebKit(options);
+  }
+
   async stop(): Promise<void> {
     await this.#browser?.close();
     this.cut();
@@ -159,7 +179,7 @@ export class World {
     this.#tabs.push(tab);
     // Firefox reports a WebSocket that fails as an error of the page.
     tab.on("pageerror", (error) => /connection to .*ws:/.test(String(error)) || this.errors.push(error));
-    await tab.goto(`http://127.0.0.1:${this.#port}${path}`, { timeout: 120_000 });
+    await tab.goto(this.origin + path, { timeout: 120_000 });
     const after = isFirefox ? contentProcesses(this.#browser) : [];
     const started = after.filter((id) => !before.includes(id));
     this.#processes.set(tab, started);
@@ -168,6 +188,8 @@ export class World {
 
   /** Crashes the tab's process. */
   async kill(tab: Page): Promise<void> {
+    // A crash would end the session of WebKit's driver. Closing the tab also ends its worker in the middle of its work.
+    if (isWebKit) return tab.close();
     if (isFirefox) {
       const [id, ...others] = this.#processes.get(tab) ?? [];
       assert(id && others.length === 0, "the tab has one process of its own");
@@ -219,10 +241,10 @@ export class World {
 }
 
 /** Waits until an expression has a value in a tab. */
-export function becomes<T>(tab: Page, expression: () => T, expected: Awaited<T>): Promise<void> {
+export function becomes<T>(tab: Pick<Page, "evaluate">, expression: () => T, expected: Awaited<T>): Promise<void> {
   return eventually(async () => assert.deepEqual(await tab.evaluate(expression), expected));
 }
 
-export function shows(tab: Page, text: string): Promise<void> {
+export function shows(tab: Pick<Page, "evaluate">, text: string): Promise<void> {
   return becomes(tab, () => document.body.textContent.trim(), text);
 }
