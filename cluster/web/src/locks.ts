@@ -21,9 +21,10 @@ export async function withLock<T>(name: string, act: () => T | Promise<T>, signa
   for (;;) {
     try {
       await navigator.locks.request(name, signal ? { signal } : {}, granted);
-      return work as Promise<T>; // It is not awaited here, so its error is not caught.
+      break;
     } catch (error) {
       if (!isAborted(error) || signal?.aborted) throw error;
     }
   }
+  return work as Promise<T>;
 }

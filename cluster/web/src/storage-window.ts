@@ -39,7 +39,10 @@ export function lostStorage(scope = storageWindow()): Promise<DOMException | und
     const request = scope.indexedDB.open("martinelli probe");
     request.onupgradeneeded = () => request.transaction?.abort();
     request.onerror = () => resolve(request.error?.name === "UnknownError" ? request.error : undefined);
-    request.onsuccess = () => resolve(void request.result.close());
+    request.onsuccess = () => {
+      request.result.close();
+      resolve(undefined);
+    };
   });
   return probe.catch(() => undefined); // It throws if the page may not store data at all.
 }
@@ -64,16 +67,16 @@ async function replaceWindow(): Promise<void> {
   else frame = next;
 }
 
-/** Opens or deletes a database by `use`. If IndexedDB is lost, it calls `use` once more, with that of a new window. */
-export async function withIndexedDB<T>(use: (factory: IDBFactory) => Promise<T>): Promise<T> {
+/** Opens or deletes a database by `act`. If IndexedDB is lost, it calls `act` once more, with that of a new window. */
+export async function withIndexedDB<T>(act: (factory: IDBFactory) => Promise<T>): Promise<T> {
   const used = storageWindow();
   try {
-    return await use(used.indexedDB);
+    return await act(used.indexedDB);
   } catch (error) {
     if (nameOf(error) !== "UnknownError") throw error;
 
     await repairStorage();
     if (storageWindow() === used) throw error;
-    return use(storageWindow().indexedDB);
+    return act(storageWindow().indexedDB);
   }
 }

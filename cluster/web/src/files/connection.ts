@@ -112,7 +112,7 @@ export class Connection<Stores> {
     if (!database) return undefined;
 
     try {
-      return await run(database, mode, act, givenUp);
+      return await run(database, mode, (stores) => act(stores as Stores), givenUp);
     } catch (error) {
       if (mayBeLost(error)) this.#drop(database);
       throw error;
@@ -167,10 +167,10 @@ function stallError(): Error {
 }
 
 /** Runs one transaction over all object stores. It aborts the transaction if `act` fails, or if the signal aborts. */
-async function run<Stores, T>(database: IDBDatabase, mode: Mode, act: (stores: Stores) => T | Promise<T>, signal: AbortSignal): Promise<T> {
+async function run<T>(database: IDBDatabase, mode: Mode, act: (stores: object) => T | Promise<T>, signal: AbortSignal): Promise<T> {
   const names = [...database.objectStoreNames];
   const transaction = database.transaction(names, mode === "readonly" ? mode : "readwrite", { durability: "strict" });
-  const stores = Object.fromEntries(names.map((name) => [name, transaction.objectStore(name)])) as Stores;
+  const stores = Object.fromEntries(names.map((name) => [name, transaction.objectStore(name)]));
   const committed = new Promise((resolve, reject) => {
     transaction.oncomplete = resolve;
     transaction.onabort = () => reject(transaction.error ?? new Error("The browser has aborted the transaction"));
