@@ -20,7 +20,7 @@ export async function withLock<T>(name: string, act: () => T | Promise<T>, signa
 
   for (;;) {
     try {
-      await navigator.locks.request(name, signal ? { signal } : {}, granted);
+      await (signal ? navigator.locks.request(name, { signal }, granted) : navigator.locks.request(name, granted));
       break;
     } catch (error) {
       if (!isAborted(error) || signal?.aborted) throw error;
