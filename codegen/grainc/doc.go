@@ -240,6 +240,7 @@
 // prefix: ShopUser. Both files list the Go declaration of each name, and grainc keeps those names, so keep the files under
 // version control. Without the previous file, the packages get their names in the order of their paths.
 // A string type with exported constants becomes a union of their values. Its fields and parameters still accept any string.
+// The dashboard's forms offer such constants too, and those of integer types. So generate again after adding one.
 // With -serve, a saga or a stream is described whole. With -check, grainc fails if one of these files is stale. The TypeScript
 // has your doc comments.
 //

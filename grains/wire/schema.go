@@ -97,6 +97,8 @@ type PartSchema struct {
 	Types []string `json:"types,omitempty"`
 	// Back is in how many earlier versions this build also writes each value.
 	Back uint32 `json:"back,omitempty"`
+	// Constants are those of the present type, or of the values of a variable.
+	Constants []Constant `json:"-"`
 }
 
 // Version is the present version of the values.
@@ -135,6 +137,15 @@ type FieldSchema struct {
 	Retired []uint32 `json:"retired,omitempty"`
 	// JSON is its name in JSON, unless that is its first name in lower camel case. It is "-" if JSON leaves it out.
 	JSON string `json:"json,omitempty"`
+	// Constants are those of its type.
+	Constants []Constant `json:"-"`
+}
+
+// Constant is an exported constant of a string or integer type of the application. Forms offer it as a choice. Other values
+// of the type are valid too. Clusters do not store constants, so adding one does not change the schema of a kind.
+type Constant struct {
+	Name  string `json:"name"`
+	Value string `json:"value"` // the string, or the integer in decimal
 }
 
 // WithSchema gives each of the kinds what a schema says of it, and returns them.

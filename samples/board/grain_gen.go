@@ -756,11 +756,23 @@ func GrainSchema() *wire.Schema {
 			{Name: "done", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
 			{Name: "comments", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.List[Comment]"}}}},
 			{Name: "descriptions", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Text"}}}},
-			{Name: "candidates", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
+			{Name: "candidates", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}, Constants: []wire.Constant{
+				{Name: "Viewer", Value: "viewer"},
+				{Name: "Editor", Value: "editor"},
+				{Name: "Owner", Value: "owner"},
+			}}}},
 			{Name: "offers", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
-			{Name: "plans", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
+			{Name: "plans", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}, Constants: []wire.Constant{
+				{Name: "Free", Value: "free"},
+				{Name: "Paying", Value: "paying"},
+				{Name: "Paid", Value: "paid"},
+			}}}},
 			{Name: "inbox", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[Notice]"}}}},
-			{Name: "roles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
+			{Name: "roles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}, Constants: []wire.Constant{
+				{Name: "Viewer", Value: "viewer"},
+				{Name: "Editor", Value: "editor"},
+				{Name: "Owner", Value: "owner"},
+			}}}},
 			{Name: "boards", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Membership]"}}}},
 			{Name: "placed", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,string]"}}}},
 			{Name: "open", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,string]"}}}},
@@ -801,19 +813,35 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Found", Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
 				{Number: 7, Name: "Offer", Args: []wire.FieldSchema{
 					{Number: 1, Name: "user", Type: "string"},
-					{Number: 2, Name: "role", Type: "string"},
+					{Number: 2, Name: "role", Type: "string", Constants: []wire.Constant{
+						{Name: "Viewer", Value: "viewer"},
+						{Name: "Editor", Value: "editor"},
+						{Name: "Owner", Value: "owner"},
+					}},
 				}},
 				{Number: 8, Name: "Accept"},
 				{Number: 9, Name: "Withdraw", Args: []wire.FieldSchema{{Number: 1, Name: "user", Type: "string"}}},
 				{Number: 3, Name: "SetRole", Args: []wire.FieldSchema{
 					{Number: 1, Name: "user", Type: "string"},
-					{Number: 2, Name: "role", Type: "string"},
+					{Number: 2, Name: "role", Type: "string", Constants: []wire.Constant{
+						{Name: "Viewer", Value: "viewer"},
+						{Name: "Editor", Value: "editor"},
+						{Name: "Owner", Value: "owner"},
+					}},
 				}},
 				{Number: 4, Name: "Remove", Args: []wire.FieldSchema{{Number: 1, Name: "user", Type: "string"}}},
 				{Number: 5, Name: "Forget", Result: "bool", Args: []wire.FieldSchema{{Number: 1, Name: "user", Type: "string"}}},
 				{Number: 6, Name: "ChangePlan", Args: []wire.FieldSchema{
-					{Number: 1, Name: "from", Type: "string"},
-					{Number: 2, Name: "to", Type: "string"},
+					{Number: 1, Name: "from", Type: "string", Constants: []wire.Constant{
+						{Name: "Free", Value: "free"},
+						{Name: "Paying", Value: "paying"},
+						{Name: "Paid", Value: "paid"},
+					}},
+					{Number: 2, Name: "to", Type: "string", Constants: []wire.Constant{
+						{Name: "Free", Value: "free"},
+						{Name: "Paying", Value: "paying"},
+						{Name: "Paid", Value: "paid"},
+					}},
 				}},
 				{Number: 10, Name: "Detach", Args: []wire.FieldSchema{{Number: 1, Name: "key", Type: "string"}}},
 			}},
@@ -875,7 +903,11 @@ func GrainSchema() *wire.Schema {
 			"BoardExport": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "ID", Type: "string"},
 				{Number: 2, Name: "Name", Type: "string"},
-				{Number: 3, Name: "Role", Type: "string"},
+				{Number: 3, Name: "Role", Type: "string", Constants: []wire.Constant{
+					{Name: "Viewer", Value: "viewer"},
+					{Name: "Editor", Value: "editor"},
+					{Name: "Owner", Value: "owner"},
+				}},
 				{Number: 4, Name: "Cards", Type: "map[string]Card"},
 				{Number: 5, Name: "Comments", Type: "[]Comment"},
 				{Number: 6, Name: "Files", Type: "[]string"},
@@ -934,7 +966,11 @@ func GrainSchema() *wire.Schema {
 			"Team": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},
 				{Number: 2, Name: "Roles", Type: "map[string]string"},
-				{Number: 3, Name: "Plan", Type: "string"},
+				{Number: 3, Name: "Plan", Type: "string", Constants: []wire.Constant{
+					{Name: "Free", Value: "free"},
+					{Name: "Paying", Value: "paying"},
+					{Name: "Paid", Value: "paid"},
+				}},
 				{Number: 4, Name: "Closed", Type: "bool"},
 			}},
 			"TeamV1": {Class: "struct", Fields: []wire.FieldSchema{

@@ -147,7 +147,8 @@ func (d describer) iface(section string, i *Interface, s wire.InterfaceSchema) {
 			if p.Name == "" || p.Name == "_" {
 				p.Name = m.JSON[at]
 			}
-			method.Args = append(method.Args, named(wire.FieldSchema{Number: uint32(at + 1), Name: p.Name, Type: d.typ(p.Type)}, m.JSON[at]))
+			arg := wire.FieldSchema{Number: uint32(at + 1), Name: p.Name, Type: d.typ(p.Type), Constants: d.m.constants(p.Type)}
+			method.Args = append(method.Args, named(arg, m.JSON[at]))
 		}
 		s.Methods = append(s.Methods, method)
 	}
@@ -194,6 +195,12 @@ func (d describer) variable(v *Variable) wire.PartSchema {
 		p.Types = append(p.Types, d.lattice(earlier))
 	}
 	p.Types = append(p.Types, d.lattice(v.Value()))
+
+	if args := v.Value().Args; len(args) > 0 {
+		values, _ := args[len(args)-1].(*Type) // It is nil for a lattice.
+		p.Constants = d.m.constants(values)
+	}
+
 	return p
 }
 
@@ -204,6 +211,7 @@ func (d describer) versions(p wire.PartSchema, t *Type, h History) wire.PartSche
 		p.Types = append(p.Types, d.typ(step.From))
 	}
 	p.Types = append(p.Types, d.typ(t))
+	p.Constants = d.m.constants(t)
 	return p
 }
 
@@ -225,7 +233,9 @@ func (d describer) typ(t *Type) string {
 		s = d.table.Types[d.unfolded(t)]
 	}
 	for _, f := range t.Fields {
-		s.Fields = append(s.Fields, named(d.field("struct "+name, f.Name, d.typ(f.Type)), f.JSON))
+		field := d.field("struct "+name, f.Name, d.typ(f.Type))
+		field.Constants = d.m.constants(f.Type)
+		s.Fields = append(s.Fields, named(field, f.JSON))
 	}
 	d.table.Types[name] = s
 	return name

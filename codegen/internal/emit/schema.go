@@ -53,7 +53,10 @@ func (e *emitter) kindSchemas(kinds []wire.KindSchema) string {
 	for _, k := range kinds {
 		var parts []string
 		for _, p := range k.Parts {
-			parts = append(parts, literal(keyed("Is", p.Is), keyed("Number", p.Number), keyed("Name", p.Name), values("Was", p.Was), values("Retired", p.Retired), values("Types", p.Types), keyed("Back", p.Back)))
+			parts = append(parts, literal(
+				keyed("Is", p.Is), keyed("Number", p.Number), keyed("Name", p.Name), values("Was", p.Was), values("Retired", p.Retired),
+				values("Types", p.Types), keyed("Back", p.Back), e.constantSchemas(p.Constants),
+			))
 		}
 		all = append(all, literal(keyed("Name", k.Name), keyed("Is", k.Is), keyed("Paged", k.Paged), keyed("Key", k.Key), values("KeyFields", k.KeyFields), list("Parts", e.wire()+".PartSchema", parts)))
 	}
@@ -75,9 +78,21 @@ func (e *emitter) interfaceSchemas(interfaces []wire.InterfaceSchema) string {
 func (e *emitter) fieldSchemas(name string, fields []wire.FieldSchema) string {
 	var all []string
 	for _, f := range fields {
-		all = append(all, literal(keyed("Number", f.Number), keyed("Name", f.Name), keyed("Type", f.Type), values("Was", f.Was), values("Retired", f.Retired), keyed("JSON", f.JSON)))
+		all = append(all, literal(
+			keyed("Number", f.Number), keyed("Name", f.Name), keyed("Type", f.Type), values("Was", f.Was), values("Retired", f.Retired),
+			keyed("JSON", f.JSON), e.constantSchemas(f.Constants),
+		))
 	}
 	return list(name, e.wire()+".FieldSchema", all)
+}
+
+func (e *emitter) constantSchemas(constants []wire.Constant) string {
+	var all []string
+	for _, c := range constants {
+		all = append(all, literal(keyed("Name", c.Name), keyed("Value", c.Value)))
+	}
+
+	return list("Constants", e.wire()+".Constant", all)
 }
 
 // traits writes the field Traits of a literal; "" for none.

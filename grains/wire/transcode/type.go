@@ -73,6 +73,8 @@ type Field struct {
 	Number uint32
 	Name   string // in JSON, or Hidden
 	Type   *Type
+	// Constants are those of its Go type.
+	Constants []wire.Constant
 
 	aliases []string // its names in Go
 }
@@ -278,7 +280,7 @@ func (r resolver) fields(all []wire.FieldSchema) (fields []Field) {
 		if f.JSON == "" {
 			f.JSON = DefaultName(f.Name, f.Was)
 		}
-		fields = append(fields, Field{f.Number, f.JSON, r.typ(f.Type), append([]string{f.Name}, f.Was...)})
+		fields = append(fields, Field{f.Number, f.JSON, r.typ(f.Type), f.Constants, append([]string{f.Name}, f.Was...)})
 	}
 	return fields
 }

@@ -199,10 +199,18 @@ func GrainSchema() *wire.Schema {
 			{Name: "saga:throttled", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Errand"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
-			{Name: "errands.Flag", Is: "grain", Ref: "Flag", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Raise", Args: []wire.FieldSchema{{Number: 1, Name: "way", Type: "string"}}}}},
+			{Name: "errands.Flag", Is: "grain", Ref: "Flag", Key: "int64", Methods: []wire.MethodSchema{{Number: 1, Name: "Raise", Args: []wire.FieldSchema{{Number: 1, Name: "way", Type: "string", Constants: []wire.Constant{
+				{Name: "ByQuery", Value: "a query"},
+				{Name: "ByCall", Value: "a durable call"},
+				{Name: "ByVariable", Value: "a variable"},
+			}}}}}},
 			{Name: "errands.Lookout", Is: "grain", Ref: "Lookout", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Hear", Traits: wire.Traits{Durable: true}},
-				{Number: 2, Name: "Seen", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "way", Type: "string"}}},
+				{Number: 2, Name: "Seen", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "way", Type: "string", Constants: []wire.Constant{
+					{Name: "ByQuery", Value: "a query"},
+					{Name: "ByCall", Value: "a durable call"},
+					{Name: "ByVariable", Value: "a variable"},
+				}}}},
 			}},
 		},
 		Types: map[string]wire.TypeSchema{

@@ -352,7 +352,11 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "By", Type: "string"},
 				{Number: 2, Name: "From", Type: "time"},
 				{Number: 3, Name: "To", Type: "time"},
-				{Number: 4, Name: "Status", Type: "string"},
+				{Number: 4, Name: "Status", Type: "string", Constants: []wire.Constant{
+					{Name: "Held", Value: "held"},
+					{Name: "Confirmed", Value: "confirmed"},
+					{Name: "Cancelled", Value: "cancelled"},
+				}},
 			}},
 			"Item": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Name", Type: "string"},

@@ -722,7 +722,10 @@ func GrainSchema() *wire.Schema {
 			{Name: "profiles", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[Profile]"}}}},
 			{Name: "memberships", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
 			{Name: "invitations", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Invitation]"}}}},
-			{Name: "members", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}}}},
+			{Name: "members", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,string]"}, Constants: []wire.Constant{
+				{Name: "Admin", Value: "admin"},
+				{Name: "Staff", Value: "staff"},
+			}}}},
 			{Name: "departures", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,time]"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
@@ -750,7 +753,10 @@ func GrainSchema() *wire.Schema {
 				}},
 				{Number: 2, Name: "Invite", Result: "string", Args: []wire.FieldSchema{
 					{Number: 1, Name: "address", Type: "string"},
-					{Number: 2, Name: "role", Type: "string"},
+					{Number: 2, Name: "role", Type: "string", Constants: []wire.Constant{
+						{Name: "Admin", Value: "admin"},
+						{Name: "Staff", Value: "staff"},
+					}},
 				}},
 				{Number: 3, Name: "Withdraw", Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "string"}}},
 				{Number: 4, Name: "Admit", Args: []wire.FieldSchema{
@@ -760,7 +766,10 @@ func GrainSchema() *wire.Schema {
 				}},
 				{Number: 5, Name: "SetRole", Args: []wire.FieldSchema{
 					{Number: 1, Name: "principal", Type: "string"},
-					{Number: 2, Name: "role", Type: "string"},
+					{Number: 2, Name: "role", Type: "string", Constants: []wire.Constant{
+						{Name: "Admin", Value: "admin"},
+						{Name: "Staff", Value: "staff"},
+					}},
 				}},
 				{Number: 6, Name: "Remove", Args: []wire.FieldSchema{{Number: 1, Name: "principal", Type: "string"}}},
 				{Number: 7, Name: "EndSessions", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "principal", Type: "string"}}},
@@ -778,7 +787,10 @@ func GrainSchema() *wire.Schema {
 			"()":       {Class: "arguments"},
 			"(string)": {Class: "arguments", Of: []string{"string"}},
 			"Invitation": {Class: "struct", Fields: []wire.FieldSchema{
-				{Number: 1, Name: "Role", Type: "string"},
+				{Number: 1, Name: "Role", Type: "string", Constants: []wire.Constant{
+					{Name: "Admin", Value: "admin"},
+					{Name: "Staff", Value: "staff"},
+				}},
 				{Number: 2, Name: "By", Type: "string"},
 				{Number: 3, Name: "Sent", Type: "time"},
 				{Number: 4, Name: "Expires", Type: "time"},

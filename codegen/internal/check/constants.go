@@ -1,0 +1,54 @@
+package check
+
+import (
+	"cmp"
+	"go/constant"
+	"go/types"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// constants returns the exported constants of a string or integer type, or of one that t points to, in the order of their
+// declarations. It looks only into the application's own packages, because those of other modules may be loaded in part.
+// t may be nil.
+func (m *Model) constants(t *Type) (all []wire.Constant) {
+	if t != nil && t.Class == Pointer {
+		t = t.Elem
+	}
+	if t == nil || t.Class != String && t.Class != Int && t.Class != Uint {
+		return nil
+	}
+
+	named, isNamed := types.Unalias(t.Go).(*types.Named)
+	if !isNamed || !m.InModule(named.Obj().Pkg()) {
+		return nil
+	}
+
+	var declared []*types.Const
+	scope := named.Obj().Pkg().Scope()
+	for _, name := range scope.Names() {
+		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() && types.Identical(c.Type(), named) {
+			declared = append(declared, c)
+		}
+	}
+
+	slices.SortFunc(declared, func(a, b *types.Const) int {
+		first, second := m.Fset.Position(a.Pos()), m.Fset.Position(b.Pos())
+		return cmp.Or(cmp.Compare(first.Filename, second.Filename), cmp.Compare(first.Offset, second.Offset))
+	})
+
+	for _, c := range declared {
+		value := c.Val().ExactString()
+		if c.Val().Kind() == constant.String {
+			value = constant.StringVal(c.Val())
+		}
+
+		// Of several names for one value, the first counts.
+		if !slices.ContainsFunc(all, func(other wire.Constant) bool { return other.Value == value }) {
+			all = append(all, wire.Constant{Name: c.Name(), Value: value})
+		}
+	}
+
+	return all
+}
