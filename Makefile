@@ -627,7 +627,7 @@ bench-dev-cpu: ## measure the CPU time of a new method under martinelli dev, and
 	$(GO) run ./integration/bench dev-cpu $(ARGS)
 
 .PHONY: bench-dashboard
-bench-dashboard: ## measure the dashboard's first page of 10⁵ states, and HTTP calls with the request log, against their bars (one minute)
+bench-dashboard: ## measure the dashboard's first page of 10⁵ states, HTTP calls with the request log, and a search, against their bars (three minutes)
 	$(GO) run ./integration/bench dashboard $(ARGS)
 
 .PHONY: bench-files

@@ -30,6 +30,9 @@ type Problem struct {
 	Text     string   `json:"text"`
 	Advice   string   `json:"advice"`
 	Silos    []string `json:"silos,omitempty"` // addresses
+	// Area and Name are those of a health warning, as in wire.Trouble. The page links to the work that they name.
+	Area string `json:"area,omitempty"`
+	Name string `json:"name,omitempty"`
 }
 
 const (
@@ -50,7 +53,7 @@ func snapshotWithoutCluster(at time.Time, why error) *Snapshot {
 }
 
 func (s *Snapshot) addProblem(severity Severity, silos []string, advice, format string, args ...any) {
-	s.Problems = append(s.Problems, Problem{severity, fmt.Sprintf(format, args...), advice, silos})
+	s.Problems = append(s.Problems, Problem{Severity: severity, Text: fmt.Sprintf(format, args...), Advice: advice, Silos: silos})
 }
 
 // findProblems sets s.Problems, the most severe first. Within one severity, causes come before their effects.
@@ -218,7 +221,8 @@ func (s *Snapshot) checkTroubles() (ofFlows map[string]trouble.Trouble) {
 			s.addProblem(Critical, t.Silos, t.Advice(), "Health warning for %s.", t.Headline())
 		default:
 			if said++; said <= troublesNamed {
-				s.addProblem(Warning, t.Silos, t.Advice(), "Health warning for %s.", t.Headline())
+				text := fmt.Sprintf("Health warning for %s.", t.Headline())
+				s.Problems = append(s.Problems, Problem{Severity: Warning, Text: text, Advice: t.Advice(), Silos: t.Silos, Area: t.Area, Name: t.Name})
 			}
 		}
 	}

@@ -92,3 +92,34 @@ func (q *queue) examine(f *wire.Findings, area, name string) {
 		f.Trouble(t)
 	}
 }
+
+// Failure is how a tick or a durable call has failed since this silo took it over.
+type Failure struct {
+	ID uint64 // as in wire.Reminder
+	// Attempts counts those that have reached the method. What is as in wire.Trouble.
+	Attempts int64
+	What     string
+	Err      error     // it may be nil
+	Next     time.Time // zero while an attempt is running
+}
+
+// Failures returns the work that a grain stores and that fails on this silo.
+func (s *Service) Failures(grain wire.ID) (all []Failure) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, e := range s.held[grain] {
+		failed, isFailing := e.queue.failing[e]
+		if !isFailing {
+			continue
+		}
+
+		f := Failure{ID: e.ID, Attempts: e.try, What: failed.what, Err: failed.err}
+		if !e.busy {
+			f.Next = e.next
+		}
+		all = append(all, f)
+	}
+
+	return all
+}

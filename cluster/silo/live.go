@@ -68,6 +68,12 @@ import (
 //   - Opening a view loads all its rows, and ignores their declared order. That includes a flow.StoreBy, whose rows
 //     otherwise stay on disk.
 //
+// A search reads a kind in pages of 256 kB, from the replicas. It activates no grain, and leaves no variable in memory. A
+// silo runs two searches at a time, and each pauses for twice as long as it has worked. It is not a snapshot. A map or a set
+// is read whole. States at a provider are loaded one by one, each in a turn of its grain, and their keys are listed once per
+// 10,000. Values over 8 MB are also loaded one by one, and so may all values while a silo has an earlier release. Such
+// variables then stay in memory until they are idle.
+//
 // /live/state.json has the figures. Ask it once a second, because the first answer has no rates. Its member "settled" is
 // false while a problem may not have shown yet. With Values, /live/values.json answers as siloctl list and get do, with
 // the same cost and limits:
@@ -83,7 +89,8 @@ type Live struct {
 	// Operators opens the page to the owners of the certificates that Config.Operators names. Your HTTPS server must
 	// ask for certificates (tls.RequestClientCert suffices). The silo verifies them against Config.TLS.CA.
 	Operators bool
-	// Keys shows the keys of hot grains, and the causes of troubles. Both may be personal data.
+	// Keys shows the keys of hot grains, and the causes of troubles. Both may be personal data. With Values, it also shows the
+	// errors of reminders and durable calls that are being retried, as Changes does.
 	Keys bool
 	// Values shows all stored keys and values to whoever can open the page. No rule applies, and nothing is logged.
 	Values bool
@@ -133,9 +140,10 @@ func (c Config) checkLive() error {
 
 // liveState is what a silo keeps for live pages: its own, and those of other silos.
 type liveState struct {
-	making  sync.Once
-	page    http.Handler
-	figures reports.LiveState
+	making   sync.Once
+	page     http.Handler
+	figures  reports.LiveState
+	searches dashboard.Searches
 }
 
 // serveLive is the handler of /live/.
@@ -187,7 +195,8 @@ func (w liveCluster) page(guard live.Guard, watcher *live.Watcher, shown Live, u
 
 	s := w.silo
 	return live.Dashboard(guard, watcher.Look, values, dashboard.New(dashboard.Config{
-		Values: shown.Values, Requests: shown.Requests, Changes: shown.Changes, Life: s.life, Log: s.log, Admin: w.admin,
+		Keys: shown.Keys, Values: shown.Values, Requests: shown.Requests, Changes: shown.Changes,
+		Life: s.life, Log: s.log, Admin: w.admin, Searches: &s.lifeStatus.liveState.searches,
 		Kinds: s.kinds, Engine: &s.door, Calls: api.NewAdministrator(s.config.Grains, &s.door, s.config.MaxMessage), Users: users,
 	}))
 }

@@ -33,6 +33,13 @@
 //
 // A check is a put that writes nothing. It takes the same path on the silo, so it finds what the put would refuse.
 //
+// # Scanning
+//
+// [Reader.Scan] reads all of a kind for a search. Its requests are lists that also ask for values, so silos keep nothing
+// between the pages. A replica of each ledger returns its records. For variables, one silo asks all silos for their own states.
+// A silo that cannot return values, because a provider has them or because it has an earlier release, returns keys as for any
+// list. Those are then loaded one by one.
+//
 // # Erasing
 //
 // The administrator's process drives the steps (cluster/data_erase.go), and silos make them

@@ -22,7 +22,23 @@ type FormColumn struct {
 	HasWords bool `json:"hasWords,omitempty"`
 	// Example is a value with one element, if the column is a slice or a pointer to a struct.
 	Example json.RawMessage `json:"example,omitempty"`
+	// Constants are the choices of a picker. Only a schema from generated code has them.
+	Constants []wire.Constant `json:"constants,omitempty"`
 }
+
+// WithConstants gives constants to the column at a path, if that is a text or an integer. It changes the columns in place.
+func (f Form) WithConstants(constants []wire.Constant, path ...string) Form {
+	for i, c := range f.Columns {
+		if slices.Equal(c.Path, path) && (c.Type == Text || c.Type == Integer) {
+			f.Columns[i].Constants = constants
+		}
+	}
+
+	return f
+}
+
+// Form describes the present type of a state, of a saga's data or of a signal.
+func (p *Part) Form() Form { return FormOf(p.Type()).WithConstants(p.Constants) }
 
 // FormOf describes a value, or the arguments of a method.
 func FormOf(t *transcode.Type) Form { return Form{Columns: formColumns(nil, t), Zero: zeroOf(t)} }
@@ -55,7 +71,9 @@ func formColumns(path []string, t *transcode.Type) []FormColumn {
 	if t.Class == transcode.Struct || t.Class == transcode.Entry || t.Class == transcode.Arguments {
 		for _, f := range t.Fields {
 			if f.Name != transcode.Hidden {
-				all = append(all, formColumns(append(slices.Clip(path), f.Name), f.Type)...)
+				at := append(slices.Clip(path), f.Name)
+				field := Form{Columns: formColumns(at, f.Type)}.WithConstants(f.Constants, at...)
+				all = append(all, field.Columns...)
 			}
 		}
 		if len(all) > 0 || t.Class == transcode.Arguments {

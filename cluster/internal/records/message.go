@@ -2,6 +2,7 @@ package records
 
 import (
 	"encoding/json"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/activity"
 	"github.com/martinelli-go/martinelli/cluster/link"
@@ -34,6 +35,8 @@ type Request struct {
 	// Requests asks for a silo's request log, and History for its recent rates.
 	Requests *activity.Query `json:"requests,omitempty"`
 	History  bool            `json:"history,omitempty"`
+	// Failing asks for the reminders and durable calls of some grains that fail on this silo.
+	Failing *Grains `json:"failing,omitempty"`
 }
 
 // RegionOrder changes what a region is linked with, or shares.
@@ -68,6 +71,50 @@ type List struct {
 	Prefix        []byte   `json:"prefix,omitempty"`
 	From          []byte   `json:"from,omitempty"` // the least key
 	Limit         int      `json:"limit"`
+	// Scan asks for a Scanned in place of the keys. A silo that cannot make one, or has an earlier release, returns the keys.
+	Scan *ScanOptions `json:"scan,omitempty"`
+}
+
+// ScanOptions are those of a List that also asks for values.
+type ScanOptions struct {
+	// Durable says that the kind has or had states that a provider may keep.
+	Durable bool `json:"durable,omitempty"`
+	// Resumed says that this is not the first page. It may then lack variables that were created since the first.
+	Resumed bool `json:"resumed,omitempty"`
+	// Local asks only for the variables that this silo keeps.
+	Local bool `json:"local,omitempty"`
+}
+
+// Scanned is a page of keys with their values, sorted by key.
+type Scanned struct {
+	Keys []ScannedKey `json:"keys,omitempty"`
+	More bool         `json:"more,omitempty"`
+}
+
+// ScannedKey is what one ledger has of a grain, or the states that replicas have of a variable.
+type ScannedKey struct {
+	Key     []byte   `json:"key"`
+	Numbers []uint32 `json:"numbers,omitempty"` // of a grain's Values
+	Values  [][]byte `json:"values,omitempty"`
+	// Omitted says that the values are left out, and must be loaded.
+	Omitted bool `json:"omitted,omitempty"`
+}
+
+// Grains names some grains of one kind.
+type Grains struct {
+	Kind string   `json:"kind"`
+	Keys [][]byte `json:"keys"`
+}
+
+// Failure is how a reminder or a durable call has failed so far.
+type Failure struct {
+	Key []byte `json:"key"` // of the grain that stores it
+	ID  uint64 `json:"id"`  // as in wire.Reminder
+	// Attempts counts those in which the method has failed. What is as in wire.Trouble.
+	Attempts int64     `json:"attempts"`
+	What     string    `json:"what"`
+	Error    string    `json:"error,omitempty"`
+	Next     time.Time `json:"next,omitzero"`
 }
 
 // Load asks for the state of a variable, or for records of a grain.
@@ -132,6 +179,9 @@ type Reply struct {
 	LedgerOnly bool `json:"ledgerOnly,omitempty"`
 	// Outside comes with Known. It has the kinds whose durable states, if they have any, are not all in the ledger.
 	Outside []string `json:"outside,omitempty"`
+
+	Scanned  *Scanned  `json:"scanned,omitempty"`
+	Failures []Failure `json:"failures,omitempty"`
 
 	Feed *FeedReply `json:"feed,omitempty"`
 	// Activity answers Requests and History. It is nil if the silo has no live page.

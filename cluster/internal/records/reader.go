@@ -104,6 +104,37 @@ func (d Reader) State(ctx context.Context, k *Kind, key string, number uint32) (
 	return all, err
 }
 
+// Pending is a reminder or a durable call, with what its Record leaves out.
+type Pending struct {
+	Record
+	ID uint64 // as in wire.Reminder
+	// Failed is how many attempts had failed when the call was postponed. It is zero for other work.
+	Failed int64
+}
+
+// Pending returns the reminders and durable calls of a grain.
+func (d Reader) Pending(ctx context.Context, k *Kind, key string) (all []Pending, _ error) {
+	id := wire.NewID(k.Schema.Name, key)
+	load := Load{Kind: id.Kind(), Key: []byte(key), Group: k.Schema.Group, Numbers: []uint32{wire.ReminderState}}
+	reply, err := d.Ask(ctx, "get", id.String(), "", Request{Load: &load})
+	if err != nil || len(reply.Values) == 0 || reply.Values[0] == nil {
+		return nil, err
+	}
+
+	stored := reply.Values[0]
+	reminders, _ := wire.ReminderCodec.Decode(stored) // Show reports the error.
+	for i, r := range d.Catalog.Show(commit.StateKey{Grain: id, State: wire.ReminderState}, stored) {
+		p := Pending{Record: r}
+		if i < len(reminders) {
+			p.ID = reminders[i].ID
+			p.Failed = int64(max(-reminders[i].Schedule.Tries, 0))
+		}
+		all = append(all, p)
+	}
+
+	return all, nil
+}
+
 // Query returns the page of a query of a set, a map or a view.
 func (d Reader) Query(ctx context.Context, kind, key, query string) ([]byte, error) {
 	view, isView := d.Catalog.View(kind)

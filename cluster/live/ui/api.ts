@@ -17,6 +17,7 @@ export interface Column {
   optional?: boolean;
   hasWords?: boolean;
   example?: Json;
+  constants?: { name: string; value: string }[];
 }
 
 export interface Form {

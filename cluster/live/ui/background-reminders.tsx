@@ -5,7 +5,8 @@ import { type Json, post, type Row, useConfig, usePoll } from "./api";
 import { Dialog, KeyText, Loaded, Table } from "./parts";
 import { href, url, useRoute } from "./router";
 import { moment } from "./units";
-import { every, Pages } from "./background-status";
+import { InlineValue } from "./values";
+import { count, every, Pages } from "./background-status";
 
 /** A reminder.Group. */
 export interface Group {
@@ -14,6 +15,18 @@ export interface Group {
   is: "once" | "recurring" | "durable call";
   method: string;
   count: number;
+}
+
+/** Returns the kind whose method a group calls. The name of a list of durable calls ends with it, unless it is the group's own. */
+export const receiverOf = (group: Group) => group.list.split(" ")[1] || group.kind;
+
+/** How a reminder or a durable call has failed so far. */
+interface Attempts {
+  failed: number;
+  what?: string;
+  error?: string;
+  next?: string;
+  note?: string;
 }
 
 type Reminder = Omit<Row, "value"> & {
@@ -34,7 +47,10 @@ function scheduleOf({ value: v = {} }: Reminder) {
 
 export function Reminders({ kind, list, group }: { kind: string; list: string; group: Group | undefined }) {
   const { changes } = useConfig();
-  const page = usePoll<{ rows: Reminder[]; next?: string }>(url("api/reminders", { kind, list, after: useRoute().query.after }), every);
+  const page = usePoll<{ rows: Reminder[]; attempts?: (Attempts | null)[]; next?: string }>(
+    url("api/reminders", { kind, list, after: useRoute().query.after }),
+    every,
+  );
   const [doomed, setDoomed] = useState<Reminder>();
   const areCalls = page.data?.rows[0]?.is === "durable call";
   return (
@@ -44,9 +60,9 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
         {group && <span class="badge">{titles[group.is]}</span>}
       </div>
       <Loaded from={page}>
-        {({ rows, next }) => (
+        {({ rows, attempts, next }) => (
           <>
-            <Table head={["Grain", "Due", "Set", ...(areCalls ? ["Receiver", "Arguments"] : []), ""]} empty="None are pending.">
+            <Table head={["Grain", "Due", "Set", ...(areCalls ? ["Receiver", "Arguments"] : []), "Attempts", ""]} empty="None are pending.">
               {rows.map((r, i) => (
                 <tr key={areCalls ? i : r.key}>
                   <td class="cut" title={r.key}>
@@ -59,9 +75,14 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
                   {areCalls && <td class="prose">{r.value?.to_kind ? `${r.value.to_kind}/${r.value.to_key ?? ""}` : "the same grain"}</td>}
                   {areCalls && (
                     <td class="prose">
-                      <code>{JSON.stringify(r.value?.arguments)}</code>
+                      <code>
+                        <InlineValue value={r.value?.arguments ?? null} />
+                      </code>
                     </td>
                   )}
+                  <td class="prose">
+                    <Failure of={attempts?.[i]} />
+                  </td>
                   <td class="actions">
                     {changes && r.is === "reminder" && (
                       <button class="link danger" onClick={() => setDoomed(r)}>
@@ -88,6 +109,21 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
           reminder again.
         </Dialog>
       )}
+    </>
+  );
+}
+
+function Failure({ of }: { of: Attempts | null | undefined }) {
+  if (!of) return <span class="dim">None has failed.</span>;
+  return (
+    <>
+      {of.failed > 0 ? (
+        <span class="badge warning">{count(of.failed, "attempt")} failed</span>
+      ) : (
+        of.what && <span class="badge warning">{of.what}</span>
+      )}{" "}
+      {of.next && <small>next at {moment(of.next)}</small>}
+      <div>{of.error ?? <small>{of.note}</small>}</div>
     </>
   );
 }

@@ -2,9 +2,10 @@
 
 import { useState } from "preact/hooks";
 import { type Json, type Kind, post, useConfig, usePoll } from "./api";
-import { Code, Dialog, KeyText, Loaded } from "./parts";
+import { Dialog, KeyText, Loaded } from "./parts";
 import { url } from "./router";
 import { moment } from "./units";
+import { Value } from "./values";
 import { Repair, type Send, Signal } from "./background-repair";
 import { count, every, here, Phase, sagaName, type Status, waitOf } from "./background-status";
 
@@ -171,9 +172,9 @@ function Contents({ stored: { data, signals, parent }, hasEnded }: { stored: Sto
   return (
     <section class="card contents">
       <h2>Data</h2>
-      <Code value={data} />
+      <Value value={data} />
       <h2>Signals</h2>
-      {!signals ? <p class="none">None has arrived.</p> : hasEnded ? Object.keys(signals).join(", ") : <Code value={signals} />}
+      {!signals ? <p class="none">None has arrived.</p> : hasEnded ? Object.keys(signals).join(", ") : <Value value={signals} />}
       {parent && (
         <>
           <h2>Parent</h2>

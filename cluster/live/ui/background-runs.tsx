@@ -2,7 +2,7 @@
 
 import { type Kind, usePoll } from "./api";
 import { KeyText, Loaded, Table, Tabs } from "./parts";
-import { go, url, useRoute } from "./router";
+import { go, href, url, useRoute } from "./router";
 import { moment } from "./units";
 import { count, every, here, Pages, Phase, sagaName, type Status, waitOf } from "./background-status";
 
@@ -16,6 +16,9 @@ export function Runs({ saga: { name: kind } }: { saga: Kind }) {
     <>
       <div class="bar">
         <h1 class="grow">{sagaName(kind)}</h1>
+        <a class="button" href={href(["data", kind])}>
+          Search their data
+        </a>
         <form
           onSubmit={(e) => {
             e.preventDefault();

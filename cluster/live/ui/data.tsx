@@ -1,13 +1,17 @@
-// The view Data: the kinds, the tables that are paged by key, and the records of one key.
+// The view Data: the kinds, and the tables that are paged by key.
 
 import { useState } from "preact/hooks";
 import { absent, get, type Kind, type Row, type State, useConfig, usePoll } from "./api";
 import { Cells, Csv, Editor, Removal } from "./editor";
 import { Entries } from "./entries";
 import { nameOf } from "./form";
-import { Code, Empty, KeyText, Loaded, Off, Pager, Search, Table, Tabs } from "./parts";
+import { Empty, KeyText, Loaded, Off, Pager, Search, Table, Tabs } from "./parts";
+import { Preview } from "./preview";
+import { AllRecords, isSearchable, KeyForm, Records, RecordValue } from "./records";
 import { decode, go, href, type Query, url, useRoute } from "./router";
+import { ValueSearch } from "./search";
 import { WithSidebar } from "./side";
+import { keyAddress } from "./values";
 
 const sorts = { grain: "Grains", variable: "Variables", view: "Views", files: "Files", saga: "Sagas" };
 
@@ -31,7 +35,14 @@ export function Data() {
         const hint = all.length > 0 ? "Choose a kind to see its data." : "The application has no grains, variables or views.";
         return (
           <WithSidebar label="Find a kind" groups={groups}>
-            {kind ? <OfKind key={kind.name} kind={kind} query={query} /> : <Empty>{path[1] ? `There is no kind ${path[1]}.` : hint}</Empty>}
+            {values && !path[1] && <KeyForm />}
+            {kind ? (
+              <OfKind key={kind.name} kind={kind} query={query} />
+            ) : values && !path[1] && query.key ? (
+              <AllRecords key={query.key} id={query.key} kinds={all} />
+            ) : (
+              <Empty>{path[1] ? `There is no kind ${path[1]}.` : hint}</Empty>
+            )}
           </WithSidebar>
         );
       }}
@@ -40,7 +51,9 @@ export function Data() {
 }
 
 function OfKind({ kind, query }: { kind: Kind; query: Query }) {
+  const { values } = useConfig();
   const { key } = query;
+  const canSearch = values && key === undefined && isSearchable(kind);
   const state = kind.states?.find((s) => s.name === query.state) ?? kind.states?.[0];
   return (
     <>
@@ -55,11 +68,13 @@ function OfKind({ kind, query }: { kind: Kind; query: Query }) {
           )}
         </h1>
         <span class="badge">{kind.lattice ?? kind.is}</span>
+        {values && key && <a href={keyAddress(key)}>This key in all kinds</a>}
       </div>
-      {kind.hasEntries && (key !== undefined || !kind.key || kind.is === "view") ? (
+      {canSearch && <ValueSearch kind={kind} text={query.find} />}
+      {canSearch && query.find !== undefined ? null : kind.hasEntries && (key !== undefined || !kind.key || kind.is === "view") ? (
         <Entries key={key} kind={kind} query={query} />
       ) : key !== undefined ? (
-        <Records kind={kind.name} of={key} query={query} />
+        <Records kind={kind} of={key} query={query} />
       ) : (
         <>
           {kind.is === "grain" && kind.states && (
@@ -117,7 +132,7 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
   const cells = (row: Row) =>
     row.problem || isOld(row) ? (
       <td colSpan={columns.length}>
-        <Flawed row={row} isOld={isOld(row)} />
+        <RecordValue row={row} isOld={isOld(row)} />
       </td>
     ) : row.value === undefined ? (
       <td colSpan={columns.length} class="dim">
@@ -145,6 +160,7 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
       )}
     </td>
   );
+  const hasPreviews = changes && kind.is === "files";
   const head = columns.map((column) => (
     <th key={nameOf(column)} scope="col" class={column.type}>
       {nameOf(column)}
@@ -173,7 +189,7 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
         {({ rows, next }) => (
           <>
             <Table
-              head={[...(hasKeys ? ["key"] : []), ...head, <td key="" />]}
+              head={[...(hasKeys ? ["key"] : []), ...(hasPreviews ? ["preview"] : []), ...head, <td key="" />]}
               empty={
                 (prefix ? "No key begins with that." : "Nothing is stored yet.") +
                 (kind.hasEntries ? " To add entries, type a new key above, and open it." : "")
@@ -186,6 +202,11 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
                       <a href={at({ key: row.key })}>
                         <KeyText text={row.key} />
                       </a>
+                    </td>
+                  )}
+                  {hasPreviews && (
+                    <td>
+                      <Preview row={row} />
                     </td>
                   )}
                   {state && cells(row)}
@@ -209,42 +230,5 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
         />
       )}
     </>
-  );
-}
-
-/** A record that does not fit the columns. */
-function Flawed({ row, isOld = false }: { row: Row; isOld?: boolean }) {
-  return (
-    <>
-      {isOld && <p class="notice note">This value has version {row.version}, which is not that of the columns.</p>}
-      {row.problem && <p class="notice warning">{row.problem}</p>}
-      {row.value !== undefined && <Code value={row.value} />}
-      {row.encoded && <Code value={{ encoded: row.encoded }} />}
-    </>
-  );
-}
-
-/** Everything that is stored under one key. */
-function Records({ kind, of, query }: { kind: string; of: string; query: Query }) {
-  const page = usePoll<{ records: Row[]; more?: boolean }>(url("values.json", { kind, key: of, skip: query.skip }));
-  const at = (skip?: string) => href(["data", kind], { ...query, skip });
-  return (
-    <Loaded from={page}>
-      {({ records, more }) => (
-        <>
-          {records.map((record, i) => (
-            <article key={i} class="card record">
-              <h2>
-                {record.state} <span class="badge">{record.is}</span> {record.event && <small>event {record.event}</small>}{" "}
-                {record.version && <small>version {record.version}</small>}
-              </h2>
-              <Flawed row={record} />
-            </article>
-          ))}
-          {records.length === 0 && <Empty>Nothing is stored under this key.</Empty>}
-          <Pager first={query.skip && at()} next={more ? at(String(Number(query.skip ?? 0) + records.length)) : undefined} />
-        </>
-      )}
-    </Loaded>
   );
 }

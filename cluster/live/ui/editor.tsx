@@ -5,6 +5,7 @@ import { absent, type Column, failureOf, type Form, type Json, post, type Row } 
 import { type FieldOptions, KeyField, useFields, valueAt } from "./form";
 import { Code, Dialog, KeyText } from "./parts";
 import { type Query, url } from "./router";
+import { InlineValue, Linked } from "./values";
 
 const longestCell = 1000;
 
@@ -15,9 +16,19 @@ export function Cells({ columns, value }: { columns: Column[]; value: Json | und
         const part = valueAt(value, column.path) ?? null;
         const whole = typeof part === "string" ? part : JSON.stringify(part);
         const text = whole.length > longestCell ? `${whole.slice(0, longestCell)}…` : whole;
+        const field = column.path?.at(-1) ?? "";
+        const constant = column.type === "integer" && column.constants?.find((c) => c.value === text);
+        const isNested = typeof part === "object" && text === whole;
         return (
           <td key={i} class={`cell ${column.type} ${part === null ? "dim" : ""}`} title={text}>
-            {text}
+            {constant && <small>{constant.name} </small>}
+            {isNested ? (
+              <InlineValue value={part} field={field} />
+            ) : (
+              <Linked value={part} field={field}>
+                {text}
+              </Linked>
+            )}
           </td>
         );
       })}

@@ -29,7 +29,7 @@ const addressOf = (kind: Kind, key: string | undefined, q: object) => url("api/e
 const fieldOf = (kind: Kind, column: Column) => (column.path ?? []).slice(kind.lattice === "Map" ? 0 : 1).join(".");
 
 /** Returns the title of a column. A field of the value keeps its prefix only if it could be taken for the key. */
-const titleOf = (kind: Kind, column: Column) => fieldOf(kind, column).replace(/^value\.(?!key\b)/, "") || "value";
+export const titleOf = (kind: Kind, column: Column) => fieldOf(kind, column).replace(/^value\.(?!key\b)/, "") || "value";
 
 /** Bytes are shown as text too, but have no words. */
 const isString = (column: Column) => column.type === "text" && column.hasWords === true;

@@ -91,8 +91,23 @@ const mostLines = 10;
 function Field({ column, label, input, isLocked, onChange }: FieldProps) {
   const { type, example } = column;
   const text = input ?? "";
-  const common = { name: label, disabled: isLocked || (input === null && column.optional === true) };
-  const onInput = (e: { currentTarget: { value: string } }) => onChange(e.currentTarget.value);
+  const common = {
+    name: label,
+    "aria-label": column.constants && label,
+    disabled: isLocked || (input === null && column.optional === true),
+  };
+  const [isTyping, setTyping] = useState(false);
+  const onInput = (e: { currentTarget: { value: string } }) => {
+    setTyping(true); // The input stays, also if the text passes through the value of a constant.
+    onChange(e.currentTarget.value);
+  };
+  const constants = input === null ? undefined : column.constants;
+  const chosen = isTyping ? -1 : (constants?.findIndex((c) => c.value === text) ?? -1);
+  const choose = (at: number) => {
+    const constant = constants?.[at];
+    setTyping(!constant);
+    if (constant) onChange(constant.value);
+  };
   const initial = { text: "", json: "null", integer: "0", number: "0", boolean: "false", time: new Date().toISOString() }[type];
   return (
     <div class="field">
@@ -100,7 +115,15 @@ function Field({ column, label, input, isLocked, onChange }: FieldProps) {
         <span>
           {label} <small>{type === "json" ? "JSON" : type}</small>
         </span>
-        {type === "boolean" ? (
+        {constants && (
+          <select disabled={common.disabled} value={String(chosen)} onChange={(e) => choose(Number(e.currentTarget.value))}>
+            {constants.map((c, at) => (
+              <option key={at} value={String(at)}>{`${c.name} (${c.value})`}</option>
+            ))}
+            <option value="-1">Another value…</option>
+          </select>
+        )}
+        {chosen >= 0 ? null : type === "boolean" ? (
           <input {...common} type="checkbox" checked={input === "true"} onChange={(e) => onChange(String(e.currentTarget.checked))} />
         ) : type === "json" || type === "text" ? (
           <textarea {...common} class={type} rows={Math.min(text.split("\n").length, mostLines)} value={text} onInput={onInput} />

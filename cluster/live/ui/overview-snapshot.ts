@@ -22,6 +22,8 @@ export interface Problem {
   text: string;
   advice: string;
   silos?: string[];
+  area?: string;
+  name?: string;
 }
 
 export type Load = Record<"grains" | "waiting" | "calls_per_s" | "committed_per_s" | "aborted_per_s" | "retries_per_s", number>;

@@ -3,6 +3,7 @@
 import "./work.css";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { failureOf, get, type Polled, usePoll } from "./api";
+import { WorkLinks } from "./overview-links";
 import { Picture } from "./overview-picture";
 import { Plots, type Point } from "./overview-plot";
 import { type Problem, type Snapshot, toneOf } from "./overview-snapshot";
@@ -68,6 +69,9 @@ export function Overview() {
         {problems.map((p) => (
           <li class={`notice ${p.severity}`}>
             <strong>{p.text}</strong> <span class="dim">{p.advice}</span>
+            <div class="links">
+              <WorkLinks problem={p} />
+            </div>
           </li>
         ))}
       </ul>

@@ -18,9 +18,120 @@ import (
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
-	_ Customer = customerRef{}
-	_ Customer = (*customer)(nil)
+	_ Subscription = subscriptionRef{}
+	_ Customer     = customerRef{}
+	_ Subscription = (*subscription)(nil)
+	_ Customer     = (*customer)(nil)
 )
+
+// GetSubscription returns the Subscription of that key; it makes no call.
+func GetSubscription(c grains.Caller, key string) Subscription {
+	return subscriptionRef{wire.NewRef(c, "helpdesk.Subscription", key)}
+}
+
+type subscriptionRef struct{ wire.Ref }
+
+var interfaceSubscription = wire.Interface{Kind: "helpdesk.Subscription", Fingerprint: 0xe5882fe41e9d9b6a, Lineage: 0xe5882fe41e9d9b6a}
+
+var refSubscription = wire.RefType[Subscription]{
+	Kind: "helpdesk.Subscription",
+	Make: func(r wire.Ref) Subscription { return subscriptionRef{r} },
+}
+
+// ParseSubscription is the opposite of what a reference prints as: "helpdesk.Subscription/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseSubscription(c grains.Caller, text string) (Subscription, error) {
+	return refSubscription.Parse(c, text)
+}
+
+// SubscriptionRefType is for the generated code of packages that pass references to Subscription on.
+func SubscriptionRefType() *wire.RefType[Subscription] { return &refSubscription }
+
+func (r subscriptionRef) Open(ctx context.Context, a1 Contact, a2 Priority) error {
+	_, err := wire.Call(ctx, r.Ref, &methodSubscriptionOpen, argsSubscriptionOpen{a1, a2})
+	return err
+}
+
+func (r subscriptionRef) Charge(ctx context.Context, a1 string) error {
+	return wire.Post(ctx, r.Ref, &methodSubscriptionCharge, a1)
+}
+
+type argsSubscriptionOpen struct {
+	A1 Contact
+	A2 Priority
+}
+
+func appendArgsSubscriptionOpen(b []byte, v *argsSubscriptionOpen) []byte {
+	b = wire.SealedUnlessEmpty(appendContact(append(b, 0x0a, 0), &v.A1), len(b), 2)
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	return b
+}
+
+var fieldsOfArgsSubscriptionOpen = wire.Fields{
+	{0x0a, "contact"},
+	{0x10, "priority"},
+}
+
+func readArgsSubscriptionOpen(b []byte, v *argsSubscriptionOpen) error {
+	r := wire.NewReader(b, fieldsOfArgsSubscriptionOpen)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // contact
+			r.Fail(readContact(r.Message(), &v.A1))
+		case 0x10: // priority
+			v.A2 = wire.ReadInt[Priority](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneArgsSubscriptionOpen(v argsSubscriptionOpen) argsSubscriptionOpen {
+	v.A1 = cloneContact(v.A1)
+	return v
+}
+
+func encodeArgsSubscriptionOpen(b []byte, v argsSubscriptionOpen) []byte {
+	if b != nil {
+		return appendArgsSubscriptionOpen(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsSubscriptionOpen(s.Bytes(), &v))
+}
+
+func decodeArgsSubscriptionOpen(b []byte) (v argsSubscriptionOpen, err error) {
+	if err := readArgsSubscriptionOpen(b, &v); err != nil {
+		var none argsSubscriptionOpen // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodSubscriptionOpen = wire.Method[argsSubscriptionOpen, struct{}]{
+	Number: 1, Name: "Open", Of: &interfaceSubscription,
+	Args: wire.Codec[argsSubscriptionOpen]{Append: encodeArgsSubscriptionOpen, Decode: decodeArgsSubscriptionOpen, Clone: cloneArgsSubscriptionOpen}, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args argsSubscriptionOpen) (struct{}, error) {
+		return struct{}{}, impl.(Subscription).Open(ctx, args.A1, args.A2)
+	},
+}
+
+var methodSubscriptionCharge = wire.Method[string, struct{}]{
+	Number: 2, Name: "Charge", Of: &interfaceSubscription,
+	Traits: wire.Traits{Durable: true},
+	Args:   codecString, Result: wire.EmptyCodec,
+	Do: func(ctx context.Context, impl any, args string) (struct{}, error) {
+		return struct{}{}, impl.(Subscription).Charge(ctx, args)
+	},
+}
+
+// SubscriptionMethods is for the generated code of packages that implement Subscription.
+func SubscriptionMethods() []wire.Handler {
+	return []wire.Handler{&methodSubscriptionOpen, &methodSubscriptionCharge}
+}
 
 // GetCustomer returns the Customer of that key; it makes no call.
 func GetCustomer(c grains.Caller, key string) Customer {
@@ -177,6 +288,11 @@ func CustomerMethods() []wire.Handler {
 }
 
 // Key is the key of the grain.
+func (g *subscription) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *customer) Key() string {
 	return g.GrainID().Key()
 }
@@ -184,6 +300,11 @@ func (g *customer) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
+		wire.NewKind("helpdesk.Subscription", wire.KindOptions{}, func(at *wire.Grain) *subscription {
+			impl := new(subscription)
+			wire.Bind(at, 1, "contact", &impl.contact, codecContact)
+			return impl
+		}, &methodSubscriptionOpen, &methodSubscriptionCharge),
 		wire.NewKind("helpdesk.Customer", wire.KindOptions{}, func(at *wire.Grain) *customer {
 			impl := new(customer)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
@@ -198,6 +319,8 @@ func Grains() []grains.Kind {
 func Shared() []grains.Kind {
 	return slices.Concat(
 		[]grains.Kind{
+			variable.RegisterKindBy(Contacts, codecContact).WithCode(0x12111ea4fe307225),
+			variable.RegisterKindBy(Priorities, codecPriority).WithCode(0xe7c88aae1363d3cc),
 			variable.MapKindBy(Tickets, codecString, codecTicket).WithCode(0x37c188abb97291bc),
 			variable.RegisterKindBy(Mottos, codecString).WithCode(0xb0930fd8a6e584bc),
 			variable.SetKind(Labels, codecString).WithCode(0xa0ba8c63591dc158),
@@ -214,6 +337,11 @@ func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/internal/helpdesk",
 		Kinds: []wire.KindSchema{
+			{Name: "helpdesk.Subscription", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "contact", Types: []string{"Contact"}},
+				{Is: "method", Number: 1, Name: "Open"},
+				{Is: "stored call", Number: 2, Name: "Charge", Types: []string{"(string)"}},
+			}},
 			{Name: "helpdesk.Customer", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "balance", Types: []string{"int64"}},
 				{Is: "grains.State", Number: 2, Name: "name", Types: []string{"string"}},
@@ -227,6 +355,11 @@ func GrainSchema() *wire.Schema {
 				{Is: "stored call", Number: 6, Name: "Remind", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 				{Is: "stored call", Number: 7, Name: "Mail", Types: []string{"()"}},
 			}},
+			{Name: "contacts", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[Contact]"}}}},
+			{Name: "priorities", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[int32]"}, Constants: []wire.Constant{
+				{Name: "Normal", Value: "0"},
+				{Name: "Urgent", Value: "1"},
+			}}}},
 			{Name: "tickets", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Map[string,Ticket]"}}}},
 			{Name: "mottos", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "labels", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[string]"}}}},
@@ -246,21 +379,44 @@ func GrainSchema() *wire.Schema {
 			}},
 			{Name: "files:attachments", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "txn.State", Number: 1, Name: "file", Types: []string{"files.Record"}}}},
 		},
-		Interfaces: []wire.InterfaceSchema{{Name: "helpdesk.Customer", Is: "grain", Ref: "Customer", Key: "string", Methods: []wire.MethodSchema{
-			{Number: 1, Name: "Credit", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "cents", Type: "int64"}}},
-			{Number: 2, Name: "Rename", Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
-			{Number: 3, Name: "Name", Traits: wire.Traits{ReadOnly: true}, Result: "string"},
-			{Number: 4, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "int32", Args: []wire.FieldSchema{{Number: 1, Name: "upTo", Type: "int32"}}},
-			{Number: 5, Name: "Panic"},
-			{Number: 8, Name: "Names", Traits: wire.Traits{Stream: true}, Result: "string"},
-			{Number: 9, Name: "Nickname", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
-			{Number: 6, Name: "Remind", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
-			{Number: 7, Name: "Mail", Traits: wire.Traits{Durable: true}},
-		}}},
+		Interfaces: []wire.InterfaceSchema{
+			{Name: "helpdesk.Subscription", Is: "grain", Ref: "Subscription", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Open", Args: []wire.FieldSchema{
+					{Number: 1, Name: "contact", Type: "Contact"},
+					{Number: 2, Name: "priority", Type: "int32", Constants: []wire.Constant{
+						{Name: "Normal", Value: "0"},
+						{Name: "Urgent", Value: "1"},
+					}},
+				}},
+				{Number: 2, Name: "Charge", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "card", Type: "string"}}},
+			}},
+			{Name: "helpdesk.Customer", Is: "grain", Ref: "Customer", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Credit", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "cents", Type: "int64"}}},
+				{Number: 2, Name: "Rename", Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
+				{Number: 3, Name: "Name", Traits: wire.Traits{ReadOnly: true}, Result: "string"},
+				{Number: 4, Name: "Count", Traits: wire.Traits{Stream: true}, Result: "int32", Args: []wire.FieldSchema{{Number: 1, Name: "upTo", Type: "int32"}}},
+				{Number: 5, Name: "Panic"},
+				{Number: 8, Name: "Names", Traits: wire.Traits{Stream: true}, Result: "string"},
+				{Number: 9, Name: "Nickname", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "name", Type: "string"}}},
+				{Number: 6, Name: "Remind", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 7, Name: "Mail", Traits: wire.Traits{Durable: true}},
+			}},
+		},
 		Types: map[string]wire.TypeSchema{
 			"()": {Class: "arguments"},
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
-			"*time":  {Class: "pointer", Of: []string{"time"}},
+			"(string)": {Class: "arguments", Of: []string{"string"}},
+			"*time":    {Class: "pointer", Of: []string{"time"}},
+			"Contact": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Email", Type: "string"},
+				{Number: 2, Name: "Name", Type: "string"},
+				{Number: 3, Name: "Plan", Type: "string", Constants: []wire.Constant{
+					{Name: "Free", Value: "free"},
+					{Name: "Business", Value: "business"},
+				}},
+				{Number: 4, Name: "Referrer", Type: "string"},
+				{Number: 5, Name: "Phones", Type: "map[string]string"},
+			}},
 			"Cost":   {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Cents", Type: "int64"}}},
 			"Draft":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "IsApproved", Type: "bool"}}},
 			"Payout": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Account", Type: "string"}}},
@@ -272,6 +428,8 @@ func GrainSchema() *wire.Schema {
 			}},
 			"[]string":                {Class: "slice", Of: []string{"string"}},
 			"crdt.Map[string,Ticket]": {Class: "Map", Of: []string{"string", "Ticket"}},
+			"crdt.Register[Contact]":  {Class: "Register", Of: []string{"Contact"}},
+			"crdt.Register[int32]":    {Class: "Register", Of: []string{"int32"}},
 			"crdt.Register[string]":   {Class: "Register", Of: []string{"string"}},
 			"crdt.Set[string]":        {Class: "Set", Of: []string{"string"}},
 			"entry[int64,string]":     {Class: "entry", Of: []string{"int64", "string"}},
@@ -289,8 +447,66 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Missed", Type: "int64"},
 				{Number: 3, Name: "Try", Type: "int64"},
 			}},
+			"map[string]string": {Class: "map", Of: []string{"string", "string"}},
 		},
 	}
+}
+
+func _(v *Contact) {
+	type runGoGenerate Contact
+	_ = runGoGenerate{v.Email, v.Name, v.Plan, v.Referrer, v.Phones}
+} // fails if there is a new field
+
+func appendContact(b []byte, v *Contact) []byte {
+	if len(v.Email) > 0 {
+		b = wire.AppendText(append(b, 0x0a), v.Email)
+	}
+	if len(v.Name) > 0 {
+		b = wire.AppendText(append(b, 0x12), v.Name)
+	}
+	if len(v.Plan) > 0 {
+		b = wire.AppendText(append(b, 0x1a), v.Plan)
+	}
+	if len(v.Referrer) > 0 {
+		b = wire.AppendText(append(b, 0x22), v.Referrer)
+	}
+	b = wire.AppendMap(b, 5, v.Phones, wire.PutString[string], wire.PutString[string])
+	return b
+}
+
+var fieldsOfContact = wire.Fields{
+	{0x0a, "Contact.Email"},
+	{0x12, "Contact.Name"},
+	{0x1a, "Contact.Plan"},
+	{0x22, "Contact.Referrer"},
+	{0x2a, "Contact.Phones"},
+}
+
+func readContact(b []byte, v *Contact) error {
+	r := wire.NewReader(b, fieldsOfContact)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Contact.Email
+			v.Email = r.Text()
+		case 0x12: // Contact.Name
+			v.Name = r.Text()
+		case 0x1a: // Contact.Plan
+			v.Plan = Plan(r.Text())
+		case 0x22: // Contact.Referrer
+			v.Referrer = r.Text()
+		case 0x2a: // Contact.Phones
+			v.Phones = wire.ReadMap(&r, v.Phones, wire.TakeString[string], wire.TakeString[string])
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneContact(v Contact) Contact {
+	v.Phones = wire.CloneMap(v.Phones, nil)
+	return v
 }
 
 func _(v *wire.Tick) { type runGoGenerate wire.Tick; _ = runGoGenerate{v.Due, v.Missed, v.Try} } // fails if there is a new field
@@ -465,6 +681,22 @@ func readCost(b []byte, v *Cost) error {
 	}
 }
 
+func encodeContact(b []byte, v Contact) []byte {
+	if b != nil {
+		return appendContact(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendContact(s.Bytes(), &v))
+}
+
+func decodeContact(b []byte) (v Contact, err error) {
+	if err := readContact(b, &v); err != nil {
+		var none Contact // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeWireTick(b []byte, v wire.Tick) []byte {
 	if b != nil {
 		return appendWireTick(b, &v)
@@ -531,11 +763,13 @@ func decodeDraft(b []byte) (v Draft, err error) {
 
 var (
 	codecBool                             = wire.BoolCodec[bool]()
+	codecContact                          = wire.Codec[Contact]{Append: encodeContact, Decode: decodeContact, Clone: cloneContact}
 	codecDraft                            = wire.Codec[Draft]{Append: encodeDraft, Decode: decodeDraft}
 	codecElementFlowEntryOfInt64AndString = flow.EntryCodec(codecInt64, codecString)
 	codecInt32                            = wire.IntCodec[int32]()
 	codecInt64                            = wire.IntCodec[int64]()
 	codecPayout                           = wire.Codec[Payout]{Append: encodePayout, Decode: decodePayout}
+	codecPriority                         = wire.IntCodec[Priority]()
 	codecString                           = wire.StringCodec[string]()
 	codecTicket                           = wire.Codec[Ticket]{Append: encodeTicket, Decode: decodeTicket, Clone: cloneTicket}
 	codecWireTick                         = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}

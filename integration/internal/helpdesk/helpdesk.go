@@ -29,6 +29,63 @@ type Ticket struct {
 // Cost is a struct within a struct.
 type Cost struct{ Cents int64 }
 
+// Plan and Priority have constants.
+type (
+	Plan     string
+	Priority int32
+)
+
+// The plans.
+const (
+	Free     Plan = "free"
+	Business Plan = "business"
+)
+
+// The priorities.
+const (
+	Normal Priority = iota
+	Urgent
+)
+
+// Contact is what support searches for. Referrer is the id of another customer.
+type Contact struct {
+	Email    string
+	Name     string
+	Plan     Plan
+	Referrer string
+	Phones   map[string]string
+}
+
+// The data by which support finds a customer. The keys are the ids of customers.
+var (
+	Contacts   = variable.By[string](variable.Register[Contact]("contacts"))
+	Priorities = variable.By[string](variable.Register[Priority]("priorities"))
+)
+
+// Subscription has a contact in a state.
+type Subscription interface {
+	grains.Keyed[string]
+	Open(ctx context.Context, contact Contact, priority Priority) error
+	// Charge always fails.
+	//grain:durable
+	Charge(ctx context.Context, card string) error
+}
+
+type subscription struct {
+	grains.Implements[Subscription]
+	contact txn.State[Contact]
+}
+
+func (s *subscription) Open(ctx context.Context, contact Contact, _ Priority) error {
+	return txn.Atomic(ctx, s, func(ctx context.Context) error {
+		return s.contact.Update(ctx, func(c *Contact) error { *c = contact; return nil })
+	})
+}
+
+func (s *subscription) Charge(_ context.Context, card string) error {
+	return errors.New("the bank has declined " + card)
+}
+
 // The data. The keys of Tickets and Mottos are principals.
 var (
 	Tickets     = variable.By[string](variable.Map[string, Ticket]("tickets"))

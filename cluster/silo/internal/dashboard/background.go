@@ -1,10 +1,12 @@
 package dashboard
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
@@ -44,12 +46,54 @@ func (q *request) reminders() (any, error) {
 	return all, nil
 }
 
+type reminderPage struct {
+	Rows []records.Record `json:"rows"`
+	// Attempts has an element for each row. It is null if the row has not failed.
+	Attempts []*attempts `json:"attempts"`
+	Next     text        `json:"next,omitempty"`
+}
+
+// attempts says how a reminder or a durable call has failed so far.
+type attempts struct {
+	Failed int64     `json:"failed"`
+	What   string    `json:"what,omitempty"`
+	Error  string    `json:"error,omitempty"`
+	Next   time.Time `json:"next,omitzero"`
+	// Note says why the error is not shown.
+	Note string `json:"note,omitempty"`
+}
+
+// attemptsOf finds some work among the failures of its grain. unknown says why the grain's silo has not told them.
+func (q *request) attemptsOf(p records.Pending, failures []records.Failure, unknown string) *attempts {
+	at := slices.IndexFunc(failures, func(f records.Failure) bool { return f.ID == p.ID })
+	switch {
+	case at < 0 && p.Failed > 0:
+		return &attempts{Failed: p.Failed, Note: "So many calls fail that this one waits on disk, without its error. The silo's log has it."}
+	case at < 0 && unknown != "":
+		return &attempts{Note: "Failures are unknown, because " + unknown + "."}
+	case at < 0:
+		return nil
+	}
+
+	f := failures[at]
+	shown := &attempts{Failed: f.Attempts, What: f.What, Next: f.Next}
+
+	// The same error is the cause of a health warning, which requires Keys, and later that of a dead letter, which requires Changes.
+	if q.Keys || q.Changes {
+		shown.Error = f.Error
+	} else {
+		shown.Note = "The error may be personal data. Set Config.Live.Keys to see it."
+	}
+
+	return shown
+}
+
 func (q *request) remindersOfGroup() (any, error) {
 	reader, k, err := q.kind(q.query.Get("kind"))
 	if err != nil {
 		return nil, err
 	}
-	page, service := rowPage{Rows: []records.Record{}}, q.admin.Hosts.Reminders
+	page, service := reminderPage{Rows: []records.Record{}}, q.admin.Hosts.Reminders
 	groups, err := service.Groups(k.Schema.Name)
 	at := slices.IndexFunc(groups, func(g reminder.Group) bool { return g.List == q.query.Get("list") })
 	if at < 0 {
@@ -67,17 +111,25 @@ func (q *request) remindersOfGroup() (any, error) {
 		return nil, err
 	}
 	seen := map[string]bool{}
+	var pending []records.Pending
 	for _, listed := range members.States {
 		if list.After(listed); seen[listed.Key] { // A grain is listed once for each second in which a call is due.
 			continue
 		}
 		seen[listed.Key] = true
-		found, err := reader.State(q.ctx, k, listed.Key, wire.ReminderState)
+		found, err := reader.Pending(q.ctx, k, listed.Key)
 		if err != nil {
 			return nil, err
 		}
-		page.Rows = append(page.Rows, slices.DeleteFunc(found, func(r records.Record) bool { return r.State != groups[at].Method })...)
+		pending = append(pending, slices.DeleteFunc(found, func(p records.Pending) bool { return p.State != groups[at].Method })...)
 	}
+
+	failures, unknown := q.admin.Failures(q.ctx, k.Schema.Name, slices.Collect(maps.Keys(seen)))
+	for _, p := range pending {
+		page.Rows = append(page.Rows, p.Record)
+		page.Attempts = append(page.Attempts, q.attemptsOf(p, failures[p.Key], unknown[p.Key]))
+	}
+
 	if members.More {
 		page.Next = text(strconv.FormatInt(list.Order, 10) + " " + list.Key)
 	}

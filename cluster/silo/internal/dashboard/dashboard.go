@@ -40,7 +40,7 @@ import (
 // Config is what the handler depends on.
 type Config struct {
 	// As in silo.Live.
-	Values, Requests, Changes bool
+	Keys, Values, Requests, Changes bool
 
 	Life   context.Context // ends when the silo stops
 	Log    *slog.Logger
@@ -50,6 +50,8 @@ type Config struct {
 	// Admin returns that of the silo's present incarnation.
 	Admin func() (*operations.Admin, error)
 	Users Users
+	// Searches is shared by all handlers of a silo.
+	Searches *Searches
 
 	shared *singleflight.Group // lets concurrent readers share one round of requests to the silos
 }
@@ -95,6 +97,8 @@ func New(c Config) http.Handler {
 	route("GET /kinds", values, (*request).kinds)
 	route("GET /rows", values, (*request).rows)
 	route("GET /entries", values, (*request).entries)
+	route("GET /search", values, (*request).search)
+	route("GET /key", values, (*request).key)
 	route("GET /csv", values, (*request).csv)
 	route("GET /runs", values, (*request).runs)
 	route("GET /run", values, (*request).run)

@@ -49,12 +49,12 @@ type method struct {
 
 // kinds serves GET /kinds.
 func (q *request) kinds() (any, error) {
-	reader, err := q.admin.Reader()
+	catalog, err := q.admin.CatalogWithConstants()
 	if err != nil {
 		return nil, err
 	}
 	all := []kind{}
-	for _, k := range reader.Catalog.Kinds() {
+	for _, k := range catalog.Kinds() {
 		all = append(all, q.describe(k))
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Kinds)) {
@@ -76,15 +76,15 @@ func (q *request) describe(k *records.Kind) kind {
 	}
 	for _, p := range k.States() {
 		if _, isDeclared := k.Schema.Part(p.PartSchema); p.Type() != nil {
-			d.States = append(d.States, state{p.Name, string(p.Is), p.Version(), isDeclared && !isFiles && p.Is != wire.IsJournal, records.FormOf(p.Type())})
+			d.States = append(d.States, state{p.Name, string(p.Is), p.Version(), isDeclared && !isFiles && p.Is != wire.IsJournal, p.Form()})
 		}
 	}
 	switch value := k.Value(); {
 	case value == nil || value.Type() == nil:
 	case k.Schema.Is == wire.IsSaga:
-		d.Data, d.Signals = new(records.FormOf(value.Type())), map[string]records.Form{}
+		d.Data, d.Signals = new(value.Form()), map[string]records.Form{}
 		for _, p := range k.Signals() {
-			d.Signals[p.Name] = records.FormOf(p.Type())
+			d.Signals[p.Name] = p.Form()
 		}
 	default:
 		t := value.Type()
@@ -92,7 +92,7 @@ func (q *request) describe(k *records.Kind) kind {
 			t = t.Of[0]
 		}
 		if isEditable := d.Lattice == "Register" && q.Kinds[d.Name].Variable() != nil; !d.HasEntries {
-			d.States = []state{{"", records.IsVariable, value.Version(), isEditable, records.FormOf(t)}}
+			d.States = []state{{"", records.IsVariable, value.Version(), isEditable, records.FormOf(t).WithConstants(value.Constants)}}
 		}
 	}
 	isOfLogins := d.Name == logins.SubjectKind || d.Name == logins.UserKind // Only package login should call those.

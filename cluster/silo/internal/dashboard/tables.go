@@ -145,7 +145,7 @@ func entriesOf(h *records.Hosted, key string, u front.Update) (page entryPage, e
 func rowForm(h *records.Hosted, key string) records.Form {
 	switch t := h.Value().Type(); {
 	case h.Schema.Is != wire.IsView:
-		return records.RowOf(t.Of...)
+		return records.RowOf(t.Of...).WithConstants(h.Value().Constants, "value")
 	case key != "" && t.Class == transcode.Entry:
 		return records.RowOf(t.Of[1])
 	default:

@@ -82,8 +82,13 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		reply.Feed, err = s.Feeds.Answer(ctx, *r.Feed)
 	case r.Events != nil:
 		reply.Awaited, err = s.Hosts.Deletions.Answer(ctx, *r.Events)
+	case r.Failing != nil:
+		reply.Failures = s.failuresHere(*r.Failing)
 	case r.List != nil:
-		reply.Keys, err = s.list(ctx, *r.List)
+		reply.Scanned, err = s.scan(ctx, *r.List)
+		if reply.Scanned == nil && err == nil {
+			reply.Keys, err = s.list(ctx, *r.List)
+		}
 		reply.LedgerOnly = r.List.Ledger == 0 && s.lacksProvider(r.List.Kind)
 	case r.Load != nil && r.Load.Variable:
 		return s.loadVariable(ctx, wire.NewID(r.Load.Kind, string(r.Load.Key)))
@@ -263,13 +268,19 @@ func (s *Admin) listLedger(ctx context.Context, p *page) error {
 	r := commit.OfKind(p.Kind)
 	r.From, r.Sorted = max(string(p.From), string(p.Prefix)), true
 	return ledger.Scan(r, func(w commit.Write) bool {
-		// An empty record is a zero value in a txn.State, and no value in other states.
-		hasValue := len(w.Value) > 0 || slices.Contains(p.Transactional, w.Key.State)
-		if hasValue && !records.IsInternalToSaga(p.Kind, w.Key.State) {
+		if isListed(p.List, w) {
 			p.add(w.Key.Grain.Key())
 		}
 		return !p.full && strings.HasPrefix(w.Key.Grain.Key(), string(p.Prefix))
 	})
+}
+
+// isListed reports whether a record of the ledger counts for a list.
+func isListed(l records.List, w commit.Write) bool {
+	// An empty record is a zero value in a txn.State, and no value in other states.
+	hasValue := len(w.Value) > 0 || slices.Contains(l.Transactional, w.Key.State)
+
+	return hasValue && !records.IsInternalToSaga(l.Kind, w.Key.State)
 }
 
 func (s *Admin) listProviders(ctx context.Context, p *page) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/internal/schema"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/live"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -37,6 +38,24 @@ func (v Values) reader() (records.Reader, error) {
 func (s *Admin) Reader() (records.Reader, error) {
 	known, err := builds.Read(s.Ledgers.Ledger.Get)
 	return records.Reader{Catalog: records.NewCatalog(known), Ledgers: s.Ledgers.Layout.Count, Ask: s.askSilos}, err
+}
+
+// CatalogWithConstants returns the kinds that the cluster has now. Stored schemas lack constants, so those of this build take
+// the place of equal ones.
+func (s *Admin) CatalogWithConstants() (*records.Catalog, error) {
+	known, err := builds.Read(s.Ledgers.Ledger.Get)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, kind := range s.Hosts.Kinds {
+		own, isDescribed := schema.Of(kind)
+		if _, isStored := known.Schemas[own.ID()]; isDescribed && isStored {
+			known.Schemas[own.ID()] = own
+		}
+	}
+
+	return records.NewCatalog(known), nil
 }
 
 // Kinds implements live.Values.

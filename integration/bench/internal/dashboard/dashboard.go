@@ -1,4 +1,4 @@
-// Package dashboard measures what the dashboard costs a silo: the first page of a table, and the request log.
+// Package dashboard measures what the dashboard costs a silo: the first page of a table, the request log, and a search.
 package dashboard
 
 import (
@@ -21,10 +21,11 @@ import (
 // Benchmark is bench dashboard.
 var Benchmark = report.Benchmark{
 	Name: "bench dashboard", Results: "dashboard.json",
-	About: "Measures the first page of a table with 10³ and 10⁵ states, and HTTP calls with the request log on and off; one minute.",
+	About: "Measures the first page of a table with 10³ and 10⁵ states, HTTP calls with the request log on and off, " +
+		"and a search of 10⁴ and 10⁵ customers; three minutes.",
 	Parts: func(shared *report.Run) []report.Part {
 		r := &run{shared}
-		return []report.Part{{Name: "page", Measure: r.page}, {Name: "log", Measure: r.log}}
+		return []report.Part{{Name: "page", Measure: r.page}, {Name: "log", Measure: r.log}, {Name: "search", Measure: r.search}}
 	},
 }
 

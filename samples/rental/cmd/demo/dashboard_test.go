@@ -79,7 +79,8 @@ func TestDashboardInChromium(t *testing.T) {
 	sam.follows("members")
 	sam.follows(org)
 	sam.follows("Edit")
-	sam.replaces("dialog [name=value]", "staff")
+	sam.waits(`(s => (s.selectedIndex = [...s.options].findIndex(o => o.text == "Staff (staff)"),
+		s.dispatchEvent(new Event("change"))))(document.querySelector("dialog select"))`)
 	sam.follows("Save")
 	ada.waits(`(s => s.disabled && (s.value = "admin", s.dispatchEvent(new Event("change", {bubbles: true}))))(document.querySelector("#team select"))`)
 	sam.follows("Requests")

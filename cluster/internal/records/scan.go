@@ -1,0 +1,162 @@
+package records
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Item is a key that a scan has come to.
+type Item struct {
+	Key string
+	// Records yields what is stored under the key, which may be nothing. It may ask silos. An error is the last thing that it yields.
+	Records iter.Seq2[Record, error]
+}
+
+// Scan yields the keys of a kind that have a prefix, in their order, beginning at from. It holds one page per ledger in memory.
+// It is not a snapshot. An error is the last thing that it yields.
+func (d Reader) Scan(ctx context.Context, k *Kind, prefix, from string) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		cursors := d.cursors(k, prefix, from)
+		for {
+			parts, err := d.advance(ctx, cursors)
+			if err != nil {
+				yield(Item{}, err)
+				return
+			}
+
+			if len(parts) == 0 || !yield(Item{Key: string(parts[0].Key), Records: d.recordsOf(ctx, k, parts)}, nil) {
+				return
+			}
+		}
+	}
+}
+
+// cursor is the position of a scan in one ledger, or among the variables.
+type cursor struct {
+	next List // the request for the next page
+	Scanned
+}
+
+func (d Reader) cursors(k *Kind, prefix, from string) (all []*cursor) {
+	list := List{
+		Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Transactional: numbers(k, wire.IsTxnState),
+		Prefix: []byte(prefix), From: []byte(from), Limit: MostKeys,
+	}
+	isDurable := len(numbers(k, wire.IsState)) > 0 || len(numbers(k, wire.IsJournal)) > 0
+
+	ledgers := d.Ledgers
+	if list.Variable {
+		ledgers = 0
+	}
+
+	for ; list.Ledger <= ledgers; list.Ledger++ {
+		list.Scan = &ScanOptions{Durable: isDurable}
+		all = append(all, &cursor{next: list, Scanned: Scanned{More: true}})
+	}
+
+	return all
+}
+
+// advance takes the least key from the cursors that have it. It returns nothing at the end.
+func (d Reader) advance(ctx context.Context, cursors []*cursor) (parts []ScannedKey, _ error) {
+	var least *ScannedKey
+	for _, c := range cursors {
+		if len(c.Keys) == 0 && c.More {
+			if err := d.fill(ctx, c); err != nil {
+				return nil, err
+			}
+		}
+
+		if len(c.Keys) > 0 && (least == nil || bytes.Compare(c.Keys[0].Key, least.Key) < 0) {
+			least = &c.Keys[0]
+		}
+	}
+
+	for _, c := range cursors {
+		if len(c.Keys) > 0 && bytes.Equal(c.Keys[0].Key, least.Key) {
+			parts = append(parts, c.Keys[0])
+			c.Keys = c.Keys[1:]
+		}
+	}
+
+	return parts, nil
+}
+
+// fill gives a cursor its next page.
+func (d Reader) fill(ctx context.Context, c *cursor) error {
+	c.Keys = nil // The last page is garbage now.
+
+	reply, err := d.Ask(ctx, "list", c.next.Kind, "", Request{List: &c.next})
+	if err != nil {
+		return err
+	}
+
+	if reply.Scanned != nil {
+		c.Scanned = *reply.Scanned
+	} else {
+		c.More = len(reply.Keys) >= c.next.Limit
+		for _, key := range reply.Keys {
+			c.Keys = append(c.Keys, ScannedKey{Key: key, Omitted: true})
+		}
+	}
+
+	if len(c.Keys) > 0 {
+		c.next.From = []byte(KeyAfter(string(c.Keys[len(c.Keys)-1].Key)))
+		c.next.Scan.Resumed = true
+	}
+
+	return nil
+}
+
+// KeyAfter returns the least key that is greater than another.
+func KeyAfter(key string) string { return key + "\x00" }
+
+// recordsOf shows what the ledgers or the replicas have under one key.
+func (d Reader) recordsOf(ctx context.Context, k *Kind, parts []ScannedKey) iter.Seq2[Record, error] {
+	id := wire.NewID(k.Schema.Name, string(parts[0].Key))
+
+	return func(yield func(Record, error) bool) {
+		if slices.ContainsFunc(parts, func(p ScannedKey) bool { return p.Omitted }) {
+			for r, err := range d.Get(ctx, id.Kind(), id.Key()) {
+				if errors.Is(err, wire.ErrDeleted) || !yield(r, err) { // It may be deleted since it was listed.
+					return
+				}
+			}
+
+			return
+		}
+
+		all, err := d.showStored(ctx, k, id, parts)
+		if err != nil {
+			yield(Record{}, err)
+			return
+		}
+
+		for _, r := range all {
+			// Get does not load the states that no schema describes.
+			if r.Is != IsUnknown && !yield(r, nil) {
+				return
+			}
+		}
+	}
+}
+
+func (d Reader) showStored(ctx context.Context, k *Kind, id wire.ID, parts []ScannedKey) (all []Record, _ error) {
+	if k.Schema.Is == wire.IsVariable && len(parts[0].Values) > 0 {
+		return d.ShowVariable(ctx, id, parts[0].Values...)
+	}
+
+	for _, part := range parts {
+		for i, number := range part.Numbers {
+			all = append(all, d.Catalog.Show(commit.StateKey{Grain: id, State: number}, part.Values[i])...)
+		}
+	}
+
+	return all, nil
+}

@@ -1,0 +1,106 @@
+package dashboard
+
+import (
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file finds the kinds that store something under a key, so that an id can link to its records.
+
+const (
+	// keySeparators follow an id in keys that are made of several parts: those of files, structs and others.
+	keySeparators = "/,:"
+	keysPerKind   = 10
+	// mostCandidates bounds the keys that are looked at per kind. Many may begin with a short id.
+	mostCandidates = 1000
+)
+
+// keysOfKind has the keys that are an id, or begin with it and a separator.
+type keysOfKind struct {
+	Kind  string `json:"kind"`
+	Keys  []text `json:"keys"`
+	More  bool   `json:"more,omitempty"`
+	Error string `json:"error,omitempty"`
+}
+
+// key serves GET /key?key=ID. It leaves out the kinds that have nothing.
+func (q *request) key() (any, error) {
+	id := q.query.Get("key")
+	if id == "" {
+		return nil, wrongf("the key is missing")
+	}
+
+	reader, err := q.admin.Reader()
+	if err != nil {
+		return nil, err
+	}
+
+	kinds := reader.Catalog.Kinds()
+	found := make([]keysOfKind, len(kinds))
+
+	var listing errgroup.Group
+	listing.SetLimit(loadsAtOnce)
+	for i, k := range kinds {
+		listing.Go(func() error {
+			found[i] = q.keysOf(reader, k, id)
+			return nil
+		})
+	}
+	_ = listing.Wait() // Each kind has its own error.
+
+	all := []keysOfKind{}
+	for _, f := range found {
+		if len(f.Keys) > 0 || f.Error != "" {
+			all = append(all, f)
+		}
+	}
+
+	return all, nil
+}
+
+// keysOf lists keys instead of loading the id. A load at a provider would leave a record of a grain that does not exist.
+func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keysOfKind {
+	found := keysOfKind{Kind: k.Schema.Name, Keys: []text{}}
+	if k.Schema.Is == wire.IsVariable && k.Schema.Key == "" {
+		return found
+	}
+
+	candidates := 0
+	for item, err := range reader.Scan(q.ctx, k, id, "") {
+		if err != nil {
+			found.Error = err.Error()
+			break
+		}
+
+		candidates++
+		if candidates > mostCandidates {
+			break
+		}
+
+		rest := item.Key[len(id):]
+		if rest != "" && !strings.ContainsAny(rest[:1], keySeparators) || !hasRecords(item) {
+			continue
+		}
+
+		if len(found.Keys) == keysPerKind {
+			found.More = true
+			break
+		}
+		found.Keys = append(found.Keys, text(item.Key))
+	}
+
+	return found
+}
+
+// hasRecords is false for a key whose values are all cleared. A key that cannot be loaded counts: its page shows the error.
+func hasRecords(item records.Item) bool {
+	for range item.Records {
+		return true
+	}
+
+	return false
+}

@@ -1,0 +1,237 @@
+package operations
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/records"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file answers the lists that also ask for values. It reads them at replicas, without a grain's turn.
+
+const (
+	// A page takes no further key when it has scanKeys keys or scanBytes bytes.
+	scanKeys, scanBytes = 1024, 256 << 10
+	// mostScanned bounds the bytes of one key's values. Larger ones are left to a load, which takes a journal in parts, but
+	// brings a variable into memory.
+	mostScanned = 8 << 20
+	// scanPatience is how long a silo may take for a page of its variables.
+	scanPatience = 5 * time.Second
+)
+
+// scan returns nil if the list does not ask for values, or if only keys can be listed.
+func (s *Admin) scan(ctx context.Context, l records.List) (*records.Scanned, error) {
+	switch {
+	case l.Scan == nil:
+		return nil, nil
+	case l.Variable && l.Scan.Local:
+		return s.scanOwnVariables(l)
+	case l.Variable:
+		return s.scanVariables(ctx, l)
+	case l.Scan.Durable && s.Backfill.States.MayBeOutside(l.Kind):
+		return nil, nil
+	}
+
+	return s.scanLedger(ctx, l)
+}
+
+// scanPage collects the values of sorted keys.
+type scanPage struct {
+	records.Scanned
+	size     int
+	lastSize int // of the last key's values
+}
+
+// open makes a key the last one of the page. It reports false if the page is full.
+func (p *scanPage) open(key string) bool {
+	if len(p.Keys) > 0 && string(p.last().Key) == key {
+		return true
+	}
+
+	if len(p.Keys) >= scanKeys || p.size >= scanBytes {
+		p.More = true
+		return false
+	}
+
+	p.Keys = append(p.Keys, records.ScannedKey{Key: []byte(key)})
+	p.size += len(key)
+	p.lastSize = 0
+
+	return true
+}
+
+func (p *scanPage) last() *records.ScannedKey { return &p.Keys[len(p.Keys)-1] }
+
+// add gives the last key a copy of a value. If its values become too large, they are all omitted.
+func (p *scanPage) add(value []byte) {
+	last := p.last()
+	p.size += len(value)
+	p.lastSize += len(value)
+
+	if p.lastSize > mostScanned {
+		*last = records.ScannedKey{Key: last.Key, Omitted: true}
+		return
+	}
+
+	last.Values = append(last.Values, bytes.Clone(value))
+}
+
+func (s *Admin) scanLedger(ctx context.Context, l records.List) (*records.Scanned, error) {
+	ledger, err := s.current(ctx, l.Ledger)
+	if err != nil {
+		return nil, err
+	}
+
+	prefix := string(l.Prefix)
+	r := commit.OfKind(l.Kind)
+	r.From = max(string(l.From), prefix)
+	r.Sorted = true
+
+	var page scanPage
+	err = ledger.Scan(r, func(w commit.Write) bool {
+		key := w.Key.Grain.Key()
+		switch {
+		case !strings.HasPrefix(key, prefix):
+			return false
+		case !isListed(l, w):
+			return true
+		case !page.open(key):
+			return false
+		}
+
+		page.last().Numbers = append(page.last().Numbers, w.Key.State)
+		page.add(w.Value)
+
+		return true
+	})
+
+	return &page.Scanned, err
+}
+
+func (s *Admin) scanOwnVariables(l records.List) (*records.Scanned, error) {
+	prefix := string(l.Prefix)
+
+	var page scanPage
+	err := s.Hosts.Variables.Scan(l.Kind, max(string(l.From), prefix), l.Scan.Resumed, func(key string, state []byte) bool {
+		if !strings.HasPrefix(key, prefix) || !page.open(key) {
+			return false
+		}
+
+		page.add(state)
+
+		return true
+	})
+
+	return &page.Scanned, err
+}
+
+// scanVariables asks each silo for its own variables. It returns nil if one has an earlier release, or takes no such orders.
+func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Scanned, error) {
+	kind := s.Hosts.Kinds[l.Kind].Variable()
+	if kind == nil {
+		return nil, nil
+	}
+
+	// A replica that is behind may still have a deleted variable. So this silo's ledger decides, below.
+	if err := s.Hosts.Leaders.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+
+	members := s.Self.Views.Current()
+	keepers := members.Keepers()
+	l.Scan = &records.ScanOptions{Resumed: l.Scan.Resumed, Local: true}
+	replies := make([]records.Reply, len(keepers))
+	answered := make([]bool, len(keepers))
+
+	patient, cancel := context.WithTimeout(ctx, scanPatience)
+	defer cancel()
+
+	var asking sync.WaitGroup
+	for i, m := range keepers {
+		if !m.Alive() {
+			continue
+		}
+
+		asking.Go(func() {
+			reply, err := s.AskSilo(patient, m.ID, records.Request{List: &l})
+			replies[i] = reply
+			answered[i] = err == nil && reply.Status != link.AdminLater
+		})
+	}
+	asking.Wait()
+
+	var pages []*records.Scanned
+	var silent []string
+	for i, reply := range replies {
+		switch {
+		case !answered[i]:
+			silent = append(silent, keepers[i].Addr)
+		case reply.Scanned == nil:
+			return nil, nil
+		default:
+			pages = append(pages, reply.Scanned)
+		}
+	}
+
+	if len(silent) >= len(members.Replicas(wire.NewID(l.Kind, ""), kind.Replicas)) {
+		return nil, refusal{fmt.Errorf("no answer from %s, which may have all replicas of some keys", strings.Join(silent, ", "))}
+	}
+
+	merged := mergeReplicas(pages)
+	for i, one := range merged.Keys {
+		if s.Ledgers.Ledger.IsDeleted(wire.NewID(l.Kind, string(one.Key))) {
+			merged.Keys[i] = records.ScannedKey{Key: one.Key}
+		}
+	}
+
+	return merged, nil
+}
+
+// mergeReplicas returns the different states of each variable. It ends where the shortest of the unfinished pages does.
+func mergeReplicas(pages []*records.Scanned) *records.Scanned {
+	merged := new(records.Scanned)
+
+	var all []records.ScannedKey
+	var end []byte
+	for _, page := range pages {
+		all = append(all, page.Keys...)
+		if !page.More {
+			continue
+		}
+
+		if last := page.Keys[len(page.Keys)-1].Key; !merged.More || bytes.Compare(last, end) < 0 {
+			end = last
+			merged.More = true
+		}
+	}
+
+	slices.SortFunc(all, func(a, b records.ScannedKey) int { return bytes.Compare(a.Key, b.Key) })
+	for _, one := range all {
+		if merged.More && bytes.Compare(one.Key, end) > 0 {
+			break
+		}
+
+		if len(merged.Keys) == 0 || !bytes.Equal(merged.Keys[len(merged.Keys)-1].Key, one.Key) {
+			merged.Keys = append(merged.Keys, one)
+			continue
+		}
+
+		same := &merged.Keys[len(merged.Keys)-1]
+		same.Omitted = same.Omitted || one.Omitted
+		for _, state := range one.Values {
+			if !slices.ContainsFunc(same.Values, func(other []byte) bool { return bytes.Equal(other, state) }) {
+				same.Values = append(same.Values, state)
+			}
+		}
+	}
+
+	return merged
+}

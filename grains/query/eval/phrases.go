@@ -1,0 +1,53 @@
+package eval
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+)
+
+// Phrases is a search for parts of texts, as the dashboard makes it. Texts are normalized as for the operator "words". But a
+// search is split only at spaces, and each part may begin inside a word. So the words of an e-mail address must follow each
+// other, and the end of an id finds it.
+type Phrases []phrase
+
+// phrase has two forms that differ only if it has an optional boundary.
+type phrase struct{ joined, split []byte }
+
+// NewPhrases leaves out the parts of a search that have only punctuation.
+func NewPhrases(search string) (all Phrases) {
+	for part := range strings.FieldsSeq(search) {
+		p := phrase{joined: phraseForm(part, false), split: phraseForm(part, true)}
+		if len(p.joined) > 0 {
+			all = append(all, p)
+		}
+	}
+
+	return all
+}
+
+func phraseForm(text string, splits bool) []byte {
+	w := wordWriter{splits: splits}
+	w.writeText([]byte(text))
+
+	return bytes.TrimSpace(w.form)
+}
+
+// AppendNormalized appends a text in the form that Phrases searches. No phrase matches across two texts.
+func AppendNormalized(form []byte, text string) []byte {
+	return append(appendWords(form, []byte(text)), endOfWord, endOfWord)
+}
+
+// AllIn reports whether normalized texts have each phrase.
+func (all Phrases) AllIn(form []byte) bool {
+	return !slices.ContainsFunc(all, func(p phrase) bool { return !p.isIn(form) })
+}
+
+// AnyIn reports whether normalized texts have some phrase.
+func (all Phrases) AnyIn(form []byte) bool {
+	return slices.ContainsFunc(all, func(p phrase) bool { return p.isIn(form) })
+}
+
+func (p phrase) isIn(form []byte) bool {
+	return bytes.Contains(form, p.joined) || bytes.Contains(form, p.split)
+}
