@@ -431,13 +431,17 @@ func takeSagaRound(b []byte, v *sagaRound) (err error) {
 	return err
 }
 
-func putSagaUndecided(b []byte, v *sagaUndecided) []byte {
-	b = wire.AppendString(b, 1, string(v.Step))
-	b = wire.AppendString(b, 2, string(v.LoopEnd))
+func putSagaLoop(b []byte, v *sagaLoop) []byte {
+	for i := range v.Steps {
+		b = protowire.AppendString(append(b, 0x0a), string(v.Steps[i]))
+	}
+	for i := range v.InnerEnds {
+		b = wire.AppendString(b, 2, string(v.InnerEnds[i]))
+	}
 	return b
 }
 
-func takeSagaUndecided(b []byte, v *sagaUndecided) (err error) {
+func takeSagaLoop(b []byte, v *sagaLoop) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)
@@ -450,13 +454,13 @@ func takeSagaUndecided(b []byte, v *sagaUndecided) (err error) {
 			if bad != nil {
 				return bad
 			}
-			v.Step = string(raw)
+			v.Steps = append(v.Steps, string(raw))
 		case 2:
 			raw, bad := f.Bytes()
 			if bad != nil {
 				return bad
 			}
-			v.LoopEnd = string(raw)
+			v.InnerEnds = append(v.InnerEnds, string(raw))
 		}
 	}
 	return err
@@ -525,10 +529,11 @@ func putSagaRecord(b []byte, v *sagaRecord) []byte {
 	b = wire.SealedUnlessEmpty(putSagaChildren(b, &v.Children), len(b)-3, 3)
 	b = wire.AppendUint(b, 38, uint64(v.Round))
 	b = wire.AppendUint(b, 39, uint64(v.RunningChildren))
-	for i := range v.Undecided {
+	for i := range v.OpenLoops {
 		b = append(b, 0x92, 0x03, 0)
-		b = wire.Sealed(putSagaUndecided(b, &v.Undecided[i]), len(b))
+		b = wire.Sealed(putSagaLoop(b, &v.OpenLoops[i]), len(b))
 	}
+	b = wire.AppendBool(b, 51, v.KnowsLoops)
 	return b
 }
 
@@ -799,9 +804,15 @@ func takeSagaRecord(b []byte, v *sagaRecord) (err error) {
 			if bad != nil {
 				return bad
 			}
-			var x sagaUndecided
-			err = takeSagaUndecided(raw, &x)
-			v.Undecided = append(v.Undecided, x)
+			var x sagaLoop
+			err = takeSagaLoop(raw, &x)
+			v.OpenLoops = append(v.OpenLoops, x)
+		case 51:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.KnowsLoops = bool(raw)
 		}
 	}
 	return err

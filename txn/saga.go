@@ -136,7 +136,10 @@ func (s SagaOf[T]) Finishes(version uint32, steps ...StepOf[T]) SagaOf[T] {
 // What the run has slept before a step, or waited for its signal, counts when the run comes back to that step.
 //
 // A run that is inside a loop stays in it. If the loop now ends with a step that the run has made in this round, the run asks that
-// step's BackTo as soon as it has made the steps before it.
+// step's BackTo as soon as it has made the steps before it. A run that has left a loop asks again only if the loop now ends with
+// a step that it has not made. Release 0.5 does not record which loops a run is inside. For a run that it has stored last, that
+// is guessed from the rounds, which can be wrong if the run's step is gone or no longer in the loop. Declare Finishes too, and
+// the old steps tell exactly.
 //
 // A run cannot move while the present version lacks a [Call] that the run has begun, a compensation that it may need, or the pivot
 // that it has made. Declare Finishes too for such runs.

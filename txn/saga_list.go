@@ -85,7 +85,8 @@ func (p *sagaProgram) summary(id string, r sagaRecord) sagaRecord {
 func (r sagaRecord) brief() sagaRecord {
 	names := r.Signals
 	r.Nonce, r.Data, r.Cause, r.Values, r.Waits, r.Signals = "", nil, nil, nil, nil, nil
-	r.Undecided = nil
+	r.OpenLoops = nil
+	r.KnowsLoops = false
 	r.RunningChildren += len(r.Children.Running)
 	r.Parent, r.Children = sagaParent{}, sagaChildren{Waiting: r.Children.Waiting}
 	if !r.lostPivots() {

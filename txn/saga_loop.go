@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,7 +13,7 @@ import (
 // and raises the round of each. The round is a part of a step's idempotency key, and of the address of its signal.
 //
 // A new version may put a loop's BackTo on a step that a run has already passed in its present round. The run must then still ask
-// it, or it would fall out of the loop. A run that has left the loop must not ask again. sagaRecord.Undecided tells the two apart.
+// it, or it would fall out of the loop. A run that has left the loop must not ask again. sagaRecord.OpenLoops tells the two apart.
 
 // sagaRound is the round of a step to which the run has gone back. Other steps are in round 1.
 type sagaRound struct {
@@ -23,10 +22,48 @@ type sagaRound struct {
 	Signalled uint64 `pb:"3"` // the last earlier round in which the step's signal came
 }
 
-// sagaUndecided is a step that the run has passed inside a loop, before asking that loop's BackTo.
-type sagaUndecided struct {
-	Step    string `pb:"1"` // the name
-	LoopEnd string `pb:"2"` // the name of the last step of its innermost loop, when the run passed it
+// sagaLoop is a loop that the run has entered, and whose BackTo it has yet to ask.
+type sagaLoop struct {
+	Steps     []string `pb:"1"`           // their names, in order. The last one has the BackTo
+	InnerEnds []string `pb:"2,omitempty"` // the other steps that have a BackTo
+}
+
+// loopOf describes the loop that ends with a step.
+func loopOf(end *sagaStep) (l sagaLoop) {
+	for _, s := range end.loop {
+		l.Steps = append(l.Steps, s.name)
+		if s != end && s.loop != nil {
+			l.InnerEnds = append(l.InnerEnds, s.name)
+		}
+	}
+
+	return l
+}
+
+func (l sagaLoop) endsWith(s *sagaStep) bool {
+	return len(l.Steps) > 0 && l.Steps[len(l.Steps)-1] == s.name
+}
+
+// endIn returns the step that ends the loop in another version, or nil if the loop is gone. It chooses the first loop that has
+// the most steps of l. An inner loop of l counts only if it reaches back to the start of l.
+func (l sagaLoop) endIn(to *sagaPlan) (best *sagaStep) {
+	remaining := slices.DeleteFunc(slices.Clone(l.Steps), func(name string) bool { return to.named(name) == nil })
+
+	most := 0
+	for _, end := range to.steps {
+		shared := slices.DeleteFunc(loopOf(end).Steps, func(name string) bool { return !slices.Contains(remaining, name) })
+		if len(shared) <= most {
+			continue
+		}
+		if slices.Contains(l.InnerEnds, end.name) && !slices.Contains(shared, remaining[0]) {
+			continue
+		}
+
+		best = end
+		most = len(shared)
+	}
+
+	return best
 }
 
 // roundOf returns the round of the step with that name.
@@ -68,26 +105,37 @@ func (r *sagaRecord) pass(s *sagaStep) error {
 	if s.loop != nil {
 		return r.decideLoop(s)
 	}
-	if s.inLoop {
-		r.noteUndecided(s)
-	}
 
 	return nil
 }
 
-func (r *sagaRecord) isUndecided(s *sagaStep) bool {
-	return slices.ContainsFunc(r.Undecided, func(u sagaUndecided) bool { return u.Step == s.name })
+// isOpen reports whether the run is inside the loop that ends with a step.
+func (r *sagaRecord) isOpen(end *sagaStep) bool {
+	return slices.ContainsFunc(r.OpenLoops, func(l sagaLoop) bool { return l.endsWith(end) })
 }
 
-func (r *sagaRecord) noteUndecided(s *sagaStep) {
-	if !r.isUndecided(s) {
-		r.Undecided = append(r.Undecided, sagaUndecided{Step: s.name, LoopEnd: s.loopEnd})
+func (r *sagaRecord) openLoop(end *sagaStep) {
+	if !r.isOpen(end) {
+		r.OpenLoops = append(r.OpenLoops, loopOf(end))
 	}
+}
+
+// enterLoops notes the loops around the run's step. A step that a new version adds to a loop which the run has left does not
+// reopen that loop.
+func (r *sagaRecord) enterLoops(p *sagaPlan) {
+	present := p.step(r.Step)
+	for _, end := range p.steps {
+		if slices.Contains(end.loop, present) && !r.passed(end) {
+			r.openLoop(end)
+		}
+	}
+
+	r.KnowsLoops = true
 }
 
 // owesDecision reports whether s ends a loop whose BackTo the run has yet to ask, although it has passed s.
 func (r *sagaRecord) owesDecision(s *sagaStep) bool {
-	return s.loop != nil && r.passed(s) && r.isUndecided(s)
+	return s.loop != nil && r.passed(s) && r.isOpen(s)
 }
 
 // decideLoop asks the BackTo of s, and begins the next round if that says so.
@@ -97,35 +145,40 @@ func (r *sagaRecord) decideLoop(s *sagaStep) error {
 		return fmt.Errorf("the BackTo of %s: %w", s.name, err)
 	}
 
+	r.OpenLoops = slices.DeleteFunc(r.OpenLoops, func(l sagaLoop) bool { return l.endsWith(s) })
+	if !again {
+		return nil
+	}
+
 	for _, step := range s.loop {
-		r.Undecided = slices.DeleteFunc(r.Undecided, func(u sagaUndecided) bool { return u.Step == step.name })
-		if again {
-			r.beginRound(step.name)
-		}
+		r.beginRound(step.name)
 	}
 
 	return nil
 }
 
-// moveLoops adapts Undecided to the version to which the run moves.
-func (r *sagaRecord) moveLoops(to *sagaPlan) {
-	r.Undecided = slices.DeleteFunc(r.Undecided, func(u sagaUndecided) bool {
-		s := to.named(u.Step)
-		if s == nil || !s.inLoop {
-			return true
+// moveLoops replaces each of OpenLoops by its counterpart in the present version. The run must still have its old Version.
+func (r *sagaRecord) moveLoops(p *sagaProgram) {
+	if own := p.earlier[r.Version]; !r.KnowsLoops && own != nil && own.hash == r.Plan {
+		r.enterLoops(own)
+	}
+
+	old := r.OpenLoops
+	r.OpenLoops = nil
+	for _, l := range old {
+		if end := l.endIn(p.present); end != nil {
+			r.openLoop(end)
 		}
+	}
 
-		// If the run's loop still has its end, a BackTo on s belongs to a new inner loop, which the run has already left behind.
-		end := to.named(u.LoopEnd)
-		return s.loop != nil && end != nil && end != s && slices.Contains(end.loop, s)
-	})
-
-	r.inferUndecided(to)
+	if !r.KnowsLoops {
+		r.inferOpenLoop(p.present)
+	}
 }
 
-// inferUndecided is for runs that release 0.5 has stored, without Undecided. Such a run counts as inside a loop of the new version
+// inferOpenLoop is for runs that release 0.5 has stored, without OpenLoops. Such a run counts as inside a loop of the new version
 // if the last step that it has passed ends that loop, and its present step is in the same round and does not follow the loop.
-func (r *sagaRecord) inferUndecided(to *sagaPlan) {
+func (r *sagaRecord) inferOpenLoop(to *sagaPlan) {
 	present := nameOf(r.Step)
 
 	for _, s := range slices.Backward(to.steps) {
@@ -137,7 +190,7 @@ func (r *sagaRecord) inferUndecided(to *sagaPlan) {
 		}
 
 		if s.loop != nil && r.roundOf(s.name).Number == r.roundOf(present).Number {
-			r.noteUndecided(s)
+			r.openLoop(s)
 		}
 		return
 	}
@@ -187,7 +240,6 @@ func (p *sagaPlan) closeLoop() error {
 	}
 	last.loop = slices.Clone(p.steps[first:])
 	for _, s := range last.loop {
-		s.loopEnd = cmp.Or(s.loopEnd, last.name)
 		if s.inLoop = true; s.pivot {
 			return fmt.Errorf("its loop contains the pivot %s. Put the pivot before or after the loop", s.name)
 		}

@@ -40,8 +40,8 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 		before, after string
 		// want has the steps that are made, with a bar at the move.
 		want string
-		// needsUndecided says that a run which release 0.5 has stored does not tell.
-		needsUndecided bool
+		// needsOldSteps says that a run which release 0.5 has stored does not tell, unless Finishes is declared.
+		needsOldSteps bool
 	}{
 		"the last step is dropped in round 1": {before: "a b>a z", after: "a>a z", want: "a|aaz"},
 		"the last step is dropped in round 2": {before: "a b>a z", after: "a>a z", want: "aba|az"},
@@ -49,7 +49,7 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 		"two steps are dropped":               {before: "a b c>a z", after: "a>a z", want: "ab|aaz"},
 		"the loop ends the saga":              {before: "a b>a", after: "a>a", want: "a|aa"},
 		"the steps change places":             {before: "a b>a z", after: "b a>b z", want: "a|bbabaz"},
-		"the loop shrinks":                    {before: "a b c>a z", after: "a>a b c z", want: "ab|aacz", needsUndecided: true},
+		"the loop shrinks":                    {before: "a b c>a z", after: "a>a b c z", want: "ab|aacz", needsOldSteps: true},
 		"an inner loop loses its last step":   {before: "a b c>b d>a", after: "a b>b d>a", want: "ab|bbdabbbdabbbd"},
 		"an outer loop loses its last step":   {before: "a b>b c d>a", after: "a b>b c>a", want: "abbbc|abbbcabbbc"},
 		"the second of two loops changes":     {before: "a>a b c>b", after: "a>a b>b", want: "aaab|bb"},
@@ -57,24 +57,37 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 		"a loop is added behind the run":      {before: "a b y z", after: "a b>a y z", want: "ab|yz"},
 		"an inner loop is added behind it":    {before: "a b c>a z", after: "a>a b c>a z", want: "ab|caabcz"},
 		"the loop is removed":                 {before: "a b>a z", after: "a z", want: "a|z"},
+
+		"an inner loop's end takes over":   {before: "a b>b d>a z", after: "a b>a z", want: "abbb|ababz", needsOldSteps: true},
+		"an earlier step ends the loop":    {before: "x a b>a z", after: "a b x>a z", want: "x|ababxabxz", needsOldSteps: true},
+		"the loop shrinks at both ends":    {before: "a b c>a z", after: "a b>b z", want: "ab|bbz"},
+		"only the outer loop is removed":   {before: "a b>b c d>a z", after: "a b>b c z", want: "abbbc|z"},
+		"a loop replaces the present step": {before: "a y z", after: "a>a z", want: "a|z", needsOldSteps: true},
+		"a left loop gains a first step":   {before: "a b>a y z", after: "n a b>n y z", want: "ababab|nyz"},
 	} {
-		for _, storedByRelease05 := range []bool{false, true} {
-			if storedByRelease05 && c.needsUndecided {
+		for _, stored := range []string{"this release", "release 0.5", "release 0.5, with Finishes"} {
+			if stored == "release 0.5" && c.needsOldSteps {
 				continue
 			}
 
 			codec, now := wire.StringCodec[string](), time.Unix(2e9, 0)
 			p := loopProgram(t, 1, c.before)
-			r := sagaRecord{Phase: Running, Version: 1, Data: codec.Append(nil, "")}
+			r := sagaRecord{Phase: Running, Version: 1, Plan: p.present.hash, Data: codec.Append(nil, "")}
 			require.NoError(t, r.goToNextStep(p.present, now))
 
 			made := ""
 			for r.unfinished() && len(made) < 100 {
 				if strings.HasPrefix(c.want, made+"|") {
-					if storedByRelease05 {
-						r.Undecided = nil
+					if stored != "this release" {
+						r.OpenLoops = nil
+						r.KnowsLoops = false
 					}
+
+					old := p.present
 					p = loopProgram(t, 2, c.after)
+					if stored == "release 0.5, with Finishes" {
+						p.earlier = map[uint32]*sagaPlan{1: old}
+					}
 					require.NoError(t, r.move(p, r.Data, now))
 					made += "|"
 					continue
@@ -84,7 +97,7 @@ func TestAMoveKeepsARunInsideOrOutsideOfItsLoop(t *testing.T) {
 				require.NoError(t, r.succeed(p.present, p.present.step(r.Step), codec.Append(nil, made), now))
 			}
 
-			require.Equal(t, c.want, made, "%s; stored by release 0.5: %v", name, storedByRelease05)
+			require.Equal(t, c.want, made, "%s; stored by %s", name, stored)
 		}
 	}
 }

@@ -85,10 +85,9 @@ type sagaStep struct {
 	limitKey  func(data []byte) (string, error)
 	children  *childrenDeclaration
 
-	inLoop  bool
-	loopEnd string      // the name of the last step of the innermost loop that contains this step
-	loop    []*sagaStep // the steps of the loop that this step ends, or nil
-	again   func(data []byte) (bool, error)
+	inLoop bool
+	loop   []*sagaStep // the steps of the loop that this step ends, or nil
+	again  func(data []byte) (bool, error)
 }
 
 // catches says that a failure of the step does not fail the run.

@@ -67,9 +67,9 @@ type sagaRecord struct {
 	Parent   sagaParent   `pb:"36,omitempty"`
 	Children sagaChildren `pb:"37,omitempty"`
 
-	// Undecided has the steps that the run has passed inside a loop, since which it has not asked that loop's BackTo. Release 0.5
-	// drops it: see inferUndecided.
-	Undecided []sagaUndecided `pb:"50"`
+	// OpenLoops has the loops that the run is inside, and KnowsLoops says that it is complete. Release 0.5 drops both: see moveLoops.
+	OpenLoops  []sagaLoop `pb:"50"`
+	KnowsLoops bool       `pb:"51"`
 
 	// Only replies have these.
 	ID              string `pb:"29"`
@@ -178,7 +178,11 @@ func (r *sagaRecord) goToNextStep(p *sagaPlan, now time.Time) error {
 		case w != nil:
 			w.At = at
 		}
-		if r.Step, r.Due = s.label, r.wait(s.name).end(s); !r.Due.After(now) && !s.limited {
+
+		r.Step = s.label
+		r.Due = r.wait(s.name).end(s)
+		r.enterLoops(p)
+		if !r.Due.After(now) && !s.limited {
 			r.begin(s, now)
 		}
 		return nil
@@ -272,7 +276,8 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 	r.leavePosition()
 	r.Phase, r.Ended, r.Due = p, now, now.Add(r.Keep)
 	r.Done, r.Values, r.Waits, r.Pivots, r.Children = nil, nil, nil, nil, sagaChildren{}
-	r.Undecided = nil
+	r.OpenLoops = nil
+	r.KnowsLoops = false
 	if p != Abandoned { // the Undo of an abandoned run says what is left to do by hand
 		r.Undo = nil
 	}
@@ -285,6 +290,8 @@ func (r *sagaRecord) finish(p Phase, now time.Time) {
 // needs. The run stays at its step if it is compensating, has begun a Call or Children, or that step is also the next one in the new
 // version.
 func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
+	r.moveLoops(p)
+
 	to := p.present
 	r.Change++
 	r.Version, r.Plan, r.Data = to.version, to.hash, data
@@ -297,13 +304,12 @@ func (r *sagaRecord) move(p *sagaProgram, data []byte, now time.Time) error {
 		return nil
 	}
 
-	r.moveLoops(to)
-	if r.isUnderWay() {
+	next := r.firstPending(to)
+	if r.isUnderWay() || next != nil && next.label == r.Step {
+		r.enterLoops(to)
 		return nil
 	}
-	if next := r.firstPending(to); next != nil && next.label == r.Step {
-		return nil
-	}
+
 	r.noteWait(to.step(r.Step), now) // when the run comes back to the step, it does not wait again
 	return r.goToNextStep(to, now)
 }
@@ -378,7 +384,7 @@ func briefly(err error) string {
 func cloneSagaRecord(r sagaRecord) sagaRecord {
 	r.Done, r.Undo, r.Signals = slices.Clone(r.Done), slices.Clone(r.Undo), maps.Clone(r.Signals) // bytes are replaced, never changed
 	r.Waits, r.Pivots = slices.Clone(r.Waits), slices.Clone(r.Pivots)
-	r.Undecided = slices.Clone(r.Undecided)
+	r.OpenLoops = slices.Clone(r.OpenLoops) // a loop is replaced, never changed
 	r.Rounds, r.Children.Running, r.Children.Ended = slices.Clone(r.Rounds), slices.Clone(r.Children.Running), slices.Clone(r.Children.Ended)
 	return r
 }
