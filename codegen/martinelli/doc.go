@@ -34,7 +34,7 @@
 // Everything that dev stores is in the directory .martinelli.
 //
 // It builds when a source file, an embedded file, go.mod or go.sum changes, also in a replaced, vendored or workspace module. Tests
-// do not count, nor does what its own go generate writes. In other modules and on network file systems it finds changes by
+// do not count, nor does the code that its own go generate writes. In other modules and on network file systems it finds changes by
 // polling: every two seconds, or less often where reading is slow.
 // It then restarts the server with its data, while requests wait, and reloads the page. If the build fails, or its server
 // does not start, the last good build goes on, and the error shows in the terminal and in the page. So do the page's type errors,

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,9 +18,12 @@ const unusedSuffix = ".unused"
 
 // markIfUnused notes that a data directory is missing or empty, before a server tries to start there.
 func (s *session) markIfUnused(dir string) error {
-	if entries, _ := os.ReadDir(s.path(dir)); len(entries) > 0 {
+	entries, err := os.ReadDir(s.path(dir))
+	isUnreadable := err != nil && !errors.Is(err, fs.ErrNotExist) // It may have data. The server reports the error.
+	if len(entries) > 0 || isUnreadable {
 		return nil
 	}
+
 	return os.WriteFile(s.path(dir+unusedSuffix), nil, 0o600)
 }
 

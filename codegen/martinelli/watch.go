@@ -170,8 +170,9 @@ func readInputs(root string, dependencies []dependency, enter func(dir string)) 
 		for _, name := range slices.Concat(pkg.GoFiles, pkg.CgoFiles, pkg.IgnoredGoFiles, pkg.InvalidGoFiles) {
 			in.addGo(module, path.Join(dir, name))
 		}
+		// These count as generated, because go generate may write them without a mark, and with other bytes each time.
 		for _, name := range slices.Concat(pkg.CFiles, pkg.CXXFiles, pkg.HFiles, pkg.SFiles, pkg.SysoFiles) {
-			in.sources[path.Join(dir, name)], _ = fs.ReadFile(module, path.Join(dir, name))
+			in.generated[path.Join(dir, name)], _ = fs.ReadFile(module, path.Join(dir, name))
 		}
 		for _, pattern := range pkg.EmbedPatterns {
 			in.addEmbedded(module, path.Join(dir, strings.TrimPrefix(pattern, "all:")), func(dir string) { enter(filepath.Join(root, dir)) })

@@ -48,7 +48,6 @@ func TestWhatAnEditChanges(t *testing.T) {
 		{file: "list/grain_gen.lock", text: "x"},
 		{file: "web/web.go", text: "package web", sources: true},
 		{file: "web/api/api.go", text: "package api", sources: true},
-		{file: "list/sum.h", text: "x", sources: true},
 		{file: "web/main.tsx", text: "x"},
 		{file: "web/dist/index.html"},
 		{file: "web/node_modules/a/a.go"},
@@ -62,6 +61,21 @@ func TestWhatAnEditChanges(t *testing.T) {
 		after := readInputs(dir, nil, func(string) {})
 		require.Equal(t, c.sources, !bytes.Equal(before.sources.hash(), after.sources.hash()), "sources: %+v", c)
 		require.Equal(t, c.shared, !bytes.Equal(before.nodeHash(), after.nodeHash()), "shared: %+v", c)
+	}
+}
+
+// A generator such as go-winres may stamp its output with the time. As a source, that would start one build after another.
+func TestAnObjectFileStartsABuildOnlyLikeGeneratedCode(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"icon.syso", "sum.h"} {
+		dir := t.TempDir()
+		require.NoError(t, files{"main.go": []byte("package main\n"), name: []byte("1")}.write(dir))
+		before := readInputs(dir, nil, func(string) {})
+
+		require.NoError(t, files{name: []byte("2")}.write(dir))
+		after := readInputs(dir, nil, func(string) {})
+		require.Equal(t, before.sources.hash(), after.sources.hash(), name)
+		require.NotEqual(t, before.derivedHash(), after.derivedHash(), name)
 	}
 }
 
