@@ -279,7 +279,7 @@ func (s *Edges) endForeignTickets(ctx context.Context) error {
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
-	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has { // nobody has ever had a ticket or a grant
+	if _, _, has := s.Ledger.Get(ledgers.PeerKeyRecord); !has && !s.HasStaff { // nobody has ever had a ticket or a grant
 		return nil
 	}
 	all, err := builtin.Read(variable.WithLevel(ctx, variable.Majority), wire.NewPlace(&s.Hosts.Engine), revocationsID)
