@@ -39,7 +39,8 @@
 // The grain login.User, whose key is the principal, has the last verified claims. "siloctl erase login.User PRINCIPAL"
 // erases them, and the record that leads to the principal, and ends its sessions. The person's open browser tabs are then
 // redirected to the provider, after they have erased their offline data and revoked their refresh token. A browser that
-// was closed does that at its next start, if that is within 30 days.
+// was closed erases its data at its next start, if that is within 30 days. If the provider no longer renews its token, the data stays
+// until the same person signs in there again.
 //
 // For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
 // by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time

@@ -17,7 +17,7 @@ import (
 //
 //	GET  /login/config   {"issuer", "client", "scope", "isDefaultScope", "authParams", "hasSecret", "revokesAll", "now"}
 //	GET  /login/user     {"principal", "name", "email", "roles"} of the bearer token
-//	GET  /login/erasure  {"at"}: when the token's person was last erased, in seconds since 1970, or 0 if not within 30 days
+//	GET  /login/erasure  {"at"}: when the token's person was last erased, in seconds since 1970, or 0 if no erasure is remembered
 //	POST /login/token    with a ClientSecret: the provider's token endpoint, for codes with PKCE and for refresh tokens
 //	POST /login/revoke   with a ClientSecret: the provider's revocation endpoint
 //
@@ -67,13 +67,14 @@ func (l *Login) serveConfig(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (l *Login) serveUser(w http.ResponseWriter, r *http.Request) {
-	principal, claims, err := l.identify(r)
+	who, err := l.Identify(r)
 	if err != nil {
 		answerError(w, err)
 		return
 	}
 
-	answer(w, http.StatusOK, map[string]any{"principal": principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
+	claims := who.Claims
+	answer(w, http.StatusOK, map[string]any{"principal": who.Principal, "name": claims.Name, "email": claims.Email, "roles": append([]string{}, claims.Roles...)})
 }
 
 // serveErasure lets a page find out why its user has a new principal. After an erasure it deletes the copies of the old one. After
@@ -87,7 +88,7 @@ func (l *Login) serveErasure(w http.ResponseWriter, r *http.Request) {
 
 	ctx, cancel := context.WithTimeout(r.Context(), askTime)
 	defer cancel()
-	at, err := accounts.GetSubject(l.principals.silo, key).LastErasure(ctx)
+	at, err := accounts.LastErasure(ctx, l.principals.silo, l.principals.directory(), key)
 	if err != nil {
 		answerError(w, errNoPrincipal)
 		return

@@ -156,12 +156,12 @@ func New(s *silo.Silo, c Config) (*Login, error) {
 // If the error wraps grains.ErrNotExecuted, the token may be good: the provider or the cluster has not answered. Any other error
 // refuses the token.
 func (l *Login) Who(r *http.Request) (principal string, err error) {
-	principal, claims, err := l.identify(r)
+	who, err := l.Identify(r)
 	if err != nil {
 		return "", err
 	}
-	logins.Tell(r.Context(), logins.Note{Principal: principal, Claims: claims, Whole: true})
-	return principal, nil
+	logins.Tell(r.Context(), logins.Note{Principal: who.Principal, Claims: &who.Claims, Whole: true})
+	return who.Principal, nil
 }
 
 // maxToken bounds a token, in bytes. The greeting of a session cannot carry a larger one.
@@ -173,16 +173,18 @@ const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
 
 var errLogoutToken = errors.New("the token is a logout token. Send the ID token of a user")
 
-// identify returns the principal and the claims of a request. If its token has no name, the claims have the last known name.
-func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _ error) {
+// Identify checks the bearer token of a request as [Login.Who] does, and has the same errors. It also returns the claims, and when
+// the person has signed in: the token's auth_time, or else its iat. If the token has no name, the claims have the last known name.
+// This method makes a Login the argument of silo.Silo.StaffHandler.
+func (l *Login) Identify(r *http.Request) (silo.Identity, error) {
 	key, token, err := l.verify(r)
 	if err != nil {
-		return "", nil, err
+		return silo.Identity{}, err
 	}
 
 	found, err := l.principals.of(r.Context(), key, token)
 	if err != nil {
-		return "", nil, err
+		return silo.Identity{}, err
 	}
 
 	claims := &grains.Claims{Name: token.Name, Email: token.Email, Roles: token.Roles}
@@ -191,7 +193,7 @@ func (l *Login) identify(r *http.Request) (principal string, _ *grains.Claims, _
 		named, _ := logins.Checked(grains.Claims{Name: found.name, Email: token.Email, Roles: token.Roles})
 		claims = cmp.Or(named, claims)
 	}
-	return found.principal, claims, nil
+	return silo.Identity{Principal: found.principal, Claims: *claims, SignedIn: time.Unix(token.SignedIn, 0)}, nil
 }
 
 // verify checks the bearer token of a request. It returns the key of the person's accounts.Subject, and what the token says.

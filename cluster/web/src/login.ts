@@ -4,7 +4,7 @@
 // redirected to the provider, and comes back with tokens. All tabs share these in one record (shared-record.ts), and renew them under
 // one Web Lock. An "erasure" is the deletion of a user's data on the silos, which ends that user's earlier logins.
 //
-// login-provider.ts makes the requests to the provider.
+// login-provider.ts makes the requests to the provider. login-record.ts defines the record, and decides whose offline data is erased.
 //
 // `start` goes through these steps:
 //
@@ -21,6 +21,7 @@
 
 import { withLock } from "./locks.js";
 import { type Config, Provider, reach, Refused, requestTime, type Tokens, Unreachable } from "./login-provider.js";
+import { afterSignOut, type Identity, mustAskForErasure, type Stored, withIdentity, without } from "./login-record.js";
 import { eraseAll } from "./offline/erase.js";
 import { SharedRecord } from "./shared-record.js";
 
@@ -53,20 +54,6 @@ export interface SignInOptions {
    * `client.offline.status` counts any. The data of a deleted account is erased without this option too.
    */
   eraseOnSignOut?: boolean;
-}
-
-type Identity = Pick<User, "principal" | "name" | "email" | "roles">;
-
-/** What all tabs share. It is one record, so that no tab gets the tokens of one user with the name of another. */
-interface Stored {
-  tokens: Tokens;
-  /** It is missing until a silo has answered for the tokens. */
-  identity: Identity;
-  /** The `iat` of the last token for which a silo has named that identity. */
-  confirmed: number;
-  signedOut: boolean;
-  /** The principals whose offline data has yet to be erased. */
-  toErase: string[];
 }
 
 /** How long the start waits for a request before it goes on as the last user. In milliseconds. */
@@ -173,29 +160,29 @@ class Login {
       if (response.status === 401) throw refusal;
     }
     const identity = await jsonOf<Identity>(response);
-    const erased = await this.#erasedPredecessors(identity, tokens);
-    await this.#update((stored) => {
-      if (!isSamePerson(stored.tokens, tokens)) return stored;
-      const toErase = without([...(stored.toErase ?? []), ...erased], identity.principal);
-      return { ...stored, identity, confirmed: tokens.profile.iat, toErase };
-    });
+    const erasure = mustAskForErasure(await this.#read(), identity) ? await this.#lastErasure(tokens) : undefined;
+    await this.#update((stored) => (isSamePerson(stored.tokens, tokens) ? withIdentity(stored, identity, erasure) : stored));
+  }
+
+  /** Returns when the person was last erased, or 0 if never. It is undefined if the silo cannot tell, as one of an earlier release. */
+  async #lastErasure({ id }: Tokens): Promise<number | undefined> {
+    try {
+      return (await jsonOf<{ at: number }>(await this.#get("erasure", id))).at;
+    } catch {
+      return undefined;
+    }
   }
 
   /**
-   * Returns the stored principal if an erasure has replaced it. The silos do not refuse the old login if the person has signed up
-   * again elsewhere, or if the provider omits `auth_time`. A restore or another region can change the principal too, so in case of doubt
-   * the data stays.
+   * Reports whether the erasure for which the silos refuse a login is that of the stored principal. A login from before an erasure gets
+   * the principal with which the person has signed up again. A restored cluster or another region lacks that one, and refuses the login.
    */
-  async #erasedPredecessors({ principal }: Identity, tokens: Tokens): Promise<string[]> {
-    const last = await this.#read();
-    if (!last.identity || last.identity.principal === principal || !isSamePerson(last.tokens, tokens)) return [];
+  async #isNewErasure(tokens: Tokens): Promise<boolean> {
+    const { knownErasure = 0 } = await this.#read();
+    if (knownErasure === 0) return true;
 
-    try {
-      const { at } = await jsonOf<{ at: number }>(await this.#get("erasure", tokens.id));
-      return at >= (last.confirmed ?? 1) ? [last.identity.principal] : [];
-    } catch {
-      return []; // A silo of an earlier release cannot tell.
-    }
+    const erasure = (await this.#lastErasure(tokens)) ?? 0;
+    return erasure > knownErasure;
   }
 
   /** If it fails or takes too long, the page goes on, and the next start tries again. */
@@ -219,9 +206,10 @@ class Login {
     if (!reportsErasure(response)) return response;
 
     const refusal = new Erased(`The silos refuse the login: ${await response.text()}`);
+    const mustErase = await this.#isNewErasure(tokens);
     // The page reloads only when the lock is free, and thus after the revocation.
     await withLock(this.#key, async () => {
-      await this.#update((stored) => (stored.tokens?.id === tokens.id ? afterSignOut(stored, true) : stored));
+      await this.#update((stored) => (stored.tokens?.id === tokens.id ? afterSignOut(stored, mustErase) : stored));
       const provider = await this.#provider().catch(() => undefined);
       await provider?.revoke(tokens);
     });
@@ -320,15 +308,6 @@ class Login {
     const headers = token ? { Authorization: `Bearer ${token}` } : {};
     return reach("The server", fetch(new URL(path, this.#url), { headers, signal: AbortSignal.timeout(requestTime) }));
   }
-}
-
-/** Returns the record without its user. */
-function afterSignOut({ identity, toErase = [] }: Partial<Stored>, mustErase: boolean): Partial<Stored> {
-  return { signedOut: true, toErase: identity && mustErase ? [...toErase, identity.principal] : toErase };
-}
-
-function without(principals: string[], principal: string): string[] {
-  return principals.filter((other) => other !== principal);
 }
 
 function reportsErasure(response: Response): boolean {

@@ -339,3 +339,49 @@ func TestARestoredRegionGetsLaterLoginsAndErasuresBack(t *testing.T) {
 		require.Equal(t, bob, w.principal(w.signIn("Bob"), eu, us))
 	})
 }
+
+func TestRevokeReachesARegionWhoseDashboardNobodyHasVisited(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		withStaff := func(c *silo.Config) {
+			c.Live.Staff = &silo.Staff{Readers: []string{"role:support"}, Domains: []string{"*"}}
+		}
+		eu, us := w.start("eu", 1, withLogins, withStaff), w.start("us", 1, withLogins, withStaff)
+		w.settle()
+		dashboard := us.silos[0].StaffHandler(w.loginAt(us.silos[0]))
+		status := func(token string) int {
+			answer := httptest.NewRecorder()
+			dashboard.ServeHTTP(answer, bearing(token, "/api/kinds"))
+			return answer.Code
+		}
+
+		token := w.signIn("Rita", "support")
+		require.NoError(t, eu.silos[0].Revoke(w.ctx, w.principal(token, eu)))
+		w.settle()
+
+		require.Equal(t, http.StatusUnauthorized, status(token))
+		require.Equal(t, http.StatusOK, status(w.signIn("Rita", "support")))
+	})
+}
+
+func TestAllRegionsReportTheSameTimeOfAnErasure(t *testing.T) {
+	withPeople(t, "eu us asia", func(t *testing.T, w *people) {
+		eu, us, asia := w.start("eu", 1, withLogins), w.start("us", 1, withLogins), w.start("asia", 1, withLogins)
+		w.settle()
+		token := w.signIn("Ada")
+		erasureIn := func(r *region) string {
+			answer := httptest.NewRecorder()
+			w.loginAt(r.silos[0]).ServeHTTP(answer, bearing(token, "/login/erasure"))
+			require.Equal(t, http.StatusOK, answer.Code)
+			return answer.Body.String()
+		}
+		principal := w.principal(token, eu, us) // She has never been to asia.
+		require.JSONEq(t, `{"at":0}`, erasureIn(asia))
+
+		must(eu.eraseLogins(principal))
+		w.settle()
+
+		require.NotContains(t, erasureIn(eu), `"at":0`)
+		require.Equal(t, erasureIn(eu), erasureIn(us))
+		require.Equal(t, erasureIn(eu), erasureIn(asia))
+	})
+}

@@ -82,7 +82,8 @@ type Subject interface {
 	//
 	//grain:idempotent
 	Drop(ctx context.Context, principal string, at int64, unshared bool) error
-	// LastErasure returns when a principal of the person was last deleted, in seconds since 1970. It is 0 after 30 days.
+	// LastErasure returns when a principal of the person was last deleted, in seconds since 1970. It is 0 after 30 days, and
+	// if the time is only an estimate.
 	//
 	//grain:readonly
 	LastErasure(ctx context.Context) (int64, error)
@@ -167,7 +168,18 @@ func (s *subject) LastErasure(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 
-	return txn.AtomicValue(ctx, s, s.erased.Read)
+	return txn.AtomicValue(ctx, s, func(ctx context.Context) (int64, error) {
+		erased, err := s.erased.Read(ctx)
+		if err != nil {
+			return 0, err
+		}
+
+		estimated, err := s.estimated.Read(ctx)
+		if err != nil || erased == estimated {
+			return 0, err
+		}
+		return erased, nil
+	})
 }
 
 // User is a principal, which is its key.

@@ -126,6 +126,17 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 	return principal, err
 }
 
+// LastErasure is Subject.LastErasure with the erasures of linked regions, so that all regions report the same time. d may be nil.
+func LastErasure(ctx context.Context, c grains.Caller, d *logins.Directory, key string) (int64, error) {
+	here, err := GetSubject(c, key).LastErasure(ctx)
+	if err != nil || !d.InUse() {
+		return here, err
+	}
+
+	_, _, anywhere, err := d.AwaitOffer(ctx, key)
+	return max(here, anywhere), err
+}
+
 // Drop implements wire.Lookup.Drop. It also ends the principal's sessions.
 func Drop(ctx context.Context, c grains.Caller, principal string, how wire.Dropping) error {
 	r, err := GetUser(c, principal).Record(ctx)

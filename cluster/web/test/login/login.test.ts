@@ -261,6 +261,23 @@ test("with several devices at an imitation of Google", async (t) => {
     assert.equal(await storesOf(phone, erased), 0);
   });
 
+  await t.test("a refusal for that erasure, as after a restore, spares the data of the new principal", async () => {
+    const tablet = await deviceOf("Gus");
+    const principal = await principalOf(tablet);
+    await storeFor(tablet, principal);
+    const refusal = { status: 401, headers: { "WWW-Authenticate": 'Bearer error="insufficient_user_authentication"' } };
+    await tablet.setRequestInterception(true);
+    tablet.on("request", (request) => {
+      const isAnswered = ["/login/user", "/login/revoke"].some((path) => request.url().endsWith(path));
+      void (isAnswered ? request.respond(refusal) : request.continue());
+    });
+
+    await tablet.goto(site);
+    await tablet.waitForSelector("input[name=name]");
+    assert.equal(await storesOf(tablet, principal), 2);
+    await tablet.close();
+  });
+
   await t.test("a sign-out after a deletion ends the other logins, whose renewal would create the user again", async () => {
     await phone.goto(`${site}/login/config`);
     await order("erase", { principal: await principalOf(laptop) });
