@@ -55,6 +55,20 @@ func (d *Data) DeleteAccount(ctx context.Context, principal string) error {
 	return err
 }
 
+// Revoke is silo.Silo.Revoke for an administrator. It ends the principal's sessions, and its sign-ins to the dashboard. It deletes nothing,
+// and does not check that the principal exists. It can be repeated.
+func (d *Data) Revoke(ctx context.Context, principal string) error {
+	if principal == "" {
+		return errors.New("cluster: revoke: the principal is empty")
+	}
+
+	reply, err := d.ask(ctx, "revoke", fmt.Sprintf("%.100s", principal), "", records.Request{Revoke: principal})
+	if err == nil && !reply.Ordered {
+		return errors.New("cluster: nothing was revoked, because a silo has a release without this command. Finish the upgrade")
+	}
+	return err
+}
+
 func (d *Data) orderAccounts(ctx context.Context, order string, o records.AccountsOrder) (DeletedAccounts, error) {
 	reply, err := d.ask(ctx, order, cmp.Or(fmt.Sprintf("%.100s", o.Principal), "the deleted accounts"), "", records.Request{Accounts: &o})
 	if err != nil || reply.Accounts == nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 )
 
-// This file has the commands status and erase. They connect to the running silo as an administrator, as siloctl would.
+// This file has the commands status, erase and revoke. They connect to the running silo as an administrator, as siloctl would.
 
 // connect connects to the silo of these settings.
 func (s *settings) connect(ctx context.Context) (*cluster.Operator, error) {
@@ -152,6 +152,29 @@ func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io
 			return err
 		}
 		_, err = fmt.Fprintln(out, "The account is erased. Older backups still contain it.")
+		return err
+	})
+}
+
+// revoke is the command revoke. For an e-mail address it only shows the principals.
+func (s *settings) revoke(ctx context.Context, who string, out io.Writer) error {
+	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
+		data, err := admin.Data(ctx)
+		if err != nil {
+			return err
+		}
+
+		if s.login.Issuer != "" && !logins.IsPrincipal(who) {
+			if err := showLogins(ctx, data, who, out); err != nil {
+				return err
+			}
+			return errors.New("nothing was revoked. Run revoke PRINCIPAL")
+		}
+
+		if err := data.Revoke(ctx, who); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(out, "The principal's sessions and sign-ins to the dashboard have ended.")
 		return err
 	})
 }

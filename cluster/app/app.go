@@ -87,6 +87,8 @@ func run(ctx context.Context, c Config, args []string, getenv func(string) strin
 		command = func(s *settings) error { return s.status(ctx, len(args) == 2, out) }
 	case args[0] == "erase" && len(withoutYes) == 2:
 		command = func(s *settings) error { return s.erase(ctx, withoutYes[1], len(withoutYes) < len(args), out) }
+	case len(args) == 2 && args[0] == "revoke":
+		command = func(s *settings) error { return s.revoke(ctx, args[1], out) }
 	case len(args) == 2 && args[0] == "verify":
 		return verify(args[1], out)
 	case slices.Contains([]string{"help", "-h", "-help", "--help"}, args[0]):
@@ -108,6 +110,7 @@ func usage() string {
   %[1]s status [--json]        show the health of the running server; fails unless everything works
   %[1]s erase PRINCIPAL|EMAIL  show whose account that is
   %[1]s erase PRINCIPAL --yes  delete that account, and erase its data now
+  %[1]s revoke PRINCIPAL       end that user's sessions, and their sign-ins to the dashboard
   %[1]s backup                 back up the running server into BACKUPS
   %[1]s verify DIR             check the integrity of a backup
   %[1]s restore DIR            create DATA from a backup

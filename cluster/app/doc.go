@@ -8,6 +8,7 @@
 //	app status [--json]        shows the health of the running server, and exits with 1 unless everything works
 //	app erase PRINCIPAL|EMAIL  shows whose account that is
 //	app erase PRINCIPAL --yes  deletes that account, and waits for its erasure: see silo.Accounts
+//	app revoke PRINCIPAL       ends that user's sessions, and their sign-ins to the dashboard: see silo.Silo.Revoke
 //	app backup                 backs up the running server into BACKUPS, and prints the new directory
 //	app verify DIR             reads a whole backup
 //	app restore DIR            restores DATA from a backup, if it is missing or empty

@@ -82,6 +82,23 @@ func TestStaffWithAClientOfTheirOwn(t *testing.T) {
 	require.Regexp(t, "^401", m.askAsStaff("/api/kinds", provider.Token("shop", rita), ""))
 }
 
+func TestTheCommandRevokeEndsASignIn(t *testing.T) {
+	t.Parallel()
+	m, provider := withStaff(t)
+	m.start()
+	token := provider.Token("shop", rita)
+	require.Regexp(t, "^200", m.askAsStaff("/api/kinds", token, ""))
+
+	out, err := m.run("revoke", rita.Email)
+	require.ErrorContains(t, err, "nothing was revoked")
+	require.Regexp(t, "^200", m.askAsStaff("/api/kinds", token, ""))
+
+	principal, _, _ := strings.Cut(out, " is Rita")
+	_, err = m.run("revoke", principal)
+	require.NoError(t, err)
+	require.Regexp(t, "^401.*revoked", m.askAsStaff("/api/kinds", token, ""))
+}
+
 func TestWrongSettingOfStaffIsNamed(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ set, blamed string }{

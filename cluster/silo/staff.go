@@ -27,12 +27,15 @@ import (
 // Each request is checked against its token. So a role that you remove at the provider counts until the token expires, often for an
 // hour. [Silo.Revoke] ends the person's requests at once, and their open pages within a few seconds. From then on, all silos refuse
 // the person's earlier sign-ins, also after a restart. A person who still qualifies can sign in again, so remove the role first.
-// Revoke has these limits here:
+// Administrators call it with "siloctl revoke", or with the command revoke of app.Main. It has these limits here:
 //
-//   - It compares the silo's clock with the token's auth_time. If the provider omits that claim, a renewed token counts as a new
-//     sign-in. Such a token has the person's present roles.
+//   - It compares the silo's clock with the token's auth_time. If the provider's clock is ahead, a sign-in of the last moments
+//     survives, so revoke again a little later.
+//   - If the provider omits auth_time, as Google does by default, a renewed token counts as a new sign-in, and an open page shows data
+//     again. Such a token has the person's present roles. So also remove the person from Readers and Editors, or at the provider.
 //   - On a silo of a release without staff, it ends only the running requests, and it undoes the person's earlier revocations.
 //   - A restore loses the revocations since the backup.
+//   - A person whose account is deleted gets a new principal at the next sign-in, to which earlier revocations do not apply.
 //   - A silo without a majority shows only the overview, and may not know of the latest revocations.
 //
 // The person must also sign in again if the application refuses the login of one of their open sessions. Signing out deletes the

@@ -19,6 +19,9 @@ The exit code is 0 only if all silos have finished. Otherwise the command says w
 ` + notErased + "\n"
 	deletedAccountsHelp = `A deleted account waits for the next batch of erasures. If an attempt has failed, the table says why.
 `
+	revokeHelp = `WHO is a principal, with its prefix. The command does what silo.Silo.Revoke does, and deletes nothing. It does not
+check that the principal exists. The person can connect and sign in again, so first remove their role or their login.
+`
 )
 
 func deleteAccountFlags(f *flag.FlagSet, o *dataOptions) {
@@ -69,5 +72,22 @@ func deletedAccounts(ctx context.Context, r *dataInvocation) error {
 	if more := list.Count - len(list.Accounts); more > 0 {
 		fmt.Fprintf(r.stdout, "%d more are not shown.\n", more)
 	}
+	return nil
+}
+
+// revoke is the command revoke, a dataCommand.
+func revoke(ctx context.Context, r *dataInvocation) error {
+	d, err := r.open(ctx)
+	if err != nil {
+		return err
+	}
+	if err := d.Revoke(ctx, r.words[0]); err != nil {
+		return err
+	}
+
+	if r.json {
+		return printJSON(r.stdout, map[string]bool{"revoked": true})
+	}
+	fmt.Fprintln(r.stdout, "The principal's sessions and sign-ins to the dashboard have ended.")
 	return nil
 }

@@ -36,3 +36,12 @@ func TestDeletingAnAccountRequiresItsKinds(t *testing.T) {
 		require.Contains(t, siloctl(exitUnhealthy, "delete-account", "ada", "--yes"), "silo.Config.Accounts")
 	})
 }
+
+func TestRevokeRequiresAPrincipal(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, siloctl := bankWith(t)
+		require.Contains(t, siloctl(exitHealthy, "revoke", "user:ada"), "have ended")
+		require.Contains(t, siloctl(exitUnhealthy, "revoke", ""), "the principal is empty")
+	})
+}

@@ -41,8 +41,11 @@ var dataCommands = []dataCommand{
 	{"import", "FILE", "load states, sets, maps and registers from a JSON Lines or CSV file", importHelp, 1, 1, backupTimeout, importFlags, importFile},
 	{"erase", "KIND KEY…", "delete grains, runs and variables, and purge their data from the disks of all silos", eraseHelp, 2, math.MaxInt, backupTimeout, eraseFlags, erase},
 	{"delete-account", "WHO", "end the login of a principal, and erase its data now", deleteAccountHelp, 1, 1, backupTimeout, deleteAccountFlags, deleteAccount},
-	{"deleted-accounts", "", "list the deleted accounts that await their erasure", deletedAccountsHelp, 0, 0, orderTimeout, func(*flag.FlagSet, *dataOptions) {}, deletedAccounts},
+	{"deleted-accounts", "", "list the deleted accounts that await their erasure", deletedAccountsHelp, 0, 0, orderTimeout, noDataFlags, deletedAccounts},
+	{"revoke", "WHO", "end the sessions of a principal, and its sign-ins to the dashboard", revokeHelp, 1, 1, orderTimeout, noDataFlags, revoke},
 }
+
+func noDataFlags(*flag.FlagSet, *dataOptions) {}
 
 const (
 	listHelp = `You can omit the package in KIND. Keys are sorted in byte order. To read all values of a kind, use siloctl export.

@@ -52,7 +52,7 @@
 //
 // The last three do not contact any silo. They accept the connection flags, and ignore them.
 //
-// Six show and change stored values as JSON, without the application's binary. They are for administrators:
+// These show and change stored values and accounts, without the application's binary. They are for administrators:
 //
 //	siloctl list [KIND]          the kinds that store something, or the keys of one
 //	siloctl get KIND KEY         what a grain, a variable or a run has stored, or a view
@@ -62,6 +62,7 @@
 //	siloctl erase KIND KEY…      deletes grains, runs and variables, and purges their data from the disks of all silos
 //	siloctl delete-account WHO   ends the login of a principal, and erases its data now
 //	siloctl deleted-accounts     lists the deleted accounts that await their erasure
+//	siloctl revoke WHO           ends the sessions of a principal, and its sign-ins to the dashboard
 //
 // One is about sagas, and acts as a client of the cluster:
 //

@@ -32,6 +32,9 @@ type Request struct {
 	// ForAccounts is a step by which a silo deletes accounts.
 	ForAccounts *Erase `json:"forAccounts,omitempty"`
 
+	// Revoke is a principal whose sessions and sign-ins end.
+	Revoke string `json:"revoke,omitempty"`
+
 	// Requests asks for a silo's request log, and History for its recent rates.
 	Requests *activity.Query `json:"requests,omitempty"`
 	History  bool            `json:"history,omitempty"`
@@ -166,7 +169,7 @@ type Reply struct {
 	Erased   *Erased          `json:"erased,omitempty"`
 	Accounts *DeletedAccounts `json:"accounts,omitempty"`
 
-	// Ordered says that a RegionOrder is carried out. An older silo answers as if it had been asked for the schemas.
+	// Ordered says that a RegionOrder or a Revoke is carried out. An older silo answers as if it had been asked for the schemas.
 	Ordered bool `json:"ordered,omitempty"`
 
 	// Shown is the JSON of a Show, and Problem says what that leaves out.

@@ -109,6 +109,9 @@ func (s *Admin) answerRecords(ctx context.Context, from actor.Peer, r records.Re
 		*reply.Erased, err = s.erase(ctx, from, *r.ForAccounts, true)
 	case r.Accounts != nil:
 		reply.Accounts, err = s.orderAccounts(ctx, from, *r.Accounts)
+	case r.Revoke != "":
+		reply.Ordered = true
+		err = s.revoke(ctx, from, r.Revoke)
 	case r.ForRegion != "":
 		reply.Erased = new(records.Erased)
 		*reply.Erased, err = s.eraseForRegion(ctx, r.ForRegion)
