@@ -26,6 +26,11 @@ const replaced = new Map<string, string>([
   ["function usePages<R>(QueryRef<R> | null, number): Pages<R>", "function usePages<R>(PagedRef<R> | null, number): Pages<R>"],
   // The parameter is wider, and may be omitted.
   ["function martinelli(PluginOptions): Plugin", "function martinelli(PluginOptions | ModuleOptions): Plugin"],
+  // AddressOptions extends FileOptions by an optional member.
+  [
+    "function fileAddress(HttpClient, FileRef, FileOptions): Promise<FileAddress>",
+    "function fileAddress(HttpClient, FileRef, AddressOptions): Promise<FileAddress>",
+  ],
   // These results have gained a member, and are still assignable to their old types.
   ...(
     [
