@@ -30,8 +30,6 @@ const (
 	maxLimiterBatch = 512
 	// unconfirmedWarning is how long a queue waits for permits that their runs do not confirm, before that is a health warning.
 	unconfirmedWarning = 5 * time.Minute
-	// permitChecks names the switch that keeps limiters from asking runs about their permits.
-	permitChecks faults.Fault = "permits"
 )
 
 // errUnknownHolder says that a lease lacks the id of its run.
@@ -224,7 +222,7 @@ func (g *sagaGrain) admit(ctx context.Context) error {
 	err := g.changeLimiter(ctx, func(s *limiter.State, limits limiter.Limits, now time.Time) {
 		leases = s.Check(limits, now)
 	})
-	if err != nil || len(leases) == 0 || faults.Is(permitChecks) {
+	if err != nil || len(leases) == 0 || faults.Is(faults.Permits) {
 		return err
 	}
 

@@ -75,7 +75,8 @@ type Config struct {
 	// DataDir is the directory for everything that must survive a restart. It belongs to this silo alone and is its
 	// identity in the cluster. A silo that lost its directory comes back as a new silo: remove the old one (siloctl
 	// remove). An older copy, or a second one, is refused (*consensus.OldCopy). Default: everything is in memory, and
-	// nothing survives. While any silo of the cluster has a DataDir, those without one have no vote in the Raft logs.
+	// nothing survives. While any silo of the cluster has a DataDir, those without one have no vote in the Raft logs. They
+	// vote again if the only such silo leaves gracefully.
 	DataDir string
 	// Labels are facts about this silo: {"gpu": "a100", "disk": "ssd"}. Grains with //grain:place label=gpu are only on
 	// silos that have that label. siloctl members shows them.

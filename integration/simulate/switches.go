@@ -38,6 +38,7 @@ var steering = map[faults.Fault]struct{ draws, checkers string }{
 	faults.Cause:         {"causes=1 silos=5 one-way=1 slow-link=1 latency-us=2000 sync-us=5000", "causes"},
 	faults.OwnCommit:     {"transactions=1 sales=1 caller-begins=1 short-deadlines=0 cut=1 one-way=1 seconds=15 gap-ms=2000", "variable-reads"},
 	faults.StepDown:      {"transactions=1 no-inbound=1 permanent=1 seconds=8", "availability"},
+	faults.Permits:       {"workflows=1 partition=1 crash=1 long-queue=0 bursts=0 gap-ms=700 latency-us=10000", "permits"},
 }
 
 // testCheckers switches each safety check off in turn, or only that of --without, and searches until a seed fails.

@@ -32,10 +32,11 @@ const (
 	Cause         Fault = "cause"          // background work reads any replica, even one that lacks the transaction that caused the work
 	OwnCommit     Fault = "own-commit"     // a node whose nearest replica lacks its commit tries no other
 	StepDown      Fault = "step-down"      // a leader that the other silos cannot reach keeps the lead
+	Permits       Fault = "permits"        // a saga's limiter never asks a run whether it still needs its permit
 )
 
 // Simulated lists the faults for which only the simulator has a checker.
-var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit, StepDown}
+var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit, StepDown, Permits}
 
 // The faults that break a rule of the programming model. The search over programs finds them.
 const (
