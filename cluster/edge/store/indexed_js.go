@@ -68,6 +68,9 @@ type indexed struct {
 // Open opens the IndexedDB database of that name, and makes it if it is missing. It asks the browser not to evict the
 // site's data, and does not wait for the answer. Where it can, the store keeps a journal in a private file. Outside browsers, dir is a directory.
 //
+// A page in the back/forward cache may lose the store to another tab. When it returns, its writes fail with [ErrInUse] until it is
+// reloaded. They also do if localStorage was cleared meanwhile, or is unavailable.
+//
 // It returns [ErrInUse], [ErrFull], [ErrUnavailable] or a [DamagedError].
 func Open(ctx context.Context, dir string) (Store, error) {
 	if dir == "" {

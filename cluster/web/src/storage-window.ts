@@ -33,10 +33,10 @@ export function nameOf(error: unknown): string {
   return (error as Partial<Error> | null | undefined)?.name ?? "";
 }
 
-/** Returns the error of IndexedDB, if a window or a worker can no longer reach it. It creates no database. */
-export function lostStorage(scope = storageWindow()): Promise<DOMException | undefined> {
+/** Returns the error of IndexedDB, if a window or a worker can no longer reach it. It opens the named database, but never creates it. */
+export function lostStorage(scope = storageWindow(), name = "martinelli probe"): Promise<DOMException | undefined> {
   const probe = new Promise<DOMException | undefined>((resolve) => {
-    const request = scope.indexedDB.open("martinelli probe");
+    const request = scope.indexedDB.open(name);
     request.onupgradeneeded = () => request.transaction?.abort();
     request.onerror = () => resolve(request.error?.name === "UnknownError" ? request.error : undefined);
     request.onsuccess = () => {

@@ -19,7 +19,7 @@ import { Tab } from "../src/offline/tab.js";
 import { by, file, string } from "../src/schema.js";
 import { SharedRecord } from "../src/shared-record.js";
 import { Likes } from "./app.js";
-import { FakeChannel, FakeLocks, FakeWorker } from "./page-fakes.js";
+import { FakeChannel, FakeLocks, FakeStorage, FakeWorker } from "./page-fakes.js";
 import { scripted, settle } from "./scripted.js";
 
 const Photos = by(string, file("photos"));
@@ -34,11 +34,12 @@ beforeEach(() => {
   locks = new FakeLocks();
   page = new EventTarget();
   FakeWorker.started.length = 0;
-  Object.defineProperty(globalThis, "navigator", { value: { locks }, configurable: true });
+  Object.defineProperty(globalThis, "navigator", { value: { locks, onLine: true }, configurable: true });
   Object.assign(globalThis, {
     indexedDB: new IDBFactory(),
     BroadcastChannel: FakeChannel,
     Worker: FakeWorker,
+    localStorage: new FakeStorage(),
     document: new EventTarget(),
     addEventListener: page.addEventListener.bind(page),
   });
@@ -50,20 +51,20 @@ async function settleAll(): Promise<void> {
 }
 
 /** Returns a client with a tab and files. The test plays the host, and the silo answers each request for a file. */
-async function openTab(t: TestContext) {
+async function openTab(t: TestContext, store = "s") {
   const requests: string[] = [];
   const fetch = (_: string, { method = "" }: RequestInit) => {
     requests.push(method);
     const stored = Response.json({ size: photo.size, type: photo.type, time: "2026-01-02T03:04:05Z", tag: "t1" });
     return Promise.resolve(method === "PUT" ? stored : new Response(photo, { headers: { ETag: '"t1"' } }));
   };
-  const files = new DeviceFiles("s", "ada", { bytes: 1 << 20, time: Infinity });
+  const files = new DeviceFiles(store, "ada", { bytes: 1 << 20, time: Infinity });
   const line = new BrowserLine(
-    settings,
+    { ...settings, store },
     () => Promise.resolve(""),
     () => undefined,
   );
-  const { client, pass } = scripted(t, { fetch, offline: (thin) => new Tab(thin, line, Infinity, "ada", files) });
+  const { client, pass, silo } = scripted(t, { fetch, offline: (thin) => new Tab(thin, line, Infinity, "ada", files) });
 
   const heard: Message[] = [];
   const host = new FakeChannel("s");
@@ -83,13 +84,21 @@ async function openTab(t: TestContext) {
     void watchFile(client, Photos(key), ({ state }) => states.push(state), files.life);
     return states;
   };
-  return { client, files, pass, requests, announce, asks, watch };
+  return { client, silo, files, pass, requests, announce, asks, watch };
+}
+
+function leavePage(): void {
+  page.dispatchEvent(Object.assign(new Event("pagehide"), { persisted: true }));
+  locks.releasePage();
+}
+
+function returnToPage(): void {
+  page.dispatchEvent(Object.assign(new Event("pageshow"), { persisted: true }));
 }
 
 function goBack(): void {
-  page.dispatchEvent(new Event("pagehide"));
-  locks.releasePage();
-  page.dispatchEvent(Object.assign(new Event("pageshow"), { persisted: true }));
+  leavePage();
+  returnToPage();
 }
 
 test("work under a lock runs once, and has its lock again after Back", async () => {
@@ -142,6 +151,31 @@ test("after Back, a tab joins again, and repeats its watches and unsent writes, 
   assert.equal(client.offline.status.state, "loading", "the tab has noticed the end of its host");
 });
 
+test("a page whose store was erased while it was in the cache closes its client, and starts no worker", async (t) => {
+  const { client } = await openTab(t, "martinelli//ada");
+  const errors: string[] = [];
+  client.watch(
+    Likes("a"),
+    () => undefined,
+    ({ code }) => errors.push(code),
+  );
+  t.mock.method(FakeChannel.prototype, "postMessage", () => undefined); // A page in the cache hears nothing.
+
+  leavePage();
+  await erase({ user: "bob" });
+  returnToPage();
+  await settleAll();
+  assert.deepEqual([client.offline.status.state, FakeWorker.started.length], ["loading", 2]);
+
+  leavePage();
+  await erase({ user: "ada" });
+  assert.equal(localStorage.length, 0);
+  returnToPage();
+  assert.equal(client.offline.status.state, "closed");
+  await settleAll();
+  assert.deepEqual([errors, FakeWorker.started.length], [["Closed"], 2]);
+});
+
 /** Has the tab's worker report that it has lost IndexedDB, and waits for the next. */
 async function loseStorage(pass: (time: number) => Promise<void>): Promise<void> {
   const data: FromWorker = { type: "failed", stage: "storage", problem: { name: "NodeFailed", detail: "lost", fate: "unknown" } };
@@ -175,6 +209,7 @@ test("a write that fails with the worker's storage gets no answer, so that its t
   const losses: string[] = [];
   const node = guardStorage(
     () => Promise.reject(new Error("not stored")),
+    "s",
     ({ name }) => losses.push(name),
   );
   await assert.rejects(node({ op: "write" }), /not stored/);
@@ -183,6 +218,24 @@ test("a write that fails with the worker's storage gets no answer, so that its t
   breakOpening(t, "lost");
   assert.equal(await Promise.race([node({ op: "write" }), settleAll()]), undefined);
   assert.deepEqual(losses, ["UnknownError"]);
+});
+
+test("a write to a full disk fails, and its worker stays, although no new database can be opened", async (t) => {
+  const open = indexedDB.open.bind(indexedDB);
+  const existing = open("s");
+  await settleAll();
+  existing.result.close();
+  const broken = breakOpening(t, "lost");
+  const fail = indexedDB.open.bind(indexedDB);
+  broken.restore();
+  t.mock.method(indexedDB, "open", (name: string) => (name === "s" ? open(name) : fail(name)));
+
+  const node = guardStorage(
+    () => Promise.reject(new Error("full")),
+    "s",
+    () => undefined,
+  );
+  await assert.rejects(Promise.race([node({ op: "write" }), settleAll()]), /full/);
 });
 
 /** Returns a function that returns the connection of the last transaction. */
@@ -275,6 +328,63 @@ test("a database that never answers delays a file by a second, and a save by ten
   await saved;
   assert.deepEqual(requests, ["GET", "PUT"]);
   assert.match(client.offline.status.storageError?.message ?? "", /does not answer/);
+});
+
+/** Keeps a transaction of another tab open, until the result is called. */
+async function occupyDatabase(): Promise<() => void> {
+  const opening = indexedDB.open("s files");
+  await settleAll();
+  const blobs = opening.result.transaction("blobs", "readwrite").objectStore("blobs");
+  let isOver = false;
+  const ask = () => {
+    if (!isOver) blobs.count().onsuccess = ask;
+  };
+  ask();
+  return () => (isOver = true);
+}
+
+test("offline, a save waits for a database that another tab keeps busy", async (t) => {
+  const { client, silo, files, pass } = await openTab(t);
+  await save(client, Photos("a"), photo);
+  client.onConnection(() => undefined);
+  await silo.welcome();
+  silo.wires.at(-1)?.close();
+  await settle();
+  assert.equal(client.connection.status, "offline");
+
+  const release = await occupyDatabase();
+  t.after(release);
+  void files.refresh();
+  const first = save(client, Photos("b"), photo);
+  await pass(15_000);
+  assert.match(client.offline.status.storageError?.message ?? "", /does not answer/);
+  const second = save(client, Photos("c"), photo);
+  await pass(60_000);
+
+  release();
+  await Promise.all([first, second]);
+  assert.equal(client.offline.status.pending, 3);
+});
+
+test("a save whose commit is slow is neither reported as failed nor sent directly as well", async (t) => {
+  const { client, pass, requests } = await openTab(t);
+  await save(client, Photos("a"), photo);
+
+  let finishCommit = () => undefined as unknown;
+  // eslint-disable-next-line @typescript-eslint/unbound-method -- it is called with its object
+  const original = IDBDatabase.prototype.transaction;
+  function slowly(this: IDBDatabase, names: string[], mode: IDBTransactionMode) {
+    const transaction = original.call(this, names, mode);
+    const delay = (handler: () => void) => (finishCommit = handler);
+    return Object.defineProperty(transaction, "oncomplete", { get: () => null, set: delay });
+  }
+  t.mock.method(IDBDatabase.prototype, "transaction", slowly, { times: 1 });
+
+  const saved = save(client, Photos("b"), photo);
+  await pass(60_000);
+  finishCommit();
+  await saved;
+  assert.deepEqual([requests, client.offline.status.pending], [[], 2]);
 });
 
 test("an upload that a slow database finds late replaces the silos' file", async (t) => {

@@ -84,6 +84,18 @@ export class FakeChannel {
   }
 }
 
+/** The part of localStorage that the client uses. */
+export class FakeStorage {
+  readonly #items = new Map<string, string>();
+  readonly getItem = (key: string) => this.#items.get(key) ?? null;
+  readonly setItem = (key: string, value: string) => this.#items.set(key, value);
+  readonly removeItem = (key: string) => this.#items.delete(key);
+
+  get length(): number {
+    return this.#items.size;
+  }
+}
+
 /** A worker that does nothing. */
 export class FakeWorker {
   static readonly started: FakeWorker[] = [];

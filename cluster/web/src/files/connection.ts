@@ -1,6 +1,6 @@
 // The connection to the IndexedDB database of database.ts, and its transactions. A browser may close a connection at any time: iOS ends
 // its storage process while a page is in the background. The data is still there then. So the connection is opened again, and only a
-// database that is missing counts as deleted. A browser may also leave requests unanswered, so each wait has a limit.
+// database that is missing counts as deleted. A browser may also leave requests unanswered, so each wait for one has a limit.
 import { sleep } from "../retry.js";
 import { nameOf, withIndexedDB } from "../storage-window.js";
 
@@ -13,8 +13,22 @@ export interface ConnectionListener {
 /** "create" is "readwrite", and also creates the database if it is missing. */
 type Mode = "readonly" | "readwrite" | "create";
 
-/** For how many seconds no transaction may end, before all that wait fail. Each `bytesPerSecond` that are being stored add one. */
+export interface TransactOptions {
+  /** How much the transaction stores. */
+  bytes?: number;
+  /** The silos cannot do this work instead. So it waits longer, and also behind transactions that were given up. */
+  isEssential?: boolean;
+  /**
+   * Once `act` has returned, the commit is awaited without a limit. It can no longer be aborted for certain, so a failure would be a
+   * false report. `act` must await its last request.
+   */
+  awaitsCommit?: boolean;
+}
+
+/** A waiting transaction fails when no transaction has ended for so many seconds. Each `bytesPerSecond` being stored adds one. */
 const stallSeconds = 10;
+/** The same for essential work. It may wait behind a large file that another tab stores. */
+const essentialStallSeconds = 300;
 const bytesPerSecond = 1 << 20;
 
 export function resultOf<T>(request: IDBRequest): Promise<T> {
@@ -24,7 +38,7 @@ export function resultOf<T>(request: IDBRequest): Promise<T> {
   });
 }
 
-/** Says whether an error may be that of a lost connection. Safari does not always send the event "close". */
+/** Reports whether an error may be that of a lost connection. Safari does not always send the event "close". */
 function mayBeLost(error: unknown): boolean {
   return ["InvalidStateError", "UnknownError", "AbortError"].includes(nameOf(error));
 }
@@ -65,14 +79,22 @@ export class Connection<Stores> {
 
   /**
    * Runs `act`, and resolves when that is durable. Unless the mode is "create", it does nothing if there is no database. After a lost
-   * connection, `act` runs again, although it may have been committed. `bytes` is how much it stores.
+   * connection, `act` runs again, although it may have been committed.
    */
-  async transact<T>(mode: Mode, act: (stores: Stores) => T | Promise<T>, bytes = 0): Promise<T | undefined> {
-    if (this.#stalled.size > 0) throw stallError();
+  async transact<T>(mode: Mode, act: (stores: Stores) => T | Promise<T>, options: TransactOptions = {}): Promise<T | undefined> {
+    const { bytes = 0, isEssential = false, awaitsCommit = false } = options;
+    if (this.#stalled.size > 0 && !isEssential) throw stallError();
+
+    const progress = { isCommitting: false };
+    const work = async (stores: Stores) => {
+      const value = await act(stores);
+      progress.isCommitting = true;
+      return value;
+    };
 
     const ended = new AbortController();
     const givenUp = new AbortController();
-    const attempt = () => this.#attempt(mode, act, givenUp.signal);
+    const attempt = () => this.#attempt(mode, work, givenUp.signal);
     this.#bytes += bytes;
     const result = attempt().catch((error: unknown) => {
       if (!mayBeLost(error) || givenUp.signal.aborted) throw error;
@@ -86,8 +108,8 @@ export class Connection<Stores> {
     };
     result.then(end, end);
 
-    await this.#untilStall(ended.signal);
-    if (ended.signal.aborted) return result;
+    await this.#untilStall(isEssential ? essentialStallSeconds : stallSeconds, ended.signal);
+    if (ended.signal.aborted || (awaitsCommit && progress.isCommitting)) return result;
 
     this.#stalled.add(result);
     givenUp.abort();
@@ -95,9 +117,9 @@ export class Connection<Stores> {
   }
 
   /** Waits until the signal aborts or the database stalls. It counts ticks, because the clock goes on while a page is suspended. */
-  async #untilStall(signal: AbortSignal): Promise<void> {
+  async #untilStall(limit: number, signal: AbortSignal): Promise<void> {
     let seconds = 0;
-    while (!signal.aborted && seconds < stallSeconds + this.#bytes / bytesPerSecond) {
+    while (!signal.aborted && seconds < limit + this.#bytes / bytesPerSecond) {
       const before = this.#ended;
       await sleep(1000, signal);
       seconds = this.#ended === before ? seconds + 1 : 0;

@@ -6,7 +6,7 @@
 // later ones wait. So a request that stores a Blob is always the only open one.
 import type { Problem } from "../errors.js";
 import type { FileRef } from "../schema.js";
-import { Connection, type ConnectionListener, resultOf } from "./connection.js";
+import { Connection, type ConnectionListener, resultOf, type TransactOptions } from "./connection.js";
 
 /** A saved file that the silos do not have yet. */
 export interface Upload {
@@ -108,8 +108,8 @@ export class FileDatabase {
     return this.#withUpload(upload, async ({ blobs }, now) => ({ upload: now, blob: await resultOf<Blob>(blobs.get(now.id)) }));
   }
 
-  /** Stores an upload durably. If the browser has no room, all copies make way for it. */
-  async add(upload: Omit<Upload, "id">, blob: Blob): Promise<void> {
+  /** Stores an upload durably. If the browser has no room, all copies make way for it. It is essential if it cannot be sent now. */
+  async add(upload: Omit<Upload, "id">, blob: Blob, isEssential: boolean): Promise<void> {
     const add = async ({ uploads, blobs }: Stores) => {
       const known = await resultOf<Upload[]>(uploads.index("file").getAll(upload.file));
       if (known.some(({ version }) => version === upload.version)) return; // The connection was lost after the commit.
@@ -118,12 +118,14 @@ export class FileDatabase {
       await resultOf(blobs.add(blob, id));
     };
 
+    // An upload that is stored although `add` has failed would later overwrite a newer file.
+    const options = { bytes: blob.size, isEssential, awaitsCommit: true };
     try {
-      await this.#connection.transact("create", add, blob.size);
+      await this.#connection.transact("create", add, options);
     } catch (error) {
       if ((error as DOMException).name !== "QuotaExceededError") throw error;
       await this.evict(0);
-      await this.#connection.transact("create", add, blob.size);
+      await this.#connection.transact("create", add, options);
     }
   }
 
@@ -133,7 +135,7 @@ export class FileDatabase {
   }
 
   async delete(upload: Upload): Promise<void> {
-    await this.#withUpload(upload, dropUpload);
+    await this.#withUpload(upload, dropUpload, { isEssential: true }); // An upload that stays would overwrite what has replaced it.
   }
 
   /** Deletes an upload that the silos have stored, and the refused ones that it has replaced. */
@@ -185,7 +187,7 @@ export class FileDatabase {
       stores.copies.put({ file, version, tag, size: blob.size, confirmed: Date.now(), used: Date.now() } satisfies Copy);
       if (isNew) await this.#evict(stores, this.#limits.bytes);
     };
-    await this.#connection.transact("create", keep, blob.size);
+    await this.#connection.transact("create", keep, { bytes: blob.size });
   }
 
   async forget(file: string): Promise<void> {
@@ -210,10 +212,15 @@ export class FileDatabase {
     return Date.now() - confirmed > this.#limits.time;
   }
 
-  #withUpload<T>({ id, version }: Upload, act: (stores: Stores, now: Upload) => T | Promise<T>): Promise<T | undefined> {
-    return this.#connection.transact("readwrite", async (stores) => {
+  #withUpload<T>(
+    { id, version }: Upload,
+    act: (stores: Stores, now: Upload) => T | Promise<T>,
+    options?: TransactOptions,
+  ): Promise<T | undefined> {
+    const actIfPresent = async (stores: Stores) => {
       const now = await resultOf<Upload | undefined>(stores.uploads.get(id));
       return now?.version === version ? act(stores, now) : undefined;
-    });
+    };
+    return this.#connection.transact("readwrite", actIfPresent, options);
   }
 }

@@ -95,13 +95,13 @@ export class DeviceFiles {
     this.#set([], []);
   }
 
-  async save({ target }: FileRef, blob: Blob): Promise<void> {
+  async save({ target }: FileRef, blob: Blob, isOffline = false): Promise<void> {
     const file = fileId(target);
-    await this.#reported("store", this.database.add({ version: crypto.randomUUID(), file, target }, blob));
+    await this.#reported("store", this.database.add({ version: crypto.randomUUID(), file, target }, blob, isOffline));
     await this.changed(file);
   }
 
-  /** Is `database.find`, but a failure only sets `error`: the silos have the file. The same holds for `keep` and `forget`. */
+  /** Like `database.find`, but a failure only sets `error`, since the silos have the file. The same holds for `keep` and `forget`. */
   find(file: string, known?: Found): Promise<Found | undefined> {
     return this.#optional("read", this.database.find(file, known));
   }

@@ -85,13 +85,14 @@ export async function remove(client: HttpClient, ref: FileRef, options: ChangeOp
 export async function save(client: HttpClient, ref: FileRef, content: Blob): Promise<void> {
   if (!(content instanceof Blob)) throw new TypeError("Pass a File or a Blob to save");
   const device = deviceOf(client);
+  const isOffline = () => device !== undefined && (client as Client).connection.status === "offline";
   try {
-    await device?.save(ref, content);
+    await device?.save(ref, content, isOffline() || !navigator.onLine); // The client may not have tried to connect yet.
     if (device) return;
   } catch (cause) {
     await checkReadable(content);
     if (device?.life.aborted) throw closed();
-    if ((client as Client).connection.status === "offline") throw noStorage(cause);
+    if (isOffline()) throw noStorage(cause);
   }
   const send = () => request(client, ref, { method: "PUT", content, user: device?.user }, (response) => storedInfo(response, content));
   await (device?.overtake(fileId(ref.target), send) ?? send());

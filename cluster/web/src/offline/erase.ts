@@ -3,6 +3,7 @@
 import { filesOf } from "../files/database.js";
 import { withLock } from "../locks.js";
 import { repairStorage, storageWindow, withIndexedDB } from "../storage-window.js";
+import { removeCacheMarker } from "./cache-marker.js";
 import { lockName } from "./locks.js";
 import type { Message } from "./messages.js";
 
@@ -34,12 +35,15 @@ export async function erase(name: StoreName): Promise<void> {
   const tell = () => channel.postMessage({ type: "erase" } satisfies Message);
   channel.onmessage = ({ data }: MessageEvent<Message>) => data.type === "hello" && tell();
   tell();
+  removeCacheMarker(store);
+
   try {
     await withLock(lockName(store, "office"), async () => {
       await Promise.all([store, filesOf(store)].map((name) => withIndexedDB((factory) => deleteDatabase(factory, name))));
       await eraseJournal(store);
     });
   } finally {
+    removeCacheMarker(store); // A page may have entered the cache before it got the message.
     channel.close();
   }
 }

@@ -217,7 +217,7 @@ export class Host {
         await this.#node({ op: "follow", ...requestFields(target) }, signal, changed);
       } catch (error) {
         const problem = problemOf(error);
-        if (!temporaryCodes.has(problem.name) || !this.#tasks.has(task.id)) throw error;
+        if (!temporaryCodes.has(problem.name) || this.#tasks.get(task.id) !== task) throw error;
         this.#unwatch(task);
         this.#post({ type: "missing", id: task.id, problem });
         // Offline, only a new session or a command can help, and both wake this watch. Online, also try again after a

@@ -8,12 +8,13 @@
 // That does not keep the tab from using another tab's host.
 //
 // A page in the back/forward cache hears no messages, and WebKit releases its locks. Hosts then take the tab for closed. So when
-// the page returns, the line joins again under a new name.
+// the page returns, the line joins again under a new name, unless the store was erased meanwhile (cache-marker.ts).
 
 import { fromProblem, MartinelliError, type Problem } from "../errors.js";
 import { isAborted } from "../locks.js";
 import { onAbort } from "../retry.js";
 import { repairStorage, withStorageWorker } from "../storage-window.js";
+import { setCacheMarker } from "./cache-marker.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { Announcement, FromHost, FromWorker, Message, Settings, Stage, ToHost, ToWorker } from "./messages.js";
 
@@ -112,9 +113,21 @@ export class BrowserLine implements Line {
     // A frozen tab would keep the store, and serve nobody.
     document.addEventListener("freeze", () => this.#stopWorker(), { signal });
     document.addEventListener("resume", () => this.#startWorker(), { signal });
-    addEventListener("pagehide", () => this.#stopWorker(), { signal });
+
+    let wasErased = () => false;
+    const hide = ({ persisted }: PageTransitionEvent) => {
+      this.#stopWorker();
+      if (persisted) wasErased = setCacheMarker(this.#settings.store);
+    };
+    const show = ({ persisted }: PageTransitionEvent) => {
+      if (!persisted) return;
+
+      if (wasErased()) this.#listener.erased();
+      else this.#rejoin();
+    };
+    addEventListener("pagehide", hide, { signal });
     // It captures, so that it runs before the application's listeners, which may write.
-    addEventListener("pageshow", ({ persisted }) => persisted && this.#rejoin(), { signal, capture: true });
+    addEventListener("pageshow", show, { signal, capture: true });
   }
 
   async #join(): Promise<void> {

@@ -11,13 +11,14 @@ const readingOps = new Set<unknown>(["read", "follow", "overtake"]);
  * Returns a node that calls `lost` instead of reporting a failure that is due to the lost storage. Such a request stays unanswered, so its
  * tab repeats it at the next host.
  */
-export function guardStorage(node: EdgeNode, lost: (error: DOMException) => void): EdgeNode {
+export function guardStorage(node: EdgeNode, store: string, lost: (error: DOMException) => void): EdgeNode {
   let isCleared = false;
 
   async function check(): Promise<void> {
     if (isCleared) return; // The node has the only copy of its changes, and must stay.
 
-    const error = await lostStorage();
+    // It opens the node's own database. On a full disk, opening a new one may fail with the same error, and each new worker would end.
+    const error = await lostStorage(globalThis, store);
     if (error) await new Promise(() => lost(error));
   }
 

@@ -129,7 +129,7 @@ async function competeForHost(settings: Settings): Promise<never> {
         throw error;
       });
       stage = "run";
-      await serve(settings, channel, guardStorage(node, failStorage));
+      await serve(settings, channel, guardStorage(node, store, failStorage));
     });
   }
 }

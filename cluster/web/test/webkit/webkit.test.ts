@@ -72,6 +72,19 @@ test("after Back, a page writes and watches again, also if another tab has taken
   await eventually(async () => assert.equal(await silos.get(Likes("ada")), 5));
 });
 
+test("after Back, a page whose store was erased meanwhile is closed", async () => {
+  const tab = await world.open("/?user=eve");
+  await tab.evaluate(() => app.like());
+  await shows(tab, "online, 0 pending, 1 likes, 0 items");
+
+  const back = await leave(tab);
+  const other = await world.open("/?user=eli");
+  await other.evaluate(() => app.erase({ user: "eve" }));
+  await back();
+  await becomes(tab, () => app.client.offline.status.state, "closed");
+  await becomes(other, async () => (await indexedDB.databases()).some(({ name }) => name?.includes("/eve")), false);
+});
+
 test("a write whose answer was lost with the page is not made again after Back", async () => {
   const host = await world.open("/?user=bob");
   await becomes(host, () => app.hasStore(), true);
