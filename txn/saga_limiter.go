@@ -58,8 +58,8 @@ func (g *sagaGrain) limits() limiter.Limits {
 	return limiter.Limits{}
 }
 
-// commitRequests serves calls of Acquire and Release in one transaction. A Release may also name runs whose reservations are to be
-// withdrawn.
+// commitRequests serves calls of Acquire and Release in one transaction. A Release from wakeRuns names runs that no longer wait. The
+// start time of its permit is when they were admitted.
 func (g *sagaGrain) commitRequests(ctx context.Context, calls []*batchedCall) ([]sagaReply, error) {
 	replies := make([]sagaReply, len(calls))
 
@@ -74,7 +74,7 @@ func (g *sagaGrain) commitRequests(ctx context.Context, calls []*batchedCall) ([
 			default:
 				s.Release(q.Name, q.Permit)
 				for _, run := range q.Runs {
-					s.Withdraw(run)
+					s.Decline(run, q.Permit.Start)
 				}
 			}
 		}
@@ -87,7 +87,7 @@ func (g *sagaGrain) commitRequests(ctx context.Context, calls []*batchedCall) ([
 func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.State, limiter.Limits, time.Time)) error {
 	limits := g.limits()
 	var admitted []string
-	var reminder time.Time
+	var admittedAt, reminder time.Time
 
 	err := Atomic(ctx, g, func(ctx context.Context) error {
 		s, err := g.limiter.Read(ctx)
@@ -103,7 +103,8 @@ func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.Stat
 				return err
 			}
 		}
-		admitted = s.Admit(limits, time.Now())
+		admittedAt = time.Now()
+		admitted = s.Admit(limits, admittedAt)
 
 		if err := g.spill(ctx, &s); err != nil {
 			return err
@@ -119,7 +120,7 @@ func (g *sagaGrain) changeLimiter(ctx context.Context, change func(*limiter.Stat
 
 	g.limiting.reminder = reminder
 	if len(admitted) > 0 {
-		go g.wakeRuns(admitted)
+		go g.wakeRuns(admitted, admittedAt)
 	}
 
 	return nil
@@ -190,7 +191,7 @@ func (g *sagaGrain) serveSwapPage(ctx context.Context, q sagaRequest) (sagaReply
 // any turn, because a run may be waiting for the reply to its own request. It ends within twice peerTimeout.
 //
 // It ignores errors: the reservation then expires, and the run joins the queue again.
-func (g *sagaGrain) wakeRuns(ids []string) {
+func (g *sagaGrain) wakeRuns(ids []string, admittedAt time.Time) {
 	self := runRef{g, g.program.name, g.GrainID().Key()}
 	isGone := make([]bool, len(ids))
 
@@ -210,7 +211,7 @@ func (g *sagaGrain) wakeRuns(ids []string) {
 		}
 	}
 	if len(gone) > 0 {
-		_, _ = self.callPatiently(context.Background(), opRelease, sagaRequest{Runs: gone})
+		_, _ = self.callPatiently(context.Background(), opRelease, sagaRequest{Runs: gone, Permit: limiter.Permit{Start: admittedAt}})
 	}
 }
 

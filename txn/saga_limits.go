@@ -168,6 +168,18 @@ func (g *sagaGrain) serveWake(ctx context.Context, q sagaRequest) (sagaReply, er
 			return sagaReply{}, g.store(ctx, r)
 		}
 		r.Queued = ""
-		return sagaReply{Waits: true}, g.storeAndWake(ctx, r, time.Now())
+		return sagaReply{Waits: g.program.needsPermit(&r)}, g.storeAndWake(ctx, r, time.Now())
 	})
+}
+
+// needsPermit reports whether a queued run will ask for a permit when it wakes. It will not if it moves to a version that lacks the
+// step or its limits. Its reservation would then hold up the queue until it expires.
+func (p *sagaProgram) needsPermit(r *sagaRecord) bool {
+	plan, err := p.planOf(r)
+	if err != nil {
+		return true // Another build may go on with it.
+	}
+
+	s := plan.step(r.Step)
+	return s != nil && s.limited
 }

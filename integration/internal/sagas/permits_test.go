@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/txn"
 )
@@ -88,22 +90,28 @@ func (b *bench) troubles() []cluster.Trouble {
 }
 
 func TestAPermitReturnsHoweverItsAttemptEnds(t *testing.T) {
+	// Without its link to the limiter's silo, the holder's silo might not reach the leader either.
+	loseReleases := func(ctx context.Context, call grains.CallInfo, proceed func(context.Context) error) error {
+		if call.Method == "Release" {
+			return errLost
+		}
+		return proceed(ctx)
+	}
+
 	for name, end := range map[string]func(*permitScene, txn.Run[Trip]){
-		"the release is lost": func(p *permitScene, _ txn.Run[Trip]) {
-			time.Sleep(9 * time.Second)
-			p.withoutLink(func() {})
-		},
+		"the run completes": func(p *permitScene, holder txn.Run[Trip]) { p.completes(holder, "pay") },
 		"the run is abandoned and deleted": func(p *permitScene, holder txn.Run[Trip]) {
-			p.withoutLink(func() { require.NoError(p.t, p.saga.At(p.Silo(p.runSilo), p.id).Abandon(p.t.Context())) })
+			require.NoError(p.t, holder.Abandon(p.t.Context()))
 			require.NoError(p.t, holder.Delete(p.t.Context()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := txn.Saga("s", exclusiveStep)
-			with(t, 3, sagas{s}, func(t *testing.T, b *bench) {
+			withConfig(t, graintest.Config{Silos: 3, Outgoing: []grains.Interceptor{loseReleases}}, sagas{s}, func(t *testing.T, b *bench) {
 				p := newPermitScene(b, s, map[string]time.Duration{"pay": 10 * time.Second})
-				holder, _ := p.queue()
+				holder, waiter := p.queue()
 				end(p, holder)
+				require.True(t, b.status(waiter).Queued, "the release was not lost")
 				p.getsPermit("waiter")
 			})
 		})
@@ -238,5 +246,89 @@ func TestABurstAtAConcurrencyLimitLosesNoWakeUp(t *testing.T) {
 		time.Sleep(time.Until(opens) + 8*time.Second)
 		require.Equal(t, len(runs), g.peak(time.Hour))
 		require.Equal(t, 8, g.most)
+	})
+}
+
+func TestAWakeUpBetweenTwoAttemptsToJoinTheQueueIsNotLost(t *testing.T) {
+	// The waiter keeps its turn for three seconds after the limiter has queued it.
+	var requests atomic.Int64
+	delayReply := func(ctx context.Context, call grains.CallInfo, proceed func(context.Context) error) error {
+		err := proceed(ctx)
+		if call.Method == "Acquire" && requests.Add(1) == 2 {
+			time.Sleep(3 * time.Second)
+		}
+		return err
+	}
+
+	s := txn.Saga("s", exclusiveStep)
+	withConfig(t, graintest.Config{Outgoing: []grains.Interceptor{delayReply}}, sagas{s}, func(t *testing.T, b *bench) {
+		b.gauge("pay", time.Second)
+		began := time.Now()
+		b.status(b.start(s, "holder", Trip{}))
+		waiter := s.At(b.Silo(0), "waiter")
+		time.AfterFunc(time.Millisecond, func() { assert.NoError(t, waiter.Start(t.Context(), Trip{})) })
+
+		// This older transaction waits for that turn, and wounds the one that notes the wait. The wake-up waits behind it.
+		status, err := txn.AtomicValue(t.Context(), b.Silo(0), func(ctx context.Context) (txn.Status, error) {
+			time.Sleep(time.Until(began.Add(500 * time.Millisecond)))
+			return waiter.Status(ctx)
+		})
+		require.NoError(t, err)
+		require.False(t, status.Queued, "the first attempt has committed")
+
+		b.completes(waiter, "pay")
+		require.Greater(t, time.Since(began), 3*time.Second)
+		require.Less(t, time.Since(began), 5*time.Second)
+	})
+}
+
+func TestAQueueDrainsWhenANewVersionDropsItsStep(t *testing.T) {
+	old := txn.Saga("s", exclusiveStep, seatStep)
+	moving := txn.Saga("s", seatStep).Version(2).Moves(1, nil)
+
+	for name, finishes := range map[string]bool{"the holder finishes": true, "the holder is stuck": false} {
+		t.Run(name, func(t *testing.T) {
+			with(t, 1, sagas{old}, func(t *testing.T, b *bench) {
+				b.gauge("pay", time.Hour)
+				holder := b.start(old, "holder", Trip{})
+				b.status(holder)
+				waiters := b.startMany(old, 70, "r")
+				require.True(t, b.status(waiters[69]).Queued)
+
+				b.gauge("pay", time.Second)
+				if finishes {
+					b.upgrade(0, moving.Finishes(1, exclusiveStep, seatStep))
+				} else {
+					b.upgrade(0, moving)
+				}
+
+				began := time.Now()
+				for _, waiter := range waiters {
+					b.completes(waiter, "seat")
+				}
+				require.Less(t, time.Since(began), time.Minute)
+
+				require.Equal(t, !finishes, b.status(holder).Stuck)
+				if finishes {
+					b.completes(holder, "pay", "seat")
+				}
+			})
+		})
+	}
+}
+
+// synctest fails a test that leaves a goroutine behind.
+func TestAWakeUpEndsWithItsSilo(t *testing.T) {
+	s := txn.Saga("s", exclusiveStep)
+	with(t, 3, sagas{s}, func(t *testing.T, b *bench) {
+		p := newPermitScene(b, s, map[string]time.Duration{"pay": time.Second})
+		b.status(b.start(s, p.id, Trip{}))
+
+		waiterSilo := (p.limiterSilo + 2) % 3
+		require.True(t, b.status(b.start(s, b.idAt(waiterSilo, "s", "waiter"), Trip{})).Queued)
+
+		b.Drop(p.limiterSilo, waiterSilo)
+		time.Sleep(time.Second)
+		b.Kill(p.limiterSilo)
 	})
 }

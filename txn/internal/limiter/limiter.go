@@ -133,7 +133,7 @@ func (s *State) expire(now time.Time) {
 // has ended, or was lost with its silo.
 func (s *State) Acquire(l Limits, run string, r Request, now time.Time) Permit {
 	hash, before := hashOf(run), len(s.Reservations)+len(s.Leases)
-	s.Withdraw(run)
+	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run })
 	s.Leases = slices.DeleteFunc(s.Leases, func(l Lease) bool { return l.Run == hash && l.Expires.After(now) })
 	hasTurn := len(s.Reservations)+len(s.Leases) < before || r.Lead > 0
 	s.expire(now)
@@ -197,12 +197,14 @@ func (s *State) Revoke(revoked Lease, end time.Time) {
 	}
 }
 
-// Withdraw ends the reservation of a run.
-func (s *State) Withdraw(run string) {
-	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run })
+// Decline ends the reservation that Admit has made for a run at that time. It leaves a later one alone, which may be all that keeps
+// the run in the queue.
+func (s *State) Decline(run string, admitted time.Time) {
+	expires := admitted.Add(ReservationTime)
+	s.Reservations = slices.DeleteFunc(s.Reservations, func(r Reservation) bool { return r.Run == run && r.Expires.Equal(expires) })
 }
 
-// Admit reserves the room that there is for the runs of Head, and returns those. The host wakes them, and calls Withdraw for each
+// Admit reserves the room that there is for the runs of Head, and returns those. The host wakes them, and calls Decline for each
 // that no longer waits.
 func (s *State) Admit(l Limits, now time.Time) (runs []string) {
 	s.expire(now)

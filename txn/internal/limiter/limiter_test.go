@@ -82,7 +82,7 @@ func (h *host) admit() {
 			delete(h.queued, run)
 			h.asking = append(h.asking, run)
 		default:
-			h.state.Withdraw(run)
+			h.state.Decline(run, h.now)
 		}
 	}
 	h.spill()
@@ -207,8 +207,22 @@ func TestALargeBatchKeepsItsOrderInPages(t *testing.T) {
 		}
 		got = append(got, h.state.Admit(h.limits, h.now)...)
 		h.spill()
-		h.state.Withdraw(got[len(got)-1])
+		h.state.Decline(got[len(got)-1], h.now)
 	}
 
 	require.Equal(t, want, got)
+}
+
+func TestALateDeclineLeavesTheNextReservationAlone(t *testing.T) {
+	t.Parallel()
+	limits := limiter.Limits{Concurrency: 1}
+	first := time.Unix(1e9, 0)
+	second := first.Add(time.Second)
+
+	s := limiter.State{Head: []string{"run"}}
+	require.Equal(t, []string{"run"}, s.Admit(limits, second))
+	s.Decline("run", first)
+
+	// The wake-up is lost, so the run gets another.
+	require.Equal(t, []string{"run"}, s.Admit(limits, second.Add(limiter.ReservationTime)))
 }
