@@ -73,13 +73,19 @@ func (b *workflowBench) children(ctx context.Context) error {
 	costs, err := b.measure(ctx, b.rounds,
 		b.starting("plain run", errands.Calling, children),
 		b.spawning("child, 100 at once", errands.Spawning, children/100, 100),
-		b.spawning("child, 1,000 at once", errands.SpawningMany, children/1000, 1000))
+		b.spawning("child, 1,000 at once", errands.SpawningMany, children/1000, 1000),
+		b.spawning("child, one parent, 100 at once", errands.Spawning, 1, children),
+		b.spawning("child, one parent, 100 at once", errands.Spawning, 1, 10*children))
 	if err != nil {
 		return err
 	}
 
 	b.AtMost("a child: CPU time ÷ a plain run's", stats.Ratio(costs[1], costs[0]), 3)
 	b.AtMost("ten times the children at once: CPU time ÷ the usual", 10*stats.Ratio(costs[2], costs[1]), mostGrowth)
+
+	// These parents start children while they collect others.
+	b.AtMost("a child that waits for room: CPU time ÷ a plain run's", stats.Ratio(costs[3], costs[0]), 3)
+	b.AtMost("ten times the children of a parent: CPU time ÷ the usual", 10*stats.Ratio(costs[4], costs[3]), mostGrowth)
 
 	return nil
 }
