@@ -264,7 +264,7 @@ package txn
 //	Tries, Spent   the failed tries at this position, and those of them that count towards the limit of Retry
 //	Due, Again     the end of the sleep, or of a finished run's Keep; the end of the pause after a failed try
 //	Until          the end of the wait for a signal; Deadline is the end of the saga's Timeout
-//	Nonce, Change  a random name of the run, and a counter of its positions and tries: isAt compares both
+//	Nonce, Change  a name of the run (see nonceOf), and a counter of its positions and tries: isAt compares both
 //
 // Two rules make each step happen. The block that makes a run wait also sets its reminder, so no crash leaves work without one. And
 // the driver changes the record only in a block that finds it where the driver saw it (isAt), so a stale driver changes nothing.

@@ -193,7 +193,9 @@ func (d *sagaDriver) tendChildren(ctx context.Context, s *sagaStep, r *sagaRecor
 
 	if r.Phase == Compensating {
 		for _, result := range results {
-			d.applyResultOrDrop(s, program, r, result)
+			if err := d.applyResultOrDrop(s, program, r, result); err != nil {
+				return err
+			}
 		}
 		c.Waiting = len(c.Ended) == 0
 		return nil

@@ -107,22 +107,27 @@ func (d *sagaDriver) cancelChildren(ctx context.Context, plan *sagaPlan, s *saga
 	})
 }
 
-// applyResultOrDrop gives a result to the function ended of a run that compensates. If that fails, the data stay as they are.
-func (d *sagaDriver) applyResultOrDrop(s *sagaStep, program *sagaProgram, r *sagaRecord, result childResult) {
+// applyResultOrDrop gives a result to the function ended of a run that compensates. If that fails, the data stay as they are. It
+// returns an error if this build cannot decode the data: another build has written them, and can take the result.
+func (d *sagaDriver) applyResultOrDrop(s *sagaStep, program *sagaProgram, r *sagaRecord, result childResult) error {
 	if d.dropsAt == r.Change {
 		r.noteDroppedResult(result.number, wire.ErrTooLarge)
-		return
+		return nil
 	}
 
 	changed, err := withData(d.program.data, r.Data, func(data any) error {
 		return s.children.ended(data, int(result.number), program.codec, result.data, result.failure)
 	})
-	if err != nil {
+	switch {
+	case errors.Is(err, wire.ErrDecode) || errors.Is(err, wire.ErrIncompatible):
+		return err
+	case err != nil:
 		r.noteDroppedResult(result.number, err)
-		return
+	default:
+		r.Data = changed
 	}
 
-	r.Data = changed
+	return nil
 }
 
 // noteDroppedResult adds the number of a child to the cause that Status shows. Only the first gets its error.

@@ -532,7 +532,7 @@ func (d *sagaDriver) failed(ctx context.Context, plan *sagaPlan, s *sagaStep, ca
 		case mayFail && s.catches() && (final || spent || outgrown):
 			r.catch(plan, s, cause, now)
 		case mayFail && !r.Past && (final || undoable && (spent || outgrown)):
-			r.Cause = wire.AppendError(nil, cause, d.program.errors)
+			r.Cause = wire.AppendError(nil, cause, d.program.causes())
 			r.fail(stepFailed, briefly(cause), now)
 		default:
 			r.retry(cause, s.pause, now)

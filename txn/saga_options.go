@@ -113,10 +113,11 @@ type childrenDeclaration struct {
 // compensates earlier steps. Children that have completed are not compensated. The children of an abandoned run go on.
 //
 // If ended leaves too much data, or next returns too much, the run fails with [ErrRunLimit]. If either panics, it is retried. While
-// the run compensates, ended is still called. But if it then panics or leaves too much data, or the child's data cannot be decoded,
-// that result is dropped. If the silos no longer have the children's saga, the compensation is stuck for a day, and then goes on
-// without the children. A compensation that is already waiting notices this only after [Run.Resume]. [Status.Cause] lists the
-// numbers of the children whose results are missing. Compensations may exceed the limit on data by 64 KiB.
+// the run compensates, ended is still called. But if it then panics or leaves too much data, that result is dropped. Data that
+// cannot be decoded wait for a build that can. If the silos no longer have the children's saga, the compensation is stuck for a day,
+// and then goes on without the children. A compensation that is already waiting notices this only after [Run.Resume].
+// [Status.Cause] lists the numbers of the children whose results are missing. Compensations may exceed the limit on data by 64 KiB.
+// On a silo of release 0.5, such a run is stuck until the upgrade.
 //
 // The id of a child is that of its parent, a slash, i and a hash. A long id of the parent is cut to fit. The id and the child's
 // idempotency keys follow from the parent's key and from i. So a child that is started again after a restore has the same ones,
@@ -148,10 +149,14 @@ func Children[T, C any](child SagaOf[C], atOnce int, next func(data *T, i int) (
 			if failure != ErrNoRun {
 				value, err = codec.Decode(encoded)
 			}
-			if err == nil && ended != nil {
+			if err != nil {
+				return &wire.DecodeFailure{Err: wire.At("the data of the child", err)}
+			}
+
+			if ended != nil {
 				ended(data.(*T), i, value, failure)
 			}
-			return err
+			return nil
 		},
 	}
 	return s

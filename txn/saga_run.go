@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
@@ -159,7 +160,8 @@ type Failure struct {
 	// Saga and Run are the saga's name and the run's id. Step is where the run was when it failed.
 	Saga, Run, Step string
 	// Cause is the step's last error, [ErrCancelled], [ErrTimeout] or [ErrAbandoned]. The exported errors of the saga's
-	// package keep their identity. It is a context.DeadlineExceeded if the last try of a Step or Call outlasted its Timeout.
+	// package keep their identity, and so does [ErrRunLimit]. It is a context.DeadlineExceeded if the last try of a Step or Call
+	// outlasted its Timeout.
 	Cause error
 }
 
@@ -282,6 +284,9 @@ func codecAs[T any](codec any, recode func([]byte) ([]byte, error)) (wire.Codec[
 
 // Start stores a new run, which the silos then finish. If a run has that id already, Start returns nil and ignores data.
 // Inside an atomic block the run starts if the block commits. Its steps get the values of ctx ([grains.Value]).
+//
+// Each new run has new idempotency keys, even if a step starts it again after a restore. To repeat the keys, use [Children], or put
+// the starting step's grains.CallKey into data and derive the keys from that.
 func (r Run[T]) Start(ctx context.Context, data T) error {
 	_, codec, err := r.codec()
 	if err == nil {
@@ -324,9 +329,23 @@ func (r runRef) failure(p *sagaProgram, run *sagaRecord) error {
 	case run.Reason == timedOut:
 		f.Cause = ErrTimeout
 	default:
-		f.Cause = wire.DecodeError(run.Cause, p.errors)
+		f.Cause = wire.DecodeError(run.Cause, p.causes())
 	}
 	return f
+}
+
+// runLimitCause is the number of ErrRunLimit in a stored cause. grainc counts a package's errors from 1. Release 0.5 skips it.
+const runLimitCause = 1 << 30
+
+// causes returns the errors that keep their identity in a stored cause: those of the saga's package, and ErrRunLimit.
+func (p *sagaProgram) causes() *wire.ErrorTable {
+	var table wire.ErrorTable
+	if p.errors != nil {
+		table = *p.errors
+	}
+	table.Errors = append(slices.Clip(table.Errors), wire.Sentinel(runLimitCause, ErrRunLimit))
+
+	return &table
 }
 
 // finished repeats the grain's long poll until the run has finished. It also repeats calls that got no answer, until there

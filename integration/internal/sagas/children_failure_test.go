@@ -2,8 +2,10 @@ package sagas
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
+	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -107,6 +110,7 @@ func TestWhatFailsAParentDoesNotStopItsCompensation(t *testing.T) {
 				data, err := b.wait(run)
 				require.ErrorAs(t, err, new(*txn.Failure), b.status(run).Problem)
 				require.ErrorContains(t, err, c.cause)
+				require.Equal(t, c.cause == "bytes of data", errors.Is(err, txn.ErrRunLimit))
 				require.Equal(t, []string{"seat", "unseat"}, data.Made)
 				require.Equal(t, []string{"seat", "unseat"}, b.notes("p"))
 
@@ -118,10 +122,57 @@ func TestWhatFailsAParentDoesNotStopItsCompensation(t *testing.T) {
 	}
 }
 
+func TestACompensationKeepsResultsThatThisBuildCannotDecode(t *testing.T) {
+	child := txn.Saga("child", okStep)
+	parent := txn.Saga("parent", brood(child, 1, 1))
+
+	for _, unreadable := range []string{"parent", "child"} {
+		t.Run(unreadable, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var isOldBuild atomic.Bool
+				codec := codecTrip
+				codec.Decode = func(b []byte) (Trip, error) {
+					if isOldBuild.Load() {
+						return Trip{}, errors.New("the data are of a newer version")
+					}
+					return codecTrip.Decode(b)
+				}
+				codecs := map[string]wire.Codec[Trip]{"parent": codecTrip, "child": codecTrip}
+				codecs[unreadable] = codec
+
+				b := &bench{world: newWorld(), t: t}
+				kinds := append(b.build(), txn.SagaKinds(parent, codecs["parent"], errorTable)...)
+				kinds = append(kinds, txn.SagaKinds(child, codecs["child"], errorTable, Approved.Codec(codecString))...)
+				b.Cluster = graintest.Start(t, 1, kinds)
+
+				run := b.start(parent, "p", Trip{})
+				require.Equal(t, 1, b.status(run).Children)
+				isOldBuild.Store(true)
+				require.NoError(t, run.Cancel(t.Context()))
+				b.Advance(time.Minute)
+				require.True(t, b.status(run).Stuck)
+
+				isOldBuild.Store(false)
+				b.fails(run, "child", txn.ErrCancelled, "0 cancelled")
+			})
+		})
+	}
+}
+
 func TestAParentThatOutgrowsMaxMessageCanBeCompensated(t *testing.T) {
 	child := txn.Saga("child", payStep)
-	keep := func(t *Trip, _ int, child Trip, _ error) { t.Note += child.Note }
-	parent := txn.Saga("parent", seatStep, txn.Children(child, 4, childrenOfSize(6, 20_000), keep)).Timeout(10 * time.Second)
+
+	// Only the difference travels, so each result changes all of the data.
+	keep := func(t *Trip, i int, child Trip, _ error) {
+		t.Note = strings.Repeat(fmt.Sprint(i), len(t.Note)+len(child.Note))
+	}
+
+	// A run that completes must shrink again: a state that exceeds a message cannot be loaded from another silo.
+	shrink := txn.Step(func(_ context.Context, _ grains.Caller, t *Trip) error {
+		t.Note = ""
+		return nil
+	}, nil).Named("shrink")
+	parent := txn.Saga("parent", seatStep, txn.Children(child, 4, childrenOfSize(6, 20_000), keep), shrink).Timeout(10 * time.Second)
 
 	withConfig(t, graintest.Config{Silos: 2, MaxMessage: 32 << 10}, sagas{parent, child}, func(t *testing.T, b *bench) {
 		runs := []txn.Run[Trip]{b.start(parent, b.idAt(0, "parent", "p"), Trip{}), b.start(parent, b.idAt(1, "parent", "p"), Trip{})}
