@@ -176,7 +176,7 @@ func TestAParentThatOutgrowsMaxMessageCanBeCompensated(t *testing.T) {
 
 	withConfig(t, graintest.Config{Silos: 2, MaxMessage: 32 << 10}, sagas{parent, child}, func(t *testing.T, b *bench) {
 		runs := []txn.Run[Trip]{b.start(parent, b.idAt(0, "parent", "p"), Trip{}), b.start(parent, b.idAt(1, "parent", "p"), Trip{})}
-		b.Advance(30 * time.Second)
+		time.Sleep(30 * time.Second)
 
 		// The silo that leads the ledger needs no message to commit, so its run may complete.
 		causes := ""
