@@ -71,8 +71,12 @@ import (
 // A search reads a kind in pages of 256 kB, from the replicas. It activates no grain, and leaves no variable in memory. A
 // silo runs two searches at a time, and each pauses for twice as long as it has worked. It is not a snapshot. A map or a set
 // is read whole. States at a provider are loaded one by one, each in a turn of its grain, and their keys are listed once per
-// 10,000. Values over 8 MB are also loaded one by one, and so may all values while a silo has an earlier release. Such
-// variables then stay in memory until they are idle.
+// 10,000. Values over 8 MB are also loaded one by one. While a silo has an earlier release, that may apply to all values.
+// Variables that are loaded in this way stay in memory until they are idle.
+//
+// A search is split at spaces, and finds the values that contain every part. Punctuation separates words, so "555 0100"
+// finds both "555-0100" and "5550100", but those two do not find each other. The text of a search is in the URL of its
+// request, as keys are. The silo does not log it, but a proxy may.
 //
 // /live/state.json has the figures. Ask it once a second, because the first answer has no rates. Its member "settled" is
 // false while a problem may not have shown yet. With Values, /live/values.json answers as siloctl list and get do, with

@@ -12,7 +12,7 @@ import (
 )
 
 // Matcher searches the JSON of one kind's values. It looks at strings, numbers, booleans and the keys of maps, but not at the
-// names of fields. One goroutine may use it.
+// names of fields. So it also skips a key of a map that is the name of one of the kind's fields. One goroutine may use it.
 type Matcher struct {
 	phrases    eval.Phrases
 	fieldNames map[string]bool

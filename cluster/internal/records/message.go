@@ -82,8 +82,6 @@ type List struct {
 type ScanOptions struct {
 	// Durable says that the kind has or had states that a provider may keep.
 	Durable bool `json:"durable,omitempty"`
-	// Resumed says that this is not the first page. It may then lack variables that were created since the first.
-	Resumed bool `json:"resumed,omitempty"`
 	// Local asks only for the variables that this silo keeps.
 	Local bool `json:"local,omitempty"`
 }

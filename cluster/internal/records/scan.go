@@ -15,6 +15,7 @@ import (
 type Item struct {
 	Key string
 	// Records yields what is stored under the key, which may be nothing. It may ask silos. An error is the last thing that it yields.
+	// Unlike Get, it may also yield states that no schema describes, as IsUnknown.
 	Records iter.Seq2[Record, error]
 }
 
@@ -48,7 +49,7 @@ func (d Reader) cursors(k *Kind, prefix, from string) (all []*cursor) {
 		Kind: k.Schema.Name, Variable: k.Schema.Is == wire.IsVariable, Transactional: numbers(k, wire.IsTxnState),
 		Prefix: []byte(prefix), From: []byte(from), Limit: MostKeys,
 	}
-	isDurable := len(numbers(k, wire.IsState)) > 0 || len(numbers(k, wire.IsJournal)) > 0
+	list.Scan = &ScanOptions{Durable: len(numbers(k, wire.IsState)) > 0 || len(numbers(k, wire.IsJournal)) > 0}
 
 	ledgers := d.Ledgers
 	if list.Variable {
@@ -56,7 +57,6 @@ func (d Reader) cursors(k *Kind, prefix, from string) (all []*cursor) {
 	}
 
 	for ; list.Ledger <= ledgers; list.Ledger++ {
-		list.Scan = &ScanOptions{Durable: isDurable}
 		all = append(all, &cursor{next: list, Scanned: Scanned{More: true}})
 	}
 
@@ -108,7 +108,6 @@ func (d Reader) fill(ctx context.Context, c *cursor) error {
 
 	if len(c.Keys) > 0 {
 		c.next.From = []byte(KeyAfter(string(c.Keys[len(c.Keys)-1].Key)))
-		c.next.Scan.Resumed = true
 	}
 
 	return nil
@@ -139,8 +138,7 @@ func (d Reader) recordsOf(ctx context.Context, k *Kind, parts []ScannedKey) iter
 		}
 
 		for _, r := range all {
-			// Get does not load the states that no schema describes.
-			if r.Is != IsUnknown && !yield(r, nil) {
+			if !yield(r, nil) {
 				return
 			}
 		}

@@ -61,3 +61,25 @@ func TestAScanLoadsWhatAnEarlierReleaseOnlyLists(t *testing.T) {
 	require.Equal(t, slices.Sorted(slices.Values(append([]string{"00000b", "00001b", "00002b"}, keys...))), found)
 	require.Equal(t, len(keys), loads)
 }
+
+func TestAScanReportsAStateThatNoSchemaDescribes(t *testing.T) {
+	t.Parallel()
+
+	ask := func(context.Context, string, string, string, Request) (Reply, error) {
+		stored := ScannedKey{Key: []byte("ada"), Numbers: []uint32{7}, Values: [][]byte{[]byte("Ada")}}
+		return Reply{Scanned: &Scanned{Keys: []ScannedKey{stored}}}, nil
+	}
+	k := NewKind(schema.Kind{KindSchema: wire.KindSchema{Name: "shop.User", Is: wire.IsGrain, Key: "string"}})
+	reader := Reader{Catalog: &Catalog{map[string]*Kind{k.Schema.Name: k}}, Ask: ask}
+
+	var problems []string
+	for item, err := range reader.Scan(t.Context(), k, "", "") {
+		require.NoError(t, err)
+		for r, err := range item.Records {
+			require.NoError(t, err)
+			problems = append(problems, r.Problem)
+		}
+	}
+
+	require.Equal(t, []string{errNoSchema.Error()}, problems)
+}

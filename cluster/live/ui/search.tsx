@@ -129,6 +129,9 @@ const endings = {
 function Results({ kind, text }: { kind: Kind; text: string }) {
   const { search, stop, resume } = useSearch(kind.name, text);
   const { matches, end } = search;
+  const hasGaps = end === "done" && !!search.unread;
+  const state = end ? endings[hasGaps ? "error" : end] : search.waiting ? "Waiting for other searches…" : "Searching…";
+  const noMatch = hasGaps ? "Nothing that could be read matches." : end === "done" ? "Nothing matches." : "Nothing has matched so far.";
   const found = `${matches.length.toLocaleString("en")} ${matches.length === 1 ? "match" : "matches"} in ${count(search.searched, "key")}.`;
 
   return (
@@ -136,7 +139,7 @@ function Results({ kind, text }: { kind: Kind; text: string }) {
       <div class="bar">
         {!end && <progress aria-label="Searching" />}
         <span class="dim grow" role="status" aria-busy={!end}>
-          {found} {end ? endings[end] : search.waiting ? "Waiting for other searches…" : "Searching…"}
+          {found} {state}
         </span>
         {end !== "done" && <button onClick={end ? resume : stop}>{end ? "Continue" : "Stop"}</button>}
       </div>
@@ -146,7 +149,7 @@ function Results({ kind, text }: { kind: Kind; text: string }) {
         </p>
       )}
       {!!search.unread && <p class="notice warning">{`${count(search.unread, "key")} could not be searched in full. ${search.problem}`}</p>}
-      <Table head={["key", "match", "value"]} empty={end === "done" ? "Nothing matches." : "Nothing has matched so far."}>
+      <Table head={["key", "match", "value"]} empty={noMatch}>
         {matches.map((match) => (
           <MatchRows key={match.key} kind={kind} match={match} />
         ))}

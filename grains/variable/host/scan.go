@@ -1,19 +1,25 @@
 package host
 
-import "github.com/martinelli-go/martinelli/grains/wire"
+import (
+	"slices"
+	"strings"
 
-// scanBatch bounds the keys of unloaded variables that Scan copies at a time, in bytes.
-const scanBatch = 16 << 10
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+const (
+	// scanBatch bounds the keys that Scan copies at a time, in bytes.
+	scanBatch = 16 << 10
+	// mostUnsorted is how many new variables Scan sorts by itself. Merging them into the table's list costs a look at all others.
+	mostUnsorted = 256
+)
 
 // Scan calls each with the variables of a kind that this silo keeps and that hold something, in the order of their keys, until
 // each returns false. It begins at the key from. It does not count as a use, so unloaded variables stay unloaded.
-//
-// Pass resumed for all but the first scan of a series. That saves sorting the variables that were created since the first,
-// which may then be missing.
-func (h *Host) Scan(kind, from string, resumed bool, each func(key string, state []byte) bool) error {
-	k := h.cfg.Kinds[kind].Variable()
-	if k == nil {
-		return nil
+func (h *Host) Scan(kind, from string, each func(key string, state []byte) bool) error {
+	k, err := kindOf(h.cfg.Kinds, kind)
+	if err != nil {
+		return err
 	}
 
 	l := h.lister.own(keysOf, k, kind, true)
@@ -27,28 +33,59 @@ func (h *Host) Scan(kind, from string, resumed bool, each func(key string, state
 		return each(key, v.State())
 	}
 
-	if !resumed {
-		h.table.of(kind) // It sorts the new variables in.
-	}
-
 	// Listings resume after a key, so the first key is looked up by itself.
-	r := request{kind: kind, key: from, resumed: true}
-	for more := visit(from); more; {
-		more = false
-		size := 0
-		for i := range l.items(l.find(h.table, r, scanBatch)) {
-			if !visit(i.key) {
-				break
-			}
-
-			r.key = i.key
-			size += i.size()
-			if size > scanBatch { // find may have left out the unloaded variables after this one.
-				more = true
-				break
+	for keys := []string{from}; len(keys) > 0; keys = l.keysAfter(h.table, kind, keys[len(keys)-1]) {
+		for _, key := range keys {
+			if !visit(key) {
+				return h.table.err()
 			}
 		}
 	}
 
 	return h.table.err()
+}
+
+// keysAfter returns the next batch of keys, sorted. It may include variables that the list does not show.
+func (l list) keysAfter(t *table, kind, after string) (keys []string) {
+	// A resumed listing may lack the newest variables. Those include old ones that another silo has just handed over.
+	newest := t.unsortedKeys(kind, after)
+
+	size := 0
+	for i := range l.items(l.find(t, request{kind: kind, key: after, resumed: true}, scanBatch)) {
+		keys = append(keys, i.key)
+		size += i.size()
+
+		if size > scanBatch { // find may have left out the unloaded variables after this one.
+			end, _ := slices.BinarySearch(newest, i.key)
+			newest = newest[:end]
+
+			break
+		}
+	}
+
+	return merged(keys, newest, strings.Compare)
+}
+
+// unsortedKeys returns those keys after one that the table's sorted list lacks, in their order.
+func (t *table) unsortedKeys(kind, after string) (keys []string) {
+	var unsorted []*variable
+	t.mu.RLock()
+	if f := t.kinds[kind]; f != nil {
+		unsorted = f.unsorted
+	}
+	t.mu.RUnlock()
+
+	if len(unsorted) > mostUnsorted {
+		t.of(kind) // It merges them into the sorted list.
+		return nil
+	}
+
+	for _, v := range unsorted {
+		if v.id.Key() > after {
+			keys = append(keys, v.id.Key())
+		}
+	}
+	slices.Sort(keys)
+
+	return slices.Compact(keys)
 }

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/files"
 	"github.com/martinelli-go/martinelli/grains/state"
 )
@@ -267,6 +269,62 @@ func TestASearchAtAProviderNamesTheKeyThatItCannotRead(t *testing.T) {
 
 		hanging.Wait()
 		time.Sleep(3 * time.Minute)
+	})
+}
+
+// A variable that another silo hands over arrives as a new one does.
+func TestASearchFindsTheVariablesThatArriveMeanwhile(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const customers = 2400
+		r := start(t, 1, func(int, *silo.Config) {})
+		each(t, customers, func(i int) error {
+			return Contacts.At(r, fmt.Sprintf("customer-with-a-long-key-%04d", i)).Set(r.ctx, Contact{})
+		})
+
+		late := []string{"customer-with-a-long-key-1500b", "customer-with-a-long-key-2300b", "z"}
+		arrive := sync.OnceFunc(func() {
+			each(t, len(late), func(i int) error { return Contacts.At(r, late[i]).Set(r.ctx, Contact{Name: "late"}) })
+		})
+
+		var found []string
+		lines := r.view(r.ctx, "search?kind=contacts&text=late", arrive)
+		for _, line := range lines {
+			if line.Match != nil {
+				found = append(found, line.Match.Key)
+			}
+		}
+		require.Equal(t, late, found)
+		require.Equal(t, customers+len(late), lines[len(lines)-1].Searched)
+
+		require.JSONEq(t, `[{"kind":"contacts","keys":[],"more":true}]`, r.text("key?key=customer"), "it has not looked at all keys")
+	})
+}
+
+func TestASearchFailsIfTheSilosThatAreUpLackItsKind(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		provider := new(state.Memory)
+		r := start(t, 4, func(i int, c *silo.Config) {
+			c.States = provider
+			if i < 3 {
+				c.Rules = nil
+				c.Grains = slices.DeleteFunc(c.Grains, func(k grains.Kind) bool { return k.Name() == "mottos" || k.Name() == "helpdesk.Customer" })
+			}
+		})
+		require.NoError(t, GetCustomer(r.silos[3], "ada").Rename(r.ctx, "Lovelace"))
+		r.finds("Customer", "lovelace", "ada")
+
+		_, last := r.search("mottos", "lovelace", "")
+		require.Equal(t, "error", last.End)
+		require.Contains(t, last.Error, "may have all replicas")
+
+		r.network.Kill("silo-3:7000")
+		time.Sleep(time.Minute)
+
+		_, last = r.search("Customer", "lovelace", "")
+		require.Equal(t, "error", last.End)
+		require.Contains(t, last.Error, "no running silo hosts")
 	})
 }
 

@@ -54,7 +54,7 @@ func (q *request) key() (any, error) {
 
 	all := []keysOfKind{}
 	for _, f := range found {
-		if len(f.Keys) > 0 || f.Error != "" {
+		if len(f.Keys) > 0 || f.More || f.Error != "" {
 			all = append(all, f)
 		}
 	}
@@ -78,6 +78,7 @@ func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keys
 
 		candidates++
 		if candidates > mostCandidates {
+			found.More = true // "1:a" follows all of "10" to "19999".
 			break
 		}
 
@@ -98,8 +99,10 @@ func (q *request) keysOf(reader records.Reader, k *records.Kind, id string) keys
 
 // hasRecords is false for a key whose values are all cleared. A key that cannot be loaded counts: its page shows the error.
 func hasRecords(item records.Item) bool {
-	for range item.Records {
-		return true
+	for r := range item.Records {
+		if r.Is != records.IsUnknown { // The key's page does not load those.
+			return true
+		}
 	}
 
 	return false

@@ -20,7 +20,7 @@ import (
 const (
 	// searchesAtOnce is how many searches a silo runs. Others wait for their turn.
 	searchesAtOnce = 2
-	// A search pauses after sliceTime or sliceValues, for twice as long as it has worked. So it takes a third of a core at most.
+	// A search pauses after sliceTime or sliceValues, for twice as long as it has worked, within shortestPause and longestPause.
 	sliceTime, sliceValues = 10 * time.Millisecond, 1000
 	shortestPause          = time.Millisecond
 	longestPause           = time.Second

@@ -37,10 +37,20 @@ func (s *Admin) scan(ctx context.Context, l records.List) (*records.Scanned, err
 	case l.Variable:
 		return s.scanVariables(ctx, l)
 	case l.Scan.Durable && s.Backfill.States.MayBeOutside(l.Kind):
-		return nil, nil
+		return nil, s.checkHosted(l.Kind)
 	}
 
 	return s.scanLedger(ctx, l)
+}
+
+// checkHosted fails if no silo can ask the provider of a kind. A list would then have only the keys that are in the ledger.
+func (s *Admin) checkHosted(kind string) error {
+	isHere, err := s.hosts(kind)
+	if isHere || err != nil { // The error names another silo that hosts it.
+		return nil
+	}
+
+	return refusal{fmt.Errorf("no running silo hosts %s, so the states at its provider cannot be read", kind)}
 }
 
 // scanPage collects the values of sorted keys.
@@ -120,7 +130,7 @@ func (s *Admin) scanOwnVariables(l records.List) (*records.Scanned, error) {
 	prefix := string(l.Prefix)
 
 	var page scanPage
-	err := s.Hosts.Variables.Scan(l.Kind, max(string(l.From), prefix), l.Scan.Resumed, func(key string, state []byte) bool {
+	err := s.Hosts.Variables.Scan(l.Kind, max(string(l.From), prefix), func(key string, state []byte) bool {
 		if !strings.HasPrefix(key, prefix) || !page.open(key) {
 			return false
 		}
@@ -147,7 +157,7 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 
 	members := s.Self.Views.Current()
 	keepers := members.Keepers()
-	l.Scan = &records.ScanOptions{Resumed: l.Scan.Resumed, Local: true}
+	l.Scan = &records.ScanOptions{Local: true}
 	replies := make([]records.Reply, len(keepers))
 	answered := make([]bool, len(keepers))
 
@@ -169,20 +179,21 @@ func (s *Admin) scanVariables(ctx context.Context, l records.List) (*records.Sca
 	asking.Wait()
 
 	var pages []*records.Scanned
-	var silent []string
+	var silent []string // They are down, or their build lacks the kind.
 	for i, reply := range replies {
-		switch {
-		case !answered[i]:
-			silent = append(silent, keepers[i].Addr)
-		case reply.Scanned == nil:
-			return nil, nil
-		default:
+		if answered[i] {
 			pages = append(pages, reply.Scanned)
+		} else {
+			silent = append(silent, keepers[i].Addr)
 		}
 	}
 
+	// This comes first, because a list of keys leaves out the silos that are down without an error.
 	if len(silent) >= len(members.Replicas(wire.NewID(l.Kind, ""), kind.Replicas)) {
-		return nil, refusal{fmt.Errorf("no answer from %s, which may have all replicas of some keys", strings.Join(silent, ", "))}
+		return nil, refusal{fmt.Errorf("%s cannot be read on %s, which may have all replicas of some keys", l.Kind, strings.Join(silent, ", "))}
+	}
+	if slices.Contains(pages, nil) {
+		return nil, nil
 	}
 
 	merged := mergeReplicas(pages)
