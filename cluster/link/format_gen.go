@@ -656,6 +656,8 @@ func putLeaderRequest(b []byte, v *LeaderRequest) []byte {
 	b = wire.AppendBool(b, 5, v.Pass)
 	b = wire.AppendUint(b, 6, uint64(v.Ledger))
 	b = wire.AppendUint(b, 13, uint64(v.Ticket))
+	b = wire.AppendBool(b, 30, v.InParts)
+	b = wire.AppendUint(b, 31, uint64(v.Offset))
 	return b
 }
 
@@ -782,6 +784,18 @@ func takeLeaderRequest(b []byte, v *LeaderRequest) (err error) {
 				return bad
 			}
 			v.Ticket = uint64(raw)
+		case 30:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.InParts = bool(raw)
+		case 31:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Offset = uint64(raw)
 		}
 	}
 	return err

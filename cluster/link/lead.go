@@ -73,6 +73,9 @@ func (l *Leader) Do(ctx context.Context, r *LeaderRequest) (*LeaderReply, error)
 		return nil, fmt.Errorf("there is no ledger %d in a cluster with %v: %w", r.Ledger, l.Ledgers, wire.ErrDenied)
 	}
 	reply, by, err := l.do(ctx, r, time.Time{})
+	if r.Op == OpLoad && errors.Is(err, wire.ErrTooLarge) {
+		reply, err = l.loadInParts(ctx, r)
+	}
 	if by != nil && reply.TakesAll && l.Ledgers.Count > 0 {
 		l.proposalQueues[r.Ledger].to.CompareAndSwap(nil, by) // for Submit
 	}

@@ -49,6 +49,9 @@ type LeaderRequest struct {
 	// Cut names a block that reads a commit.Cut. OpValidate then keeps the current values of Reads for it, and OpLoad
 	// answers with the kept value if there is one. Older leaders ignore it.
 	Cut commit.ID `pb:"24=Client 25=Seq"`
+	// InParts has OpLoad answer with as much of the value from Offset on as fits a message. Release 0.5 ignores both.
+	InParts bool   `pb:"30"`
+	Offset  uint64 `pb:"31"`
 }
 
 // MaxSlack bounds LeaderRequest.Slack.
@@ -127,7 +130,7 @@ type LeaderReply struct {
 	// did not say.
 	Now int64 `pb:"10"`
 	// Changes, of OpFollow, are the newest values of states, up to Next. More says that others follow, without which they
-	// may be a part of a block.
+	// may be a part of a block. Of OpLoad with InParts, it says that the value goes on.
 	Changes []Change `pb:"11"`
 	Next    Cursor   `pb:"12,omitzero"`
 	More    bool     `pb:"13"`

@@ -167,12 +167,7 @@ func TestAParentThatOutgrowsMaxMessageCanBeCompensated(t *testing.T) {
 		t.Note = strings.Repeat(fmt.Sprint(i), len(t.Note)+len(child.Note))
 	}
 
-	// A run that completes must shrink again: a state that exceeds a message cannot be loaded from another silo.
-	shrink := txn.Step(func(_ context.Context, _ grains.Caller, t *Trip) error {
-		t.Note = ""
-		return nil
-	}, nil).Named("shrink")
-	parent := txn.Saga("parent", seatStep, txn.Children(child, 4, childrenOfSize(6, 20_000), keep), shrink).Timeout(10 * time.Second)
+	parent := txn.Saga("parent", seatStep, txn.Children(child, 4, childrenOfSize(6, 20_000), keep)).Timeout(10 * time.Second)
 
 	withConfig(t, graintest.Config{Silos: 2, MaxMessage: 32 << 10}, sagas{parent, child}, func(t *testing.T, b *bench) {
 		runs := []txn.Run[Trip]{b.start(parent, b.idAt(0, "parent", "p"), Trip{}), b.start(parent, b.idAt(1, "parent", "p"), Trip{})}

@@ -117,7 +117,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		}
 		// A snapshot read gets the value that OpValidate has kept for it.
 		if reply := s.cuts.Load(ledger, r); reply != nil {
-			return reply
+			return r.PartOf(reply, s.MaxMessage)
 		}
 		// A prepare that writes the state may have committed in another ledger already.
 		if err := ledger.Await(ctx, r.Key); err != nil {
@@ -127,7 +127,7 @@ func (s *Leaders) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderR
 		if err != nil { // this replica ends
 			return elsewhere()
 		}
-		return &link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}
+		return r.PartOf(&link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}, s.MaxMessage)
 	case link.OpValidate, link.OpTally:
 		at, err := group.ReadIndex(ctx)
 		if errors.Is(err, consensus.ErrNotLeader) {
