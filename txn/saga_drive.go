@@ -120,6 +120,8 @@ type sagaDriver struct {
 	isRetry bool
 	// dropsAt is the Change of the record at which a child's result is dropped, because it makes the transaction too large.
 	dropsAt uint64
+	// isLeaving reports that the grain began to leave its silo during the last Call.
+	isLeaving bool
 	// triedMove says that this turn has tried to move the run.
 	triedMove bool
 	lead      time.Duration // for the next limiter.Request
@@ -401,9 +403,13 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, perm
 		return r
 	})
 	g.calling = nil
-	if cancel(); permit.release != nil {
+	cancel()
+
+	d.isLeaving = leaving
+	if permit.release != nil && !leaving {
 		permit.release()
 	}
+
 	switch {
 	case !ok && (ctx.Err() != nil || wait.Err() == nil): // the wait has ended for another reason than its deadline
 		return errLeaving

@@ -43,6 +43,7 @@ const errMissedPermit = sagaError("the start time of the permit has passed")
 type heldPermit struct {
 	start time.Time
 	// release comes before the result is stored. After a crash in between, the run repeats the attempt, and releases it then.
+	// But a grain that leaves its silo stores the result first, because it has little time, and the limiter may be leaving too.
 	release func()
 }
 
@@ -146,6 +147,12 @@ func (d *sagaDriver) limitedCall(ctx context.Context, plan *sagaPlan, s *sagaSte
 // release ends a lease. Under a burst, the limiter may refuse that for long. If it fails in the end, the limiter
 // finds out by checkLeases.
 func (d *sagaDriver) release(ctx context.Context, at runRef, q sagaRequest) {
+	if d.isLeaving {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, callGrace)
+		defer cancel()
+	}
+
 	for ctx.Err() == nil && time.Now().Before(q.Permit.Expires) {
 		if _, err := at.callPatiently(ctx, opRelease, q); !errors.Is(err, wire.ErrOverloaded) {
 			return

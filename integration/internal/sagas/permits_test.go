@@ -332,3 +332,29 @@ func TestAWakeUpEndsWithItsSilo(t *testing.T) {
 		b.Kill(p.limiterSilo)
 	})
 }
+
+func TestAGracefulShutdownDoesNotRepeatALimitedCallThatHasFinished(t *testing.T) {
+	s := txn.Saga("s", exclusiveStep)
+	with(t, 1, sagas{s}, func(t *testing.T, b *bench) {
+		b.answer(func(context.Context, string, string) error {
+			time.Sleep(3 * time.Second)
+			return nil
+		})
+		holder := b.start(s, "holder", Trip{})
+		require.False(t, b.status(holder).Queued)
+		waiter := b.start(s, "waiter", Trip{})
+		require.True(t, b.status(waiter).Queued)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		began := time.Now()
+		require.NoError(t, b.Stop(ctx, 0))
+		require.Less(t, time.Since(began), 6*time.Second)
+
+		b.Restart(0)
+		b.Settle()
+		b.completes(holder, "pay")
+		b.completes(waiter, "pay")
+		require.Empty(t, b.pauses("holder", "pay"), "it was attempted once")
+	})
+}
