@@ -2,11 +2,16 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/jedib0t/go-pretty/v6/table"
+
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 )
 
 const (
@@ -19,8 +24,12 @@ The exit code is 0 only if all silos have finished. Otherwise the command says w
 ` + notErased + "\n"
 	deletedAccountsHelp = `A deleted account waits for the next batch of erasures. If an attempt has failed, the table says why.
 `
-	revokeHelp = `WHO is a principal, with its prefix. The command does what silo.Silo.Revoke does, and deletes nothing. It does not
-check that the principal exists. The person can connect and sign in again, so first remove their role or their login.
+	revokeHelp = `WHO is a principal, with its prefix. The command does what silo.Silo.Revoke does, and deletes nothing.
+The person can connect and sign in again, so first remove their role or their login.
+
+WHO is always revoked as it is written. If the cluster has logins of package login, and WHO is not the principal of one,
+the exit code is 1. For an e-mail address, the command then names the principals to revoke, which reads every login.
+Without such logins, it cannot check that the principal exists.
 `
 )
 
@@ -75,19 +84,91 @@ func deletedAccounts(ctx context.Context, r *dataInvocation) error {
 	return nil
 }
 
-// revoke is the command revoke, a dataCommand.
+// revoke is the command revoke, a dataCommand. It revokes before it looks the name up, because the application may have another
+// login, whose principals can have any form.
 func revoke(ctx context.Context, r *dataInvocation) error {
+	who := r.words[0]
 	d, err := r.open(ctx)
 	if err != nil {
 		return err
 	}
-	if err := d.Revoke(ctx, r.words[0]); err != nil {
+	if err := d.Revoke(ctx, who); err != nil {
 		return err
 	}
 
-	if r.json {
-		return printJSON(r.stdout, map[string]bool{"revoked": true})
+	found, err := findLogins(ctx, d, who)
+	switch {
+	case err != nil:
+		return fmt.Errorf("the name %q was revoked, but the logins cannot be read to check that it is a principal: %w", who, err)
+	case len(found.withAddress) > 0:
+		return fmt.Errorf("%q is an e-mail address, and the sessions of its login have not ended. Run siloctl revoke %s",
+			who, strings.Join(found.withAddress, ", and siloctl revoke "))
+	case found.hasLogins && !found.isPrincipal:
+		return fmt.Errorf("no login has the principal or e-mail address %q, so check the spelling. "+
+			"If it is a principal that package login has not made here, its sessions have ended", who)
+	case r.json:
+		return printJSON(r.stdout, map[string]bool{"revoked": true, "principal_found": found.isPrincipal})
+	case found.isPrincipal:
+		fmt.Fprintln(r.stdout, "The principal's sessions and sign-ins to the dashboard have ended.")
+	default:
+		fmt.Fprintf(r.stdout, "If %q is a principal, its sessions have ended. siloctl cannot check that it is one.\n", who)
 	}
-	fmt.Fprintln(r.stdout, "The principal's sessions and sign-ins to the dashboard have ended.")
 	return nil
+}
+
+// loginSearch is what the records of package login say about a name.
+type loginSearch struct {
+	hasLogins   bool     // the cluster has at least one login
+	isPrincipal bool     // the name is the principal of a login
+	withAddress []string // the principals of the logins whose e-mail address is the name
+}
+
+// findLogins looks a name up. It reads every login only if the name may be an e-mail address.
+func findLogins(ctx context.Context, d *cluster.Data, name string) (found loginSearch, _ error) {
+	if _, err := d.Kind(logins.UserKind); err != nil { // the application does not use package login
+		return found, nil
+	}
+
+	isAddress := strings.Contains(name, "@")
+	query := cluster.KeyQuery{Kind: logins.UserKind, Limit: 1000}
+	for more := true; more; {
+		page, err := d.Keys(ctx, query)
+		if err != nil {
+			return found, err
+		}
+		found.hasLogins = found.hasLogins || len(page.Keys) > 0
+		if found.hasLogins && !isAddress {
+			_, found.isPrincipal, err = addressOf(ctx, d, name)
+			return found, err
+		}
+
+		for _, principal := range page.Keys {
+			address, _, err := addressOf(ctx, d, principal)
+			if err != nil {
+				return found, err
+			}
+			if strings.EqualFold(address, name) {
+				found.withAddress = append(found.withAddress, principal)
+			}
+		}
+
+		query.From = page.Next
+		more = page.Next != ""
+	}
+	return found, nil
+}
+
+// addressOf returns the e-mail address of a principal's login, and reports whether that login exists.
+func addressOf(ctx context.Context, d *cluster.Data, principal string) (address string, exists bool, _ error) {
+	var user struct{ Last struct{ Email string } }
+	for record, err := range d.Get(ctx, logins.UserKind, principal) {
+		if err != nil {
+			return "", false, err
+		}
+		if err := json.Unmarshal(record.Value, &user); err != nil {
+			return "", false, err
+		}
+		exists = true
+	}
+	return user.Last.Email, exists, nil
 }
