@@ -285,7 +285,8 @@ func (s Spelling) time(cell string) ([]byte, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%.50q is no date with a year of four digits: write 2026-12-31 or 2026-12-31 23:59:59+01:00", cell)
+		return nil, fmt.Errorf("%.50q is not a valid date: check that the day and the time exist, and that the year has four digits. "+
+			"Write 2026-12-31 or 2026-12-31 23:59:59+01:00", cell)
 	}
 	return transcode.AppendText(nil, t.UTC().Format(time.RFC3339Nano)), nil
 }

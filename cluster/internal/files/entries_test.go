@@ -93,7 +93,8 @@ func TestNoNumberOrDateOfAnEntryIsGuessed(t *testing.T) {
 		{"time?", "12/01/2026", Spelling{}, "may begin with the day or with the month"},
 		{"time", "03.04.2026", Spelling{Dates: "dmy"}, `"2026-04-03T00:00:00Z"`},
 		{"time", "13.04.2026 01:00+02:00", Spelling{}, `"2026-04-12T23:00:00Z"`},
-		{"time", "3/4/25", Spelling{Dates: "mdy"}, "is no date with a year of four digits"},
+		{"time", "3/4/25", Spelling{Dates: "mdy"}, "that the year has four digits"},
+		{"time", "2026-02-30", Spelling{}, "is not a valid date: check that the day"},
 	} {
 		for _, separator := range []string{",", ";"} {
 			got := values("key"+separator+"value\nk"+separator+`"`+c.cell+`"`, entriesOf(false, "key text", "value "+c.typ), c.given)

@@ -106,7 +106,7 @@ func TestAnErrorNamesItsLineAndCause(t *testing.T) {
 	with := func(old, now string) string { return "Members\n" + header + row + strings.Replace(row, old, now, 1) }
 	for want, file := range map[string]string{
 		`line 4: joined: "01/02/2026" may begin with the day`:      with("2026-02-13T00:00:00Z", "01/02/2026"),
-		`line 4: joined: "13.02.26" is no date`:                    with("2026-02-13T00:00:00Z", "13.02.26"),
+		`line 4: joined: "13.02.26" is not a valid date`:           with("2026-02-13T00:00:00Z", "13.02.26"),
 		`line 4: home.zip.code: "1.23457E+17" is no plain integer`: with("-5", "1.23457E+17"),
 		`line 4: home.zip.code: "1.000" may have decimals or`:      with("-5", "1.000"),
 		`line 4: weight: "1,500" may have decimals or thousands`:   with("1.5", `"1,500"`),
@@ -227,7 +227,7 @@ func TestCellsInOtherSpellings(t *testing.T) {
 		{"time", "mdy", "03.04.2026", `="2026-03-04T00:00:00Z"`},
 		{"time", "mdy", "31.12.2026", `has the month 31 with --dates mdy`},
 		{"time", "dmy", "12/31/2026", `has the month 31 with --dates dmy`},
-		{"time", "", "03.04.20261", `is no date`},
+		{"time", "", "03.04.20261", `is not a valid date`},
 	} {
 		require.Contains(t, values("key,value\nk,"+c.cell, tableOf(" "+c.typ), Spelling{Dates: c.dates}), c.want, c.cell)
 	}

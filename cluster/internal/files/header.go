@@ -135,6 +135,10 @@ func (r *tableReader) readHeader(text *bufio.Reader) []error {
 	r.header = header
 
 	errs := r.assignColumns()
+	if r.hasWholeValues() && r.cells[0] < 0 { // The other columns are probably fields, so advice to rename or skip them would mislead.
+		errs = []error{fmt.Errorf("the header lacks the column value. %s is a variable, so a table cannot have a column per field: "+
+			`put each whole value into the column value as JSON, such as {"name":"Ada"}`, r.Kind)}
+	}
 	if err := r.missingKey(); err != nil {
 		errs = slices.Insert(errs, 0, err)
 	}
@@ -156,6 +160,8 @@ func (r *tableReader) assignColumns() (errs []error) {
 		switch {
 		case r.isIgnored(name):
 			r.ignored = append(r.ignored, at)
+		case len(cells) == 0 && r.hasWholeValues():
+			errs = append(errs, fmt.Errorf("the column %.50q is unknown, because the column value has each whole value of %s: skip it with --ignore", name, r.Kind))
 		case len(cells) == 0:
 			owner := strings.TrimPrefix(r.State.Name+" of "+r.Kind, " of ")
 			errs = append(errs, fmt.Errorf("%s has no field %.50q: rename that column, or skip it with --ignore. The fields are %s", owner, name, r.names()))

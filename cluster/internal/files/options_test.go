@@ -31,6 +31,7 @@ func TestTablesFromOtherPrograms(t *testing.T) {
 	t.Parallel()
 	towns := tableOf("name text", "n integer")
 	prices := entriesOf(false, "key text", "value.name text", "value.n integer?")
+	registers := Table{Kind: "customers", State: cluster.StoredState{Is: "variable"}}
 
 	for name, c := range map[string]struct {
 		table   Table
@@ -56,6 +57,11 @@ func TestTablesFromOtherPrograms(t *testing.T) {
 		"two keys":              {towns, Options{Key: "id"}, "id,key,n\n7,a,1", []string{`line 1: profile of a.Member has no field "key"`}},
 		"the key of an entry":   {prices, Options{Key: "name"}, "name,n\nA,1", []string{`={"key":"A","value":{"name":"A","n":1}}`}},
 		"a set has no key":      {entriesOf(false, "value text"), Options{Key: "id"}, "id\n7", []string{"--key-column cannot be used"}},
+
+		"a variable by fields": {registers, Options{Key: "id"}, "id,name,town\n7,Ada,London",
+			[]string{"line 1: the header lacks the column value. customers is a variable"}},
+		"a variable and a field": {registers, Options{}, "key,value,town\n7,{},London", []string{`line 1: the column "town" is unknown`}},
+		"a variable as JSON":     {registers, Options{Key: "id"}, "id,value\n" + `7,"{""name"":""Ada""}"`, []string{`7={"name":"Ada"}`}},
 
 		"ignored columns": {towns, Options{Ignore: []string{"Notes", "n"}}, "notes,key,n,name,notes\n'x,a,?,A,y\nx,b,1,B",
 			[]string{`a={"name":"A"}`, "line 3: it has 4 cells"}},

@@ -83,6 +83,9 @@ func layoutOf(t Table) layout {
 
 func (t Table) isJournal() bool { return t.State.Is == string(wire.IsJournal) }
 
+// hasWholeValues reports whether each value is JSON in one column, whatever its type.
+func (t Table) hasWholeValues() bool { return t.Entries == nil && t.State.Name == "" }
+
 func (t Table) isSet() bool { return t.Entries != nil && t.Entries[0].Path[0] != keyColumn }
 
 // recordKeyColumn returns the name of the column with the keys of the records; "" if they have none.
