@@ -122,9 +122,11 @@ func redirect(w http.ResponseWriter, r *http.Request, back *url.URL, name, value
 	http.Redirect(w, r, back.String(), http.StatusSeeOther)
 }
 
+// isLocal reports whether a page is on this machine. RFC 6761 reserves the subdomains of localhost for that too.
 func isLocal(u *url.URL) bool {
 	host := u.Hostname()
-	return (u.Scheme == "http" || u.Scheme == "https") && (host == "localhost" || net.ParseIP(host).IsLoopback())
+	isLoopback := host == "localhost" || strings.HasSuffix(host, ".localhost") || net.ParseIP(host).IsLoopback()
+	return (u.Scheme == "http" || u.Scheme == "https") && isLoopback
 }
 
 // logout sends the browser back. The provider keeps no session that it could end.

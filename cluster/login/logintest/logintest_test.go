@@ -136,3 +136,19 @@ func TestTheCodeFlow(t *testing.T) {
 		require.ErrorContains(t, err, "Delete it")
 	})
 }
+
+func TestOnlyLocalPagesMaySignIn(t *testing.T) {
+	t.Parallel()
+	p := must(New(Config{Issuer: issuer}))
+	for page, want := range map[string]int{
+		"http://staff.localhost:8080/": http.StatusSeeOther,
+		"http://127.0.0.1:8080/":       http.StatusSeeOther,
+		"http://localhost.example/":    http.StatusBadRequest,
+		"http://a.localhost.example/":  http.StatusBadRequest,
+		"http://notlocalhost/":         http.StatusBadRequest,
+	} {
+		client := oauth2.Config{ClientID: "shop", Endpoint: oauth2.Endpoint{AuthURL: issuer + "/authorize"}, RedirectURL: page}
+		address := client.AuthCodeURL("", oauth2.S256ChallengeOption(oauth2.GenerateVerifier()))
+		require.Equal(t, want, post(p, address, url.Values{"name": {"Ada"}}).Code, page)
+	}
+}
