@@ -128,20 +128,28 @@ func printable(text string) string {
 	}, text)
 }
 
+var errNoAccounts = errors.New("app: nothing was erased. Config.Silo.Accounts is empty, so the program does not know what an account consists of. " +
+	"Name its kinds and stores there")
+
 // erase is the command erase. who is a principal, or an e-mail address unless it is confirmed.
 func (s *settings) erase(ctx context.Context, who string, confirmed bool, out io.Writer) error {
-	if len(s.Silo.Accounts.Kinds) == 0 {
-		return errors.New("app: Config.Silo.Accounts is empty, so the program does not know what an account consists of. Name its kinds and stores there")
-	}
 	hasLogin := s.login.Issuer != ""
+	canErase := len(s.Silo.Accounts.Kinds) > 0
+	if !canErase && (confirmed || !hasLogin) {
+		return errNoAccounts
+	}
+
 	return s.administer(ctx, func(ctx context.Context, admin *cluster.Operator) error {
 		data, err := admin.Data(ctx)
 		switch {
 		case err != nil:
 			return err
 		case hasLogin && (!confirmed || !logins.IsPrincipal(who)):
-			if err := showLogins(ctx, data, who, out); err != nil {
+			if _, err := showLogins(ctx, data, who, out); err != nil {
 				return err
+			}
+			if !canErase {
+				return errNoAccounts
 			}
 			fallthrough
 		case !confirmed:
@@ -165,7 +173,7 @@ func (s *settings) revoke(ctx context.Context, who string, out io.Writer) error 
 		}
 
 		if s.login.Issuer != "" && !logins.IsPrincipal(who) {
-			if err := showLogins(ctx, data, who, out); err != nil {
+			if _, err := showLogins(ctx, data, who, out); err != nil {
 				return err
 			}
 			return errors.New("nothing was revoked. Run revoke PRINCIPAL")
@@ -174,14 +182,24 @@ func (s *settings) revoke(ctx context.Context, who string, out io.Writer) error 
 		if err := data.Revoke(ctx, who); err != nil {
 			return err
 		}
+
+		if s.login.Issuer != "" {
+			found, err := showLogins(ctx, data, who, out)
+			if err != nil {
+				return fmt.Errorf("the principal was revoked, but its login cannot be read: %w", err)
+			}
+			if !found {
+				return errors.New("check the spelling. If the principal is right, its sessions have ended")
+			}
+		}
 		_, err = fmt.Fprintln(out, "The principal's sessions and sign-ins to the dashboard have ended.")
 		return err
 	})
 }
 
 // showLogins prints the login of a principal, or all logins with an e-mail address. The latter reads every login.
-func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writer) error {
-	found := false
+// It reports whether there is any.
+func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writer) (found bool, _ error) {
 	show := func(principal string) error {
 		for record, err := range data.Get(ctx, logins.UserKind, principal) {
 			var user struct{ Last struct{ Name, Email string } }
@@ -205,11 +223,11 @@ func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writ
 	for more := true; more; {
 		page, err := data.Keys(ctx, query)
 		if err != nil {
-			return err
+			return false, err
 		}
 		for _, principal := range page.Keys {
 			if err := show(principal); err != nil {
-				return err
+				return false, err
 			}
 		}
 		query.From, more = page.Next, page.Next != ""
@@ -217,5 +235,5 @@ func showLogins(ctx context.Context, data *cluster.Data, who string, out io.Writ
 	if !found {
 		fmt.Fprintf(out, "No login has the principal or e-mail address %q.\n", who)
 	}
-	return nil
+	return found, nil
 }

@@ -24,7 +24,7 @@ func TestStatusAndEraseNeedNoSiloctl(t *testing.T) {
 	server.Start()
 	defer server.Close()
 	m.env["OIDC_ISSUER"], m.env["OIDC_AUDIENCE"], m.env["API_TOKEN"] = issuer, "shop", ""
-	_, err = m.run("erase", "ada")
+	_, err = m.run("erase", "ada", "--yes")
 	require.ErrorContains(t, err, "Config.Silo.Accounts")
 	m.config.Silo.Accounts.Kinds = []string{"bank.Account"}
 	m.start()

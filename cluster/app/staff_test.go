@@ -93,10 +93,24 @@ func TestTheCommandRevokeEndsASignIn(t *testing.T) {
 	require.ErrorContains(t, err, "nothing was revoked")
 	require.Regexp(t, "^200", m.askAsStaff("/api/kinds", token, ""))
 
+	_, err = m.run("revoke", "user:"+strings.Repeat("a", 26))
+	require.ErrorContains(t, err, "check the spelling")
+
 	principal, _, _ := strings.Cut(out, " is Rita")
 	_, err = m.run("revoke", principal)
 	require.NoError(t, err)
 	require.Regexp(t, "^401.*revoked", m.askAsStaff("/api/kinds", token, ""))
+}
+
+func TestEraseLooksUpAPrincipalWithoutAccounts(t *testing.T) {
+	t.Parallel()
+	m, provider := withStaff(t)
+	m.start()
+	require.Regexp(t, "^200", m.askAsStaff("/api/kinds", provider.Token("shop", rita), ""))
+
+	out, err := m.run("erase", rita.Email)
+	require.ErrorIs(t, err, errNoAccounts)
+	require.Regexp(t, `^user:\w+ is Rita`, out)
 }
 
 func TestWrongSettingOfStaffIsNamed(t *testing.T) {
