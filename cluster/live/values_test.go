@@ -36,6 +36,13 @@ func (notes) Keys(_ context.Context, _, _, from string) (live.KeyPage, error) {
 }
 
 func (notes) Records(_ context.Context, _, key string, skip int) (live.RecordPage, error) {
+	if key == "editable" {
+		const record = `{"kind":"shop.Note","key":"editable","is":"txn.State","state":"text","version":2,"tag":"t3",
+			"value":{"<b>body</b>":"c9f2a7d1e04b","count":"900719925474"}}`
+		const old = `{"kind":"shop.Note","key":"editable","is":"txn.State","state":"text","version":1,"tag":"t4","value":"old"}`
+		return live.RecordPage{Records: []json.RawMessage{[]byte(record), []byte(old)}}, nil
+	}
+
 	if key != oddKey {
 		return live.RecordPage{}, live.BadQuery{Cause: errors.New("<b>that</b> is no key")}
 	}
@@ -171,6 +178,20 @@ func TestValuesInChromium(t *testing.T) {
 		for _, tag := range []string{"t1", "t2"} {
 			require.Contains(t, next(t), `"key":`+oddKeyJSON+`,"state":"text","tag":"`+tag+`","value":{"<b>body</b>":"mine","count":"9007199254740993"}`)
 		}
+	})
+	t.Run("the page of a record links its ids and edits it", func(t *testing.T) {
+		p := open(t, dashboard)
+		p.visit("#/data/shop.Note?key=editable", "c9f2a7d1e04b")
+
+		var controls []string
+		require.NoError(t, p.page.Eval(ctx, `[...document.querySelectorAll(".record a, .record button")].map((e) => e.textContent)`, &controls))
+		require.Equal(t, []string{"c9f2a7d1e04b", "Edit"}, controls)
+
+		p.click(".record button", "Edit a row")
+		require.NoError(t, p.page.Wait(ctx, `!document.querySelector("dialog textarea").select()`))
+		require.NoError(t, p.page.Type(ctx, "dialog textarea", "mine"))
+		p.save()
+		require.Contains(t, next(t), `"tag":"t3","value":{"<b>body</b>":"mine","count":"900719925474"}`)
 	})
 	t.Run("an element is added before the old one is removed", func(t *testing.T) {
 		p := open(t, dashboard)

@@ -1,8 +1,8 @@
 // The view Data: the kinds, and the tables that are paged by key.
 
 import { useState } from "preact/hooks";
-import { absent, get, type Kind, type Row, type State, useConfig, usePoll } from "./api";
-import { Cells, Csv, Editor, Removal } from "./editor";
+import { absent, type Kind, type Row, type State, useConfig, usePoll } from "./api";
+import { Cells, Csv, Editor, Removal, rereadRow } from "./editor";
 import { Entries } from "./entries";
 import { nameOf } from "./form";
 import { Empty, KeyText, Loaded, Off, Pager, Search, Table, Tabs } from "./parts";
@@ -126,8 +126,6 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
     setOpen(undefined);
     page.reload();
   };
-  const reread = async ({ key }: Row) =>
-    (await get<RowPage>(url("api/rows", { ...table, prefix: key, from: key }))).rows.find((row) => row.key === key && row.tag !== absent);
 
   const cells = (row: Row) =>
     row.problem || isOld(row) ? (
@@ -225,7 +223,7 @@ function Rows({ kind, state, query }: { kind: Kind; state: State | undefined; qu
           row={{ is: state.is, ...open.row }}
           isNew={open.to === "add"}
           keyForm={kind.key}
-          reread={reread}
+          reread={rereadRow}
           onClose={close}
         />
       )}

@@ -1,7 +1,7 @@
 // What the tables of rows and of entries share: their cells, and the dialogs that change a row.
 
 import { useState } from "preact/hooks";
-import { absent, type Column, failureOf, type Form, type Json, post, type Row } from "./api";
+import { absent, type Column, failureOf, type Form, get, type Json, post, type Row } from "./api";
 import { type FieldOptions, KeyField, useFields, valueAt } from "./form";
 import { Code, Dialog, KeyText } from "./parts";
 import { type Query, url } from "./router";
@@ -41,6 +41,12 @@ export const Csv = ({ of }: { of: Query }) => (
     CSV of all rows
   </a>
 );
+
+/** Loads what a state or a register has now under the key of a row. */
+export async function rereadRow({ kind, state, key }: Row): Promise<Row | undefined> {
+  const { rows } = await get<{ rows: Row[] }>(url("api/rows", { kind, state, prefix: key, from: key }));
+  return rows.find((row) => row.key === key && row.tag !== absent);
+}
 
 interface EditorProps extends FieldOptions {
   form: Form;

@@ -1,8 +1,9 @@
 // The records of one key: in one kind, or in all kinds.
 
-import { type Form, type Kind, type Row, usePoll } from "./api";
+import { useState } from "preact/hooks";
+import { type Form, type Kind, type Row, useConfig, usePoll } from "./api";
 import { count, here } from "./background-status";
-import { Cells } from "./editor";
+import { Cells, Editor, rereadRow } from "./editor";
 import { titleOf } from "./entries";
 import { Code, Empty, KeyText, Loaded, Pager, Table } from "./parts";
 import { Preview } from "./preview";
@@ -21,6 +22,28 @@ export function RecordValue({ row, isOld = false }: { row: Row; isOld?: boolean 
   );
 }
 
+/** The button that edits a record, with its dialog. It shows nothing unless the user may edit the record, and that fits its columns. */
+function EditButton({ kind, record, onClose }: { kind: Kind; record: Row; onClose: () => void }) {
+  const { changes } = useConfig();
+  const [isOpen, setOpen] = useState(false);
+  const state = kind.states?.find((s) => s.name === (record.state ?? ""));
+  if (!changes || !state?.isEditable) return null;
+
+  const isOld = !!record.version && record.version !== state.version;
+  if (isOld || record.problem || !record.tag) return null;
+
+  const close = () => {
+    setOpen(false);
+    onClose();
+  };
+  return (
+    <>
+      <button onClick={() => setOpen(true)}>Edit</button>
+      {isOpen && <Editor form={state} row={record} isNew={false} keyForm={kind.key} reread={rereadRow} onClose={close} />}
+    </>
+  );
+}
+
 /** Everything that a kind stores under one key. */
 export function Records({ kind, of, query }: { kind: Kind; of: string; query: Query }) {
   const page = usePoll<{ records: Row[]; more?: boolean }>(url("values.json", { kind: kind.name, key: of, skip: query.skip }));
@@ -30,13 +53,14 @@ export function Records({ kind, of, query }: { kind: Kind; of: string; query: Qu
       {({ records, more }) => (
         <>
           {records.map((record, i) => (
-            <article key={i} class="card record">
+            <article key={`${of} ${record.state ?? ""} ${record.event ?? i}`} class="card record">
               <h2>
                 {record.state} <span class="badge">{record.is}</span> {record.event && <small>event {record.event}</small>}{" "}
                 {record.version && <small>version {record.version}</small>}
               </h2>
               {kind.is === "files" && <Preview row={record} />}
               <RecordValue row={record} />
+              <EditButton kind={kind} record={record} onClose={page.reload} />
             </article>
           ))}
           {records.length === 0 && <Empty>Nothing is stored under this key.</Empty>}

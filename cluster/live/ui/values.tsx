@@ -10,13 +10,18 @@ export const keyAddress = (key: string) => href(["data"], { key });
 const longestId = 200;
 /** A UUID, or a long run of letters and digits such as crypto/rand.Text makes. It may have a prefix or a suffix. */
 const randomPart = /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}|[a-z\d]{26}|(?=[a-z]*\d)(?=\d*[a-z])[a-z\d]{16}/i;
+/** Twelve hexadecimal digits, with both a letter and a digit. */
+const shortHexPart = /(?=[a-f]*\d)(?=\d*[a-f])[\da-f]{12}/i;
 const nameOfId = /(^|_)(id|key|owner|user|principal)s?$|[a-z\d](Id|ID|Key|Owner|User|Principal)s?$/;
 
 /** Schemas do not say which values are keys. So this goes by a value's form, and by the name of its field. */
 function isId(value: Json | undefined, field: string): value is string | number {
   if (typeof value === "number") return nameOfId.test(field) && Number.isInteger(value);
   if (typeof value !== "string" || value === "" || value.length > longestId) return false;
-  return nameOfId.test(field) || (/^[\w:./,-]+$/.test(value) && !value.includes("//") && randomPart.test(value));
+  if (nameOfId.test(field)) return true;
+
+  const isOneWord = /^[\w:./,-]+$/.test(value) && !value.includes("//");
+  return isOneWord && (randomPart.test(value) || shortHexPart.test(value));
 }
 
 /** Shows a text, as a link if its value is an id. */
