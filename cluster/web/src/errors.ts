@@ -36,7 +36,7 @@ export class MartinelliError extends Error {
   declare readonly step?: string | undefined;
   /**
    * The application's own sentence, to show to the user: that of the rule that refused the request, or of what made a saga fail.
-   * If no rule has given one, it begins with "no rule allows". That text is for developers, so show a sentence of your own instead.
+   * If no rule has given one, it begins with "no rule allows". That text is for developers, so {@link messageOf} replaces it.
    */
   declare readonly reason?: string | undefined;
   /** The position of an event that cannot be read. Subscribe after `BigInt(at)` to skip it. */
@@ -50,6 +50,18 @@ export class MartinelliError extends Error {
     super(fields.message);
     Object.assign(this, fields, { name: "MartinelliError" });
   }
+}
+
+/**
+ * Returns an English sentence to show to the user for anything that was thrown. It prefers the application's `reason` to the message.
+ * If no rule has given a reason for a denial, the server's text is for developers, so it returns "You do not have permission."
+ */
+export function messageOf(error: unknown): string {
+  if (!(error instanceof MartinelliError)) return error instanceof Error ? error.message : String(error);
+  if (error.code === "Timeout" && error.fate === "not-run") return "The server is not available, so nothing has changed. Try again later.";
+
+  const isPlainDenial = error.reason ? error.reason.startsWith("no rule allows") : error.code === "Denied";
+  return isPlainDenial ? "You do not have permission." : (error.reason ?? error.message);
 }
 
 /** An error as a silo sends it. */

@@ -6,7 +6,7 @@
 export { createHttpClient, type HttpClient, type Outcome, type SagaRun, type SagaStatus } from "./calls.js";
 export { type Client, type ClientOptions, createClient } from "./client.js";
 export type { Fields } from "./codec.js";
-export { type Fate, MartinelliError } from "./errors.js";
+export { type Fate, MartinelliError, messageOf } from "./errors.js";
 export type { HttpOptions } from "./http.js";
 export { local, type LocalOptions, type LocalPagedRef, type LocalQueryRef, type Origin } from "./local.js";
 export { type Condition, from, fromOrdered, type OrderField, type OrderOptions, type Query } from "./query.js";

@@ -21,6 +21,8 @@ import type { LiveRef, PagedRef, VariableRef } from "./variables.js";
 
 export { MartinelliProvider, useClient, useLogin } from "./context.js";
 export { useOffline, useOfflineStatus } from "./offline/react.js";
+export { ErrorBoundary, type ErrorBoundaryProps, report, useLastReport } from "./problems.js";
+export { type Submission, type SubmissionOptions, useSubmission } from "./submission.js";
 
 /** A live value. Both fields are undefined while it loads. */
 export interface LiveResult<T> {

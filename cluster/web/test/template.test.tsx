@@ -9,23 +9,15 @@ import { renderToStaticMarkup } from "react-dom/server";
 
 import { Account } from "../../../codegen/martinelli/template/web/grain_gen.js";
 import { Header } from "../../../codegen/martinelli/template/web/Header.js";
-import { Failure, Notices } from "../../../codegen/martinelli/template/web/parts.js";
+import { Boundary, Failure, Notices } from "../../../codegen/martinelli/template/web/parts.js";
 import { MartinelliError } from "../src/index.js";
 import type { OfflineStatus } from "../src/offline/index.js";
-import { MartinelliProvider } from "../src/react.js";
+import { MartinelliProvider, report } from "../src/react.js";
 import { scripted, settle } from "./scripted.js";
 
 const window = new Window();
-const { document, FormData, ErrorEvent } = window;
-Object.assign(globalThis, {
-  window,
-  document,
-  FormData,
-  ErrorEvent,
-  addEventListener: window.addEventListener.bind(window),
-  removeEventListener: window.removeEventListener.bind(window),
-  dispatchEvent: window.dispatchEvent.bind(window),
-});
+const { document, FormData } = window;
+Object.assign(globalThis, { window, document, FormData });
 after(() => window.happyDOM.close());
 
 /** Lets React render, and run its effects. */
@@ -139,4 +131,38 @@ test("a denial shows the rule's reason, or else a plain sentence", () => {
       reason,
     );
   }
+});
+
+test("a reported error shows until it is dismissed", async (t) => {
+  await page(t);
+  report(new Error("The shelf is full."));
+  await rendered();
+  assert.match(document.body.textContent, /The shelf is full/);
+
+  await press("Dismiss");
+  assert.doesNotMatch(document.body.textContent, /The shelf is full/);
+});
+
+test("a boundary shows an error, and its children after another attempt", async (t) => {
+  let isBroken = true;
+  function Shelf() {
+    if (isBroken) throw new Error("It is locked.");
+    return "Three bottles";
+  }
+
+  const main = document.body.appendChild(document.createElement("main"));
+  const root = createRoot(main as unknown as Element, { onCaughtError: () => undefined });
+  t.after(() => root.unmount());
+  flushSync(() =>
+    root.render(
+      <Boundary name="The shelf">
+        <Shelf />
+      </Boundary>,
+    ),
+  );
+  assert.match(main.textContent, /The shelf cannot be shown.*It is locked/);
+
+  isBroken = false;
+  await press("Try again");
+  assert.equal(main.textContent, "Three bottles");
 });

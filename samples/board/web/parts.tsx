@@ -1,5 +1,6 @@
 import { MartinelliError } from "@martinelli/client";
-import { Component, type ComponentProps, type ReactNode, useEffect, useRef, useState, useSyncExternalStore } from "react";
+import { ErrorBoundary } from "@martinelli/client/react";
+import { type ComponentProps, type ReactNode, useEffect, useRef, useState, useSyncExternalStore } from "react";
 import { createPortal } from "react-dom";
 
 import { switchUser } from "./session.js";
@@ -176,21 +177,13 @@ export function Dialog({
 }
 
 /** Shows the errors that hooks throw. */
-export class Boundary extends Component<{ children: ReactNode }, { problem: string }> {
-  override state = { problem: "" };
-
-  static getDerivedStateFromError(error: unknown) {
-    return { problem: explain(error) };
-  }
-
-  override render() {
-    if (!this.state.problem) return this.props.children;
-    return (
-      <section className="welcome">
-        <p role="alert">{this.state.problem}</p>
-        <button onClick={() => location.reload()}>Try again</button>
-        <button onClick={() => switchUser("")}>Sign in as somebody else</button>
-      </section>
-    );
-  }
+export function Boundary({ children }: { children: ReactNode }) {
+  const fallback = (error: unknown) => (
+    <section className="welcome">
+      <p role="alert">{explain(error)}</p>
+      <button onClick={() => location.reload()}>Try again</button>
+      <button onClick={() => switchUser("")}>Sign in as somebody else</button>
+    </section>
+  );
+  return <ErrorBoundary fallback={fallback}>{children}</ErrorBoundary>;
 }

@@ -1,10 +1,10 @@
-import { MartinelliError } from "@martinelli/client";
-import { Component, type ComponentProps, type ReactNode, useState } from "react";
+import { MartinelliError, messageOf } from "@martinelli/client";
+import { ErrorBoundary } from "@martinelli/client/react";
+import { type ComponentProps, type ReactNode, useState } from "react";
 
 export function explain(error: unknown): string {
-  if (!(error instanceof MartinelliError)) return String(error);
-  if (error.reason?.startsWith("no rule allows")) return "You do not have permission.";
-  return error.fate === "unknown" ? "The answer was lost. Look whether it has worked before you try again." : error.message;
+  const isLost = error instanceof MartinelliError && error.fate === "unknown";
+  return isLost ? "The answer was lost. Look whether it has worked before you try again." : messageOf(error);
 }
 
 export function Avatar({ name }: { name: string }) {
@@ -48,20 +48,12 @@ export function Prompt({ button, onEnter, ...input }: ComponentProps<"input"> & 
 }
 
 /** Shows the errors that hooks throw. */
-export class Boundary extends Component<{ children: ReactNode }, { problem: string }> {
-  override state = { problem: "" };
-
-  static getDerivedStateFromError(error: unknown) {
-    return { problem: explain(error) };
-  }
-
-  override render() {
-    if (!this.state.problem) return this.props.children;
-    return (
-      <section className="card">
-        <p role="alert">{this.state.problem}</p>
-        <a href="/">Back to the lobby</a>
-      </section>
-    );
-  }
+export function Boundary({ children }: { children: ReactNode }) {
+  const fallback = (error: unknown) => (
+    <section className="card">
+      <p role="alert">{explain(error)}</p>
+      <a href="/">Back to the lobby</a>
+    </section>
+  );
+  return <ErrorBoundary fallback={fallback}>{children}</ErrorBoundary>;
 }

@@ -1,10 +1,10 @@
 import { from } from "@martinelli/client";
 import { save } from "@martinelli/client/files";
-import { useClient, useGrain, useLive, useLiveResult, usePages, useVariable } from "@martinelli/client/react";
+import { report, useClient, useGrain, useLive, useLiveResult, usePages, useVariable } from "@martinelli/client/react";
 import { useState } from "react";
 
 import { Album, type Booking, Bookings, Damage, Defects, Desk, type Item, Items, Photos, Profiles } from "./grain_gen.js";
-import { Form, Photo, PhotoButton, report } from "./parts.js";
+import { Form, Photo, PhotoButton } from "./parts.js";
 
 const euros = (cents: number) => (cents / 100).toLocaleString("en", { style: "currency", currency: "EUR" });
 

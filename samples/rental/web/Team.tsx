@@ -1,8 +1,8 @@
-import { useGrain, useLive, useLiveResult, useOffline } from "@martinelli/client/react";
+import { report, useGrain, useLive, useLiveResult, useOffline } from "@martinelli/client/react";
 import { useEffect, useState } from "react";
 
 import { Invitations, Members, Org, Profiles, type Role } from "./grain_gen.js";
-import { Boundary, Form, report } from "./parts.js";
+import { Boundary, Form } from "./parts.js";
 
 const roles = (["staff", "admin"] satisfies Role[]).map((role) => <option key={role}>{role}</option>);
 

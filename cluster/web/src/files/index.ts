@@ -106,3 +106,13 @@ export async function save(client: HttpClient, ref: FileRef, content: Blob): Pro
 export function fileAddress(client: HttpClient, ref: FileRef, options: AddressOptions = {}): Promise<FileAddress> {
   return signAddress(client, ref, { signal: options.signal, name: options.name });
 }
+
+/** Makes the browser save a blob among the user's downloads. Offer it for a refused upload, of which the user may have no other copy. */
+export function exportBlob(blob: Blob, name: string): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(blob);
+  link.download = name;
+
+  link.click();
+  URL.revokeObjectURL(link.href);
+}

@@ -1,9 +1,9 @@
 import { save } from "@martinelli/client/files";
-import { useClient, useGrain, useLiveResult, useVariable } from "@martinelli/client/react";
+import { report, useClient, useGrain, useLiveResult, useVariable } from "@martinelli/client/react";
 import { useState } from "react";
 
 import { type Item, Items, Janitor, Names, Photos } from "./grain_gen.js";
-import { Form, Photo, PhotoButton, report } from "./parts.js";
+import { Form, Photo, PhotoButton } from "./parts.js";
 
 export function List({ me }: { me: string }) {
   const [items, { set }] = useVariable(Items);

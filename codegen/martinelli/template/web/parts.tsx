@@ -1,19 +1,10 @@
 // These components know nothing of the list, so keep them for your own pages.
-import { MartinelliError } from "@martinelli/client";
-import type { FileRef } from "@martinelli/client/files";
+import { messageOf } from "@martinelli/client";
+import { exportBlob, type FileRef } from "@martinelli/client/files";
 import { useFile, useRefusedUploads } from "@martinelli/client/files/react";
 import { Refusals } from "@martinelli/client/offline";
-import { useLiveResult, useOffline, useOfflineStatus } from "@martinelli/client/react";
-import { Component, type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
-
-function messageOf(error: unknown) {
-  if (!(error instanceof MartinelliError)) return error instanceof Error ? error.message : String(error);
-  if (error.code === "Timeout" && error.fate === "not-run") return "The server is not available, so nothing has changed. Try again later.";
-
-  // If no rule has given a reason, the server's text is meant for you, and not for your users.
-  const isPlainDenial = error.reason ? error.reason.startsWith("no rule allows") : error.code === "Denied";
-  return isPlainDenial ? "You do not have permission." : (error.reason ?? error.message);
-}
+import { ErrorBoundary, report, useLastReport, useLiveResult, useOffline, useOfflineStatus, useSubmission } from "@martinelli/client/react";
+import type { ReactNode } from "react";
 
 export function Failure({ name, error, onRetry }: { name: string; error: unknown; onRetry: () => void }) {
   return (
@@ -26,13 +17,8 @@ export function Failure({ name, error, onRetry }: { name: string; error: unknown
 }
 
 /** Shows an error in place of its children. A hook throws one if a rule refuses its read. */
-export class Boundary extends Component<{ name: string; children: ReactNode }, { error: unknown }> {
-  override state: { error: unknown } = { error: undefined };
-  static getDerivedStateFromError = (error: unknown) => ({ error });
-  override render() {
-    if (this.state.error === undefined) return this.props.children;
-    return <Failure name={this.props.name} error={this.state.error} onRetry={() => this.setState({ error: undefined })} />;
-  }
+export function Boundary({ name, children }: { name: string; children: ReactNode }) {
+  return <ErrorBoundary fallback={(error, retry) => <Failure name={name} error={error} onRetry={retry} />}>{children}</ErrorBoundary>;
 }
 
 type FormProps = { onSubmit: (fields: FormData, signal: AbortSignal) => unknown; onClose?: () => void; children: ReactNode };
@@ -44,67 +30,26 @@ type FormProps = { onSubmit: (fields: FormData, signal: AbortSignal) => unknown;
  * for a connection. `onClose` is called after a success or a cancellation.
  */
 export function Form({ onSubmit, onClose, children }: FormProps) {
-  const [{ isBusy, problem }, setState] = useState({ isBusy: false, problem: "" });
-  const submission = useRef<AbortController>(undefined);
-
-  async function submit(event: SyntheticEvent<HTMLFormElement>) {
-    event.preventDefault();
-    if (isBusy) return;
-    const form = event.currentTarget;
-    submission.current = new AbortController();
-    const { signal } = submission.current;
-    setState({ isBusy: true, problem: "" });
-
-    try {
-      await onSubmit(new FormData(form), signal);
-    } catch (error) {
-      if (!signal.aborted) setState({ isBusy: false, problem: messageOf(error) });
-      else if (error instanceof MartinelliError && error.fate === "unknown") report(tooLate);
-      return;
-    }
-
-    if (signal.aborted) return;
-    submission.current = undefined;
-    form.reset();
-  }
-
-  function reset() {
-    submission.current?.abort();
-    setState({ isBusy: false, problem: "" });
-    onClose?.();
-  }
-
+  const { isBusy, problem, submit, reset } = useSubmission({ onSubmit, onClose });
   return (
-    <form aria-busy={isBusy} onSubmit={(event) => void submit(event)} onReset={reset}>
+    <form aria-busy={isBusy} onSubmit={submit} onReset={reset}>
       {children}
       {problem && <p role="alert">{problem}</p>}
     </form>
   );
 }
 
-const tooLate = "It was too late to cancel. The request had been sent, and may take effect.";
-
-/** Shows an error among the notices. Use it as `.catch(report)`. */
-export function report(error: unknown) {
-  dispatchEvent(new ErrorEvent("problem", { error }));
-}
-
-/** Shows reported errors, and the offline changes and photos that the server has refused later. */
+/** Shows the errors given to `report`, and the offline changes and photos that the server has refused later. */
 export function Notices() {
   const offline = useOffline();
   const { storageError } = useOfflineStatus();
-  const [problem, setProblem] = useState("");
-  useEffect(() => {
-    const show = (event: Event) => setProblem(messageOf((event as ErrorEvent).error));
-    addEventListener("problem", show);
-    return () => removeEventListener("problem", show);
-  }, []);
+  const [problem, dismiss] = useLastReport();
   return (
     <aside aria-live="assertive">
       {storageError && <p>{storageError.message}</p>}
       {problem && (
         <p>
-          <span>{problem}</span> <button onClick={() => setProblem("")}>Dismiss</button>
+          <span>{problem}</span> <button onClick={dismiss}>Dismiss</button>
         </p>
       )}
       {useLiveResult(Refusals).value?.map((refusal) => (
@@ -116,18 +61,12 @@ export function Notices() {
       {useRefusedUploads().map((upload) => (
         <p key={upload.id}>
           <span>A photo was not saved. {messageOf(upload.error)}</span>
-          <button onClick={() => download(upload.blob)}>Download</button>
+          <button onClick={() => exportBlob(upload.blob, "photo")}>Download</button>
           <button onClick={() => void upload.dismiss().catch(report)}>Dismiss</button>
         </p>
       ))}
     </aside>
   );
-}
-
-function download(blob: Blob) {
-  const href = URL.createObjectURL(blob);
-  Object.assign(document.createElement("a"), { href, download: "photo" }).click();
-  URL.revokeObjectURL(href);
 }
 
 /** Shows a photo, or its children if there is none. Its row may arrive before it does. */
