@@ -121,6 +121,24 @@ func (c Catalog) EntryColumns(kind string) ([]EntryColumn, error) {
 	return k.EntryColumns()
 }
 
+// RegisterColumns returns a column for each field of the struct in a register. It returns nil for any other kind.
+func (c Catalog) RegisterColumns(kind string) (all []Column) {
+	k, err := c.kinds.Find(kind)
+	if err != nil || k.Value() == nil || k.Value().Type().Lattice != "Register" {
+		return nil
+	}
+
+	for _, column := range records.FormOf(k.Value().Type().Of[0]).Columns {
+		if column.Optional { // as in a state, a pointer is JSON
+			column.Type = records.JSON
+		}
+		if len(column.Path) > 0 {
+			all = append(all, column.Column)
+		}
+	}
+	return all
+}
+
 // Entries splits the record of a map or a set into one record per entry, each with its own Tag. Their Is is "entry", and their Value
 // is {"key": …, "value": …} for a map, or {"value": …} for a set. [Data.Import] adds or replaces such entries, and removes none.
 // Entries refuses a record with a Problem.

@@ -15,6 +15,7 @@ import (
 	shopping "github.com/martinelli-go/martinelli/codegen/martinelli/template/list"
 	"github.com/martinelli-go/martinelli/integration/bank"
 	"github.com/martinelli-go/martinelli/samples/adcounter"
+	"github.com/martinelli-go/martinelli/samples/rental/org"
 )
 
 // smallMessage is a MaxMessage that a thousand entries exceed.
@@ -188,4 +189,23 @@ func TestAnImportWritesOnlyTheFieldsThatDiffer(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRegistersAreImportedWithAColumnPerField(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		_, siloctl := siloWith(t, silo.Config{Grains: org.Grains(nil), Network: silo.NewNetwork()})
+		profiles := func(code int, table string, flags ...string) string {
+			return siloctl(code, append([]string{"import", fileWith(t, "in.csv", table), "--kind", "profiles"}, flags...)...)
+		}
+		require.Contains(t, profiles(exitHealthy, "id,Email,name\n7,ada@example.org,Ada\n", "--key-column", "id"), "1 created")
+		require.Contains(t, siloctl(exitHealthy, "get", "profiles", "7"), `{"name":"Ada","email":"ada@example.org"}`)
+
+		exported := exportOf(t, siloctl, "out.csv", "--kind", "profiles")
+		require.Contains(t, exported, "key,value,tag\n")
+		require.Contains(t, profiles(exitHealthy, strings.Replace(exported, "Ada", "Ida", 1)), "1 replaced")
+
+		require.Contains(t, profiles(exitUnhealthy, "key,name,town\n8,Bob,Graz\n"), "The fields are name, email")
+		require.Contains(t, profiles(exitUnhealthy, "key,name\n7,Eve\n", "--overwrite"), "Nothing was stored")
+	})
 }

@@ -308,7 +308,7 @@ func (in *importer) rows() (iter.Seq2[files.Row, error], error) {
 	_, noEntries := in.to.EntryColumns(in.kind)
 	in.hasHeader, in.mayBeEntries = true, noEntries == nil
 	state, err := in.to.State(in.kind, in.state)
-	return files.ReadTable(text, files.Table{Kind: in.kind, State: state}, in.table), err
+	return files.ReadTable(text, files.Table{Kind: in.kind, State: state, Fields: in.to.RegisterColumns(in.kind)}, in.table), err
 }
 
 // each calls f with the rows to store, and counts the others. It passes each error in a line to wrong, and goes on if that

@@ -2,12 +2,15 @@ package files
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/martinelli-go/martinelli/cluster"
 )
 
 // This file finds the header of a table, and maps its names to the key, the tag and the fields.
@@ -136,8 +139,8 @@ func (r *tableReader) readHeader(text *bufio.Reader) []error {
 
 	errs := r.assignColumns()
 	if r.hasWholeValues() && r.cells[0] < 0 { // The other columns are probably fields, so advice to rename or skip them would mislead.
-		errs = []error{fmt.Errorf("the header lacks the column value. %s is a variable, so a table cannot have a column per field: "+
-			`put each whole value into the column value as JSON, such as {"name":"Ada"}`, r.Kind)}
+		errs = []error{fmt.Errorf("the header lacks the column value. %s is a variable without fields of its own: "+
+			"put each whole value into the column value as JSON", r.Kind)}
 	}
 	if err := r.missingKey(); err != nil {
 		errs = slices.Insert(errs, 0, err)
@@ -146,6 +149,18 @@ func (r *tableReader) readHeader(text *bufio.Reader) []error {
 		errs = append(errs, fmt.Errorf("the header has none of the columns %s", r.names()))
 	}
 	return atLine(line, errs)
+}
+
+// isLikeExport reports whether the table of a register has its values whole in the column value. It consumes no text.
+func isLikeExport(text *bufio.Reader, t Table, o Options) bool {
+	hasFieldValue := slices.ContainsFunc(t.Fields, func(c cluster.Column) bool { return normalName(c.Path[0]) == valueColumn })
+	t.Fields = nil
+	o.Skipped = nil
+
+	head, _ := text.Peek(sampleSize)
+	r := &tableReader{layout: layoutOf(t), Options: o}
+	errs := r.readHeader(bufio.NewReaderSize(bytes.NewReader(head), sampleSize))
+	return len(errs) == 0 || r.cells[0] >= 0 && !hasFieldValue
 }
 
 // assignColumns notes where each column is in a row.

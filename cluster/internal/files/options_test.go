@@ -32,6 +32,8 @@ func TestTablesFromOtherPrograms(t *testing.T) {
 	towns := tableOf("name text", "n integer")
 	prices := entriesOf(false, "key text", "value.name text", "value.n integer?")
 	registers := Table{Kind: "customers", State: cluster.StoredState{Is: "variable"}}
+	structs := registers
+	structs.Fields = tableOf("name text", "value integer").State.Columns
 
 	for name, c := range map[string]struct {
 		table   Table
@@ -62,6 +64,9 @@ func TestTablesFromOtherPrograms(t *testing.T) {
 			[]string{"line 1: the header lacks the column value. customers is a variable"}},
 		"a variable and a field": {registers, Options{}, "key,value,town\n7,{},London", []string{`line 1: the column "town" is unknown`}},
 		"a variable as JSON":     {registers, Options{Key: "id"}, "id,value\n" + `7,"{""name"":""Ada""}"`, []string{`7={"name":"Ada"}`}},
+
+		"a register by fields": {structs, Options{Key: "id"}, "Title\nid,value,name\n7,1,Ada", []string{"skipped 1", `7={"name":"Ada","value":1}`}},
+		"a register as JSON":   {structs, Options{}, "Title\nkey,value,tag\n7,{},t1", []string{"skipped 1", "7={}"}},
 
 		"ignored columns": {towns, Options{Ignore: []string{"Notes", "n"}}, "notes,key,n,name,notes\n'x,a,?,A,y\nx,b,1,B",
 			[]string{`a={"name":"A"}`, "line 3: it has 4 cells"}},

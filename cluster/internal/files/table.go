@@ -32,6 +32,8 @@ type Table struct {
 	// Entries are the columns of a table of entries; nil for any other table. Family says that its variables have keys.
 	Entries []cluster.EntryColumn
 	Family  bool
+	// Fields are the columns of the struct in a register. [ReadTable] accepts them in place of the column value.
+	Fields []cluster.Column
 }
 
 // The columns that are no part of the value. A field with such a name has valueColumn and a dot before it. In a table of
@@ -68,8 +70,10 @@ func layoutOf(t Table) layout {
 		return l
 	}
 	plain := t.State.Columns
-	if t.State.Name == "" {
+	if t.hasWholeValues() {
 		plain = []cluster.Column{{Type: records.JSON}}
+	} else if t.Fields != nil {
+		plain = t.Fields
 	}
 	for _, c := range plain {
 		name, whole := strings.Join(c.Path, "."), strings.Join(append([]string{valueColumn}, c.Path...), ".")
@@ -84,7 +88,9 @@ func layoutOf(t Table) layout {
 func (t Table) isJournal() bool { return t.State.Is == string(wire.IsJournal) }
 
 // hasWholeValues reports whether each value is JSON in one column, whatever its type.
-func (t Table) hasWholeValues() bool { return t.Entries == nil && t.State.Name == "" }
+func (t Table) hasWholeValues() bool {
+	return t.Entries == nil && t.Fields == nil && t.State.Name == ""
+}
 
 func (t Table) isSet() bool { return t.Entries != nil && t.Entries[0].Path[0] != keyColumn }
 
@@ -263,6 +269,10 @@ func ReadTable(text *bufio.Reader, t Table, o Options) iter.Seq2[Row, error] {
 				}
 			}
 			return true
+		}
+
+		if t.Fields != nil && isLikeExport(text, t, o) {
+			t.Fields = nil
 		}
 
 		r := &tableReader{layout: layoutOf(t), Options: o}
