@@ -50,10 +50,31 @@ func deleteAccount(ctx context.Context, r *dataInvocation) error {
 	if err := d.DeleteAccount(ctx, r.words[0]); err != nil {
 		return err
 	}
+	if err := checkNoLoginHasAddress(ctx, d, r.words[0]); err != nil {
+		return err
+	}
 	if r.json {
 		return printJSON(r.stdout, map[string]bool{"erased": true})
 	}
 	fmt.Fprintf(r.stdout, "The account is erased.\n%s\n", notErased)
+	return nil
+}
+
+// checkNoLoginHasAddress fails if a name that was erased as a principal is the e-mail address of a login, whose account remains.
+func checkNoLoginHasAddress(ctx context.Context, d *cluster.Data, name string) error {
+	if !strings.Contains(name, "@") {
+		return nil
+	}
+
+	found, err := findLogins(ctx, d, name)
+	if err != nil {
+		return fmt.Errorf("the name %q was erased, but the logins cannot be read to check that it is a principal: %w", name, err)
+	}
+	if len(found.withAddress) > 0 {
+		return fmt.Errorf("%q is an e-mail address, and the account of its login is not erased. Run the command with the principal: %s",
+			name, strings.Join(found.withAddress, ", "))
+	}
+
 	return nil
 }
 

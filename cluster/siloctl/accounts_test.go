@@ -52,11 +52,14 @@ func TestRevokeRequiresAPrincipal(t *testing.T) {
 	})
 }
 
-func TestRevokeFailsUnlessALoginHasThePrincipal(t *testing.T) {
+func TestAnAddressIsNotTakenForAPrincipal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const issuer = "http://127.0.0.1:7100"
-		s, siloctl := siloWith(t, silo.Config{Grains: login.Grains(), Network: silo.NewNetwork(), Rules: []rules.Rule{rules.Others(rules.SignedIn)}})
+		s, siloctl := siloWith(t, silo.Config{
+			Grains: append(login.Grains(), bank.Grains()...), Network: silo.NewNetwork(), Rules: []rules.Rule{rules.Others(rules.SignedIn)},
+			Accounts: silo.Accounts{Kinds: []string{"bank.Account"}},
+		})
 		provider, err := logintest.New(logintest.Config{Issuer: issuer})
 		require.NoError(t, err)
 		l, err := login.New(s, login.Config{Issuer: issuer, Audience: "shop", Client: provider.Client()})
@@ -82,6 +85,10 @@ func TestRevokeFailsUnlessALoginHasThePrincipal(t *testing.T) {
 		for _, unknown := range []string{"de@shop.example", ed[:len(ed)-1], strings.TrimPrefix(ed, "user:")} {
 			require.Contains(t, siloctl(exitUnhealthy, "revoke", unknown), "no login has")
 		}
+
+		out = siloctl(exitUnhealthy, "delete-account", "rita@shop.example", "--yes")
+		require.Contains(t, out, "is not erased")
+		require.Contains(t, out, rita)
 
 		require.Contains(t, siloctl(exitHealthy, "revoke", ed), "The principal's sessions")
 		require.Contains(t, siloctl(exitHealthy, "revoke", rita, "--json"), `"principal_found": true`)
