@@ -96,7 +96,7 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 		all = append(all, login.Grains()...)
 	}
 	if w.plan.On("workflows") {
-		all = append(all, w.workflowKinds()...)
+		all = append(all, workflowKinds(w)...)
 	}
 	if w.plan.On("inflation") {
 		all = append(all, growth.Grains()...)

@@ -14,7 +14,7 @@ import (
 )
 
 // workflowKinds returns one of the two builds of the workflows at random, so that silos of both run side by side.
-func (w *world) workflowKinds() []grains.Kind {
+func workflowKinds(w *world) []grains.Kind {
 	kinds := workflows.Grains(&service{w})
 	if oneIn(2) {
 		return kinds
@@ -43,7 +43,7 @@ func startContracts(w *world) workload {
 		r.launch(workflows.Contract{ID: r.start.id, Years: 1 + rand.IntN(2), Months: 1 + rand.IntN(3)})
 	})
 
-	return w.workflowChecks("versions", &runs)
+	return workflowChecks(w, "versions", &runs)
 }
 
 // checkContract demands that a completed run has made each round of both loops once, and a cancelled one the first of them.
@@ -77,7 +77,7 @@ func startOffers(w *world) workload {
 		r.launch(workflows.Offer{Passes: oneIn(2)})
 	})
 
-	return w.workflowChecks("deadlines-of-runs", &runs)
+	return workflowChecks(w, "deadlines-of-runs", &runs)
 }
 
 func checkOffer(o workflows.Offer, end runEnd) error {
@@ -89,7 +89,7 @@ func checkOffer(o workflows.Offer, end runEnd) error {
 }
 
 // workflowChecks returns a workload that waits for the checks of the runs, in the recovered cluster and in a restored one.
-func (w *world) workflowChecks(checker string, runs *list[workflow]) workload {
+func workflowChecks(w *world, checker string, runs *list[workflow]) workload {
 	return workload{
 		check: func() { w.awaitWorkflows(checker, runs.all()) },
 		checkRestored: func(ctx context.Context, c grains.Caller, readAt int64) error {

@@ -24,16 +24,16 @@ const exportBurst = 24
 func startExports(w *world) workload {
 	var runs list[workflow]
 
-	w.repeat(2, time.Second, func() { w.export(&runs, pick(exportTenants...)) })
+	w.repeat(2, time.Second, func() { startExport(w, &runs, pick(exportTenants...)) })
 	if w.plan.On("bursts") {
-		w.work.Go(func() { w.exportInBurst(&runs) })
+		w.work.Go(func() { exportInBurst(w, &runs) })
 	}
 
 	return workload{
 		check: func() {
 			w.awaitWorkflows("permits", runs.all())
 			finished := w.tick()
-			w.eventually("permits", func(ctx context.Context) error { return w.probePermits(ctx, w.main.client, finished) })
+			w.eventually("permits", func(ctx context.Context) error { return probePermits(ctx, w, w.main.client, finished) })
 
 			attempts := callAttempts(w.attempts.all())
 			for _, tenant := range exportTenants {
@@ -47,17 +47,17 @@ func startExports(w *world) workload {
 	}
 }
 
-func (w *world) exportInBurst(runs *list[workflow]) {
+func exportInBurst(w *world, runs *list[workflow]) {
 	if !w.hold(upTo(5 * time.Second)) {
 		return
 	}
 
 	for range exportBurst {
-		w.work.Go(func() { w.export(runs, exportTenants[0]) })
+		w.work.Go(func() { startExport(w, runs, exportTenants[0]) })
 	}
 }
 
-func (w *world) export(runs *list[workflow], tenant string) {
+func startExport(w *world, runs *list[workflow], tenant string) {
 	r := &workflowRun[workflows.Export]{w: w, saga: workflows.RunExport, start: w.begin("start-export of %s", tenant), judge: checkExport}
 	if oneIn(3) {
 		r.saga = workflows.RunTimedExport
@@ -78,7 +78,7 @@ func checkExport(_ workflows.Export, end runEnd) error {
 }
 
 // probePermits returns nil once each limit has let a new attempt begin. Each call starts a run for the limits that have not.
-func (w *world) probePermits(ctx context.Context, c grains.Caller, since int64) error {
+func probePermits(ctx context.Context, w *world, c grains.Caller, since int64) error {
 	sagas := map[string]txn.SagaOf[workflows.Export]{"run-export": workflows.RunExport, "run-timed-export": workflows.RunTimedExport}
 	attempts := callAttempts(w.attempts.all()).where(func(a *callAttempt) bool { return a.began > since })
 
