@@ -456,8 +456,10 @@
 //	  saves a grains.State or writes a variable
 //	a goroutine that makes calls with the context of grains.Parallel. This fails -strict only in a
 //	  a reentrant method or timer                      package with location transparency
-//	a Timeout on txn.Children; the Round of a signal a saga's Timeout; the round in the run's data. For
-//	  in a saga that never awaits it                   -strict, the same holds
+//	a Timeout on txn.Children, which does not limit  the Timeout of their saga, or of the parent's.
+//	  the children                                     As above for -strict
+//	the Round of a signal in a saga that never       pass the round on in the run's data. As above
+//	  awaits that signal                               for -strict
 //	a function of grains.Parallel that uses a field  a local copy; set the field afterwards
 //	  of the grain
 //	a sum, count, average or fold after a Map,       flow.All around its input to count every

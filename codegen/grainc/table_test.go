@@ -85,6 +85,8 @@ var rows = map[string][]string{
 	"what the compiler refuses":     {"typeerror", "syntax"},
 	"a context from outside":        {"contexts"},
 	"a goroutine that makes calls":  {"goroutines"},
+	"a Timeout on txn.Children":     {"childtimeouts"},
+	"the Round of a signal":         {"foreignrounds"},
 	"a function of grains.Parallel": {"parallelfields"},
 	"Key or GrainID in a":           {"keyinconstructor"},
 	"a readonly method":             {"readonlywrites"},

@@ -245,14 +245,8 @@ func GrainSchema() *wire.Schema {
 			}},
 			{Name: "chat.Guest", Is: "observer", Ref: "GuestRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Said", Args: []wire.FieldSchema{
 				{Number: 1, Name: "m", Type: "Message"},
-				{Number: 2, Name: "at", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
-				{Number: 3, Name: "after", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
+				{Number: 2, Name: "at", Type: "uint64"},
+				{Number: 3, Name: "after", Type: "uint64"},
 			}}}},
 		},
 		Errors: []wire.FieldSchema{
@@ -264,10 +258,7 @@ func GrainSchema() *wire.Schema {
 			"GuestRef": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "ObserverRef", Type: "github.com/martinelli-go/martinelli/grains/wire.ObserverRef"}}},
 			"Like": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Who", Type: "string"},
-				{Number: 2, Name: "At", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
+				{Number: 2, Name: "At", Type: "uint64"},
 			}},
 			"Message": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Who", Type: "string"},
@@ -275,14 +266,8 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Sent", Type: "time"},
 			}},
 			"Past": {Class: "struct", Fields: []wire.FieldSchema{
-				{Number: 1, Name: "Recent", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
-				{Number: 2, Name: "Last", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
+				{Number: 1, Name: "Recent", Type: "uint64"},
+				{Number: 2, Name: "Last", Type: "uint64"},
 			}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[GuestRef]"}},
 			"[]uint64":          {Class: "slice", Of: []string{"uint64"}},

@@ -5,7 +5,9 @@ import (
 	"go/constant"
 	"go/types"
 	"slices"
+	"strings"
 
+	"github.com/martinelli-go/martinelli/codegen/internal/load"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -21,7 +23,7 @@ func (m *Model) constants(t *Type) (all []wire.Constant) {
 	}
 
 	named, isNamed := types.Unalias(t.Go).(*types.Named)
-	if !isNamed || !m.InModule(named.Obj().Pkg()) {
+	if !isNamed || !m.InModule(named.Obj().Pkg()) || isOfMartinelli(named.Obj().Pkg()) {
 		return nil
 	}
 
@@ -51,4 +53,12 @@ func (m *Model) constants(t *Type) (all []wire.Constant) {
 	}
 
 	return all
+}
+
+// isOfMartinelli reports whether a package is one that applications import from Martinelli. A sample shares its module with those,
+// and must get the same code as it would elsewhere.
+func isOfMartinelli(p *types.Package) bool {
+	folder, _, _ := strings.Cut(strings.TrimPrefix(p.Path(), load.Module+"/"), "/")
+
+	return strings.HasPrefix(p.Path(), load.Module+"/") && slices.Contains([]string{"crdt", "grains", "txn"}, folder)
 }

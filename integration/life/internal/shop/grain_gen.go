@@ -2635,10 +2635,7 @@ func GrainSchema() *wire.Schema {
 			"Entry": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Round", Type: "int64"}}},
 			"Heard": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Rounds", Type: "[]int64"},
-				{Number: 2, Name: "Last", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
+				{Number: 2, Name: "Last", Type: "uint64"},
 			}},
 			"Job": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Round", Type: "int64"},

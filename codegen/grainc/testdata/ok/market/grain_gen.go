@@ -352,10 +352,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "market.Auditor", Is: "grain", Ref: "Auditor", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Follow", Args: []wire.FieldSchema{
 					{Number: 1, Name: "shop", Type: "string"},
-					{Number: 2, Name: "after", Type: "uint64", Constants: []wire.Constant{
-						{Name: "Start", Value: "0"},
-						{Name: "Now", Value: "18446744073709551615"},
-					}},
+					{Number: 2, Name: "after", Type: "uint64"},
 				}},
 				{Number: 2, Name: "Seen", Result: "Seen"},
 			}},
@@ -367,10 +364,7 @@ func GrainSchema() *wire.Schema {
 			}},
 			"Seen": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Items", Type: "[]string"},
-				{Number: 2, Name: "Last", Type: "uint64", Constants: []wire.Constant{
-					{Name: "Start", Value: "0"},
-					{Name: "Now", Value: "18446744073709551615"},
-				}},
+				{Number: 2, Name: "Last", Type: "uint64"},
 				{Number: 3, Name: "Again", Type: "int64"},
 			}},
 			"[]Sale":   {Class: "slice", Of: []string{"Sale"}},
