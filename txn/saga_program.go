@@ -47,7 +47,13 @@ type sagaProgram struct {
 	data          dataCodec
 	dependencies  map[any]any // by a nil pointer to their type; see WithDependencies
 
-	unconfirmed wire.Failing // a queue on this silo waits for a permit whose run cannot be asked
+	unconfirmed lastingFailure // a queue on this silo waits for a permit whose run cannot be asked
+}
+
+// lastingFailure is a *wire.Failing. As a field, that type would be compiled again in each package that has a saga.
+type lastingFailure interface {
+	NoteLasting(err error, d time.Duration)
+	Report(to *wire.Findings, t wire.Trouble)
 }
 
 // sagaPlan is the steps of one version.
@@ -185,6 +191,7 @@ func compileSaga(s sagaDeclaration, codec dataCodec, errs *wire.ErrorTable, sign
 		p.compileForPage(s)
 		return p, nil
 	}
+	p.unconfirmed = new(wire.Failing)
 	if p.present, err = compilePlan(p, s.version, s.steps, codec, signals); err != nil {
 		return nil, err
 	}
