@@ -124,7 +124,7 @@ var methods = map[string]map[uint32]string{
 	"saga:buy": {
 		1: silosOnly, 2: "Start", 3: "Status", 4: "Data", 5: "Wait", 6: "List", 7: "Signal", 8: "Cancel", 9: "Resume", 10: "Abandon", 11: "Delete",
 		12: "Repair", 13: silosOnly, 14: silosOnly, 15: silosOnly, 16: silosOnly, 17: silosOnly, 18: silosOnly, 19: silosOnly, 20: silosOnly,
-		reserved: silosOnly, reserved + 16: silosOnly,
+		21: silosOnly, reserved: silosOnly, reserved + 16: silosOnly,
 	},
 	"sales":      {1: "Publish", 2: silosOnly, 3: "Events", reserved: silosOnly, reserved + 16: silosOnly},
 	"queue":      {1: "Show", 2: "Hide", 3: "Watch", reserved: silosOnly, reserved + 16: silosOnly},
