@@ -96,7 +96,9 @@ func TestEachSiloShowsTheLinks(t *testing.T) {
 		leader := eu.leader()
 		eu.kill(leader)
 		eu.kill((leader + 1) % 3)
-		require.Equal(t, "unknown", eu.status().Region.Links[0].State)
+
+		// The survivor may have been elected between the two deaths. It then leads until it notices that it has no majority.
+		w.eventually("the link's state is unknown", func() bool { return eu.status().Region.Links[0].State == "unknown" })
 	})
 }
 

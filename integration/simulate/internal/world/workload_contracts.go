@@ -43,7 +43,7 @@ func startContracts(w *world) workload {
 		r.launch(workflows.Contract{ID: r.start.id, Years: 1 + rand.IntN(2), Months: 1 + rand.IntN(3)})
 	})
 
-	return workflowChecks(w, "versions", &runs)
+	return workload{check: func() { w.awaitWorkflows("versions", runs.all()) }, checkRestored: checkOfAll(&runs)}
 }
 
 // checkContract demands that a completed run has made each round of both loops once, and a cancelled one the first of them.
@@ -77,7 +77,7 @@ func startOffers(w *world) workload {
 		r.launch(workflows.Offer{Passes: oneIn(2)})
 	})
 
-	return workflowChecks(w, "deadlines-of-runs", &runs)
+	return workload{check: func() { w.awaitWorkflows("deadlines-of-runs", runs.all()) }, checkRestored: checkOfAll(&runs)}
 }
 
 func checkOffer(o workflows.Offer, end runEnd) error {
@@ -88,13 +88,10 @@ func checkOffer(o workflows.Offer, end runEnd) error {
 	return nil
 }
 
-// workflowChecks returns a workload that waits for the checks of the runs, in the recovered cluster and in a restored one.
-func workflowChecks(w *world, checker string, runs *list[workflow]) workload {
-	return workload{
-		check: func() { w.awaitWorkflows(checker, runs.all()) },
-		checkRestored: func(ctx context.Context, c grains.Caller, readAt int64) error {
-			_, err := checkWorkflows(ctx, c, readAt, runs.all())
-			return err
-		},
+// checkOfAll returns a check of all runs that the list has by then.
+func checkOfAll(runs *list[workflow]) stateCheck {
+	return func(ctx context.Context, c grains.Caller, readAt int64) error {
+		_, err := checkWorkflows(ctx, c, readAt, runs.all())
+		return err
 	}
 }

@@ -40,10 +40,7 @@ func startExports(w *world) workload {
 				w.verify("limits", attempts.ofLimit("run-export", tenant).checkConcurrency(1))
 			}
 		},
-		checkRestored: func(ctx context.Context, c grains.Caller, readAt int64) error {
-			_, err := checkWorkflows(ctx, c, readAt, runs.all())
-			return err
-		},
+		checkRestored: checkOfAll(&runs),
 	}
 }
 
