@@ -9,7 +9,7 @@ import gi
 
 gi.require_version("Gtk", "3.0")
 gi.require_version("WebKit2", "4.1")
-from gi.repository import GLib, Gtk, WebKit2  # noqa: E402 (the versions must be chosen first)
+from gi.repository import GLib, Gtk, WebKit2
 
 # Safari has these, and WebKitGTK has them switched off.
 STORAGE_FEATURES = {"StorageAPI", "FileSystem", "FileSystemWritableStream", "AccessHandle"}
