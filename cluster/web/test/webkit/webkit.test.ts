@@ -83,6 +83,12 @@ test("after Back, a page whose store was erased meanwhile is closed", async () =
   await back();
   await becomes(tab, () => app.client.offline.status.state, "closed");
   await becomes(other, async () => (await indexedDB.databases()).some(({ name }) => name?.includes("/eve")), false);
+
+  // Its hooks throw instead of showing the erased data, and this page has no error boundary.
+  await becomes(tab, () => document.body.innerText.includes("likes"), false);
+  await world.closeTabs(); // The driver collects a page's errors when it closes.
+  assert.notEqual(world.errors.length, 0);
+  for (const error of world.errors.splice(0)) assert.match(String(error), /its database was erased/);
 });
 
 test("a write whose answer was lost with the page is not made again after Back", async () => {
