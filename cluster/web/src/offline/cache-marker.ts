@@ -1,6 +1,6 @@
 // A page in WebKit's back/forward cache misses the message of `erase` (erase.ts). When it returns, it must neither show the erased data
 // nor create the store again. So a page that enters the cache leaves a marker in localStorage, which `erase` removes. All pages of a
-// store share one marker, and nothing of it outlasts an erasure. localStorage answers at once, before the page can be painted.
+// store share one marker, and nothing of it outlasts an erasure. localStorage usually tells before the page can be painted.
 
 function keyOf(store: string): string {
   return `${store} cached`;
@@ -26,6 +26,24 @@ export function setCacheMarker(store: string): () => boolean {
   return () => withLocalStorage((storage) => marker !== undefined && storage.getItem(key) !== marker) ?? false;
 }
 
+/** For how many milliseconds after its return a page goes on checking its marker, and how often. */
+const checkTime = 5000;
+const checkInterval = 20;
+
+/** Calls `erased` if the marker disappears soon. A process that was suspended first reads its own old copy of localStorage. */
+export function onLateErasure(wasErased: () => boolean, signal: AbortSignal, erased: () => void): void {
+  const end = performance.now() + checkTime;
+  const check = () => {
+    if (signal.aborted) return;
+
+    if (wasErased()) erased();
+    else if (performance.now() < end) setTimeout(check, checkInterval);
+  };
+  setTimeout(check, 0);
+}
+
 export function removeCacheMarker(store: string): void {
+  // A process tells no other of a removal if its own copy still lacks the marker. So this writes one first.
+  withLocalStorage((storage) => storage.setItem(keyOf(store), ""));
   withLocalStorage((storage) => storage.removeItem(keyOf(store)));
 }

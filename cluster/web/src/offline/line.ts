@@ -14,7 +14,7 @@ import { fromProblem, MartinelliError, type Problem } from "../errors.js";
 import { isAborted } from "../locks.js";
 import { onAbort } from "../retry.js";
 import { repairStorage, withStorageWorker } from "../storage-window.js";
-import { setCacheMarker } from "./cache-marker.js";
+import { onLateErasure, setCacheMarker } from "./cache-marker.js";
 import { hold, lockName, onReleased } from "./locks.js";
 import type { Announcement, FromHost, FromWorker, Message, Settings, Stage, ToHost, ToWorker } from "./messages.js";
 
@@ -122,8 +122,13 @@ export class BrowserLine implements Line {
     const show = ({ persisted }: PageTransitionEvent) => {
       if (!persisted) return;
 
-      if (wasErased()) this.#listener.erased();
-      else this.#rejoin();
+      if (wasErased()) {
+        this.#listener.erased();
+        return;
+      }
+
+      this.#rejoin();
+      onLateErasure(wasErased, signal, () => this.#listener.erased());
     };
     addEventListener("pagehide", hide, { signal });
     // It captures, so that it runs before the application's listeners, which may write.
