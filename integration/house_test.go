@@ -401,6 +401,7 @@ var house = []struct {
 	{path: "integration/simulate/internal/catalog/second"},
 	{path: "integration/simulate/internal/catalog/branch"},
 	{path: "integration/simulate/internal/trace"},
+	{path: "integration/simulate/internal/model"},
 	{path: "integration/simulate/internal/world"},
 	{path: "integration/simulate/internal/engine"},
 	{path: "integration/simulate"},

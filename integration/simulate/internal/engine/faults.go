@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
@@ -19,11 +20,11 @@ const (
 var faultKinds = map[string]func(*world){
 	"join": (*world).join,
 	"drain": func(w *world) {
-		w.stop(order{drain: upTo(pick(time.Second, time.Hour, time.Hour)), timeout: stopTimeout, forGood: true})
+		w.stop(order{drain: model.UpTo(model.Pick(time.Second, time.Hour, time.Hour)), timeout: stopTimeout, forGood: true})
 	},
 	"terminate": func(w *world) { w.stop(order{timeout: stopTimeout, forGood: true}) },
 	"stop":      func(w *world) { w.stop(order{timeout: stopTimeout}) },
-	"hurry":     func(w *world) { w.stop(order{timeout: upTo(time.Second), forGood: true}) },
+	"hurry":     func(w *world) { w.stop(order{timeout: model.UpTo(time.Second), forGood: true}) },
 	"crash":     func(w *world) { w.crash(false) },
 	"lose-disk": func(w *world) { w.crash(true) },
 	"partition": (*world).partition,
@@ -39,13 +40,13 @@ func (w *world) causeFaults() {
 	}
 
 	for range w.plan.Value("events") {
-		kind := pick(chosen...)
+		kind := model.Pick(chosen...)
 		w.Count("fault " + kind)
 		w.changes.Go(func() { faultKinds[kind](w) })
 
-		time.Sleep(upTo(w.millis("gap-ms")))
-		if serving := w.serving(); len(serving) > 0 && oneIn(2) {
-			pick(serving...).drawLags()
+		time.Sleep(model.UpTo(w.millis("gap-ms")))
+		if serving := w.serving(); len(serving) > 0 && model.OneIn(2) {
+			model.Pick(serving...).drawLags()
 		}
 	}
 }
@@ -57,17 +58,17 @@ func (w *world) join() {
 	}
 
 	go w.addMachine().supervise()
-	time.Sleep(upTo(w.millis("view-lag-ms")))
+	time.Sleep(model.UpTo(w.millis("view-lag-ms")))
 }
 
 // stop has a process leave. The last one that stays leaves seldom, and never for good.
 func (w *world) stop(o order) {
 	staying := w.staying()
-	if len(staying) == 0 || len(staying) == 1 && (o.forGood || !oneIn(4)) {
+	if len(staying) == 0 || len(staying) == 1 && (o.forGood || !model.OneIn(4)) {
 		return
 	}
 
-	p := pick(staying...)
+	p := model.Pick(staying...)
 	if p.leaving.Swap(true) {
 		return
 	}
@@ -80,7 +81,7 @@ func (w *world) stop(o order) {
 // crash ends a process, which may be starting or leaving. With forGood its disk is lost, once in a simulation, if another
 // machine stays.
 func (w *world) crash(forGood bool) {
-	m := pick(w.allMachines()...)
+	m := model.Pick(w.allMachines()...)
 	p := m.process.Load()
 	if p == nil || !p.runs() {
 		return
@@ -106,12 +107,12 @@ func (w *world) partition() {
 	defer w.partitioned.Store(false)
 
 	all := w.allMachines()
-	side := []*machine{pick(all...), pick(all...)}[:pick(1, 2)]
+	side := []*machine{model.Pick(all...), model.Pick(all...)}[:model.Pick(1, 2)]
 	w.disturbed.Store(true)
 	w.cut(side, true)
 	defer w.cut(side, false)
 
-	duration := upTo(pick(500*time.Millisecond, 3*time.Second))
+	duration := model.UpTo(model.Pick(500*time.Millisecond, 3*time.Second))
 	silence := detectionTime()
 	time.Sleep(min(duration, silence))
 	if duration < silence {
@@ -136,5 +137,5 @@ func (w *world) cut(side []*machine, cutOff bool) {
 		m.noteConnection()
 	}
 
-	w.healed.raise()
+	w.healed.Raise()
 }

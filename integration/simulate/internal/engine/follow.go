@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -15,7 +16,9 @@ import (
 
 // drawLags gives the process new lags in both logs. Most silos hardly lag.
 func (p *process) drawLags() {
-	draw := func(setting string) int64 { return int64(upTo(pick(0, p.w.millis(setting)/10, p.w.millis(setting)))) }
+	draw := func(setting string) int64 {
+		return int64(model.UpTo(model.Pick(0, p.w.millis(setting)/10, p.w.millis(setting))))
+	}
 
 	p.viewLag.Store(draw("view-lag-ms"))
 	p.ledgerLag.Store(draw("ledger-lag-ms"))
@@ -35,10 +38,10 @@ func (p *process) receive(committed time.Time, lag *atomic.Int64) bool {
 // of a process that is not a founder. In some plans it also happens to a process that has fallen behind.
 func (p *process) skipsEntries(next, end uint64) bool {
 	if next == 1 {
-		return !p.isFounder() && oneIn(2)
+		return !p.isFounder() && model.OneIn(2)
 	}
 
-	return p.w.plan.On("snapshots") && p.joined.Load() && end > next && oneIn(8)
+	return p.w.plan.On("snapshots") && p.joined.Load() && end > next && model.OneIn(8)
 }
 
 // followMembership applies the views.
@@ -46,13 +49,13 @@ func (p *process) followMembership() {
 	ms := p.w.membership
 
 	for number := uint64(1); ; number++ {
-		if end := ms.end(); p.skipsEntries(number, end) {
+		if end := ms.End(); p.skipsEntries(number, end) {
 			number += rand.Uint64N(end - number + 1)
 			p.w.Note("%v restores the membership at %d", p.Run, number)
 			p.w.Count("a silo restores a snapshot of the membership")
 		}
 
-		v, committed, ok := ms.await(p.life, number)
+		v, committed, ok := ms.Await(p.life, number)
 		if !ok || !p.receive(committed, &p.viewLag) {
 			return
 		}
@@ -61,7 +64,7 @@ func (p *process) followMembership() {
 			p.w.Note("%v applies view %d", p.Run, number)
 		}
 		p.views.Set(v)
-		p.progress.raise()
+		p.progress.Raise()
 	}
 }
 
@@ -69,12 +72,12 @@ func (p *process) followMembership() {
 func (p *process) followLedger() {
 	for {
 		pos := p.ledger.Pos() + 1
-		entry, committed, ok := p.w.ledger.await(p.life, pos)
+		entry, committed, ok := p.w.ledger.Await(p.life, pos)
 		if !ok || !p.receive(committed, &p.ledgerLag) {
 			return
 		}
 
-		if p.skipsEntries(pos, p.w.ledger.end()) {
+		if p.skipsEntries(pos, p.w.ledger.End()) {
 			p.restoreLedger()
 			continue
 		}
@@ -114,5 +117,5 @@ func (p *process) drain(apply func(pos uint64, deltas []host.Delta) error) {
 	p.host.Applied(pos)
 	p.host.ApplyMark(p.ledger.MarkedView())
 	p.applied.Store(pos)
-	p.progress.raise()
+	p.progress.Raise()
 }

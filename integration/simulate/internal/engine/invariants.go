@@ -43,7 +43,7 @@ func (w *world) mayBeLost(wr *write) bool {
 		return false
 	}
 
-	line := w.membership.all()[wr.mark-1].Replicas(wr.id, wire.Everywhere)
+	line := w.membership.All()[wr.mark-1].Replicas(wr.id, wire.Everywhere)
 	first := slices.IndexFunc(line, func(m view.Member) bool { return m.State == view.Active })
 
 	return first < 0 || line[first].ID == lost.id
@@ -66,7 +66,7 @@ func (w *world) checkCommits() {
 	registered := w.ledger.leader.Silos()
 
 	// A store confirms a delta only after it has applied it, so this must be read before the copies.
-	confirmed := w.ledger.end()
+	confirmed := w.ledger.End()
 	for _, m := range stores {
 		if slices.Contains(registered, string(m.id)) {
 			confirmed = min(confirmed, w.ledger.leader.LoggedUpTo(string(m.id)))
@@ -146,7 +146,7 @@ func (w *world) checkRefusal(p *process, id wire.ID, before situation, refusal e
 	for _, other := range before.reachable {
 		lacks := func(v *view.Table) bool { return !v.IsReplica(id, w.kindOf(id).Replicas, other.ID) }
 		stays := other.runs() && !other.leaving.Load() && !other.leaseLost.Load()
-		if stays && other.isFounder() && !slices.ContainsFunc(w.membership.all(), lacks) {
+		if stays && other.isFounder() && !slices.ContainsFunc(w.membership.All(), lacks) {
 			w.Fail("availability", "%v has refused %v at the level One, although the replica %v serves: %v", p.Run, id, other.Run, refusal)
 		}
 	}

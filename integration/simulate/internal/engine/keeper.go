@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -26,7 +27,7 @@ func (w *world) leader() *process {
 func (p *process) logMarks() {
 	isDue := func() bool { return p.host.WantedMark() > p.w.ledger.leader.MarkedView() }
 
-	for p.progress.await(p.life, isDue) {
+	for p.progress.Await(p.life, isDue) {
 		if p.w.leader() != p {
 			backoff.Sleep(p.life, time.Second)
 		}
@@ -40,7 +41,7 @@ func (p *process) logMarks() {
 
 // confirmDeltas periodically lets the ledger drop the deltas that are durable here, until the silo has left.
 func (p *process) confirmDeltas() {
-	for backoff.Sleep(p.life, time.Second/2+upTo(time.Second)) && !p.hasEnded() {
+	for backoff.Sleep(p.life, time.Second/2+model.UpTo(time.Second)) && !p.hasEnded() {
 		if p.w.leader() == p {
 			p.releaseDeparted()
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -62,7 +63,7 @@ func (p *process) handOverAll(ctx context.Context) {
 	p.finishHandover(ctx)
 
 	if p.hasLeft() {
-		linger, cancel := withinHalf(ctx, upTo(pick(0, lingerTime)))
+		linger, cancel := withinHalf(ctx, model.UpTo(model.Pick(0, lingerTime)))
 		defer cancel()
 		<-linger.Done()
 	}
@@ -94,7 +95,7 @@ func (p *process) handOverAsMember(ctx context.Context) {
 	err := p.host.CopyOut(copying)
 	p.w.Note("* %v has copied its variables: %v", p.Run, err)
 
-	backoff.Sleep(copying, upTo(pick(0, 300*time.Millisecond))) // it gives its slots away
+	backoff.Sleep(copying, model.UpTo(model.Pick(0, 300*time.Millisecond))) // it gives its slots away
 	if ctx.Err() != nil {
 		return
 	}

@@ -6,12 +6,13 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // ledger is the log of ledger 0, with a replica that never lags.
 type ledger struct {
-	log[[]byte]
+	model.Log[[]byte]
 	w      *world
 	config commit.Config
 
@@ -43,13 +44,13 @@ func (l *ledger) propose(command commit.Command) (pos, mark uint64) {
 	defer l.applying.Unlock()
 
 	entry := commit.EncodeEntry(command)
-	results, err := commit.DecodeResults(l.leader.Apply(l.end()+1, entry))
+	results, err := commit.DecodeResults(l.leader.Apply(l.End()+1, entry))
 	if err != nil || results[0].Code != commit.Done && results[0].Code != commit.Committed {
 		l.w.Fail("ledger", "the ledger has answered %+v with %+v: %v", command, results, err)
 	}
 	l.leader.Drain(func(commit.Delta) {})
 
-	return l.add(entry), l.leader.MarkedView()
+	return l.Add(entry), l.leader.MarkedView()
 }
 
 // snapshot returns the state of the leader.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -72,7 +73,7 @@ func (m *machine) files() vfs.FS {
 
 	return errorfs.Wrap(m.disk.Load(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData {
-			time.Sleep(upTo(longest))
+			time.Sleep(model.UpTo(longest))
 		}
 		return nil
 	}))
@@ -81,7 +82,7 @@ func (m *machine) files() vfs.FS {
 // cutPower gives the machine a copy of its disk that lacks some unsynced writes. The old process keeps the original.
 func (m *machine) cutPower() {
 	random := rand.New(rand.NewPCG(rand.Uint64(), 0))
-	m.disk.Store(m.disk.Load().CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: pick(0, 0, 100), RNG: random}))
+	m.disk.Store(m.disk.Load().CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: model.Pick(0, 0, 100), RNG: random}))
 }
 
 // noteConnection updates silentSince, after a process has started or ended, or a partition has.
@@ -137,29 +138,29 @@ func (m *machine) supervise() {
 			return
 		}
 
-		m.w.hold(upTo(pick(10*time.Millisecond, time.Second, 5*time.Second, time.Minute)))
+		m.w.hold(model.UpTo(model.Pick(10*time.Millisecond, time.Second, 5*time.Second, time.Minute)))
 	}
 }
 
 // detectionTime returns how long the membership takes to end a silo that is silent.
-func detectionTime() time.Duration { return 200*time.Millisecond + upTo(time.Second) }
+func detectionTime() time.Duration { return 200*time.Millisecond + model.UpTo(time.Second) }
 
 // remove removes a store from the logs, as siloctl remove does. A store that has handed over may also stay a member.
 func (m *machine) remove() {
 	w := m.w
 	lost := w.isLost(m)
-	if !lost && oneIn(3) {
+	if !lost && model.OneIn(3) {
 		return
 	}
 
-	w.hold(upTo(time.Second))
+	w.hold(model.UpTo(time.Second))
 	w.Note("* %s is removed", m.id)
 	w.Count("a store is removed")
 	m.removedIn.Store(w.membership.setVoter(m.id, false))
 
 	if staying := w.staying(); !lost && len(staying) > 0 {
 		w.mu.Lock()
-		w.heirs[m.actor] = pick(staying...).machine.actor
+		w.heirs[m.actor] = model.Pick(staying...).machine.actor
 		w.mu.Unlock()
 	}
 	w.ledger.propose(commit.Left{Silo: string(m.id)})

@@ -8,24 +8,25 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
 // membership is the log of views. The position of a view is its number.
 type membership struct {
-	log[*view.Table]
+	model.Log[*view.Table]
 	w        *world
 	changing sync.Mutex
 }
 
 func newMembership(w *world, founders []view.Member) *membership {
 	ms := &membership{w: w}
-	ms.add(view.Frozen(1, nil, founders...))
+	ms.Add(view.Frozen(1, nil, founders...))
 
 	return ms
 }
 
 func (ms *membership) newest() *view.Table {
-	all := ms.all()
+	all := ms.All()
 
 	return all[len(all)-1]
 }
@@ -49,7 +50,7 @@ func (ms *membership) change(id view.SiloID, edit func(*view.Member) bool) uint6
 	next := view.Frozen(before.Number+1, nil, append(others, member)...)
 	ms.w.Note("* view %d: %s", next.Number, describe(next.Members))
 
-	return ms.add(next)
+	return ms.Add(next)
 }
 
 // advance brings an incarnation to a later state, unless it has ended. It returns the number of the newest view.
@@ -90,7 +91,7 @@ func describe(members []view.Member) string {
 // govern moves votes, as the leader of the membership does, until the simulation ends.
 func (w *world) govern() {
 	for {
-		time.Sleep(upTo(pick(100*time.Millisecond, time.Second)))
+		time.Sleep(model.UpTo(model.Pick(100*time.Millisecond, time.Second)))
 		w.moveVote()
 	}
 }
@@ -98,7 +99,7 @@ func (w *world) govern() {
 // moveVote gives one active silo a vote, or takes one from a silo that is not active. A dead voter often keeps its vote.
 func (w *world) moveVote() {
 	members := w.membership.newest().Members
-	m := pick(members...)
+	m := model.Pick(members...)
 
 	activeVoters := 0
 	for _, other := range members {

@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
 // network is the host.Transport of one process.
@@ -27,7 +28,7 @@ const connectTime = 300 * time.Millisecond
 func newNetwork(p *process) *network {
 	longest := p.w.micros("latency-us")
 
-	return &network{from: p, latency: pick(longest/10, longest), delivered: map[view.SiloID]chan struct{}{}}
+	return &network{from: p, latency: model.Pick(longest/10, longest), delivered: map[view.SiloID]chan struct{}{}}
 }
 
 // reaches reports whether a message gets from one process to another now.
@@ -41,7 +42,7 @@ func (n *network) Request(ctx context.Context, id view.SiloID, payload []byte) (
 	if ctx.Err() != nil || !reaches(n.from, to) {
 		wait := time.Millisecond
 		if to != nil && to.runs() {
-			wait = upTo(connectTime)
+			wait = model.UpTo(connectTime)
 		}
 		backoff.Sleep(ctx, wait)
 
@@ -71,7 +72,7 @@ func (n *network) Request(ctx context.Context, id view.SiloID, payload []byte) (
 
 // exchange carries a request and its answer. ok is false if either is lost.
 func (n *network) exchange(to *process, deadline time.Time, payload []byte) (answer []byte, ok bool) {
-	time.Sleep(upTo(n.latency))
+	time.Sleep(model.UpTo(n.latency))
 	if !reaches(n.from, to) {
 		return nil, false
 	}
@@ -85,7 +86,7 @@ func (n *network) exchange(to *process, deadline time.Time, payload []byte) (ans
 	answer, err := to.host.ServeRequest(ctx, n.from.ID, payload)
 	sent := err == nil && reaches(to, n.from)
 
-	time.Sleep(upTo(to.network.latency))
+	time.Sleep(model.UpTo(to.network.latency))
 
 	return answer, sent
 }
@@ -105,7 +106,7 @@ func (n *network) Notify(id view.SiloID, payload []byte) error {
 	n.delivered[id] = delivered
 	n.mu.Unlock()
 
-	time.AfterFunc(upTo(n.latency), func() {
+	time.AfterFunc(model.UpTo(n.latency), func() {
 		defer close(delivered)
 		if previous != nil {
 			<-previous

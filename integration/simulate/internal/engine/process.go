@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -30,7 +31,7 @@ type process struct {
 
 	viewLag, ledgerLag atomic.Int64
 	applied            atomic.Uint64 // the host has got the ledger up to here
-	progress           signal        // it has applied an entry of either log
+	progress           model.Signal  // it has applied an entry of either log
 
 	joined    atomic.Bool // its own view has shown it active
 	leaving   atomic.Bool // it was told to leave, or knows that it was removed
@@ -73,7 +74,7 @@ func (p *process) runs() bool { return p.life.Err() == nil }
 
 // isFounder reports whether the process is in the first view.
 func (p *process) isFounder() bool {
-	_, founded := p.w.membership.all()[0].Has(p.Run)
+	_, founded := p.w.membership.All()[0].Has(p.Run)
 
 	return founded
 }
@@ -113,7 +114,7 @@ func (p *process) until(ctx context.Context, holds func() bool) (context.Context
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		p.progress.await(ctx, holds)
+		p.progress.Await(ctx, holds)
 	}()
 
 	return ctx, cancel
@@ -141,7 +142,7 @@ func (p *process) crash() {
 // join catches up with both logs, registers with the ledger, and becomes active. It returns false after a crash.
 func (p *process) join() bool {
 	ms := p.w.membership
-	if _, err := p.catchUp(p.life); err != nil || !p.awaitView(p.life, ms.end()) {
+	if _, err := p.catchUp(p.life); err != nil || !p.awaitView(p.life, ms.End()) {
 		return false
 	}
 	if !p.host.IsTrusted() {
@@ -177,7 +178,7 @@ func (p *process) advance(ctx context.Context, state view.State) bool {
 }
 
 func (p *process) awaitView(ctx context.Context, number uint64) bool {
-	return p.progress.await(ctx, func() bool { return p.viewNumber() >= number })
+	return p.progress.Await(ctx, func() bool { return p.viewNumber() >= number })
 }
 
 func (p *process) viewNumber() uint64 {
@@ -190,7 +191,7 @@ func (p *process) viewNumber() uint64 {
 
 // reachLogs waits until a message of this process arrives at the leaders of the logs.
 func (p *process) reachLogs(ctx context.Context) error {
-	backoff.Sleep(ctx, upTo(p.network.latency))
+	backoff.Sleep(ctx, model.UpTo(p.network.latency))
 	if !p.awaitConnection(ctx) || !p.runs() {
 		return errors.New("the leader is out of reach")
 	}
@@ -199,7 +200,7 @@ func (p *process) reachLogs(ctx context.Context) error {
 }
 
 func (p *process) awaitConnection(ctx context.Context) bool {
-	return p.w.healed.await(ctx, func() bool { return !p.machine.cutOff.Load() })
+	return p.w.healed.Await(ctx, func() bool { return !p.machine.cutOff.Load() })
 }
 
 // leaderPosition asks the leader for the end of the ledger.
@@ -208,13 +209,13 @@ func (p *process) leaderPosition(ctx context.Context) (uint64, error) {
 		return 0, err
 	}
 
-	return p.w.ledger.end(), nil
+	return p.w.ledger.End(), nil
 }
 
 // catchUp implements host.Config.CatchUp.
 func (p *process) catchUp(ctx context.Context) (uint64, error) {
 	pos, err := p.leaderPosition(ctx)
-	if err == nil && !p.progress.await(ctx, func() bool { return p.applied.Load() >= pos }) {
+	if err == nil && !p.progress.Await(ctx, func() bool { return p.applied.Load() >= pos }) {
 		err = context.Cause(ctx)
 	}
 

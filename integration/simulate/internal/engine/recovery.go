@@ -8,6 +8,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
 // These checks run when the faults have ended.
@@ -47,7 +48,7 @@ func (w *world) checkSubstitutes() {
 				return nil
 			}
 
-			return pick(staying...).host.Read(ctx, wr.id, func(wire.Object) {})
+			return model.Pick(staying...).host.Read(ctx, wr.id, func(wire.Object) {})
 		})
 	}
 }
@@ -91,7 +92,7 @@ func (w *world) checkRecovery() {
 	}
 
 	for _, p := range w.staying() {
-		wr := pick(writes...)
+		wr := model.Pick(writes...)
 		w.eventually("recovery", patience, func(ctx context.Context) error {
 			shown := false
 			err := p.host.Read(variable.WithLevel(ctx, wire.Majority), wr.id, func(o wire.Object) { shown = hasElement(o) })

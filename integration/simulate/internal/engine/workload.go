@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
@@ -23,9 +24,9 @@ func (w *world) startWorkloads(ctx context.Context) *sync.WaitGroup {
 	// The pauses grow, so that a long run costs little more than a short one.
 	repeat := func(pause time.Duration, operation func(*process)) {
 		load.Go(func() {
-			for ; backoff.Sleep(ctx, upTo(pause)); pause += pause / 12 {
+			for ; backoff.Sleep(ctx, model.UpTo(pause)); pause += pause / 12 {
 				if serving := w.serving(); len(serving) > 0 {
-					load.Go(func() { operation(pick(serving...)) })
+					load.Go(func() { operation(model.Pick(serving...)) })
 				}
 			}
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -42,7 +43,7 @@ func (wr *write) String() string {
 
 // newKey returns a set that nobody has written. Most have few replicas, so that a single mistake loses them.
 func (w *world) newKey() wire.ID {
-	return wire.NewID(pick(onOne, onOne, onOne, onTwo, onTwo, onThree, onAll), fmt.Sprint(w.Tick()))
+	return wire.NewID(model.Pick(onOne, onOne, onOne, onTwo, onTwo, onThree, onAll), fmt.Sprint(w.Tick()))
 }
 
 // writes returns the acknowledged writes.
@@ -62,7 +63,7 @@ func (w *world) acknowledge(wr *write) {
 
 // writeSet adds to a new set, at any level.
 func (p *process) writeSet() {
-	wr := &write{id: p.w.newKey(), level: pick(wire.One, wire.Majority, wire.All, wire.All)}
+	wr := &write{id: p.w.newKey(), level: model.Pick(wire.One, wire.Majority, wire.All, wire.All)}
 
 	what := fmt.Sprint("write at ", levelNames[wr.level])
 	err := p.do(what, wr.id, wr.level, func(ctx context.Context) error { return p.host.Mutate(ctx, wr.id, addition()) })
@@ -80,7 +81,7 @@ func (p *process) commitSets() {
 	}
 
 	decision := commit.Decision{Attempt: commit.Attempt{ID: commit.ID{Client: transactionClient, Seq: uint64(p.w.Tick())}, N: 1}}
-	for range pick(1, 2, 3) {
+	for range model.Pick(1, 2, 3) {
 		decision.Ops = append(decision.Ops, commit.Operation{Variable: p.w.newKey(), Op: addition()})
 	}
 
@@ -98,7 +99,7 @@ func (p *process) commitSets() {
 // readSet reads any acknowledged write.
 func (p *process) readSet() {
 	if all := p.w.writes(); len(all) > 0 {
-		p.read(pick(all...))
+		p.read(model.Pick(all...))
 	}
 }
 
@@ -137,17 +138,17 @@ func (w *world) probeReplicas(ctx context.Context, load *sync.WaitGroup) {
 	probed := map[probe]uint64{} // the view in which it was last made
 	lastViews := map[*process]uint64{}
 
-	for backoff.Sleep(ctx, upTo(w.millis("probe-ms"))) {
+	for backoff.Sleep(ctx, model.UpTo(w.millis("probe-ms"))) {
 		for _, p := range w.serving() {
 			v := p.views.Current()
-			if v.Number == lastViews[p] && !oneIn(10) {
+			if v.Number == lastViews[p] && !model.OneIn(10) {
 				continue
 			}
 			lastViews[p] = v.Number
 
 			for _, wr := range w.writes() {
 				suspect := probed[probe{p, wr}] != v.Number && v.IsReplica(wr.id, w.kindOf(wr.id).Replicas, p.ID) && !p.machine.holds(wr)
-				if suspect && oneIn(2) {
+				if suspect && model.OneIn(2) {
 					probed[probe{p, wr}] = v.Number
 					load.Go(func() { p.read(wr) })
 				}

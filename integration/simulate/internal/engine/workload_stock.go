@@ -8,6 +8,7 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
 // stockCounter has fewer replicas than most clusters have silos, so that former replicas keep rights. It is a function because
@@ -26,9 +27,9 @@ type stock struct {
 func (p *process) changeStock() {
 	s := &p.w.stock
 	counter := stockCounter().On(wire.NewPlace(handleEngine{process: p}))
-	amount := pick[int64](1, 2, 3)
+	amount := model.Pick[int64](1, 2, 3)
 
-	if s.added.Load() == 0 || oneIn(4) {
+	if s.added.Load() == 0 || model.OneIn(4) {
 		added := 2 * amount
 		s.added.Add(added)
 		err := p.do("addition to the stock", counter.ID(), wire.One, func(ctx context.Context) error { return counter.Add(ctx, uint64(added)) })

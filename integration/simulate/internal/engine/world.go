@@ -13,6 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/trace"
 )
@@ -29,7 +30,7 @@ type world struct {
 	faulty  context.Context // ends when no more faults are to begin, and lags end
 	healing context.Context // ends when the machines that are down must return
 	changes sync.WaitGroup  // the faults that are under way
-	healed  signal          // a partition has ended
+	healed  model.Signal    // a partition has ended
 
 	// disturbed says that a silo has crashed, was cut off, or has stopped without a handover.
 	disturbed   atomic.Bool
@@ -82,7 +83,7 @@ func (w *world) run(favouredPoint string) {
 	load := w.startWorkloads(loaded)
 	w.causeFaults()
 	w.changes.Wait()
-	time.Sleep(upTo(w.millis("view-lag-ms")) + 300*time.Millisecond)
+	time.Sleep(model.UpTo(w.millis("view-lag-ms")) + 300*time.Millisecond)
 
 	w.Note("=== faults end")
 	endLoad()

@@ -1,18 +1,18 @@
-package engine
+package model
 
 import (
 	"context"
 	"sync"
 )
 
-// signal wakes the goroutines that wait for a condition. Its zero value is ready for use.
-type signal struct {
+// Signal wakes the goroutines that wait for a condition. Its zero value is ready for use.
+type Signal struct {
 	mu     sync.Mutex
 	raised chan struct{} // nil while nobody waits
 }
 
-// raise has the waiters check their conditions again.
-func (s *signal) raise() {
+// Raise has the waiters check their conditions again.
+func (s *Signal) Raise() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -22,7 +22,7 @@ func (s *signal) raise() {
 	}
 }
 
-func (s *signal) next() <-chan struct{} {
+func (s *Signal) next() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -33,8 +33,8 @@ func (s *signal) next() <-chan struct{} {
 	return s.raised
 }
 
-// await waits until a condition holds. It returns false if ctx ends first.
-func (s *signal) await(ctx context.Context, holds func() bool) bool {
+// Await waits until a condition holds. It returns false if ctx ends first.
+func (s *Signal) Await(ctx context.Context, holds func() bool) bool {
 	for ctx.Err() == nil {
 		if holds() {
 			return true
