@@ -37,7 +37,7 @@ func TestTheEngineOfVariables(t *testing.T) {
 	require.NoError(t, err)
 
 	search := func(t *testing.T, r runner, run plan.Run, seeds int) *findings {
-		run.Engine = true
+		run.Engine = variableEngine
 		found, err := r.search(t.Context(), options{run: run, from: 1, seeds: seeds, jobs: 1}, finished.failed)
 		require.NoError(t, err)
 

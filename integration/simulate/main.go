@@ -31,6 +31,9 @@ type options struct {
 	binary, out              string
 }
 
+// variableEngine is the only one of plan.Engines that has safety checks of its own, those of faults.Moves.
+const variableEngine = "variables"
+
 // switchable lists the safety checks that --without takes.
 var switchable = slices.Concat(faults.All, faults.Moves)
 
@@ -39,7 +42,7 @@ func parseFlags() (o options) {
 	flag.Uint64Var(&o.from, "from", 0, "the first seed (default: a random one)")
 	flag.DurationVar(&o.duration, "for", 0, "search for this long, whatever --seeds says")
 	flag.Func("seed", "replay the seed with this `number`, which is 1 or more, and print its history", o.setSeed)
-	flag.BoolVar(&o.run.Engine, "engine", false, "simulate only the engine of variables, which is much faster than whole silos")
+	flag.BoolFunc("engine", fmt.Sprint("simulate one engine alone, which is much faster: --engine=NAME, with one of ", plan.EngineNames()), o.setEngine)
 	flag.StringVar(&o.run.Overrides, "set", "", `override draws, as in "silos=4 faults=0 partition=1"`)
 	flag.Uint64Var(&o.run.Schedule, "schedule", 0, "run the same plan with another timing")
 	flag.StringVar(&o.run.Without, "without", "", fmt.Sprint("switch one of these safety checks off: ", switchable))
@@ -69,6 +72,17 @@ func (o *options) setSeed(text string) (err error) {
 	return nil
 }
 
+// setEngine takes --engine without a name for the engine of variables.
+func (o *options) setEngine(name string) error {
+	if name == "true" {
+		name = variableEngine
+	}
+
+	o.run.Engine = name
+	_, err := plan.EngineNamed(name)
+	return err
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -81,9 +95,11 @@ func main() {
 func (o options) validate() error {
 	switch {
 	case flag.NArg() > 0:
-		return fmt.Errorf("%q is not a flag; put the whole value of --set in quotes", flag.Arg(0))
+		return fmt.Errorf("%q is not a flag; put the whole value of --set in quotes, and write --engine=NAME", flag.Arg(0))
 	case o.seeds < 1 || o.jobs < 1:
 		return errors.New("--seeds and --jobs must be at least 1")
+	case o.switches && o.run.Engine != "" && o.run.Engine != variableEngine:
+		return errors.New("only whole clusters and the engine of variables have switches; use --plants to test the other engines")
 	case o.run.Without != "" && !slices.Contains(switchable, faults.Fault(o.run.Without)):
 		return fmt.Errorf("there is no safety check %q; choose one of %v", o.run.Without, switchable)
 	}
@@ -119,7 +135,7 @@ func simulate(ctx context.Context, o options) error {
 	}
 	results := &report.Report{Environment: report.Machine()}
 	switch {
-	case o.switches && o.run.Engine:
+	case o.switches && o.run.Engine != "":
 		err = r.testEngineCheckers(ctx, o, results)
 	case o.switches:
 		err = r.testCheckers(ctx, o, results)

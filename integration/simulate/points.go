@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
 // pointCall matches a call of faults.Probe or faults.Pause. Some engines import that package as mutations.
@@ -23,11 +24,36 @@ var pointName = regexp.MustCompile(`^"([a-z]+/[a-z-]+)"$`)
 
 // listPoints returns the sorted names of all points in the product's source. A run can only tell those that it has reached.
 func listPoints() ([]string, error) {
-	root, err := exec.Command("go", "list", "-m", "-f={{.Dir}}", strings.TrimSuffix(module, "/")).Output()
+	root, err := moduleDir()
 	if err != nil {
-		return nil, fmt.Errorf("find the module's directory: %w", err)
+		return nil, err
 	}
-	return pointsIn(os.DirFS(strings.TrimSpace(string(root))), "actor", "cluster", "crdt", "grains", "txn")
+
+	return pointsIn(os.DirFS(root), "actor", "cluster", "crdt", "grains", "txn")
+}
+
+// pointsOfEngine returns the points that the simulator of one engine can reach, or all of them if name is empty.
+func pointsOfEngine(name string) ([]string, error) {
+	points, err := listPoints()
+	if err != nil || name == "" {
+		return points, err
+	}
+
+	engine, err := plan.EngineNamed(name)
+	isOutside := func(point string) bool {
+		return !slices.ContainsFunc(engine.Points, func(prefix string) bool { return strings.HasPrefix(point, prefix) })
+	}
+
+	return slices.DeleteFunc(points, isOutside), err
+}
+
+func moduleDir() (string, error) {
+	dir, err := exec.Command("go", "list", "-m", "-f={{.Dir}}", strings.TrimSuffix(module, "/")).Output()
+	if err != nil {
+		return "", fmt.Errorf("find the module's directory: %w", err)
+	}
+
+	return strings.TrimSpace(string(dir)), nil
 }
 
 func pointsIn(source fs.FS, dirs ...string) (names []string, _ error) {

@@ -35,9 +35,14 @@ func newRunner(ctx context.Context, o options, scratch string) (*runner, error) 
 	}
 	r := &runner{out: out, twice: o.twice}
 	simulation := "world"
-	if o.run.Engine {
-		simulation = "engine"
-		r.flags += " --engine"
+	if o.run.Engine != "" {
+		engine, err := plan.EngineNamed(o.run.Engine)
+		if err != nil {
+			return nil, err
+		}
+
+		simulation = engine.Package
+		r.flags += " --engine=" + engine.Name
 	}
 	if o.twice {
 		r.flags += " --twice"
@@ -103,7 +108,7 @@ const longestRun = 5 * time.Minute
 // allocate up to 100 MiB per simulated second. So do regions that replace their files for erasures, or deploy after the faults.
 func memoryOf(run plan.Run) (int, error) {
 	p, err := run.Draw()
-	if err != nil || run.Engine {
+	if err != nil || run.Engine != "" {
 		return replay.DefaultMemory, err
 	}
 	least := replay.DefaultMemory

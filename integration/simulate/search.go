@@ -82,13 +82,9 @@ func collect(results <-chan finished) *findings {
 }
 
 func (r *runner) searchAndReport(ctx context.Context, o options, results *report.Report) error {
-	points, err := listPoints()
+	points, err := pointsOfEngine(o.run.Engine)
 	if err != nil {
 		return err
-	}
-
-	if o.run.Engine {
-		points = slices.DeleteFunc(points, func(name string) bool { return !strings.HasPrefix(name, "variables/") })
 	}
 
 	progress("searching from seed %d", o.from)

@@ -1,6 +1,14 @@
 package plan
 
-import "strings"
+var variableEngine = Engine{
+	Name:      "variables",
+	Package:   "engine",
+	Points:    []string{"variables/"},
+	Settings:  EngineSettings,
+	Workloads: EngineWorkloads,
+	Faults:    EngineFaults,
+	Choose:    chooseForVariables,
+}
 
 // EngineSettings is [Settings] for the simulator of the variable engine. Each duration is the upper bound of a random one.
 var EngineSettings = map[string][]int{
@@ -28,13 +36,8 @@ var gracefulFaults = []string{"drain", "drain", "terminate", "stop", "join"}
 // EngineFaults are the kinds of fault of that simulator.
 var EngineFaults = append([]string{"crash", "crash", "partition", "hurry", "lose-disk"}, gracefulFaults...)
 
-// DrawEngine is [Draw] for the simulator of the variable engine, which has no themes. Half of its plans have only graceful faults.
-func DrawEngine(seed uint64, overrides string) (Plan, error) {
-	p := Plan{}
-	for name, values := range EngineSettings {
-		p[name] = values[source(seed, name).IntN(len(values))]
-	}
-
+// chooseForVariables gives half of the plans only graceful faults.
+func chooseForVariables(seed uint64, p Plan) {
 	p.set(1, EngineWorkloads...)
 	p["stock"] = source(seed, "stock").IntN(2)
 
@@ -42,15 +45,6 @@ func DrawEngine(seed uint64, overrides string) (Plan, error) {
 	if source(seed, "graceful").IntN(2) == 0 {
 		faults = gracefulFaults
 	}
-	p.set(0, EngineFaults...)
+
 	p.set(1, drawSome(seed, "faults", faults)...)
-
-	groups := map[string][]string{"workloads": EngineWorkloads, "faults": EngineFaults}
-	for word := range strings.FieldsSeq(overrides) {
-		if _, err := p.override(word, groups); err != nil {
-			return nil, err
-		}
-	}
-
-	return p, nil
 }

@@ -239,16 +239,26 @@ func Simplest(name string) int {
 	if values := Settings[name]; values != nil {
 		return values[0]
 	}
-	if values := EngineSettings[name]; values != nil {
-		return values[0]
+
+	for _, engine := range Engines {
+		if values := engine.Settings[name]; values != nil {
+			return values[0]
+		}
 	}
+
 	return 0
 }
 
 // Shrinkable returns the draws that could be simpler: first workloads, then faults, then settings.
 func (p Plan) Shrinkable() []string {
+	workloads, faults := Workloads, Faults
+	for _, engine := range Engines {
+		workloads = slices.Concat(workloads, engine.Workloads)
+		faults = slices.Concat(faults, engine.Faults)
+	}
+
 	var names []string
-	for _, name := range slices.Concat(Workloads, EngineWorkloads, Faults, EngineFaults, p.names()) {
+	for _, name := range slices.Concat(workloads, faults, p.names()) {
 		if value, drawn := p[name]; drawn && value != Simplest(name) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}

@@ -6,7 +6,7 @@ const RunVariable = "SIMULATE_RUN"
 // Run identifies one simulation. The same Run gives the same history, as long as the code does not change.
 type Run struct {
 	Seed      uint64 `json:"seed"`
-	Engine    bool   `json:"engine,omitempty"`   // simulate only the engine of variables, and not whole silos
+	Engine    string `json:"engine,omitempty"`   // the name of one of the Engines; empty for whole clusters
 	Overrides string `json:"set,omitempty"`      // see Draw
 	Schedule  uint64 `json:"schedule,omitempty"` // chooses another timing for the same plan
 	Without   string `json:"without,omitempty"`  // a safety check of package faults that is switched off
@@ -15,11 +15,16 @@ type Run struct {
 
 // Draw returns the plan of the run.
 func (r Run) Draw() (Plan, error) {
-	if r.Engine {
-		return DrawEngine(r.Seed, r.Overrides)
+	if r.Engine == "" {
+		return Draw(r.Seed, r.Overrides)
 	}
 
-	return Draw(r.Seed, r.Overrides)
+	engine, err := EngineNamed(r.Engine)
+	if err != nil {
+		return nil, err
+	}
+
+	return engine.Draw(r.Seed, r.Overrides)
 }
 
 // ResultPrefix begins the last line that a process prints. Its [Result] follows, as JSON.
