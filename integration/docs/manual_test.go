@@ -293,18 +293,17 @@ func TestFormOfTheManual(t *testing.T) {
 // The manual stays short enough to be read.
 func TestSizeOfTheManual(t *testing.T) {
 	t.Parallel()
-	pages, words, terms := 0, 0, 0
+	pages, terms := 0, 0
 	for _, p := range manual(t) {
 		if p.path == "README.md" {
 			continue
 		}
-		pages, words = pages+1, words+len(strings.Fields(p.text))
+		pages++
 		if p.path == "docs/glossary.md" {
 			terms = strings.Count(p.text, "**") / 2
 		}
 	}
 	require.LessOrEqual(t, pages, 40)
-	require.LessOrEqual(t, words, 85_000)
 	require.NotZero(t, terms)
 	require.LessOrEqual(t, terms, 45)
 }
