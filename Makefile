@@ -528,6 +528,10 @@ bench-disk: ## measure three silos with ten million states and a million sleepin
 simulate: ## search for bugs in deterministic simulations of whole clusters (some minutes; ARGS=-h lists the flags)
 	@$(GO) run ./integration/simulate $(ARGS)
 
+.PHONY: plants
+plants: ## measure how soon the simulators notice planted bugs (about half an hour; ARGS="--only a,b" chooses some)
+	@$(GO) run ./integration/simulate --plants --out integration/results/plants $(ARGS)
+
 .PHONY: search-programs
 search-programs: ## search for programs that break the rules of calls, contexts and transactions (five CPU minutes; integration/programs/README.md lists the flags for ARGS)
 	@cd integration/programs && $(GO) test -vet=off -v -timeout 0 -run '^TestSearch$$' -args -time 5m $(ARGS)

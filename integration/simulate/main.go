@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -9,9 +10,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -29,6 +32,10 @@ type options struct {
 	switches, cover, json    bool
 	revisit                  bool
 	binary, out              string
+
+	plants  bool
+	only    string
+	overlay string // the file that adds the plants to a build; it is no flag
 }
 
 // variableEngine is the only one of plan.Engines that has safety checks of its own, those of faults.Moves.
@@ -53,6 +60,9 @@ func parseFlags() (o options) {
 	flag.BoolVar(&o.shrink, "shrink", true, "look for a simpler plan that fails in the same way")
 	flag.BoolVar(&o.twice, "twice", false, "run each seed twice, and fail if the traces differ")
 	flag.BoolVar(&o.switches, "switches", false, "test the checkers: each safety check that is switched off must make a seed fail")
+	flag.BoolVar(&o.plants, "plants", false, "test the searches: measure how soon they notice each bug in the folder plants")
+	flag.StringVar(&o.only, "only", "", "limit --plants to these `names`, separated by commas")
+	flag.StringVar(&o.run.Plant, "plant", "", "search or replay with the planted bug of this `name`")
 	flag.BoolVar(&o.cover, "cover", false, "measure statement coverage; seeds of such a build replay only with --cover")
 	flag.BoolVar(&o.json, "json", false, "print the bars as JSON")
 	flag.StringVar(&o.binary, "binary", "", "keep the build in this file, or use it if it exists, so that seeds replay after the code has changed")
@@ -100,6 +110,10 @@ func (o options) validate() error {
 		return errors.New("--seeds and --jobs must be at least 1")
 	case o.switches && o.run.Engine != "" && o.run.Engine != variableEngine:
 		return errors.New("only whole clusters and the engine of variables have switches; use --plants to test the other engines")
+	case o.only != "" && !o.plants:
+		return errors.New("--only needs --plants")
+	case o.plants && (o.run.Seed != 0 || o.run.Plant != "" || o.run.Engine != "" || o.switches || o.cover):
+		return errors.New("--plants chooses its own searches; leave out --seed, --plant, --engine, --switches and --cover")
 	case o.run.Without != "" && !slices.Contains(switchable, faults.Fault(o.run.Without)):
 		return fmt.Errorf("there is no safety check %q; choose one of %v", o.run.Without, switchable)
 	}
@@ -126,37 +140,68 @@ func simulate(ctx context.Context, o options) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	r, err := newRunner(ctx, o, scratch)
-	if err != nil {
-		return err
+
+	var plants []plant
+	if o.plants || o.run.Plant != "" {
+		o.overlay, plants, err = o.preparePlants(ctx, scratch)
+		if err != nil {
+			return err
+		}
 	}
-	if o.run.Seed != 0 {
-		return r.replay(ctx, o.run)
-	}
+
 	results := &report.Report{Environment: report.Machine()}
-	switch {
-	case o.switches && o.run.Engine != "":
-		err = r.testEngineCheckers(ctx, o, results)
-	case o.switches:
-		err = r.testCheckers(ctx, o, results)
-	default:
-		err = r.searchAndReport(ctx, o, results)
+	if o.plants {
+		err = scorePlants(ctx, o, scratch, plants, results)
+	} else {
+		err = runOneSimulator(ctx, o, scratch, results)
 	}
-	if err != nil {
+	if err != nil || o.run.Seed != 0 {
 		return err
 	}
+
 	if o.json {
 		results.PrintJSON(os.Stdout)
 	} else {
 		results.Print(os.Stdout)
 	}
-	if err := results.Write(r.out + ".json"); err != nil {
+	if err := results.Write(filepath.Clean(o.out) + ".json"); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(results.Bars, func(b report.Bar) bool { return !b.OK }) {
 		return errors.New("a bar is not met")
 	}
 	return context.Cause(ctx)
+}
+
+// runOneSimulator replays a seed, tests the checkers, or searches. A replay adds nothing to the results.
+func runOneSimulator(ctx context.Context, o options, scratch string, results *report.Report) error {
+	r, err := newRunner(ctx, o, scratch)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case o.run.Seed != 0:
+		return r.replay(ctx, o.run)
+	case o.switches && o.run.Engine != "":
+		return r.testEngineCheckers(ctx, o, results)
+	case o.switches:
+		return r.testCheckers(ctx, o, results)
+	default:
+		return r.searchAndReport(ctx, o, results)
+	}
+}
+
+// preparePlants returns the overlay with all plants, and those plants that the flags choose.
+func (o options) preparePlants(ctx context.Context, scratch string) (overlay string, _ []plant, _ error) {
+	overlay, plants, err := overlayOfPlants(ctx, scratch)
+	names := cmp.Or(o.only, o.run.Plant)
+	if err != nil || names == "" {
+		return overlay, plants, err
+	}
+
+	plants, err = plantsNamed(plants, strings.Split(names, ","))
+	return overlay, plants, err
 }
 
 func progress(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

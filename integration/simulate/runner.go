@@ -58,6 +58,9 @@ func newRunner(ctx context.Context, o options, scratch string) (*runner, error) 
 		r.coverage, r.flags = scratch, r.flags+" --cover"
 		flags = append(flags, "-cover", "-coverpkg="+module+strings.Join(engines, ","+module))
 	}
+	if o.overlay != "" {
+		flags = append(flags, "-overlay="+o.overlay)
+	}
 	if o.binary != "" {
 		r.flags += " --binary " + r.binary
 		if _, err := os.Stat(r.binary); err == nil {
@@ -91,6 +94,9 @@ func (r *runner) command(f finished) string {
 	}
 	if f.Point != "" {
 		args += " --point " + f.Point
+	}
+	if f.Plant != "" {
+		args += " --plant " + f.Plant
 	}
 	if f.Without != "" {
 		args += " --without " + f.Without
@@ -143,6 +149,7 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	defer cancel()
 	cmd := replay.Command(limited, r.binary, "-test.run=^TestSeed$")
 	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage, replay.MemoryLimit(memory))
+	cmd.Env = append(cmd.Env, plantSetting(run.Plant))
 	f.history, err = cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return f, cmp.Or(ctx.Err(), err)

@@ -11,6 +11,7 @@ type Run struct {
 	Schedule  uint64 `json:"schedule,omitempty"` // chooses another timing for the same plan
 	Without   string `json:"without,omitempty"`  // a safety check of package faults that is switched off
 	Point     string `json:"point,omitempty"`    // a call of faults.Pause that is enabled, whatever the seed draws
+	Plant     string `json:"-"`                  // a planted bug that is active; it travels in a variable of its own
 }
 
 // Draw returns the plan of the run.
