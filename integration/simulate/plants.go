@@ -99,20 +99,21 @@ const plantVariable = "SIMULATE_PLANT"
 // plantPointPrefix begins the name of the point that counts how often a run has reached a plant.
 const plantPointPrefix = "plant/"
 
-// guardSource defines the function planted. It follows the package clause of a new file in each patched package.
+// guardSource defines the function planted. It follows the package clause of a new file in each patched package. The imports
+// have names that no package declares.
 const guardSource = `
 
 import (
-	"os"
-	"strings"
+	plantos "os"
+	plantstrings "strings"
 
-	"` + module + `cluster/machine/faults"
+	plantfaults "` + module + `cluster/machine/faults"
 )
 
-var activePlant = strings.TrimSpace(os.Getenv("` + plantVariable + `"))
+var activePlant = plantstrings.TrimSpace(plantos.Getenv("` + plantVariable + `"))
 
 func planted(name string) bool {
-	faults.Probe("` + plantPointPrefix + `" + name)
+	plantfaults.Probe("` + plantPointPrefix + `" + name)
 	return name == activePlant
 }
 `
