@@ -35,8 +35,13 @@ const (
 	Partitions
 	// Drops: messages from one silo to another are lost for a while, in one direction.
 	Drops
+	// Shutdowns: a silo shuts down gracefully, as in a deployment, and starts again.
+	Shutdowns
+	// LostReplies: calls of the client or of a silo run, but their replies are lost, so they return grains.ErrUnknown. It happens
+	// about once a second, beside the other faults, and also with one silo.
+	LostReplies
 
-	// AllFaults are all of them.
+	// AllFaults are the first six. Its value is fixed, so that seeds keep their faults. Add Shutdowns and LostReplies to it.
 	AllFaults = Kills | Cuts | Delays | Pauses | Partitions | Drops
 )
 
@@ -44,7 +49,8 @@ const (
 // first whose invariant does not hold.
 //
 //	func TestMoneyStays(t *testing.T) {
-//		graintest.Explore(t, graintest.Config{Silos: 3, Grains: bank.Grains()}, 100, graintest.AllFaults,
+//		const faults = graintest.AllFaults | graintest.Shutdowns | graintest.LostReplies
+//		graintest.Explore(t, graintest.Config{Silos: 3, Grains: bank.Grains()}, 100, faults,
 //			func(ctx context.Context, c *graintest.Cluster, r *rand.Rand) {
 //				… // transfers, some of which fail
 //			},
@@ -154,6 +160,9 @@ func (e exploration) try(t *testing.T, seed uint64, disks *disks) *finding {
 	stop := make(chan struct{})
 	var disturbing sync.WaitGroup
 	disturbing.Go(func() { d.run(stop) })
+	if e.faults&LostReplies != 0 {
+		disturbing.Go(func() { d.loseReplies(rand.New(rand.NewPCG(seed, 3)), stop) })
+	}
 	func() {
 		defer disturbing.Wait()
 		defer close(stop) // also where the program ends the test
@@ -171,35 +180,33 @@ func (e exploration) try(t *testing.T, seed uint64, disks *disks) *finding {
 	return nil
 }
 
-// faultInjector causes random faults in one cluster, on a goroutine of its own, and records them.
+// faultInjector causes random faults in one cluster, on goroutines of its own, and records them.
 type faultInjector struct {
 	*Cluster
-	r       *rand.Rand
-	kinds   Fault
-	began   time.Time
+	r     *rand.Rand
+	kinds Fault
+	began time.Time
+
+	noting  sync.Mutex
 	history []string
 }
 
 func (d *faultInjector) note(format string, args ...any) {
+	d.noting.Lock()
+	defer d.noting.Unlock()
+
 	d.history = append(d.history, fmt.Sprintf("%9v  %s", time.Since(d.began).Round(time.Millisecond), fmt.Sprintf(format, args...)))
 }
 
 // run lets one fault happen after the other, and leaves the cluster whole.
 func (d *faultInjector) run(stop <-chan struct{}) {
 	var all []Fault
-	for f := Kills; f < AllFaults; f <<= 1 {
+	for f := Kills; f <= Shutdowns; f <<= 1 {
 		if d.kinds&f != 0 {
 			all = append(all, f)
 		}
 	}
-	pause := func(most time.Duration) (over bool) {
-		select {
-		case <-stop:
-			return true
-		case <-time.After(time.Duration(d.r.Int64N(int64(most)))):
-			return false
-		}
-	}
+	pause := func(most time.Duration) (over bool) { return sleepUpTo(d.r, most, stop) }
 	if len(all) == 0 || len(d.silos) < 2 {
 		return
 	}
@@ -228,8 +235,34 @@ func (d *faultInjector) run(stop <-chan struct{}) {
 		case Drops:
 			d.note("messages from silo %d to silo %d are lost", i, j)
 			d.Drop(i, j)
+		case Shutdowns:
+			d.shutDown(i)
+			end = func() { d.note("silo %d starts again", i); d.Restart(i) }
 		}
 		pause(5 * time.Second)
 		end()
+	}
+}
+
+// shutDown stops a silo gracefully. An incomplete handover is no failure, because the silo returns with its data.
+func (d *faultInjector) shutDown(i int) {
+	d.note("silo %d shuts down", i)
+
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+
+	err := d.Stop(ctx, i)
+	if err != nil {
+		d.note("the shutdown of silo %d returns: %v", i, err)
+	}
+}
+
+// sleepUpTo sleeps for a random time, and reports whether stop has ended that.
+func sleepUpTo(r *rand.Rand, most time.Duration, stop <-chan struct{}) (stopped bool) {
+	select {
+	case <-stop:
+		return true
+	case <-time.After(time.Duration(r.Int64N(int64(most)))):
+		return false
 	}
 }

@@ -140,6 +140,7 @@ func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Re
 		c.configure(i, config)
 	}
 	t.Cleanup(c.stop)
+	t.Cleanup(out.endIfFailed) // runs before stop, whose elections would add warnings that have nothing to do with the failure
 	c.startTogether(c.silos)
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -402,12 +403,23 @@ func (o *output) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (o *output) end() {
+// endIfFailed prints the log if the test has failed, and then keeps no more.
+func (o *output) endIfFailed() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.of.Failed() {
+
+	if o.of != nil && o.of.Failed() {
 		_, _ = o.of.Output().Write(unfold(bytes.Join(o.kept, nil)))
+		o.of, o.kept = nil, nil
 	}
+}
+
+func (o *output) end() {
+	o.endIfFailed()
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
 	o.of, o.kept = nil, nil
 }
 

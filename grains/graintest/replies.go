@@ -1,0 +1,50 @@
+package graintest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+const (
+	// longestReplyLoss is shorter than a lease, so that no grain moves for it.
+	longestReplyLoss = 400 * time.Millisecond
+
+	longestBetweenReplyLosses = 1500 * time.Millisecond
+)
+
+// clientAddr is the name that the network gives to its first node without an address.
+const clientAddr = "memory-1"
+
+// loseReplies causes the fault [LostReplies] until stop is closed. It has its own random numbers, so the other faults of a seed
+// are the same with it and without it.
+func (d *faultInjector) loseReplies(r *rand.Rand, stop <-chan struct{}) {
+	for !sleepUpTo(r, longestBetweenReplyLosses, stop) {
+		caller, name := clientAddr, "the client"
+		if len(d.silos) > 1 && r.IntN(2) == 0 {
+			i := r.IntN(len(d.silos))
+			caller, name = d.addr(i), fmt.Sprint("silo ", i)
+		}
+
+		d.note("replies to %s are lost", name)
+		d.network.Wake()
+		d.withEachCallee(caller, func(callee string) { d.network.Messages.Drop(callee, caller, true) })
+
+		sleepUpTo(r, longestReplyLoss, stop)
+
+		d.note("the connections of %s are reset", name)
+		d.withEachCallee(caller, func(callee string) {
+			d.network.Messages.Drop(callee, caller, false)
+			d.network.Messages.Reset(caller, callee)
+		})
+	}
+}
+
+// withEachCallee calls f with the address of each silo except the caller.
+func (d *faultInjector) withEachCallee(caller string, f func(callee string)) {
+	for i := range d.silos {
+		if d.addr(i) != caller {
+			f(d.addr(i))
+		}
+	}
+}
