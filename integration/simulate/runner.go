@@ -25,6 +25,7 @@ type runner struct {
 	flags       string // those that a replay needs too
 	twice       bool
 	coverage    string // the directory of the counters; empty without --cover
+	heaps       *replay.HeapPool
 }
 
 // newRunner builds the simulator into scratch, so that a replay does not replace the binary of a search that is running.
@@ -33,7 +34,7 @@ func newRunner(ctx context.Context, o options, scratch string) (*runner, error) 
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{out: out, twice: o.twice}
+	r := &runner{out: out, twice: o.twice, heaps: new(replay.HeapPool)}
 	simulation := "world"
 	if o.run.Engine != "" {
 		engine, err := plan.EngineNamed(o.run.Engine)
@@ -150,6 +151,9 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	cmd := replay.Command(limited, r.binary, "-test.run=^TestSeed$")
 	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage, replay.MemoryLimit(memory))
 	cmd.Env = append(cmd.Env, plantSetting(run.Plant))
+	release := r.heaps.Lend(cmd)
+	defer release()
+
 	f.history, err = cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return f, cmp.Or(ctx.Err(), err)

@@ -2,6 +2,7 @@ package replay_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	cryptorand "crypto/rand"
 	"crypto/sha256"
@@ -47,6 +48,9 @@ func TestChild(t *testing.T) {
 		case "":
 		case "exact":
 			fmt.Println("exact:", replay.Exact())
+		case "dirty":
+			fillFreshMemory(t)
+			printTrace(t)
 		case "greedy":
 			for range 100 {
 				kept = append(kept, make([]byte, 4<<20))
@@ -61,6 +65,18 @@ func TestChild(t *testing.T) {
 			printTrace(t)
 		}
 	})
+}
+
+// fillFreshMemory checks that 200 MiB of new objects are cleared, and overwrites them.
+func fillFreshMemory(t *testing.T) {
+	for range 200 {
+		fresh := make([]byte, 1<<20)
+		require.Equal(t, len(fresh), bytes.Count(fresh, []byte{0}))
+
+		for i := 0; i < len(fresh); i += 512 {
+			fresh[i] = 1
+		}
+	}
 }
 
 // printTrace prints a digest of everything that differs between runs under Go's own runtime.
@@ -134,6 +150,19 @@ func TestPatchedRuntime(t *testing.T) {
 				cmd.Args = append(cmd.Args, strconv.Itoa(j))
 			}
 			require.Equal(t, want, trace.FindString(output(t, cmd)), "run %d", i)
+		}
+	})
+	t.Run("a seed repeats in the memory of an earlier one", func(t *testing.T) {
+		trace := regexp.MustCompile(`trace .*`)
+		want := trace.FindString(output(t, child(t.Context(), binary, "dirty")))
+		require.NotEmpty(t, want)
+
+		var pool replay.HeapPool
+		for range 2 {
+			cmd := child(t.Context(), binary, "dirty")
+			release := pool.Lend(cmd)
+			require.Equal(t, want, trace.FindString(output(t, cmd)))
+			release()
 		}
 	})
 	t.Run("memory is limited with either runtime", func(t *testing.T) {

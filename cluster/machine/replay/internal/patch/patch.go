@@ -37,6 +37,11 @@ func insert(file, after, statement string) edit {
 	return replace(file, after, after+" "+statement+";")
 }
 
+// mapHeapFile replaces n new bytes of the heap, at v, by a cleared part of the file with the descriptor 3.
+const mapHeapFile = `if offset, inFile := replayHeapOffset(n, vmaName); inFile { const shared, populate = 0x1, 0x8000; ` +
+	`if p, _ := mmap(v, n, _PROT_READ|_PROT_WRITE, _MAP_FIXED|shared|populate, 3, offset); p != v { throw("cannot map the heap's file") }; ` +
+	`memclrNoHeapPointers(v, n); return }`
+
 var edits = []edit{
 	// The patch is switched on before any package outside the runtime is initialized.
 	replace("proc.go", "\tgcenable()", "\tgcenable(); replayInit()"),
@@ -68,6 +73,8 @@ var edits = []edit{
 	insert("mheap.go", "func (h *mheap) grow(npage uintptr) (uintptr, bool) {", "replayCheckMemory(npage * pageSize)"),
 	// No memory is reused either, so huge pages save many page faults.
 	replace("mheap.go", "h.pages.grow(v, nBase-v)", "h.pages.grow(v, nBase-v); if replaySeeded { sysHugePage(unsafe.Pointer(v), nBase-v) }"),
+	// Memory that an earlier process has used can be cheaper still: see replay.HeapPool.
+	insert("mem_linux.go", "func sysMapOS(v unsafe.Pointer, n uintptr, vmaName string) {", mapHeapFile),
 
 	// The order of a map with pointers as keys depends on addresses. So the heap begins at a fixed address, and
 	// is aligned again after the environment and the arguments have been copied into it. The first Getenv makes another copy.
