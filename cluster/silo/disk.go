@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"math/rand/v2"
@@ -77,16 +78,50 @@ func (d *Disk) Search(dir, text string) (found []string, _ error) {
 	if err := d.below(dir, &files); err != nil {
 		return nil, err
 	}
+
+	sought := []byte(text)
+	buffer := make([]byte, len(sought)+searchChunk)
 	for _, file := range files {
-		data, err := disk.Read(d.files, file, math.MaxInt64-1)
+		contains, err := d.contains(file, sought, buffer)
 		if err != nil {
 			return nil, err
 		}
-		if bytes.Contains(data, []byte(text)) {
+
+		if contains {
 			found = append(found, file)
 		}
 	}
+
 	return found, nil
+}
+
+// searchChunk is how many bytes Search reads at once.
+const searchChunk = 32 << 10
+
+// contains reads a file through a buffer that is longer than the text.
+func (d *Disk) contains(file string, text, buffer []byte) (bool, error) {
+	f, err := d.files.Open(file)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = f.Close() }()
+
+	kept := 0 // the end of the previous chunk, in which the text may begin
+	for {
+		n, err := f.Read(buffer[kept:])
+		chunk := buffer[:kept+n]
+
+		switch {
+		case bytes.Contains(chunk, text):
+			return true, nil
+		case errors.Is(err, io.EOF):
+			return false, nil
+		case err != nil:
+			return false, err
+		}
+
+		kept = copy(buffer, chunk[max(len(chunk)-len(text), 0):])
+	}
 }
 
 // below adds the files of a directory that are not empty, in order.

@@ -115,6 +115,54 @@ func (t *Table) OfSlot(kind string, slot int) (Row, bool) {
 	return t.row(p, slot), true
 }
 
+// HeldBy returns the slots of a kind that a silo holds, and the newest of their tokens.
+func (t *Table) HeldBy(kind string, silo SiloID) (held SlotSet, newestToken uint64) {
+	p := t.kinds[kind]
+	m, isMember := t.Member(silo)
+	if p == nil || !isMember || !m.Alive() {
+		return held, 0
+	}
+
+	held = SlotsWhere(func(slot int) bool {
+		r := &p.rows[slot]
+		if r.holder != m.seat {
+			return false
+		}
+
+		newestToken = max(newestToken, r.token)
+		return true
+	})
+
+	return held, newestToken
+}
+
+// RowIndex finds a row in a list by a kind and a slot.
+type RowIndex struct {
+	table   *Table
+	indexes map[Place]int
+}
+
+// IndexRows returns an index of rows, for the pools of this table.
+func (t *Table) IndexRows(rows []Row) RowIndex {
+	indexes := make(map[Place]int, len(rows))
+	for i, row := range rows {
+		indexes[row.Place] = i
+	}
+
+	return RowIndex{table: t, indexes: indexes}
+}
+
+// Find returns the position of the row that has a slot of a kind, or false if the list lacks it.
+func (x RowIndex) Find(kind string, slot int) (int, bool) {
+	p := x.table.kinds[kind]
+	if p == nil {
+		return 0, false
+	}
+
+	i, found := x.indexes[Place{p.id, slot}]
+	return i, found
+}
+
 // Owner returns the member that holds the slot of a grain, an operator or a process; false while nobody
 // does.
 func (t *Table) Owner(id wire.ID) (Member, bool) { return t.OwnerOfSlot(id.Kind(), t.Slot(id)) }

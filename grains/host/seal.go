@@ -45,7 +45,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	mutations.Pause("slots/sealed")
-	at := indexesOf(h.Standing().Table(), rows)
+	index := h.Standing().Table().IndexRows(rows)
 	in, cancel := context.WithTimeout(h.life, handoverTime)
 	defer cancel()
 	left := make([]int, len(rows)) // activations, by row
@@ -53,7 +53,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	ended := make(chan int, len(all)) // indexes of rows; with room for all, so that no sender waits
 	ends := 0
 	for _, a := range all {
-		i, ok := at[kindSlot{a.id().Kind(), int(a.slot)}]
+		i, ok := index.Find(a.id().Kind(), int(a.slot))
 		if !ok || a.isWorker() {
 			continue
 		}

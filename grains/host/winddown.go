@@ -22,11 +22,11 @@ import (
 // The standing in which these rows wind down must have been published before: background work that begins after that is
 // refused, and work that began before is seen here.
 func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
-	indexes := indexesOf(h.Standing().Table(), rows)
+	index := h.Standing().Table().IndexRows(rows)
 
 	working := map[*activation]view.Place{}
 	for _, a := range h.table.all() {
-		i, ok := indexes[kindSlot{a.id().Kind(), int(a.slot)}]
+		i, ok := index.Find(a.id().Kind(), int(a.slot))
 		if ok && !a.isWorker() && a.gate.windDown() {
 			working[a] = rows[i].Place
 		}
@@ -44,18 +44,6 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 
 		return places
 	}
-}
-
-// indexesOf returns the index in rows for each slot of each kind.
-func indexesOf(table *view.Table, rows []view.Row) map[kindSlot]int {
-	indexes := map[kindSlot]int{}
-	for i, row := range rows {
-		for _, kind := range table.Kinds(row.Pool) {
-			indexes[kindSlot{kind, row.Slot}] = i
-		}
-	}
-
-	return indexes
 }
 
 // windDown marks the turns with long work, and tells them that the grain is about to move. It reports whether there are any.

@@ -104,7 +104,8 @@ func Read(get Get) (k Known, err error) {
 	k.Schemas = map[string]schema.Kind{}
 	for _, id := range k.named() {
 		_, value, _ := get(SchemaKey(id))
-		if k.Schemas[id], err = schema.Decode(value); err != nil {
+		k.Schemas[id], err = decodeSchema(value)
+		if err != nil {
 			return Known{}, fmt.Errorf("the cluster's record %s: %w", id, err)
 		}
 	}

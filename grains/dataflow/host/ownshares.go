@@ -44,16 +44,8 @@ func (s *scheduler) followOwn(p *process, families ...string) error {
 func (s *scheduler) refollow(p *process) {
 	p.own.mu.Lock()
 	defer p.own.mu.Unlock()
-	table := s.host.config.Standing().Table()
-	var newestToken uint64
-	slots := view.SlotsWhere(func(slot int) bool {
-		row, ok := table.OfSlot(p.name, slot)
-		held := ok && row.Holder.ID == s.host.config.Self
-		if held {
-			newestToken = max(newestToken, row.Token)
-		}
-		return held
-	})
+
+	slots, newestToken := s.host.config.Standing().Table().HeldBy(p.name, s.host.config.Self)
 	p.newestToken.Store(newestToken)
 	if slots == p.own.slots {
 		return

@@ -83,16 +83,7 @@ func (h *Host) spreadBeforeLeaving() {
 // seal removes the jobs whose keys are in rows. left counts, for each row, the runs that are under way. ended gets the index
 // of the row whenever one of them ends. Its capacity is their number.
 func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struct{}) (left []int, ended chan int) {
-	type slot struct {
-		kind string
-		slot int
-	}
-	at := map[slot]int{}
-	for i, r := range rows {
-		for _, kind := range table.Kinds(r.Pool) {
-			at[slot{kind, r.Slot}] = i
-		}
-	}
+	index := table.IndexRows(rows)
 	left = make([]int, len(rows))
 	var running []*job
 	var in []int
@@ -100,7 +91,7 @@ func (s *scheduler) seal(rows []view.Row, table *view.Table, cutOff <-chan struc
 	defer s.mu.Unlock()
 	for _, p := range s.processes {
 		for key, j := range p.jobs {
-			i, sealed := at[slot{p.name, view.Slot(wire.NewID(p.name, key))}]
+			i, sealed := index.Find(p.name, view.Slot(wire.NewID(p.name, key)))
 			if !sealed {
 				continue
 			}
