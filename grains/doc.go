@@ -80,9 +80,9 @@
 //
 // # References
 //
-// References may be arguments, results, and parts of them, but not parts of states, events or the data of sagas. To store
-// one, keep the text of its GrainID, and pass that to the generated function Parse… of its kind. Calls through a received
-// reference are made as the receiver.
+// References may be arguments, results, a grain's states and journals, and parts of them. Calls through a received or loaded
+// reference are made as the receiver. Variables, the events of streams and the data of sagas cannot hold references. There, keep
+// the text of its GrainID, and pass that to the generated function Parse… of its kind.
 //
 // A reference keeps its kind when it is passed as a grain interface that its own embeds, even one of another package. So
 // if Business embeds Account, calls through that Account reach the business:
@@ -95,6 +95,8 @@
 //     declared kind, and a result of another kind is an error after the method has run.
 //   - A silo of release 0.5 refuses such an argument with [ErrIncompatible], and so does any silo for a durable call until
 //     all are upgraded. A caller of that release cannot decode such a result, and gets [ErrUnknown].
+//   - A state stores the name of the kind. So keep that name with //grain:kind if you rename Business, even if its own grains store
+//     nothing. siloctl shows such a reference as {"kind": …, "key": …}, once the silos are upgraded from release 0.5.
 //
 // # One-way calls
 //
@@ -139,8 +141,8 @@
 // # Values and interceptors
 //
 // A [Value] is a string that is propagated with a call and with all calls that it causes, such as a tenant, a language
-// or a request id. An [Interceptor] is middleware that wraps calls, on the caller's side and on the grain's side.
-// Package grains/telemetry has interceptors for OpenTelemetry.
+// or a request id. An [Interceptor] is middleware that wraps calls, on the caller's side and on the grain's side. It can
+// read the call's [Arguments] and [Result]. Package grains/telemetry has interceptors for OpenTelemetry.
 //
 // # Overload
 //
@@ -349,7 +351,7 @@
 //
 // If the implementation has a method OnActivate(context.Context) error, it is called before the first turn, and an
 // error prevents the activation. OnDeactivate(context.Context) error is called after the last turn, unless the silo
-// dies or is cut off.
+// dies or is cut off. [DeactivationReasonOf] tells it why.
 //
 // These hooks and those of [HandsOver] run in turns of their own, outside of any caller's transaction. They can do what
 // a method can, and their transactions commit by themselves. If a hook needs a lock that a waiting transaction holds,
@@ -390,6 +392,8 @@
 // call runs on the silo that makes it. Further calls wait. Two calls can reach different activations, and those that
 // are not needed are deactivated like idle grains. A worker that calls its own key gets another activation, or
 // [ErrCycle] if none is free. grainc refuses saved state, iterators, reminders and durable calls in a worker.
+//
+// Without a number, the limit is GOMAXPROCS at the time when the silo calls Grains, and at least 8.
 //
 // # Placement
 //

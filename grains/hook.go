@@ -54,19 +54,27 @@ func HookOf(ctx context.Context) Hook {
 // later batch of an iterator.
 var ErrNoArguments = wire.ErrNoArguments
 
-// Arguments decodes the arguments of the call that a hook is asked about. A is the type of the method's one argument. For
-// several it is a struct with one exported field for each, in their order:
+// Arguments decodes the arguments of the call that a hook is asked about, or that an [Interceptor] runs around. A is the type of
+// the method's one argument. For several it is a struct with one exported field for each, in their order:
 //
 //	pay, err := grains.Arguments[struct{ To AccountID; Amount Cents }](ctx)
 //
 // For Publish, A is the type of the stream's events. For a saga it is that of the data, or of the signal. References among
 // the arguments cannot be called.
+//
+// An interceptor gets a copy, so it cannot change the call. It gets [ErrNoArguments] for a request that stores a durable call,
+// publishes an event or starts a saga. It sees the arguments of a durable call when that is delivered.
 func Arguments[A any](ctx context.Context) (args A, err error) {
+	var decoded any
 	asked := wire.AskedOf(ctx)
-	if asked == nil {
-		return args, ErrNoArguments
+	switch intercepted := wire.InterceptionOf(ctx); {
+	case intercepted != nil:
+		decoded, err = intercepted.Arguments()
+	case asked != nil:
+		decoded, err = asked.Arguments()
+	default:
+		err = ErrNoArguments
 	}
-	decoded, err := asked.Arguments()
 	if err != nil {
 		return args, err
 	}

@@ -2,6 +2,7 @@ package grains
 
 import (
 	"context"
+	"fmt"
 	"path"
 	"reflect"
 	"runtime/debug"
@@ -37,6 +38,9 @@ type CallInfo = wire.CallInfo
 //		return err
 //	}
 //
+// [Arguments] and [Result] return copies of the call's values, at the cost of encoding and decoding them. An interceptor sees no
+// calls of observers, and neither the elements nor the errors that an iterator yields.
+//
 // Interceptors are given to silos (Config.Incoming, Config.Outgoing) and to clients (Config.Outgoing); the first one
 // of a list is the outermost. They run on the goroutine of the call, many at a time, and must not block for long. A
 // node without interceptors pays nothing for them.
@@ -58,6 +62,44 @@ type CallInfo = wire.CallInfo
 // Idempotent, the call is sent again: incoming interceptors may see it twice, one after the other or even on two
 // silos. When an interceptor returns inside an atomic block, it is still open whether the block will commit.
 type Interceptor = wire.Interceptor
+
+// ErrNoResult is the error of [Result] before next has returned nil, for an iterator, and outside of interceptors.
+var ErrNoResult = wire.ErrNoResult
+
+// Result returns a copy of the result of the call that an [Interceptor] runs around. R is the type of the method's result. Give it
+// the interceptor's own context, after next has returned nil:
+//
+//	func audit(ctx context.Context, c grains.CallInfo, next func(context.Context) error) error {
+//		err := next(ctx)
+//		if err != nil || c.Method != "Withdraw" {
+//			return err
+//		}
+//
+//		amount, argsErr := grains.Arguments[Cents](ctx)
+//		balance, resultErr := grains.Result[Cents](ctx)
+//		slog.Info("withdrawal", "account", c.Grain, "amount", amount, "balance", balance, "error", errors.Join(argsErr, resultErr))
+//		return nil
+//	}
+//
+// A method without a result has struct{}. References in the result cannot be called.
+func Result[R any](ctx context.Context) (result R, err error) {
+	intercepted := wire.InterceptionOf(ctx)
+	if intercepted == nil {
+		return result, ErrNoResult
+	}
+
+	decoded, err := intercepted.Result()
+	if err != nil || decoded == nil { // nil is a reference or an error
+		return result, err
+	}
+
+	result, ok := decoded.(R)
+	if !ok {
+		return result, fmt.Errorf("grains.Result: the result of this call has type %T, and not %v", decoded, reflect.TypeOf((*R)(nil)).Elem())
+	}
+
+	return result, nil
+}
 
 // Only returns an interceptor for calls of grains of one kind, G: Only[wine.User](audit). Calls of other grains skip
 // it. Only panics if G is not a grain interface.

@@ -34,8 +34,24 @@ type keeper[T any] = wire.Keeper[T]
 type State[T any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	keeper[T]
-	// Value is what the grain has in memory. It is the zero T until something was saved.
+	// Value is what the grain has in memory. Until something is saved, it is the zero T, or the value given to [NewState].
 	Value T
+}
+
+// NewState returns a State whose Value is a copy of initial while nothing is stored: before the first Save, and after Clear or
+// expiry. Use it in the grain's constructor, and nowhere else:
+//
+//	func newProfile() *profile {
+//		return &profile{tags: grains.NewState(map[string]bool{})}
+//	}
+//
+// A map that is not nil in initial is never nil after a load, even if it was saved empty. That covers the maps that fields,
+// arrays and pointers lead to. Nothing else of initial is merged into a stored value, so a field that you add later is zero there.
+//
+// The initial value is not stored. Indexes, siloctl and SQL do not show it, and a build with another initial value changes it for
+// all grains that have saved nothing. If it depends on the key, check IsSaved in OnActivate instead.
+func NewState[T any](initial T) State[T] {
+	return State[T]{keeper: wire.NewKeeper(initial), Value: initial}
 }
 
 // Save stores Value. Call it in a turn of the grain, outside of atomic blocks. Errors:
@@ -50,7 +66,7 @@ type State[T any] struct {
 // the next Save stores it.
 func (s *State[T]) Save(ctx context.Context) error { return wire.SaveField(ctx, s) }
 
-// Clear removes what is stored, and makes Value the zero T. Its errors are those of Save.
+// Clear removes what is stored, and resets Value to the initial value. Its errors are those of Save.
 func (s *State[T]) Clear(ctx context.Context) error { return wire.ClearField(ctx, s) }
 
 // Load replaces Value by what is stored: changes that were not saved are gone.

@@ -9,7 +9,7 @@ import (
 )
 
 type (
-	// Timer is what [Every] and [After] return. Its method Stop ends it: a tick that runs goes on, and no other begins.
+	// Timer is what [Every], [EveryAfter] and [After] return. Its method Stop ends it: a tick that runs goes on, and no other begins.
 	Timer = wire.Timer
 	// Invalid is the error of a value that cannot be used: a period that is not positive, for example. Its fields:
 	//
@@ -49,22 +49,31 @@ const (
 //
 // A period that is not positive is an *[Invalid].
 func Every(g Implementation, period time.Duration, tick func(context.Context) error, options ...TimerOption) (*Timer, error) {
+	return EveryAfter(g, period, period, tick, options...)
+}
+
+// EveryAfter is [Every] with a delay of its own before the first tick. With 0, that tick runs as soon as the grain is free. A
+// random delay keeps grains that were activated together from ticking together.
+//
+// A delay that is negative, or a period that is not positive, is an *[Invalid].
+func EveryAfter(g Implementation, delay, period time.Duration, tick func(context.Context) error, options ...TimerOption) (*Timer, error) {
 	if period <= 0 {
 		return nil, &Invalid{What: "the period of a timer", Value: period.String(), Reason: "it must be positive", Example: "time.Minute"}
 	}
-	return begin(g, fmt.Sprintf("Every(%v)", period), period, period, tick, options)
+	return begin(g, fmt.Sprintf("Every(%v)", period), delay, period, tick, options)
 }
 
 // After calls f once, after a while, in a turn like a tick of [Every]. A delay that is negative is an *[Invalid].
 func After(g Implementation, delay time.Duration, f func(context.Context) error, options ...TimerOption) (*Timer, error) {
-	if delay < 0 {
-		return nil, &Invalid{What: "the delay of a timer", Value: delay.String(), Reason: "it must not be negative", Example: "time.Minute"}
-	}
 	return begin(g, fmt.Sprintf("After(%v)", delay), delay, 0, f, options)
 }
 
 // begin starts a timer at the grain's activation. If every is 0, the timer ticks once.
 func begin(g Implementation, name string, after, every time.Duration, f func(context.Context) error, options []TimerOption) (*Timer, error) {
+	if after < 0 {
+		return nil, &Invalid{What: "the delay of a timer", Value: after.String(), Reason: "it must not be negative", Example: "time.Minute"}
+	}
+
 	var traits wire.Traits
 	for _, o := range options {
 		traits.Reentrant = traits.Reentrant || o&Reentrant != 0

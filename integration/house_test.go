@@ -258,6 +258,7 @@ var house = []struct {
 	{path: "integration/internal/atomicity"},
 	{path: "integration/internal/references"},
 	{path: "integration/internal/references/shops"},
+	{path: "integration/internal/features"},
 	{path: "integration/internal/chores"},
 	{path: "integration/internal/hooks"},
 	{path: "integration/internal/lifecycle"},

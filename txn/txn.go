@@ -56,7 +56,7 @@ var (
 type slot[T any] = wire.Slot[T]
 
 // State is a field of a grain that atomic blocks read and update. Its zero value, in a struct that a
-// silo made, is the zero T until the first update. T must be a type that grainc can encode. The state is
+// silo made, is the zero T until the first update: see [NewState]. T must be a type that grainc can encode. The state is
 // kept by a ledger, by default on every silo, and outlives activations. Each update encodes all of it. From 512
 // bytes on, only the difference travels.
 //
@@ -68,6 +68,18 @@ type State[T any] struct {
 	//lint:ignore U1000 staticcheck does not see that a generic alias is used by being embedded
 	slot[T]
 }
+
+// NewState returns a State that reads as initial while nothing is stored: before the first Update, and after Delete or expiry.
+// Use it in the grain's constructor, and nowhere else:
+//
+//	func newAccount() *account { return &account{balance: txn.NewState[int64](1000)} }
+//
+// A stored zero stays zero. A map that is not nil in initial is never nil in Read and Update, as for [grains.NewState].
+//
+// The initial value is not stored. Indexes, siloctl and SQL do not show it, and a build with another initial value changes it for
+// all grains that have stored nothing. During that upgrade, such a grain's value depends on the build of its silo. So do not
+// add or change the initial value of a deployed state that holds money.
+func NewState[T any](initial T) State[T] { return State[T]{slot: wire.NewSlot(initial)} }
 
 // Read returns a copy of the state as the block of ctx sees it. Errors: ErrNoBlock, ErrOutsideBlock, and one that
 // says that the block was aborted meanwhile. The block's function should return it.
@@ -83,7 +95,7 @@ func (s *State[T]) Update(ctx context.Context, f func(*T) error) error {
 	return wire.UpdateSlot(ctx, s, f)
 }
 
-// Delete makes the state what it was before its first update: it reads as the zero T, the ledger has no record of it, and an
+// Delete makes the state what it was before its first update: it reads as its initial value, the ledger has no record of it, and an
 // index has no row. Like an update, that takes effect if the block commits. Errors: those of Read, ErrReadOnly, and
 // ErrUnsupported while a silo, or the client that began the block, runs an older release.
 //

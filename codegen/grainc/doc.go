@@ -102,13 +102,28 @@
 // encoded: booleans, signed integers (zigzag), unsigned integers, floats (fixed), strings, []byte, [N]byte,
 // time.Time, time.Duration, error, types made of these, slices (numbers packed), arrays, maps, pointers, structs with
 // exported fields (of other packages and instances of generic ones too), recursive types, and pointers to protobuf
-// messages. Arguments, results and streams can also contain references to grains, which are values of grain
+// messages. Arguments, results, iterators and states can also contain references to grains, which are values of grain
 // interfaces. A reference travels as its key, and with its kind if it is passed as an interface that it embeds.
 // Calls through a received reference are made as the receiver. References
 // of one caller to one grain are equal. An empty slice or map arrives as nil, on a local call too. A nil pointer
 // differs from a pointer to a zero value. A time arrives in UTC and without its monotonic reading, on a local call only with
 // location transparency. An error inside a value travels as its text and its locked number. If an error struct itself
 // contains errors, only its text travels. Values that contain themselves cannot be encoded: encoding one fails with an ErrTooLarge.
+//
+// A type that cannot be encoded in these ways encodes itself, if it declares MarshalText and UnmarshalText, or else
+// MarshalBinary and UnmarshalBinary. Examples are big.Int, big.Rat, netip.Addr, url.URL and decimal types. Promoted methods do not
+// count. A type that can be encoded otherwise keeps that encoding, whatever methods it has.
+//
+//   - On the wire, in JSON and in TypeScript, the value is a string, or bytes for the binary pair. What the methods leave out,
+//     such as a decimal's trailing zeros, is lost on a local call too, because values are copied through the methods.
+//   - An empty encoding stands for the zero value, and the type is not asked to read it. JSON shows it for a field that was
+//     added after the value was stored, and for a zero value that the methods cannot write or read.
+//   - The lock file has the type's name, and which pair encodes it. If either changes, so does the type. //grain:was renames a
+//     type of your own. grainc cannot see whether a new version of the methods reads what the old one wrote.
+//   - If marshalling fails, so does the call: with ErrNotExecuted for an argument. In a state it is a panic of the method, and
+//     nothing is stored. If unmarshalling fails, the JSON API answers with status 400, but drops a one-way call.
+//   - The methods get the bytes of untrusted callers, and no limit applies to what they allocate. If a short text such as
+//     1e999999999 is expensive for your decimal type, take a string and check it before you parse it.
 //
 // Decoders can be given hostile bytes. Errors name the field and the offset. Unknown fields are skipped, or kept and
 // written back if the struct has a grains.Unknown. A recursive type ends at a depth of 1,000. The memory that is
@@ -214,7 +229,7 @@
 //	//grain:idle 5m      an implementation: for how long its grains are kept without calls, a second or more;
 //	                     else it is as long as the silo's Config says
 //	//grain:worker 8     an implementation: each silo runs the calls that are made there, or arrive there, on up
-//	                     to so many activations of each key
+//	                     to so many activations of each key. Without a number it is GOMAXPROCS, and at least 8
 //	//grain:place label=gpu  an implementation: its grains are on silos with that label; label=zone=eu asks for one
 //	                     value of it
 //	//grain:place ledger  an implementation: its grains are on the silo that leads the ledger of their states
@@ -328,9 +343,12 @@
 //	  or a grain interface too
 //	a channel, function, interface, any, complex     a stream; data: a struct; a call; two floats
 //	  number, uintptr, unsafe.Pointer
-//	a grain reference in a state, an error, a        its key, and GetX there
-//	  variable, a graph or the key of a map, or of
-//	  an interface without a name
+//	a grain reference in an error, a variable, a     its key, and GetX there
+//	  graph, a stream's event, a saga or the key of
+//	  a map, or of an interface without a name
+//	a type that encodes itself in a variable, a      a string with its text; a struct around it;
+//	  view, an index, a room or the key of a map,      a big.Rat or a decimal type
+//	  or as a whole event; a big.Float
 //	a struct with unexported fields, a lock,         export them, or leave it out; a protobuf
 //	  a protobuf message by value                    message by pointer
 //	grains.Unknown that is no field of a struct, or  embed one

@@ -22,8 +22,8 @@ var refusals = []refusal{
 	{name: "embeddedreference", source: `type Party interface { grains.Keyed[string] }
 type X interface { Party; F(ctx context.Context) error }
 type Y interface { Party; G(ctx context.Context) error }
-type x struct { grains.Implements[X]; s grains.State[[]Party] }
-func (*x) F(context.Context) error { return nil }`,
+type E struct { Of []Party }
+func (*E) Error() string { return "" }`,
 		want: []string{"whose key does not tell its kind: keep the text of its GrainID, and pass that to the function of its kind, such as ParseX or ParseY"}},
 	{"nocontext", `type X interface { grains.Keyed[string]; F(n int) error }`,
 		[]string{"method X.F must take a context first: F(ctx context.Context, …)"}},
@@ -93,8 +93,7 @@ var V = variable.Register[X]("v")`,
 		[]string{
 			"argument a of X.F: the key of map[X]int contains a reference to a grain, which is for whom it was given to: use its key (string)",
 			"argument b of X.F: a reference to a grain is of a declared interface without type parameters, and interface{grains.Keyed[string]} is none: declare it under a name of its own",
-			"the state s of a holds a reference to a grain (X), which is for whom it was given to, and for calls alone: keep its key (string), and call GetX with that",
-			"error E holds a reference to a grain (X)",
+			"error E holds a reference to a grain (X), which only calls and states can hold: keep its key (string), and call GetX with that",
 			"the value of V holds a reference to a grain (X)",
 		}},
 	{"streams", `import "iter"
@@ -421,9 +420,37 @@ type X interface { grains.Keyed[string]; F(ctx context.Context, a unsafe.Pointer
 type T struct { Many []S }
 type X interface { grains.Keyed[string]; F(ctx context.Context, a map[string]T) error }`,
 		[]string{"argument a of X.F, in Many: field b of S is not exported, so it would be lost: export it"}},
-	{"foreignlost", `import "net/netip"
-type X interface { grains.Keyed[string]; F(ctx context.Context, a netip.Addr) error }`,
-		[]string{"of netip.Addr is not exported, so it would be lost"}},
+	{"foreignlost", `import "strings"
+type X interface { grains.Keyed[string]; F(ctx context.Context, a strings.Reader) error }`,
+		[]string{"of strings.Reader is not exported, so it would be lost"}},
+	{"marshalers", `import "math/big"
+import "net/netip"
+import "github.com/martinelli-go/martinelli/grains/stream"
+import "github.com/martinelli-go/martinelli/grains/variable"
+type Cents struct { n int64 }
+func (Cents) MarshalText() ([]byte, error) { return nil, nil }
+func (*Cents) UnmarshalText([]byte) error { return nil }
+type ByValue struct { n int64 }
+func (ByValue) MarshalText() ([]byte, error) { return nil, nil }
+func (ByValue) UnmarshalText([]byte) error { return nil }
+type Promoted struct { Cents; currency string }
+type X interface {
+	grains.Keyed[string]
+	F(ctx context.Context, a big.Float, b ByValue, c Promoted, d map[Cents]int, e map[netip.Addr]int) error
+}
+var Prices = variable.Map[string, []Cents]("prices")
+var Hosts = variable.Set[netip.Addr]("hosts")
+var Sales = stream.Of[Cents]("sales")`,
+		[]string{
+			"argument a of X.F: the text of a big.Float lacks its precision",
+			"field n of ByValue is not exported",
+			"field currency of Promoted is not exported",
+			"the key of map[Cents]int contains a Cents, which encodes itself",
+			"the key of map[netip.Addr]int contains a netip.Addr, which encodes itself: use a string with its text",
+			"of Prices holds a Cents, which encodes itself",
+			"of Hosts (netip.Addr) contains a netip.Addr",
+			"an event of Sales (Cents) encodes itself: make it a field of a struct",
+		}},
 	{"mutex", `import "sync"
 type S struct { Mu sync.Mutex }
 type X interface { grains.Keyed[string]; F(ctx context.Context, a *S) error }`,

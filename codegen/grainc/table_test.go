@@ -17,6 +17,7 @@ var rows = map[string][]string{
 	"a channel, function":           {"channel", "function", "anything", "complexnumber", "pointers", "badstate", "badevent", "errorstruct"},
 	"a grain reference":             {"reference", "embeddedreference"},
 	"a struct with unexported":      {"lost", "foreignlost", "mutex", "protovalue"},
+	"a type that encodes itself":    {"marshalers"},
 	"grains.Unknown that":           {"unknown"},
 	"a struct without a name":       {"anonymous"},
 	"a type of another package":     {"hiddenelsewhere", "elsewhere"},

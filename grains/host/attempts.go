@@ -375,7 +375,7 @@ func (p *attemptTable) tell(n link.Notice) {
 	p.mu.Unlock()
 
 	for _, a := range ending { // before the lock is released, so that the next call reaches the next activation
-		a.host.deactivateOnRequest(a)
+		a.host.deactivateOnRequest(a, wire.DeactivatedOnRequest)
 	}
 
 	forgo := false

@@ -37,7 +37,7 @@ type stateOwner interface {
 	afterWait(ctx context.Context, err error) error
 	// drop ends the activation if the provider knows a newer one. Deactivate ends it if the stored value has changed.
 	drop(why error)
-	Deactivate()
+	Deactivate(why wire.DeactivationReason)
 }
 
 func fieldOf(s wire.Saved) states.Field { return states.Field{Number: s.Number(), Name: s.Name()} }
@@ -118,7 +118,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 		a.drop(why)
 		return why
 	case errors.Is(err, states.ErrChanged): // what is in memory is old: the next call begins with what is stored
-		a.Deactivate()
+		a.Deactivate(wire.DeactivatedStateChanged)
 	default:
 		s.Lost()
 	}

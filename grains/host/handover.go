@@ -26,7 +26,7 @@ func (a *activation) handOver(e ending) {
 		return
 	}
 	var memory []byte
-	err := a.runLast(e.in, handOverHook, func(ctx context.Context) (err error) {
+	err := a.runLast(e.in, e, handOverHook, func(ctx context.Context) (err error) {
 		memory, err = from.HandOver(ctx)
 		return err
 	})

@@ -370,7 +370,7 @@ func (h *Host) Stop(ctx context.Context) error {
 		errs := make([]error, len(all))
 		var stops sync.WaitGroup
 		for i, a := range all {
-			stop := func() { errs[i] = a.stop(ctx, ending{why: "the silo stops", moves: true}) }
+			stop := func() { errs[i] = a.stop(ctx, ending{why: string(wire.DeactivatedShutdown), moves: true}) }
 			if !a.gate.hasOnDeactivate() && a.gate.idleFor(h.now()) >= 0 { // there is nothing to wait for
 				stop()
 				continue

@@ -15,8 +15,9 @@ func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r reque
 	} else if n := len(t.chain); n > 0 {
 		c.Caller = t.chain[n-1].Grain
 	}
-	err := wire.Intercept(ctx, a.host.Incoming, c, func(ctx context.Context) error {
-		err := r.what.Run(ctx, impl)
+	what := r.what // The closure would move all of r to the heap.
+	err := wire.InterceptIncoming(ctx, a.host.Incoming, c, r.method, what, func(ctx context.Context) error {
+		err := what.Run(ctx, impl)
 		if err == nil {
 			t.marks.set(returnedNil)
 		}
@@ -33,3 +34,9 @@ func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r reque
 	}
 	return wire.MethodError(err, r.method.ErrorTable()) // an interceptor's may be that of a call of its own
 }
+
+// AppendArgs appends the encoding of the arguments.
+func (s *encodedCall) AppendArgs(b []byte) []byte { return append(b, s.args...) }
+
+// EncodedResult is for wire.Interception.
+func (s *encodedCall) EncodedResult() []byte { return s.result }

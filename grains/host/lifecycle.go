@@ -20,21 +20,21 @@ import (
 //
 // A transaction that calls the grain again afterwards reaches another activation, and must start over. It would do so for ever. So
 // after some attempts, the activation lasts until the transaction has ended.
-func (a *activation) Deactivate() {
+func (a *activation) Deactivate(why wire.DeactivationReason) {
 	const immediateAttempts = 2
 
 	attempt := a.gate.runningAttempt()
-	if attempt.N > immediateAttempts && a.host.attempts.deactivateAfter(attempt, a) {
+	if why == wire.DeactivatedOnRequest && attempt.N > immediateAttempts && a.host.attempts.deactivateAfter(attempt, a) {
 		return
 	}
 
-	a.host.deactivateOnRequest(a)
+	a.host.deactivateOnRequest(a, why)
 }
 
-func (h *Host) deactivateOnRequest(a *activation) {
+func (h *Host) deactivateOnRequest(a *activation, why wire.DeactivationReason) {
 	if a.gate.close() {
 		h.counts.requested.Add(1)
-		h.stopInBackground(a, "it asked for it")
+		h.stopInBackground(a, string(why))
 	}
 }
 
@@ -56,7 +56,7 @@ func (a *activation) KeepAlive(d time.Duration) { a.gate.keepAlive(a.host.now(),
 
 // ending is why and how an activation ends.
 type ending struct {
-	why   string
+	why   string          // a wire.DeactivationReason if hooks are called, and otherwise any text for the log
 	moves bool            // the grain leaves this silo, and nothing is wrong with its activation
 	to    view.SiloID     // the silo that the grain hands its memory to; "" for none
 	token uint64          // the fencing token under which the slot is sealed
@@ -106,7 +106,7 @@ func (a *activation) stop(ctx context.Context, e ending) error {
 	}
 	bounded, cancel := a.host.idleDeadline.bound(ctx, a.host.life)
 	defer cancel()
-	return a.runLast(bounded, onDeactivateHook, off.OnDeactivate)
+	return a.runLast(bounded, e, onDeactivateHook, off.OnDeactivate)
 }
 
 // markGone lets another activation take the place of this one, and ends what the host keeps for it.
@@ -144,7 +144,8 @@ func (d *sharedDeadline) bound(ctx, life context.Context) (context.Context, cont
 }
 
 // runLast runs HandOver or OnDeactivate, in a turn of its own after the last call's.
-func (a *activation) runLast(ctx context.Context, hook wire.Handler, f func(context.Context) error) error {
+func (a *activation) runLast(ctx context.Context, e ending, hook wire.Handler, f func(context.Context) error) error {
+	ctx = context.WithValue(ctx, wire.DeactivationKey{}, wire.DeactivationReason(e.why))
 	t := a.newHookTurn(ctx, hook, inOnDeactivate)
 
 	a.gate.lock()

@@ -129,8 +129,6 @@ func (r *relayedCall) Traits() wire.Traits {
 	return t
 }
 
-func (r *relayedCall) AppendArgs(b []byte) []byte { return append(b, r.args...) }
-
 func (r *relayedCall) DecodeResult([]byte) error { return nil }
 
 func (r *relayedCall) DecodeError(b []byte) error {

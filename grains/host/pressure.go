@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // If memory is short, the host deactivates grains before their idle time is over. The goroutine of Host.collect calls
@@ -73,7 +75,7 @@ func (h *Host) freeMemory(live, cycle uint64) {
 	// First those that are older for sure, then as many of about the same age as are missing.
 	for _, least := range []int{oldest + 1, oldest} {
 		h.table.each(func(a *activation) bool {
-			if ended < most && age(a.gate.unusedFor(now)) >= least && h.retire(a, now, "memory is short") {
+			if ended < most && age(a.gate.unusedFor(now)) >= least && h.retire(a, now, string(wire.DeactivatedMemoryPressure)) {
 				ended++
 				h.counts.memory.Add(1)
 			}

@@ -8,6 +8,7 @@ import (
 
 	mutations "github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // This file ends activations because their slots leave this silo. For an orderly move, the silo seals the slots and calls
@@ -52,19 +53,20 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	all := h.table.all()
 	ended := make(chan int, len(all)) // indexes of rows; with room for all, so that no sender waits
 	ends := 0
+	why := string(reasonToMove(h.Standing().Table(), h.Self))
 	for _, a := range all {
 		i, ok := index.Find(a.id().Kind(), int(a.slot))
 		if !ok || a.isWorker() {
 			continue
 		}
 		if h.faults.drainAtOnce.On() {
-			h.stopInBackground(a, "its slot moves to another silo")
+			h.stopInBackground(a, why)
 			continue
 		}
 		left[i]++
 		ends++
 		stopping.Go(func() {
-			h.finishOrDrop(&stopping, a, graceOver, ending{why: "its slot moves to another silo", moves: true, to: rows[i].Target.ID, token: rows[i].Token, in: in})
+			h.finishOrDrop(&stopping, a, graceOver, ending{why: why, moves: true, to: rows[i].Target.ID, token: rows[i].Token, in: in})
 			ended <- i
 		})
 	}
@@ -102,6 +104,15 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 			}
 		}
 	}
+}
+
+// reasonToMove returns why a silo gives grains away.
+func reasonToMove(t *view.Table, self view.SiloID) wire.DeactivationReason {
+	if m, ok := t.Member(self); ok && m.State == view.Leaving {
+		return wire.DeactivatedShutdown
+	}
+
+	return wire.DeactivatedMoved
 }
 
 var errTurnTooLong = errors.New("its slot moves to another silo, which has waited for the turn to end for long enough")

@@ -36,8 +36,15 @@ func (t *turn) value(key any, above context.Context) any {
 		return t.activation.id()
 	case wire.WaiterKey, wire.TellerKey:
 		return t.activation
-	case wire.StreamKey, wire.ConsistencyKey, wire.RetryKey:
+	case wire.StreamKey, wire.ConsistencyKey, wire.RetryKey, wire.InterceptionKey:
 		return nil
+	case wire.SiloKey:
+		return t.activation.host.Addr
+	case wire.DeactivationKey:
+		if t.traits&inOnDeactivate == 0 {
+			return nil
+		}
+		return above.Value(key)
 	case wire.OriginKey:
 		return t.callValues(above)
 	case wire.ValuesKey:

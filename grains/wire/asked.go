@@ -95,6 +95,8 @@ func (a *Asked) Value(key any) any {
 	switch key.(type) {
 	case askedKey:
 		return a
+	case InterceptionKey:
+		return nil
 	case OriginKey:
 		return &Values{origin: a.Origin, claims: a.Claims}
 	case ValuesKey:

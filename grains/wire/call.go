@@ -242,14 +242,20 @@ func Call[A, R any](ctx context.Context, r Ref, m *Method[A, R], args A) (R, err
 // returns a pointer for speed: Traits that are returned by value are stored byte by byte and loaded as a word, which stalls
 // the processor.
 func Describe(inv Invocation) (method string, traits *Traits) {
-	if c, ok := inv.(interface{ describe() (string, *Traits) }); ok {
-		return c.describe()
+	if c, ok := inv.(describer); ok {
+		method, traits, _ = c.describe()
+		return method, traits
 	}
 	t := inv.Traits()
 	return inv.Method().Info().Name, &t
 }
 
-func (c *call[A, R]) describe() (string, *Traits) { return c.m.Name, &c.m.Traits }
+// describer is a call of any types. result points to where it keeps its result.
+type describer interface {
+	describe() (method string, traits *Traits, result any)
+}
+
+func (c *call[A, R]) describe() (string, *Traits, any) { return c.m.Name, &c.m.Traits, &c.result }
 
 // Send makes the call of a method that is one-way. The stub of a method with //grain:oneway is
 //

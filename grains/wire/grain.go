@@ -24,7 +24,7 @@ type Activation interface {
 	// ErrNestedUpdate.
 	Change(ctx context.Context, d Draft) error
 	// Deactivate ends the activation when the turns that run have left.
-	Deactivate()
+	Deactivate(why DeactivationReason)
 	// KeepAlive keeps the activation for d, whether or not it is called; 0 takes that back.
 	KeepAlive(d time.Duration)
 	// Tick begins a timer, which ends with the activation, or when it is stopped.
@@ -47,7 +47,7 @@ type Cell interface {
 	// Number is the field's locked number, Name its name in the code.
 	Number() uint32
 	Name() string
-	// Load sets the current value from its encoding; nil is the zero value.
+	// Load sets the current value from its encoding; nil is the initial value.
 	Load(b []byte) error
 	// Forget drops current value and draft.
 	Forget()
@@ -69,7 +69,7 @@ type Draft interface {
 	Take() bool
 }
 
-// Deletion is a draft of the zero value, of which nothing shall be stored. [Activation.Change] may refuse it with an ErrUnsupported.
+// Deletion is a draft of the initial value, of which nothing shall be stored. [Activation.Change] may refuse it with an ErrUnsupported.
 type Deletion struct{ Draft }
 
 // Core is the part of an activation that the grain's struct refers to. The host keeps it inside its own record of the
@@ -126,7 +126,7 @@ type Implementation interface {
 // Deactivate ends g's activation; where no silo made g there is none.
 func Deactivate(g Implementation) {
 	if c := g.self(); c != nil {
-		c.activation.Deactivate()
+		c.activation.Deactivate(DeactivatedOnRequest)
 	}
 }
 
@@ -171,6 +171,7 @@ type Slot[T any] struct {
 	number  uint32
 	name    string
 	codec   Codec[T]
+	initial *initialValue[T] // nil: the zero T
 	value   T
 	draft   T
 	drafted bool
@@ -188,6 +189,9 @@ func (c cell[T]) Name() string { return c.name }
 func (c cell[T]) Load(b []byte) error {
 	c.Forget()
 	if b == nil {
+		if c.initial != nil {
+			c.value = c.codec.Copy(c.initial.value)
+		}
 		return nil
 	}
 	v, err := c.codec.Decode(b)
@@ -226,7 +230,10 @@ func (s *Slot[T]) slot() *Slot[T] { return s }
 // activation is used.
 func Bind[T any](g *Grain, number uint32, name string, field interface{ slot() *Slot[T] }, codec Codec[T]) {
 	s := field.slot()
-	*s = Slot[T]{grain: g.core, number: number, name: name, codec: codec}
+	if s.initial != nil {
+		codec = s.initial.wrap(codec)
+	}
+	*s = Slot[T]{grain: g.core, number: number, name: name, codec: codec, initial: s.initial}
 	g.core.fields().cells = append(g.core.fields().cells, cell[T]{s})
 }
 
@@ -242,7 +249,7 @@ func ReadSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) (T
 }
 
 // Given is returned by [Activation.Touch] to a read that shall see another value than the field's. Like io.EOF, it is no
-// failure. Value is an encoding; nil is the zero value.
+// failure. Value is an encoding; nil is the initial value.
 type Given struct{ Value []byte }
 
 func (*Given) Error() string { return "the state is read without its lock" }
@@ -252,6 +259,9 @@ func given[T any](s *Slot[T], err error) (zero T, _ error) {
 	g, ok := err.(*Given)
 	if !ok {
 		return zero, err
+	}
+	if g.Value == nil && s.initial != nil {
+		return s.codec.Copy(s.initial.value), nil
 	}
 	if g.Value == nil {
 		return zero, nil
@@ -310,7 +320,11 @@ func DeleteSlot[T any](ctx context.Context, field interface{ slot() *Slot[T] }) 
 	if err := touch(ctx, s, true); err != nil {
 		return err
 	}
-	if err := s.grain.activation.Change(ctx, Deletion{&update[T]{cell: cell[T]{s}, after: s.updates}}); err != nil {
+	u := &update[T]{cell: cell[T]{s}, after: s.updates}
+	if s.initial != nil {
+		u.made = s.codec.Copy(s.initial.value)
+	}
+	if err := s.grain.activation.Change(ctx, Deletion{u}); err != nil {
 		return err
 	}
 	return s.grain.renew(ctx, s.number, true) // clears the reminder of its expiry, if it has one

@@ -1,6 +1,11 @@
 package wire
 
-import "context"
+import (
+	"context"
+	"errors"
+	"reflect"
+	"sync/atomic"
+)
 
 // CallInfo is what an interceptor is told of a call.
 type CallInfo struct {
@@ -23,19 +28,175 @@ type CallInfo struct {
 // Interceptor is something that happens around calls; see grains.Interceptor.
 type Interceptor func(ctx context.Context, c CallInfo, next func(context.Context) error) error
 
-// Intercept makes a call, with the interceptors around it, the first one outermost.
-func Intercept(ctx context.Context, around []Interceptor, c CallInfo, call func(context.Context) error) error {
-	if len(around) == 0 {
-		return call(ctx)
-	}
-	return around[0](ctx, c, func(ctx context.Context) error { return Intercept(ctx, around[1:], c, call) })
+// ErrNoResult is grains.ErrNoResult.
+var ErrNoResult = errors.New("the call has no result here: ask in an interceptor, after next has returned nil")
+
+// InterceptionKey is the key of the *Interception in the context of an interceptor.
+type InterceptionKey struct{}
+
+// Interception is one call on its way through interceptors, and their context. Arguments and result are copied only when
+// somebody asks for them.
+type Interception struct {
+	context.Context
+	around []Interceptor
+	info   CallInfo
+	method Handler
+	values any // has the arguments and the result: an Invocation, or a host's call that came encoded
+
+	// An incoming call has run. An outgoing one has engine and send, which spares it a closure.
+	run    func(context.Context) error
+	engine Engine
+	send   func(ctx context.Context, e Engine, to ID, inv Invocation) error
+
+	returned atomic.Bool // the last try has returned nil
 }
 
-// MakeCall is what a node does for a call that is made on it: call, with the outgoing interceptors around it.
-// caller is the grain whose turn makes the call, or zero.
-func MakeCall(ctx context.Context, around []Interceptor, caller, to ID, inv Invocation, call func(context.Context) error) error {
-	info := inv.Method().Info()
-	return Intercept(ctx, around, CallInfo{
-		Grain: to, Method: info.Name, Interface: info.Of.GoName(), Traits: inv.Traits(), Caller: caller, InBlock: BlockOf(ctx) != nil,
-	}, call)
+// encodedResulter is a call whose result is encoded.
+type encodedResulter interface{ EncodedResult() []byte }
+
+// InterceptIncoming calls run with the interceptors around it, the first one outermost. values is the call of method.
+func InterceptIncoming(ctx context.Context, around []Interceptor, c CallInfo, method Handler, values any, run func(context.Context) error) error {
+	i := &Interception{Context: ctx, around: around, info: c, method: method, values: values, run: run}
+	return i.proceed(i, 0)
+}
+
+// MakeCall is what a node does for a call that is made on it: send, with the outgoing interceptors around it. send gets e, to and
+// inv. caller is the grain whose turn makes the call, or zero.
+func MakeCall(ctx context.Context, around []Interceptor, e Engine, caller, to ID, inv Invocation, send func(context.Context, Engine, ID, Invocation) error) error {
+	method := inv.Method()
+	info := method.Info()
+	c := CallInfo{Grain: to, Method: info.Name, Interface: info.Of.GoName(), Traits: inv.Traits(), Caller: caller, InBlock: BlockOf(ctx) != nil}
+
+	i := &Interception{Context: ctx, around: around, info: c, method: method, values: inv, engine: e, send: send}
+	return i.proceed(i, 0)
+}
+
+// proceed calls the interceptor with that index, or makes the call after the last one.
+func (i *Interception) proceed(ctx context.Context, next int) (err error) {
+	if next < len(i.around) {
+		return i.around[next](ctx, i.info, func(ctx context.Context) error { return i.proceed(ctx, next+1) })
+	}
+
+	if ctx == context.Context(i) { // Hosts have shortcuts for their own contexts.
+		ctx = i.Context
+	}
+
+	i.returned.Store(false)
+	if i.run != nil {
+		err = i.run(ctx)
+	} else {
+		err = i.send(ctx, i.engine, i.info.Grain, i.values.(Invocation))
+	}
+	i.returned.Store(err == nil)
+
+	return err
+}
+
+// Value implements context.Context.
+func (i *Interception) Value(key any) any {
+	if _, own := key.(InterceptionKey); own {
+		return i
+	}
+
+	return i.Context.Value(key)
+}
+
+// InterceptionOf returns the call that an interceptor with that context runs around. It is nil for the context of a hook or a turn.
+func InterceptionOf(ctx context.Context) *Interception {
+	i, _ := ctx.Value(InterceptionKey{}).(*Interception)
+	return i
+}
+
+// typedMethod returns the method as generated code has it. The JSON API and gRPC make their calls with Encoded values instead.
+func (i *Interception) typedMethod(decoded any) (_ Handler, differs bool) {
+	if _, isEncoded := decoded.(Encoded); !isEncoded || i.engine == nil {
+		return nil, false
+	}
+
+	kind, _ := i.engine.Hosted(i.info.Grain.kind)
+	if kind.grain == nil {
+		return nil, false
+	}
+
+	method := kind.grain.Method(i.method.Info().Number)
+	return method, method != nil
+}
+
+// Arguments returns a copy of the arguments: one value, or a struct of several.
+func (i *Interception) Arguments() (_ any, err error) {
+	defer nested(&err)
+
+	call, hasArguments := i.values.(interface{ AppendArgs([]byte) []byte })
+	if !hasArguments || IsAboutReminders(i.method) {
+		return nil, ErrNoArguments
+	}
+
+	encoded := call.AppendArgs(nil)
+	args, err := argumentsOf(i.method, encoded)
+	if typed, differs := i.typedMethod(args); differs {
+		args, err = argumentsOf(typed, encoded)
+	}
+	if _, ofFramework := args.(Carrier); ofFramework {
+		return nil, ErrNoArguments
+	}
+
+	return args, err
+}
+
+func argumentsOf(method Handler, encoded []byte) (any, error) {
+	decoder, ok := method.(argumentDecoder)
+	if !ok {
+		return nil, ErrNoArguments
+	}
+
+	return decoder.arguments(encoded)
+}
+
+// Result returns a copy of the result. It uses reflection, so that applications compile no code for it.
+func (i *Interception) Result() (_ any, err error) {
+	defer nested(&err)
+
+	codec := i.method.ResultCodec()
+	if !i.returned.Load() || codec == nil {
+		return nil, ErrNoResult
+	}
+	if _, isEmpty := codec.(Codec[struct{}]); isEmpty {
+		return struct{}{}, nil
+	}
+
+	encoded, ok := encodeResult(i.values, codec)
+	if !ok {
+		return nil, ErrNoResult
+	}
+
+	result, err := decodeWith(codec, encoded)
+	if typed, differs := i.typedMethod(result); differs {
+		return decodeWith(typed.ResultCodec(), encoded)
+	}
+
+	return result, err
+}
+
+// encodeResult returns the encoding of the result that a call has kept. codec is the Codec of its method's result.
+func encodeResult(call, codec any) (_ []byte, ok bool) {
+	switch call := call.(type) {
+	case *embeddedCall:
+		return encodeResult(call.Invocation, codec)
+	case encodedResulter:
+		return call.EncodedResult(), true
+	case describer:
+		_, _, result := call.describe()
+		in := []reflect.Value{reflect.ValueOf([]byte(nil)), reflect.ValueOf(result).Elem()}
+		return reflect.ValueOf(codec).FieldByName("Append").Call(in)[0].Bytes(), true
+	}
+
+	return nil, false
+}
+
+// decodeWith calls the Decode of a Codec of any type.
+func decodeWith(codec any, encoded []byte) (any, error) {
+	out := reflect.ValueOf(codec).FieldByName("Decode").Call([]reflect.Value{reflect.ValueOf(encoded)})
+	err, _ := out[1].Interface().(error)
+
+	return out[0].Interface(), err
 }

@@ -30,11 +30,13 @@ func Nest(depth int, typ string) {
 	}
 }
 
-// nested must be deferred. It recovers a panic with a *NestedTooDeep, and stores that in err. Other panics go on.
+// nested must be deferred. It recovers a panic with a *NestedTooDeep or a *MarshalFailure, and stores that in err. Other panics go on.
 func nested(err *error) {
 	switch p := recover().(type) {
 	case nil:
 	case *NestedTooDeep:
+		*err = p
+	case *MarshalFailure:
 		*err = p
 	default:
 		panic(p)

@@ -199,6 +199,11 @@ func putReference(b []byte, declared string, id ID) []byte {
 		return protowire.AppendString(b, id.key)
 	}
 
+	return AppendOtherKind(b, id)
+}
+
+// AppendOtherKind appends the fields of a reference whose grain is not of the declared kind.
+func AppendOtherKind(b []byte, id ID) []byte {
 	b = protowire.AppendTag(b, 1, protowire.Fixed64Type)
 	b = append(b, otherKindMark...)
 	b = AppendString(b, 2, id.kind)

@@ -17,7 +17,7 @@ type Saved interface {
 	Name() string
 	// Version is what the storage called the value that was loaded or saved last; "" for none.
 	Version() string
-	// Load takes over what the storage holds. Without a version there is nothing, and the value becomes the zero value.
+	// Load takes over what the storage holds. Without a version there is nothing, and the value becomes the initial value.
 	Load(version string, b []byte) error
 	// Append appends the value's encoding to b.
 	Append(b []byte) []byte
@@ -35,6 +35,7 @@ type Keeper[T any] struct {
 	number  uint32
 	name    string
 	codec   Codec[T]
+	initial *initialValue[T] // nil: the zero T
 	value   *T
 	version string
 	doubt   bool
@@ -68,6 +69,8 @@ func (s saved[T]) Load(version string, b []byte) error {
 		if v, err = s.codec.Decode(b); err != nil {
 			return At(s.name, err)
 		}
+	} else if s.initial != nil {
+		v = s.codec.Copy(s.initial.value)
 	}
 	*s.value, s.version, s.doubt = v, version, false
 	return nil
@@ -82,8 +85,11 @@ func (s saved[T]) Append(b []byte) []byte {
 
 func (s saved[T]) Is(version string) {
 	if s.version, s.doubt = version, false; version == "" {
-		var zero T
-		*s.value = zero
+		var v T
+		if s.initial != nil {
+			v = s.codec.Copy(s.initial.value)
+		}
+		*s.value = v
 	}
 }
 
@@ -97,7 +103,10 @@ func (k *Keeper[T]) keeper() *Keeper[T] { return k }
 // activation is used.
 func Keep[T any](g *Grain, number uint32, name string, field interface{ keeper() *Keeper[T] }, value *T, codec Codec[T]) {
 	k := field.keeper()
-	*k = Keeper[T]{grain: g.core, number: number, name: name, codec: codec, value: value}
+	if k.initial != nil {
+		codec = k.initial.wrap(codec)
+	}
+	*k = Keeper[T]{grain: g.core, number: number, name: name, codec: codec, initial: k.initial, value: value}
 	g.core.fields().saved = append(g.core.fields().saved, saved[T]{k})
 }
 
@@ -117,7 +126,7 @@ func SaveField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] 
 	return k.grain.activation.Save(ctx, saved[T]{k}, false)
 }
 
-// ClearField removes what is stored of the field, and makes its value the zero value.
+// ClearField removes what is stored of the field, and makes its value the initial value.
 func ClearField[T any](ctx context.Context, field interface{ keeper() *Keeper[T] }) error {
 	k := field.keeper()
 	if k.grain == nil {

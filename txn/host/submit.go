@@ -26,6 +26,8 @@ func (x *execution) encode(branch *link.Branch) (reply []byte, has bool, err err
 		case nil:
 		case *wire.NestedTooDeep:
 			err = p
+		case *wire.MarshalFailure:
+			err = p
 		default:
 			x.abandon(branch, errPanicked)
 			panic(p)

@@ -114,7 +114,7 @@ func (c *caller) bound(ctx context.Context, key, part string, body []byte) (cont
 // encoded is the codec for bytes that stay encoded. It does not copy a result, which is read once and at once.
 var encoded = wire.EncodedCodec(func(b []byte) ([]byte, error) { return b, nil })
 
-func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([]byte, error) {
+func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_ []byte, err error) {
 	k, m, err := c.method(r)
 	if err != nil {
 		return nil, err
@@ -127,6 +127,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) ([
 	// and table encodes the application's errors.
 	hosted, _ := c.data.Engine.Hosted(k.Name)
 	own := hosted.Grain().Method(m.Number)
+	defer func() { err = c.blameArguments(err, hosted, m, args) }()
 	ref, of, table := wire.NewRef(wire.NewCaller(c.data.Engine), k.Name, r.Key), own.Info().Of, own.ErrorTable()
 	key := r.Once
 	if m.ReadOnly {

@@ -99,6 +99,9 @@ func unhidden(types map[string]wire.TypeSchema) map[string]wire.TypeSchema {
 	all := map[string]wire.TypeSchema{}
 	for name, t := range types {
 		t.Of, t.Fields = slices.Clone(t.Of), slices.Clone(t.Fields)
+		if t.Class == "reference" {
+			t.Class = transcode.ReferenceWithKind
+		}
 		for i := range t.Of {
 			t.Of[i] = plain(t.Of[i])
 		}

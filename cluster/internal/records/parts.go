@@ -17,7 +17,7 @@ import (
 // value has neither.
 func eachPart(t *transcode.Type, value []byte, do func(name string, of *transcode.Type, part []byte)) bool {
 	switch isObject := value[0] == '{'; {
-	case !isObject && (value[0] != '[' || len(t.Of) == 0), t.Class == transcode.ErrorValue:
+	case !isObject && (value[0] != '[' || len(t.Of) == 0), t.Class == transcode.ErrorValue, t.Class == transcode.Reference:
 		return false
 	case isObject:
 		_ = transcode.Members(value, func(name string, member []byte) error {

@@ -341,7 +341,7 @@ func (c *checker) typeOf(pos token.Pos, what string, t types.Type) *Type {
 	return k
 }
 
-// storedType is typeOf for values other than arguments and results, such as states, events and errors. They must hold no
+// storedType is typeOf for values that no grain owns, such as the events of streams, the data of sagas, and errors. They must hold no
 // references to grains.
 func (c *checker) storedType(pos token.Pos, what string, t types.Type) *Type {
 	k := c.typeOf(pos, what, t)

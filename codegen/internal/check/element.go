@@ -30,7 +30,7 @@ func (c *checker) isPlain(pos token.Pos, what string, t types.Type) bool {
 	}
 	c.incomparable = c.incomparable || !types.Comparable(t)
 	s, isStruct := t.Underlying().(*types.Struct)
-	if _, isTime := load.Is(types.Unalias(t), "time", "Time"); !isStruct || isTime {
+	if _, isTime := load.Is(types.Unalias(t), "time", "Time"); !isStruct || isTime || marshalerOf(t) != 0 {
 		c.report(pos, "%s (%s) %s: %s", what, c.show(t), reason, fix)
 		return false
 	}
@@ -76,7 +76,7 @@ func (c *checker) encoded(pos token.Pos, what string, t types.Type) *Type {
 	if r != nil {
 		c.refuse(pos, what, r)
 	}
-	return k
+	return c.replicated(pos, what, k)
 }
 
 // HasFloats says whether a value could have a NaN.

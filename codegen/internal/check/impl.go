@@ -135,9 +135,9 @@ func (c *checker) states(m *Impl, s *types.Struct) {
 			continue
 		}
 		s := &State{Durable: what != transactionalState, Name: f.Name(), Was: c.directives.was(f.Pos()), Pos: f.Pos()}
-		s.Type = c.storedType(f.Pos(), "the state "+f.Name()+" of "+m.Name, of)
+		s.Type = c.typeOf(f.Pos(), "the state "+f.Name()+" of "+m.Name, of)
 		if event != nil {
-			s.Folded, s.Event = of, c.storedType(f.Pos(), "the event of "+f.Name()+" of "+m.Name, event)
+			s.Folded, s.Event = of, c.typeOf(f.Pos(), "the event of "+f.Name()+" of "+m.Name, event)
 		} else {
 			s.Expire = c.expire(f.Pos())
 		}

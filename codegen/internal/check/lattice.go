@@ -296,7 +296,7 @@ func (c *checker) crdtLattice(pos token.Pos, what string, t types.Type, n *types
 		if kind == 'e' {
 			part = c.element(pos, in, of)
 		} else {
-			part = c.storedType(pos, in, of)
+			part = c.replicated(pos, in, c.storedType(pos, in, of))
 		}
 		if part == nil {
 			return nil

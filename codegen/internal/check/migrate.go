@@ -92,8 +92,8 @@ func (c *checker) migration(f *types.Func) *Migration {
 		c.report(f.Pos(), "the migration %s must take one value and return one: func %[1]s(old PersonV1) Person", f.Name())
 		return nil
 	}
-	from := c.storedType(f.Pos(), "the argument of "+f.Name(), sig.Params().At(0).Type())
-	to := c.storedType(f.Pos(), "the result of "+f.Name(), sig.Results().At(0).Type())
+	from := c.typeOf(f.Pos(), "the argument of "+f.Name(), sig.Params().At(0).Type())
+	to := c.typeOf(f.Pos(), "the result of "+f.Name(), sig.Results().At(0).Type())
 	if from == nil || to == nil {
 		return nil
 	}

@@ -118,7 +118,7 @@ type Impl struct {
 	States        []*State
 	Receives      []*Receiver
 	IdleAfter     time.Duration
-	Workers       int
+	Workers       int    // see AsManyAsCPUs
 	Label         string // the label that a silo needs to host the grains; "" for none
 	PreferLocal   bool
 	LeastLoadedOf int
@@ -223,7 +223,9 @@ const (
 	Map
 	Entry // a flow.Entry that is an element of a graph; Pair alike. Key and Elem are its parts.
 	Pair
-	Ref // a reference to a grain
+	Ref    // a reference to a grain
+	Text   // a type that MarshalText encodes, like a String
+	Binary // a type that MarshalBinary encodes, like Bytes
 )
 
 // Number says whether values are numbers, which slices pack.

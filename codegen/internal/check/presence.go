@@ -30,7 +30,7 @@ func (c *checker) room(v *types.Var, call *ast.CallExpr) string {
 	if of == nil {
 		return ""
 	}
-	value := c.storedType(v.Pos(), "the value of "+v.Name(), of)
+	value := c.replicated(v.Pos(), "the value of "+v.Name(), c.storedType(v.Pos(), "the value of "+v.Name(), of))
 	if value == nil {
 		return called
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 // This file handles references to grains, which are values of grain interfaces. A reference is encoded as its key, with its
-// kind if that is not the declared one. It makes its calls as whoever has received it. So it may be in arguments and results,
-// but in nothing that is stored or shared.
+// kind if that is not the declared one. It makes its calls as whoever has received it. So it may be in arguments, results and
+// a grain's own states, but in nothing that is shared.
 
 // grainInterface returns the declared type of a grain interface, nil for any other type.
 func grainInterface(t types.Type) *types.Named {
@@ -104,12 +104,12 @@ func (c *checker) noReferences(pos token.Pos, what string, t *Type) bool {
 		}
 	}
 	if len(parsers) > 0 {
-		c.report(pos, "%s holds a reference to a grain (%s), which cannot be stored, and whose key does not tell its kind: "+
+		c.report(pos, "%s holds a reference to a grain (%s), which only calls and states can hold, and whose key does not tell its kind: "+
 			"keep the text of its GrainID, and pass that to the function of its kind, such as %s", what, c.show(found.Go), strings.Join(parsers, " or "))
 		return false
 	}
 
-	c.report(pos, "%s holds a reference to a grain (%s), which is for whom it was given to, and for calls alone: keep its key (%s), and call %s with that", what, c.show(found.Go), c.show(found.Ref), getter(c.show(found.Go)))
+	c.report(pos, "%s holds a reference to a grain (%s), which only calls and states can hold: keep its key (%s), and call %s with that", what, c.show(found.Go), c.show(found.Ref), getter(c.show(found.Go)))
 	return false
 }
 

@@ -41,6 +41,9 @@ func (n *numberer) renameSections() {
 		if t.Class == Struct {
 			rename("struct ", n.m.Types.Title(t), oldTitle(n.m.Types.Title(t), t.Was), t.Pos, migrated[t])
 		}
+		if t.Class.Marshaled() && t.Was != "" { // It has no section, so only shapes have its name.
+			renamedTypes[oldTitle(n.m.Types.Title(t), t.Was)] = n.m.Types.Title(t)
+		}
 	}
 	for _, i := range n.m.Interfaces {
 		rename("interface ", i.Name, n.interfaceWas(i), i.Pos, false)

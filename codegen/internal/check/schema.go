@@ -250,6 +250,10 @@ func (d describer) unfolded(t *Type) string {
 		return fmt.Sprint("uint", t.Bits())
 	case ByteArray:
 		return d.made(fmt.Sprintf("[%d]byte", t.Len), "", "", wire.TypeSchema{Class: "bytes", Len: t.Len})
+	case Text:
+		return "string"
+	case Binary:
+		return "bytes"
 	case Proto:
 		return d.made(d.m.Types.Shape(t), "", "", wire.TypeSchema{Class: "proto"})
 	case Ref:

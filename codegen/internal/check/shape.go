@@ -48,6 +48,10 @@ func (ts *Types) unfolded(t *Type) string {
 		return "&" + ts.Title(t)
 	case Proto:
 		return "proto:" + strings.TrimPrefix(types.TypeString(t.Go, nil), "*")
+	case Text:
+		return "text:" + ts.Title(t)
+	case Binary:
+		return "binary:" + ts.Title(t)
 	case Pointer:
 		return "*" + ts.Shape(t.Elem)
 	case Slice:

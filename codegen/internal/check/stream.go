@@ -46,7 +46,10 @@ func (c *checker) streamDeclaration(v *types.Var, call *ast.CallExpr) string {
 	if of == nil {
 		return ""
 	}
-	if elem := c.storedType(v.Pos(), "an event of "+v.Name(), of); elem != nil {
+	elem := c.storedType(v.Pos(), "an event of "+v.Name(), of)
+	if elem != nil && elem.Class.Marshaled() { // The schema would describe it like a string, which is stored without a message.
+		c.report(v.Pos(), "an event of %s (%s) encodes itself: make it a field of a struct", v.Name(), c.show(of))
+	} else if elem != nil {
 		c.m.Streams = append(c.m.Streams, &Stream{Name: v.Name(), DeclaredName: called, Pos: v.Pos(), Elem: elem, Key: key})
 	}
 	return called

@@ -86,6 +86,7 @@ func (ts *Types) fill(k *Type) *encodingError {
 		} else if r, done := ts.fillNamed(k, n); done {
 			return r
 		}
+		return ts.fillDeclared(k, n)
 	}
 	return ts.fillUnderlying(k)
 }
@@ -142,6 +143,9 @@ func (ts *Types) fillUnderlying(k *Type) *encodingError {
 		var r *encodingError
 		if k.Key, r = ts.Of(u.Key()); r != nil {
 			return r.in("[key]")
+		}
+		if own := k.Key.marshaledPart(); own != nil {
+			return refuse("the key of %s contains a %s, %s", shown, ts.show(own.Go), notComparedByEncoding)
 		}
 		return ts.elem(k, u.Elem())
 	case *types.Pointer:
@@ -232,7 +236,7 @@ func (ts *Types) fillStruct(k *Type, u *types.Struct, shown string) *encodingErr
 			continue
 		}
 		if !f.Exported() {
-			return refuse("field %s of %s is not exported, so it would be lost: export it, or keep it out of what is sent or stored (a type with an encoding of its own can be a protobuf message)", f.Name(), shown)
+			return refuse("field %s of %s is not exported, so it would be lost: export it, or keep it out of what is sent or stored (a type with an encoding of its own needs MarshalText and UnmarshalText, or MarshalBinary and UnmarshalBinary)", f.Name(), shown)
 		}
 		t, r := ts.Of(f.Type())
 		if r != nil {
@@ -339,7 +343,11 @@ func notAnElement(t types.Type, seen []types.Type) (what, fix string) {
 		return notAnElement(u.Elem(), seen)
 	case *types.Struct:
 		for f := range u.Fields() {
-			if what, fix := notAnElement(f.Type(), seen); what != "" {
+			what, fix := notAnElement(f.Type(), seen)
+			if what != "" && !f.Exported() && marshalerOf(t) != 0 {
+				return "contains a " + types.TypeString(t, (*types.Package).Name) + ", which encodes itself", "use a string with its text"
+			}
+			if what != "" {
 				return what + " (" + f.Name() + ")", fix
 			}
 		}

@@ -14,9 +14,16 @@ import (
 // maxWorkers is the largest number that //grain:worker may say.
 const maxWorkers = 1000
 
+// AsManyAsCPUs is Impl.Workers for a directive without a number. The silo then asks wire.DefaultWorkers.
+const AsManyAsCPUs = maxWorkers + 1
+
 // workers reads how many activations of a key may run at a time on a silo. It returns 0 for an implementation that is no
 // worker.
 func (c *checker) workers(pos token.Pos) int {
+	if c.directives.has(pos, "//grain:", "worker") {
+		return AsManyAsCPUs
+	}
+
 	one := c.directives.argument(pos, "worker")
 	if one == nil {
 		return 0

@@ -43,6 +43,10 @@ func (d *document) unfolded(t *check.Type) object {
 		return base64()
 	case check.Proto:
 		return described(orNull(base64()), "An encoded protobuf message.")
+	case check.Text:
+		return described(typed("string"), "The text of a "+t.Name+". An empty string is its zero value.")
+	case check.Binary:
+		return described(base64(), "The binary form of a "+t.Name+".")
 	case check.Time:
 		return moment()
 	case check.Error:

@@ -24,6 +24,7 @@ var basicForms = map[check.Class]form{
 	check.Bool: {"boolean", "$.boolean"}, check.String: {"string", "$.string"}, check.Time: {"Date", "$.time"},
 	check.Float32: {"number", "$.float"}, check.Float64: {"number", "$.float"},
 	check.Bytes: {"Uint8Array", "$.bytes"}, check.ByteArray: {"Uint8Array", "$.bytes"},
+	check.Text: {"string", "$.string"}, check.Binary: {"Uint8Array", "$.bytes"},
 	check.Error: {"$.ErrorValue | null", "$.errorValue"},
 }
 

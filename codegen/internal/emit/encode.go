@@ -66,6 +66,8 @@ func (e *emitter) encoders() {
 			e.structFunctions(t, e.typ(t.Go), false) // false: a declared struct, and not a method's arguments
 		case check.Proto:
 			e.protoFunctions(t)
+		case check.Text, check.Binary:
+			e.marshalerFunctions(t)
 		default:
 			e.valueFunctions(t)
 		}
@@ -279,6 +281,8 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 		e.p("if %s != (%s{}) {\nb = %s.AppendText(append(b, %s), %s[:])\n}", v, e.typ(t.Go), w, h, v)
 	case check.Time:
 		e.p("if !%s.IsZero() {\nb = %s.AppendMoment(append(b, %s), %s)\n}", v, w, h, v)
+	case check.Text, check.Binary:
+		e.p("b = %s.AppendBytes(b, %d, %s.Bytes(%s))", w, number, e.marshaler(t), v)
 	case check.Ref:
 		e.p("b = %s.Append(b, %d, %s)", e.ref(t), number, v)
 	case check.Error:
@@ -306,6 +310,8 @@ func (e *emitter) appendField(number uint32, v string, t *check.Type) {
 			e.p("%s", pack)
 		case t.Elem.Class == check.String:
 			e.p("for _, x := range %s {\nb = %s.AppendText(append(b, %s), x)\n}", v, w, h)
+		case t.Elem.Class == check.Text:
+			e.p("for _, x := range %s {\nb = %s.AppendText(append(b, %s), %s.Bytes(x))\n}", v, w, h, e.marshaler(t.Elem))
 		default:
 			e.p("for i := range %s {", v)
 			message(t.Elem, v+"[i]")
@@ -528,6 +534,8 @@ func (e *emitter) readField(f messageField, in *check.Type) {
 		e.p("r.ByteArray(%s[:])", deref(v))
 	case check.Time:
 		e.p("%s = r.TimePart(%s)", v, v)
+	case check.Text, check.Binary:
+		e.p("%s = %s.Read(&r)", v, e.marshaler(t))
 	case check.Ref:
 		e.p("%s = %s.ReadPart(&r, %s, %s.Take)", v, w, v, e.ref(t))
 	case check.Error:
@@ -556,6 +564,8 @@ func (e *emitter) readField(f messageField, in *check.Type) {
 			e.p("%s = %s.Read%ss(&r, %s)", v, w, scalarName(t.Elem), v)
 		case t.Elem.Class == check.String:
 			e.p("%s = append(%s.Room(&r, %s), %s)", v, w, v, converted(t.Elem, e.typ(t.Elem.Go), "r.Text()"))
+		case t.Elem.Class == check.Text:
+			e.p("%s = append(%s.Room(&r, %s), %s.Read(&r))", v, w, v, e.marshaler(t.Elem))
 		default:
 			e.p("%s = %s.More(&r, %s)", v, w, v)
 			e.read(t.Elem, in, fmt.Sprintf("%s[len(%s)-1]", deref(v), v))
@@ -629,6 +639,8 @@ func (e *emitter) clonedInline(t *check.Type, v string) string {
 			return v
 		}
 		return fmt.Sprintf("func() (c %s) {\nfor i := range %s {\nc[i] = %s(%s[i])\n}\nreturn c\n}()", e.typ(t.Go), v, elem, v)
+	case check.Text, check.Binary:
+		return fmt.Sprintf("%s.Clone(%s)", e.marshaler(t), v)
 	case check.Bytes:
 		return fmt.Sprintf("%s.CloneBytes(%s)", e.wire(), v)
 	case check.Time:

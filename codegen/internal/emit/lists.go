@@ -136,7 +136,9 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if i.IdleAfter > 0 {
 		options = append(options, fmt.Sprintf("IdleAfter: %d /* %v */", i.IdleAfter, i.IdleAfter))
 	}
-	if i.Workers > 0 {
+	if i.Workers == check.AsManyAsCPUs {
+		options = append(options, fmt.Sprintf("Workers: %s.DefaultWorkers()", e.wire()))
+	} else if i.Workers > 0 {
 		options = append(options, fmt.Sprintf("Workers: %d", i.Workers))
 	}
 	if i.Label != "" {
@@ -181,9 +183,9 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	// Each call gives a field its number, name and codec: KeepJournal a journal, Keep a grains.State, and Bind a txn.State.
 	// FoldIs adds the hash of the journal's Fold, by which a silo tells whether a stored snapshot is still valid.
 	for _, s := range i.States {
-		codec := e.storedCodec(s.Stored(), s.History)
+		codec := e.binding(s.Stored(), e.storedCodec(s.Stored(), s.History))
 		if s.Event != nil {
-			e.p("%s.KeepJournal(at, %d, %q, &impl.%s, %s, %s, (%s).Fold)", e.wire(), s.Number, s.Name, s.Name, e.codec(s.Type), codec, e.typ(s.Folded))
+			e.p("%s.KeepJournal(at, %d, %q, &impl.%s, %s, %s, (%s).Fold)", e.wire(), s.Number, s.Name, s.Name, e.binding(s.Type, e.codec(s.Type)), codec, e.typ(s.Folded))
 			e.p("%s.FoldIs(&impl.%s, %#016x)", e.wire(), s.Name, s.Fold)
 			continue
 		}

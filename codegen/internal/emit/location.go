@@ -203,6 +203,8 @@ func (e *emitter) contentBound(v operand) string {
 	switch t.Class {
 	case check.String, check.Bytes:
 		return "len(" + v.expr + ")"
+	case check.Text, check.Binary:
+		return fmt.Sprintf("%s.Size(%s)", e.marshaler(t), v.expr)
 	case check.Ref:
 		return fmt.Sprintf("%s.RefSize(%s)", e.wire(), v.expr)
 	case check.Error:

@@ -260,7 +260,7 @@ func (e *protoEmitter) field(b *bytes.Buffer, f *check.Field, name string) {
 
 var protoScalars = map[check.Class]string{
 	check.Bool: "bool", check.Int: "sint64", check.Uint: "uint64", check.Float32: "float", check.Float64: "double",
-	check.String: "string", check.Bytes: "bytes", check.ByteArray: "bytes",
+	check.String: "string", check.Bytes: "bytes", check.ByteArray: "bytes", check.Text: "string", check.Binary: "bytes",
 }
 
 // fieldType returns how a field of type t is written, and what else is to be said of it.
@@ -279,6 +279,8 @@ func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 			comment = "nanoseconds"
 		}
 		return protoScalars[t.Class], comment
+	case check.Text, check.Binary:
+		return protoScalars[t.Class], "an encoded value, in Go " + types.TypeString(t.Go, (*types.Package).Name)
 	case check.Time:
 		return e.helper("Time", "is seconds and nanoseconds since 1970 UTC.", "  sint64 seconds = 1;\n  sint64 nanoseconds = 2;\n"), ""
 	case check.Error:
@@ -291,7 +293,7 @@ func (e *protoEmitter) fieldType(t *check.Type) (text, comment string) {
 		if t.Class == check.Array {
 			comment = fmt.Sprintf("%d of them", t.Len)
 		}
-		if t.Elem.Class.Number() || t.Elem.Class == check.String {
+		if t.Elem.Class.Number() || t.Elem.Class == check.String || t.Elem.Class == check.Text {
 			return "repeated " + protoScalars[t.Elem.Class], comment
 		}
 		return "repeated " + e.message(t.Elem), comment

@@ -11,7 +11,7 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file prints the code that lets references to grains be arguments and results. Each interface gets a wire.RefType,
+// This file prints the code that lets references to grains be arguments, results and states. Each interface gets a wire.RefType,
 // which encodes a reference as its key, with its kind if that is another, and the function ParseX. A received reference must make its calls through the
 // receiver's wire.Engine. So each type that contains references gets a function bindT, which walks a value and binds them.
 // bind queues such a function, and File calls binders to print them.
@@ -163,6 +163,15 @@ func (e *emitter) bind(t *check.Type) string {
 		e.declare("bind" + t.Name)
 	}
 	return "bind" + t.Name
+}
+
+// binding returns codec, which is that of a state of type t. If t holds references, it is wrapped so that they call as the grain at.
+func (e *emitter) binding(t *check.Type, codec string) string {
+	if !t.HoldsRef() {
+		return codec
+	}
+
+	return fmt.Sprintf("%s.Binding(at, %s, %s)", e.wire(), codec, e.bind(t))
 }
 
 // binders writes the functions that were asked for.

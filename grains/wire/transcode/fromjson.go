@@ -404,6 +404,9 @@ func (e *encoder) reference(t *Type) *Error {
 	if e.literal("null") {
 		return nil
 	}
+	if t.withKind && e.peek() == '{' {
+		return e.referenceWithKind()
+	}
 	key, err := e.numeral("the key of a grain")
 	if err == nil && t.To != nil {
 		err = e.wrap(t.To.CheckKey(string(key)))

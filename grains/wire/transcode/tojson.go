@@ -138,7 +138,7 @@ func (d *decoder) alone(t *Type, message []byte) (err *Error) {
 	case Struct, Entry, Arguments:
 		err = d.fields(t, message)
 	case Reference:
-		err = d.reference(message)
+		err = d.reference(t, message)
 	default:
 		err = d.field(1, t, message)
 	}
@@ -149,9 +149,11 @@ func (d *decoder) alone(t *Type, message []byte) (err *Error) {
 }
 
 // reference decodes a reference to a grain. JSON has only the key, which would name another grain if the kind were left out.
-func (d *decoder) reference(message []byte) *Error {
+func (d *decoder) reference(t *Type, message []byte) *Error {
 	_, key, err := last(message, 1, protowire.BytesType)
 	switch {
+	case err != nil && t.withKind:
+		return d.referenceWithKind(message)
 	case err != nil && wire.NamesOtherKind(message):
 		return damaged("the reference is to a grain of another kind than the declared one, which JSON cannot express. Declare the grain's own interface")
 	case err != nil:

@@ -66,6 +66,8 @@ type Type struct {
 	recode  func([]byte) ([]byte, error) // see Through
 	// ambiguous says that the value names an element or a key of a variable, and that JSON leaves out a part of it.
 	ambiguous bool
+	// withKind says that a Reference may name a grain of another kind: see ReferenceWithKind.
+	withKind bool
 }
 
 // Field is a field of a struct, a parameter, a signal or an error.
@@ -203,6 +205,8 @@ func (r resolver) typ(name string) *Type {
 		}
 	case "reference":
 		t.Class, t.To = Reference, r.referred(strings.TrimPrefix(name, "&"))
+	case ReferenceWithKind:
+		t.Class, t.withKind = Reference, true
 	case "proto":
 		t.Class = Proto
 	case "pointer":

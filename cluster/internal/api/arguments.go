@@ -1,0 +1,28 @@
+package api
+
+import (
+	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/crdt/meter"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/transcode"
+)
+
+// blameArguments returns the error of a call, or status 400 if its arguments are at fault. A type that encodes itself may refuse a
+// string that fits the schema. The grain's silo cannot tell that from the arguments of another build, but this silo has made them.
+func (c *caller) blameArguments(err error, k wire.Kind, m *transcode.Method, args []byte) error {
+	if err == nil {
+		return nil
+	}
+
+	// The grain refuses a durable call in the method that would store it.
+	problem := explain(err).Name
+	if isRefusal := problem == front.Unsupported.Name || m.Durable && problem == front.Failed.Name; !isRefusal {
+		return err
+	}
+
+	if bad := wire.RefusedArguments(k, m.Number, args, meter.For(c.MaxMessage)); bad != nil {
+		return front.Wrong("body", "%v", bad)
+	}
+
+	return err
+}

@@ -1,0 +1,18 @@
+package wire
+
+// DeactivationReason is grains.DeactivationReason.
+type DeactivationReason string
+
+// The reasons for which the hooks of a grain are called. Package grains documents them.
+const (
+	DeactivatedIdle           DeactivationReason = "idle"
+	DeactivatedMemoryPressure DeactivationReason = "memory pressure"
+	DeactivatedOnRequest      DeactivationReason = "requested"
+	DeactivatedMoved          DeactivationReason = "moved"
+	DeactivatedShutdown       DeactivationReason = "shutdown"
+	DeactivatedStateExpired   DeactivationReason = "state expired"
+	DeactivatedStateChanged   DeactivationReason = "state changed"
+)
+
+// DeactivationKey is the key of the DeactivationReason in the context of HandOver and OnDeactivate.
+type DeactivationKey struct{}
