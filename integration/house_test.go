@@ -225,6 +225,7 @@ var house = []struct {
 	{path: "samples/comments/cmd/comments"},
 	{path: "samples/comments/cmd/demo"},
 	{path: "samples/workflows"},
+	{path: "samples/chirper"},
 	{path: "samples/chat"},
 	{path: "samples/chat/cmd/chat"},
 	{path: "samples/board/internal/v1"},
