@@ -330,7 +330,8 @@ func (c *connected) register(ctx context.Context) error {
 // route makes a call at the silo that owns the grain.
 func (c *connected) route(ctx context.Context, to wire.ID, inv wire.Invocation, root wire.BlockID, retry bool) (err error) {
 	// A barred client does not queue a one-way call. The router refuses it below, so that the caller gets the error.
-	if inv.Traits().OneWay && c.door.Barred() == nil {
+	// An ordered call goes to the outbox only inside a transaction, to be refused.
+	if inv.Traits().OneWay && c.door.Barred() == nil && (!wire.IsOrdered(inv.Method()) || wire.BlockOf(ctx) != nil) {
 		err := c.outbox.Send(ctx, to, inv, func(ctx context.Context) error { return c.router.Call(ctx, "", to, inv, link.Calling{}) })
 		if err == nil && !inv.Traits().Stream {
 			wire.RecordChange(ctx)

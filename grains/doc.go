@@ -111,6 +111,42 @@
 // The caller's deadline limits only the delivery. Once the method has started, it has 30 seconds, or until that deadline
 // if it is later.
 //
+// # Ordered calls
+//
+// A method with //grain:ordered is a one-way method whose calls keep their order. Its caller waits until the grain's silo
+// has queued the call, which takes one round trip from another node, but does not wait for the method. The grain runs
+// the calls of all its ordered methods from one queue, each to its end, also if a method waits in [Receive] or retries a
+// transaction. Each has 30 seconds. A method's error or panic is counted like that of a one-way call, and the next call runs.
+//
+// A sender is any code that makes one call after its previous call has returned, on whichever node. A call that has
+// returned nil runs at most once, and never after a later call of its sender. One that fails with [ErrUnknown], because a
+// connection was lost or its context has ended, may be queued at any time or never. Making it again may run it twice.
+//
+// A later ordinary call waits for the queued calls, and so sees their effects. These do not wait: calls inside a
+// transaction, timers, background work, and calls that the grain itself waits for. So an ordered method must not wait for
+// an ordinary call from elsewhere.
+//
+// The queue takes silo.Config.Queue calls. All queues of a silo together take Config.Calls and Config.CallBytes, and none
+// grows beyond the room that is left for the others. When it is full, callers wait, and get [ErrOverloaded] shortly before
+// their deadline. They get it at once if Config.Queue others are waiting, if the silo has no room for a grain's first call,
+// or if the grain waits for this very call, as when it sends to itself. Two grains that wait for room in each other's
+// queues get the error at the deadline, and the silo logs a warning. A grain keeps its turn while it waits, even in a
+// reentrant method.
+//
+// The queue is in memory, and outlives a deactivation. Before a planned move or a graceful shutdown, the silo runs the
+// calls that are already queued, for up to 30 seconds, and hands the rest to the grain's next silo. Queued calls are lost:
+//
+//   - if the silo crashes, or is cut off until its grains move;
+//   - if there is no next silo, if that is of release 0.5, or if a silo that joins, leaves or fails during the handover
+//     changes which silo is next;
+//   - if the grain's activation keeps failing for 30 seconds, or the grain is erased.
+//
+// Later calls still run, so a receiver may see a gap. A silo that survives counts lost calls as undelivered, and logs
+// them unless they were erased. Use a durable call for what must not be lost.
+//
+// During an upgrade, a silo whose build lacks the directive answers when the method has returned, which keeps the order.
+// Calls of sessions and HTTP clients are plain one-way calls there.
+//
 // # Iterators
 //
 // A method that returns only an iter.Seq2[T, error] is an iterator. Read it with range:

@@ -226,6 +226,7 @@ var house = []struct {
 	{path: "samples/comments/cmd/demo"},
 	{path: "samples/workflows"},
 	{path: "samples/chirper"},
+	{path: "samples/protoactor"},
 	{path: "samples/chat"},
 	{path: "samples/chat/cmd/chat"},
 	{path: "samples/board/internal/v1"},
@@ -262,6 +263,7 @@ var house = []struct {
 	{path: "integration/internal/features"},
 	{path: "integration/internal/chores"},
 	{path: "integration/internal/hooks"},
+	{path: "integration/internal/ordered"},
 	{path: "integration/internal/lifecycle"},
 	{path: "integration/internal/location"},
 	{path: "integration/internal/location/regenerated"},
@@ -411,7 +413,7 @@ var house = []struct {
 
 // soleImporters names the packages that alone may import a library, tests and benchmarks apart.
 var soleImporters = map[string][]string{
-	"github.com/asynkron/protoactor-go": {"actor", "integration/bench"},
+	"github.com/asynkron/protoactor-go": {"actor", "integration/bench", "samples/protoactor"},
 	"google.golang.org/grpc":            {"integration/bench"},
 	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/bench/internal/grains"},
 	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/bench/internal/grains"},

@@ -35,6 +35,9 @@
 // one-way calls, not against silo.Config.Queue and Calls. Calls of read-only and reentrant methods, and of stateless
 // workers, each get a goroutine at once.
 //
+// Calls of //grain:ordered methods bypass the outbox. They travel like ordinary calls, and the grain's silo queues them: see
+// package grains/host.
+//
 // # Observers
 //
 // [Observers] are in a table of the node that has them. A node that calls one keeps a queue for it, and sends what has

@@ -1257,6 +1257,7 @@ func putCallRequest(b []byte, v *CallRequest) []byte {
 	if v.inBlock() {
 		b = wire.AppendUint(b, 36, uint64(v.ChangesTicket))
 	}
+	b = wire.AppendBool(b, 44, v.Ordered)
 	return b
 }
 
@@ -1498,6 +1499,12 @@ func takeCallRequest(b []byte, v *CallRequest) (err error) {
 				return bad
 			}
 			v.ChangesTicket = uint64(raw)
+		case 44:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.Ordered = bool(raw)
 		}
 	}
 	return err

@@ -64,6 +64,9 @@ type CallRequest struct {
 	CausePosition uint64 `pb:"33"`
 	// OneWay says that the caller wants to know that the call was taken in, and no more.
 	OneWay bool `pb:"17"`
+	// Ordered is set instead of OneWay for a method with //grain:ordered. A silo that does not know the field, or whose build
+	// lacks the directive, answers when the method has returned. That keeps the order too.
+	Ordered bool `pb:"44"`
 	// Of is the interface as the caller knows it, but for its Kind; zero where that is not known.
 	Of wire.Interface `pb:"16,if=v.Of.Fingerprint!=0,enc=wire.AppendInterface,get=wire.DecodeInterface,type=bytes"`
 	// Background is set for a try of background work, and Try then names the request for ServiceTries. Only silos are believed.

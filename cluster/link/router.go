@@ -241,6 +241,10 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 		req.ChangesAt = c.changes.addr
 		req.ChangesTicket = c.changes.ticket
 	}
+	if req.OneWay && wire.IsOrdered(inv.Method()) {
+		req.OneWay = false
+		req.Ordered = true
+	}
 	req.Claims = req.Values.Claims()
 	if cause := req.Values.Cause(); cause != nil {
 		req.Caused = true

@@ -63,7 +63,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 		return c.fail(ctx, err)
 	}
 	c.Body = inv.AppendArgs(nil)
-	if c.Method.OneWay {
+	if c.Method.OneWay && !wire.IsOrdered(inv.Method()) {
 		return recordChange(ctx, c.Method.Traits, e.send(ctx, c))
 	}
 	ctx, cancel := calling.Bounded(ctx)

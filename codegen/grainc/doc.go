@@ -212,6 +212,8 @@
 //	                     calls of its grain run
 //	//grain:oneway       a method that nobody waits for; it returns an error alone, which says whether the
 //	                     call was sent
+//	//grain:ordered      a one-way method whose calls run in order; its caller waits until the grain's silo
+//	                     has queued the call
 //	//grain:idempotent   a method that does twice what it does once: a call whose fate is unknown is made
 //	                     again
 //	//grain:durable      a method whose calls are stored, and made until they succeed; inside an atomic block
@@ -419,6 +421,8 @@
 //	  method, or with a value that is none
 //	//grain:oneway with a result, a stream,          remove one
 //	  //grain:readonly or //grain:idempotent
+//	//grain:ordered with a result, in a worker, or   remove one
+//	  with another directive of a method
 //	//grain:pipelined above a method that is more    remove it
 //	  than one atomic block, or in a grain with
 //	  other fields than txn.State

@@ -45,6 +45,7 @@ Directives:
   //grain:readonly    above a method that changes nothing: it runs in parallel with other read-only methods
   //grain:reentrant   above a method or an interface: other calls run while the method waits for a call
   //grain:oneway      above a method: callers do not wait for it
+  //grain:ordered     above a method: callers wait only until the call is queued, and calls run in order
   //grain:idempotent  above a method that may run twice: the call is retried if its reply is lost
   //grain:version 2   above a grain interface: shown in errors about incompatible builds
   //grain:kind a.User above a grain interface: sets the name of its kind, if the default collides with another package's

@@ -351,6 +351,35 @@ type s struct{
 			"//grain:idempotent belongs directly above a method of a grain interface",
 			"//grain:oneway belongs directly above a method of a grain interface",
 		}},
+	{"ordered", `
+type X interface {
+	grains.Keyed[string]
+	//grain:ordered
+	A(ctx context.Context) (int, error)
+	//grain:ordered
+	//grain:idempotent
+	B(ctx context.Context) error
+}
+//grain:reentrant
+type Y interface {
+	grains.Keyed[string]
+	//grain:ordered
+	F(ctx context.Context) error
+}
+type Z interface {
+	grains.Keyed[string]
+	//grain:ordered
+	F(ctx context.Context) error
+}
+//grain:worker 2
+type z struct { grains.Implements[Z] }
+func (*z) F(context.Context) error { return nil }`,
+		[]string{
+			"method X.A is //grain:ordered, so it runs when its caller has gone on: return an error alone, or remove the directive",
+			"method X.B is both //grain:ordered and //grain:idempotent",
+			"method Y.F is both //grain:ordered and //grain:reentrant",
+			"method Z.F is //grain:ordered, and z is a //grain:worker",
+		}},
 	{"expiry", `type X interface{ grains.Keyed[string] }
 type x struct {
 	grains.Implements[X]
@@ -406,7 +435,7 @@ func (*y) M(context.Context) error { return nil }`,
 			"//grains:readonly is a plain comment to grainc: write //grain:readonly",
 			"/*grain:readonly*/ is a plain comment to grainc: write //grain:readonly",
 			"//grain:readOnly is a plain comment to grainc: write //grain:readonly",
-			"//grain:foo is not known: the words are readonly, reentrant, oneway, idempotent, reminder, durable, version, kind, idle, worker, place, group, subscribe, timeout, tries, indexed, was",
+			"//grain:foo is not known: the words are readonly, reentrant, oneway, ordered, idempotent, reminder, durable, version, kind, idle, worker, place, group, subscribe, timeout, tries, indexed, was",
 			"//grain:one-way is not known: did you mean //grain:oneway?",
 			"// grain:idempotent is a plain comment to grainc: write //grain:idempotent",
 			"//Grain:Version 3 is a plain comment to grainc: write //grain:version 3",

@@ -63,6 +63,7 @@ var rows = map[string][]string{
 	"//grain:subscribe with":        {"subscribe"},
 	"a stream's name":               {"streamnames"},
 	"//grain:oneway with":           {"directivesofmethods", "streams"},
+	"//grain:ordered with":          {"ordered"},
 	"//grain:pipelined above":       {"pipelined"},
 	"//grain:worker above":          {"worker"},
 	"//grain:indexed above":         {"indexed"},

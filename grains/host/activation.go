@@ -78,6 +78,7 @@ type request struct {
 	// within is the call from outside that this one is a part of, although it has the id root. It is nil for most calls.
 	within *commit.Attempt
 
+	awaited      bool // its caller on another node expects the method's result, whatever the directives say here
 	local        bool // made in this process, so the grain must be added to the participants of its block
 	internal     bool // made by the host for its own ends: interceptors and limits do not apply
 	withoutGrain bool // the grain is not activated for it
@@ -87,6 +88,8 @@ type request struct {
 
 	// admitted is called when the call has the turn or waits for it. It is set for one-way calls from other nodes.
 	admitted func()
+	// queue is set if the call is the first of that queue of ordered calls.
+	queue *orderedQueue
 	// background is set for a try of background work.
 	background *wire.Background
 }
@@ -236,6 +239,10 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		if refused := a.refuseLongWork(r); refused != nil {
 			return notRun, refused
 		}
+	}
+
+	if isActive && r.queue != nil && !a.host.ordered.begin(r.queue, a.token) {
+		return notRun, errEnded
 	}
 
 	if isActive {

@@ -229,8 +229,17 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 			return nil, notRun, refused
 		}
 	}
+	if kind.HasOrdered() && r.isOrdered() {
+		v, err = h.acceptOrdered(ctx, to, r)
+		return nil, v, err
+	}
 	if a, err = h.findOrCreate(to, kind); err != nil {
 		return nil, notRun, err
+	}
+	if kind.HasOrdered() || h.ordered.hasForeign.Load() {
+		if a, err = h.afterQueue(ctx, a, r); err != nil {
+			return a, notRun, err
+		}
 	}
 	if over, v, err := h.prepareCall(ctx, to, kind, r); over {
 		return a, v, err

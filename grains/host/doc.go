@@ -45,6 +45,7 @@
 //	lines            the order of planned blocks at each grain
 //	durableStates    loads and saves; the records that were rewritten under active grains
 //	handovers        the memory of grains that are moving here
+//	orderedQueues    the ordered calls that wait, by grain
 //	backgroundTries  the tries of background work that other silos wait for
 //	timers, observerTable, endWaits
 //	                 side tables for what few activations have, to save a field in each
@@ -175,6 +176,12 @@
 // then other calls overtake them, and they count only against the bound of the link.Outbox, not against Config.Queue
 // and Config.Calls. Calls of readonly and reentrant methods, of iterators and of stateless workers each get a goroutine
 // at once. [Host.Stop] gives one-way calls half of its time.
+//
+// # Ordered calls
+//
+// Calls of //grain:ordered methods wait in another queue, at the silo that has the grain, and are answered when they are in
+// it. It holds encoded calls, and one goroutine runs each to its end. Callers wait while it is full, and ordinary calls wait
+// for the calls that are in it (ordered.go, ordered_queue.go). When the grain moves, the queue goes along (ordered_move.go).
 //
 // # Background work
 //

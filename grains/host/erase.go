@@ -16,7 +16,7 @@ import (
 //
 //  1. gives up for now if calls are under way that have given their turn up early (oneblock.go);
 //  2. refuses all other calls, and fences all turns, so that none can save the erased state again;
-//  3. discards memory that the grain's former silo has handed over;
+//  3. discards memory that the grain's former silo has handed over, and the grain's ordered calls;
 //  4. erases the stored state, and checks that this silo still holds the slot;
 //  5. ends the activation.
 
@@ -70,6 +70,7 @@ func (e *erasure) Run(context.Context, any) error {
 	a.gate.revoke(errErased) // reentrant methods may wait to go on
 	defer a.host.stopInBackground(a, errErased.Error())
 	a.host.handovers.take(a.id(), a.token)
+	a.host.ordered.discard(a.id())
 	if e.err = e.erase(a.owner()); e.err == nil {
 		e.err = a.checkGrant() // otherwise another silo may have loaded the grain meanwhile
 	}

@@ -49,3 +49,97 @@ func takeHandover(b []byte, v *handover) (err error) {
 	}
 	return err
 }
+
+func putQueuePart(b []byte, v *queuePart) []byte {
+	b = wire.AppendString(b, 1, string(v.key))
+	b = append(b, 0x12, 0)
+	b = wire.Sealed(link.AppendGrant(b, v.grant), len(b))
+	b = wire.AppendUint(b, 4, uint64(v.first))
+	for i := range v.calls {
+		b = protowire.AppendBytes(append(b, 0x2a), v.calls[i])
+	}
+	b = append(b, 0x32, 0)
+	b = wire.Sealed(putQueueSeal(b, &v.seal), len(b))
+	return b
+}
+
+func takeQueuePart(b []byte, v *queuePart) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.key = string(raw)
+		case 2:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x view.Grant
+			x, err = link.DecodeGrant(raw)
+			v.grant = x
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.first = uint64(raw)
+		case 5:
+			if len(v.calls) >= maxPartCalls {
+				return f.Errorf("more than %d calls", maxPartCalls)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.calls = append(v.calls, []byte(raw))
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x queueSeal
+			err = takeQueueSeal(raw, &x)
+			v.seal = x
+		}
+	}
+	return err
+}
+
+func putQueueSeal(b []byte, v *queueSeal) []byte {
+	b = wire.AppendUint(b, 1, uint64(v.pool))
+	b = wire.AppendUint(b, 2, uint64(v.membership))
+	return b
+}
+
+func takeQueueSeal(b []byte, v *queueSeal) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.pool = uint64(raw)
+		case 2:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.membership = uint64(raw)
+		}
+	}
+	return err
+}

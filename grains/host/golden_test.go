@@ -9,4 +9,5 @@ import (
 func TestGoldenBytes(t *testing.T) {
 	t.Parallel()
 	decodetest.Golden(t, "Handover", appendHandover, decodeHandover)
+	decodetest.Golden(t, "QueuePart", appendQueuePart, decodeQueuePart)
 }

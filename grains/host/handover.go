@@ -73,9 +73,13 @@ func decodeHandover(b []byte) (m handover, err error) {
 	return m, err
 }
 
-// ServeHandover takes the memory of a grain that moves here. It is the handler of link.ServiceHandover, which is for
-// silos alone. An error says why the memory was not kept. The sender only logs that.
+// ServeHandover takes the memory or the ordered calls of a grain that moves here. It is the handler of link.ServiceHandover,
+// which is for silos alone. An error says why the memory was not kept. The sender only logs that.
 func (h *Host) ServeHandover(_ context.Context, payload []byte) ([]byte, error) {
+	if part, err := decodeQueuePart(payload); err == nil && len(part.calls) > 0 {
+		return nil, h.ordered.receive(part)
+	}
+
 	m, err := decodeHandover(payload)
 	if err != nil {
 		return nil, fmt.Errorf("the memory of a grain: %w", err)

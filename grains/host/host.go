@@ -206,6 +206,7 @@ type Host struct {
 	ownership    ownership
 	handovers    handovers
 	outbox       link.Outbox
+	ordered      orderedQueues
 	streams      wire.StreamRoom
 	background   backgroundTries
 	counts       counts
@@ -309,6 +310,7 @@ func New(c Config) *Host {
 	h.gates = gateShared{wound: h.attempts.wound, faults: &h.faults}
 	h.handovers = handovers{config: &h.Config, faults: &h.faults, ownership: &h.ownership, draining: &h.draining, all: map[wire.ID]*keptMemory{}}
 	h.outbox.Limit, h.outbox.Logger, h.outbox.Deliver = c.Limit, c.Logger, h.deliverQueued
+	h.ordered = orderedQueues{host: h, all: map[wire.ID]*orderedQueue{}, handedOver: map[view.Place]uint64{}}
 	h.streams.Bytes = int64(c.CallBytes)
 	h.hot.since = time.Now()
 	h.slotCalls = newSlotCalls(c)
@@ -324,6 +326,7 @@ func New(c Config) *Host {
 	h.unwatch = c.Views.Subscribe(func(t *view.Table) {
 		h.ownership.fence.apply(t)
 		h.handovers.observe(t)
+		h.ordered.observe(t)
 		select {
 		case moved <- struct{}{}:
 		default:

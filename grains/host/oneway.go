@@ -19,6 +19,10 @@ import (
 // send begins a one-way call. By is the activation of the calling grain, or nil. Calls that cannot run beside each
 // other share a queue and a goroutine for each grain. Others get a goroutine each.
 func (h *Host) send(ctx context.Context, by *activation, to wire.ID, inv wire.Invocation, traits *wire.Traits) error {
+	if wire.IsOrdered(inv.Method()) {
+		return h.sendOrdered(ctx, by, to, inv)
+	}
+
 	grant := by.callerGrant()
 	if beside := traits.ReadOnly || traits.Reentrant || traits.Stream || h.isWorker(to); !beside && tuning.Get().TrayTime > 0 {
 		return h.outbox.Queue(ctx, grant, to, inv)
@@ -144,6 +148,8 @@ func (h *Host) flushOneWay(ctx context.Context) {
 	ctx, cancel := context.WithTimeoutCause(ctx, within, errNotFlushed)
 	defer cancel()
 	h.outbox.Wait(ctx)
+	h.ordered.flush(ctx)
+	h.outbox.Wait(ctx) // for those that ordered methods have made
 	h.flushed.Store(true)
 }
 
@@ -153,4 +159,4 @@ const flushTime = 10 * time.Second
 var errNotFlushed = errors.New("one-way calls are still on their way")
 
 // OneWay counts what became of the one-way calls of this silo.
-func (h *Host) OneWay() wire.OneWayCounts { return h.outbox.Counts() }
+func (h *Host) OneWay() wire.OneWayCounts { return h.ordered.addCounts(h.outbox.Counts()) }

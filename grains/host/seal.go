@@ -47,6 +47,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	defer stopping.Wait()
 	mutations.Pause("slots/sealed")
 	index := h.Standing().Table().IndexRows(rows)
+	h.ordered.interrupt(index)
 	in, cancel := context.WithTimeout(h.life, handoverTime)
 	defer cancel()
 	left := make([]int, len(rows)) // activations, by row
@@ -81,6 +82,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 			return
 		}
 		if len(empty) > 0 {
+			h.ordered.handOver(empty)
 			mutations.Pause("slots/drained")
 			drained(empty)
 		}

@@ -237,6 +237,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, what: served, by: req.By,
 		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background,
 	}
+	r.awaited = !req.OneWay && !req.Ordered
 	if !req.Block.IsPlain() {
 		// The branch collects what this call and the calls that it makes do for the attempt. It also gets the attempt's
 		// earlier operations on variables.

@@ -32,8 +32,11 @@ func (h *Host) WindDown(rows []view.Row) (busy func() map[view.Place]bool) {
 		}
 	}
 
+	addQueued := h.ordered.backlog(rows, index)
+
 	return func() map[view.Place]bool {
 		places := map[view.Place]bool{}
+		addQueued(places)
 		for a, place := range working {
 			if len(a.gate.turnsWhere((*turn).keepsSlotOpen)) == 0 {
 				delete(working, a)

@@ -13,10 +13,11 @@ import (
 // Whoever makes one try of such a call wraps its engine with InBackground. The wrapper marks the call as a BackgroundCall,
 // which tells the grain's host the method's timeout, and stops waiting if the method ignores the end of its context.
 
-// Limits are what the directives timeout and tries say of a method that silos call by themselves. Zero is the default.
+// Limits are what the directives timeout, tries and ordered say of a method that runs after its caller has gone on. Zero is the default.
 type Limits struct {
 	Timeout time.Duration // of one try, from the start of its turn
 	Tries   int
+	Ordered bool // one call at a time, in the order of their arrival: see IsOrdered
 }
 
 const (

@@ -69,7 +69,7 @@ func (k *GrainKind) embed(method Handler) {
 
 	served := own.Info()
 	info.Reentrant = served.Reentrant
-	if info.Traits != served.Traits {
+	if info.Traits != served.Traits || IsOrdered(method) != IsOrdered(own) {
 		return
 	}
 

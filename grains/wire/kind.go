@@ -96,6 +96,8 @@ type GrainKind struct {
 	embedded map[uint32]Handler
 
 	presence any // see Kind.Presence
+
+	hasOrdered bool
 }
 
 // Method returns the method of that number, nil if there is none. Beyond the interface's own it knows those that the
@@ -207,6 +209,7 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 			k.Methods = append(k.Methods, nil)
 		}
 		k.Methods[n] = m
+		k.hasOrdered = k.hasOrdered || IsOrdered(m)
 		if slices.Contains(strings.Fields(o.Pipelined), info.Name) {
 			k.pipelined = append(k.pipelined, info.Number)
 		}

@@ -38,6 +38,7 @@ var knownDirectives = []*directiveSpec{
 	{"//grain:", "readonly", "", aMethod},
 	{"//grain:", "reentrant", "", "a method of a grain interface, or, for all its methods, a grain interface"},
 	{"//grain:", "oneway", "", aMethod},
+	{"//grain:", "ordered", "", aMethod},
 	{"//grain:", "idempotent", "", aMethod},
 	{"//grain:", "reminder", "", aMethod},
 	{"//grain:", "durable", "", aMethod},

@@ -101,6 +101,9 @@ func (m *Model) fingerprint(i *Interface) uint64 {
 	fmt.Fprintf(&b, "key %s\n", keyForm(i.Key))
 	for _, method := range methods {
 		fmt.Fprintf(&b, "%d %s %v", method.Number, method.Name, method.Traits.Names())
+		if method.Limits.Ordered {
+			b.WriteString(" ordered")
+		}
 		for _, p := range method.Params {
 			fmt.Fprintf(&b, " %016x", s.of(p.Type))
 		}

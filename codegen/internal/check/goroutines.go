@@ -299,7 +299,7 @@ func (s *turnSearch) mayGiveUpTurn(call *ast.CallExpr) bool {
 
 	selector, ok := ast.Unparen(call.Fun).(*ast.SelectorExpr)
 	if ok && to != nil && isGrain(s.c, selector.X) {
-		return !s.c.directives.has(to.Pos(), "//grain:", "oneway")
+		return !s.c.directives.has(to.Pos(), "//grain:", "oneway") && !s.c.directives.has(to.Pos(), "//grain:", "ordered")
 	}
 
 	// Of the rest of the framework, sagas and streams call grains. Transactions and variables keep the turn.

@@ -179,6 +179,9 @@ func (n *numberer) iface(i *Interface) {
 			method.wasStored = !method.Durable && !method.Reminder && isStoredCall(e)
 			e.Stored = method.wasStored
 			e.Traits = strings.Join(method.directives(), " ")
+			if method.Limits.Ordered {
+				e.Traits = "ordered"
+			}
 		}
 	}
 	n.jsonParams(s, i.Methods)

@@ -55,10 +55,11 @@ func (c *checker) traits(i *Interface, f *types.Func) Traits {
 	}
 }
 
-// Limits are what the directives timeout and tries say. Zero is the default.
+// Limits are what the directives timeout, tries and ordered say. Zero is the default.
 type Limits struct {
 	Timeout time.Duration
 	Tries   int
+	Ordered bool
 }
 
 // limits reads //grain:timeout and //grain:tries above a method. handler says that silos call the method by themselves: it
@@ -96,6 +97,11 @@ func isReminder(m *Method) bool {
 
 // conflicts reports directives of a method that cannot both be meant.
 func (c *checker) conflicts(pos token.Pos, full string, m *Method) {
+	if m.Limits.Ordered {
+		c.orderedConflicts(pos, full, m)
+		return
+	}
+
 	switch {
 	case m.Reminder && !isReminder(m):
 		_, name, _ := strings.Cut(full, ".")

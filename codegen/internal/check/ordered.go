@@ -1,0 +1,26 @@
+package check
+
+import (
+	"go/token"
+	"go/types"
+)
+
+// This file checks //grain:ordered. Such a method gets the trait OneWay, and Limits.Ordered.
+
+func (c *checker) isOrdered(method *types.Func) bool {
+	return c.directives.has(method.Pos(), "//grain:", "ordered")
+}
+
+// orderedConflicts is conflicts for an ordered method.
+func (c *checker) orderedConflicts(pos token.Pos, full string, m *Method) {
+	if m.Result != nil {
+		c.report(pos, "method %s is //grain:ordered, so it runs when its caller has gone on: return an error alone, or remove the directive", full)
+	}
+
+	for _, other := range m.directives() {
+		if other != "oneway" {
+			c.report(pos, "method %s is both %s: an ordered call is sent once, and runs to its end before the next begins; remove one",
+				full, directiveList("ordered", other))
+		}
+	}
+}

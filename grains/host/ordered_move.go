@@ -1,0 +1,412 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file takes queues of ordered calls through moves and stops. A slot that winds down waits for the calls that were queued
+// before. What is left when the sealed slot has no activations is copied to the slot's target, before the slot is released.
+//
+// The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next token runs
+// its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
+//
+// When pools are split or merged, the holder forgets its seals, and may serve the slot again under the same token. So a copy is also
+// dropped if the slot gets another pool before it has moved.
+
+const (
+	// copyAttempts is how often a queue is sent to a slot's target, which may fail or change.
+	copyAttempts = 4
+	// copyPause is the time between those attempts.
+	copyPause = 50 * time.Millisecond
+	// parallelCopies is how many queues one seal sends at a time.
+	parallelCopies = 64
+)
+
+// queuePart is a part of a queue on its way. It shares link.ServiceHandover with the message handover. It lacks the field 3 of that, so
+// silos of release 0.5 refuse it.
+type queuePart struct {
+	key   string     `pb:"1"`
+	grant view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // under which the slot is sealed
+	first uint64     `pb:"4"`                                                           // the index of calls[0] in the queue
+	calls [][]byte   `pb:"5,limit=maxPartCalls"`                                        // each is a link.CallRequest
+	seal  queueSeal  `pb:"6"`
+}
+
+// queueSeal names the seal for which a queue was copied.
+type queueSeal struct {
+	pool       uint64 `pb:"1"` // of the slot
+	membership uint64 `pb:"2"` // the number of one in which the slot was sealed in that pool
+}
+
+// holdsIn reports whether the seal still holds in a membership, as far as that can tell. row is that of the slot.
+func (s queueSeal) holdsIn(t *view.Table, row view.Row) bool {
+	return t.Number <= s.membership || row.Pool == s.pool
+}
+
+const maxPartCalls = 1024
+
+func appendQueuePart(b []byte, part queuePart) []byte { return putQueuePart(b, &part) }
+
+// decodeQueuePart decodes a part; its calls alias b.
+func decodeQueuePart(b []byte) (part queuePart, err error) {
+	err = takeQueuePart(b, &part)
+	return part, err
+}
+
+// observe takes a membership.
+func (s *orderedQueues) observe(t *view.Table) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.observeLocked(t)
+}
+
+// observeLocked opens the queues whose slots this silo has acquired under the next token, and removes those whose slots have gone
+// elsewhere. A token is the number of the membership in which the slot was acquired.
+func (s *orderedQueues) observeLocked(t *view.Table) {
+	previous := cmp.Or(s.membership, t)
+	if t.Number <= previous.Number {
+		s.membership = previous
+		return
+	}
+
+	s.membership = t
+	next := previous.Number + 1
+
+	maps.DeleteFunc(s.handedOver, func(place view.Place, token uint64) bool {
+		row, ok := t.Row(place)
+		return !ok || row.Token != token
+	})
+
+	for _, q := range s.all {
+		row, ok := t.OfSlot(q.id.Kind(), q.slot)
+		isHere := ok && row.Holder.ID == s.host.Self
+		hasStayed := ok && row.Token <= q.token && (isHere || q.state == queueArriving)
+
+		switch {
+		case hasStayed && (q.state == queueOpen || q.seal.holdsIn(t, row)):
+		case hasStayed && q.state == queueLeaving:
+			s.reopen(q, q.token)
+		case hasStayed:
+			s.remove(q)
+		case isHere && (t.Number == next || row.Token == next): // No other silo can have held it in between.
+			s.reopen(q, row.Token)
+		case isHere:
+			s.reportLoss(q.id, len(q.calls), "this silo has missed changes of the membership, so the grain may have been elsewhere")
+			s.remove(q)
+		case q.state == queueArriving || q.copiedTo != "" && row.Holder.ID == q.copiedTo:
+			s.remove(q)
+		default:
+			s.reportLoss(q.id, len(q.calls), "the grain has moved to a silo that has no copy of them")
+			s.remove(q)
+		}
+	}
+}
+
+// reopen lets the calls of a queue run under a token.
+func (s *orderedQueues) reopen(q *orderedQueue, token uint64) {
+	q.token = token
+	q.state = queueOpen
+	q.copiedTo = ""
+
+	s.advance(q)
+	if q.state == queueOpen {
+		s.startWorker(q)
+	}
+}
+
+// backlog notes the calls that are queued in some rows. The result adds to places the slots in which some of them have not ended.
+func (s *orderedQueues) backlog(rows []view.Row, index view.RowIndex) (addBusy func(places map[view.Place]bool)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	last := map[*orderedQueue]uint64{}
+	for _, q := range s.all {
+		if _, ok := index.Find(q.id.Kind(), q.slot); ok {
+			last[q] = q.last()
+		}
+	}
+
+	return func(places map[view.Place]bool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		for q, awaited := range last {
+			if q.state == queueOpen && q.ended < awaited {
+				i, _ := index.Find(q.id.Kind(), q.slot)
+				places[rows[i].Place] = true
+			}
+		}
+	}
+}
+
+// interrupt refuses the calls that wait at the queues of sealed slots, so that their callers look for the next holder.
+func (s *orderedQueues) interrupt(sealed view.RowIndex) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, q := range s.all {
+		if _, ok := sealed.Find(q.id.Kind(), q.slot); ok {
+			q.interrupt()
+		}
+	}
+}
+
+// handOver copies the queues of sealed rows, which have no activations left, to their targets.
+func (s *orderedQueues) handOver(rows []view.Row) {
+	leaving := s.markLeaving(rows)
+	if len(leaving) == 0 || s.host.HandOver == nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(s.host.life, handoverTime)
+	defer cancel()
+
+	var copying sync.WaitGroup
+	room := make(chan struct{}, parallelCopies)
+	for _, one := range leaving {
+		room <- struct{}{}
+		copying.Go(func() {
+			s.copyToTarget(ctx, one)
+			<-room
+		})
+	}
+	copying.Wait()
+}
+
+// leavingQueue is what a queue had when it stopped.
+type leavingQueue struct {
+	queue *orderedQueue
+	empty queuePart // all that its parts have in common
+	calls []orderedCall
+}
+
+// markLeaving stops the queues of sealed rows, and returns those that have calls.
+func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.observeLocked(s.host.ownership.newest())
+	index := s.membership.IndexRows(rows)
+	for _, row := range rows {
+		s.handedOver[row.Place] = row.Token
+	}
+
+	var leaving []leavingQueue
+	for _, q := range s.all {
+		i, ok := index.Find(q.id.Kind(), q.slot)
+		if !ok || q.token != rows[i].Token || q.state == queueArriving {
+			continue
+		}
+
+		q.state = queueLeaving
+		q.seal = queueSeal{pool: rows[i].Pool, membership: s.membership.Number}
+		q.interrupt()
+
+		if len(q.calls) > 0 {
+			empty := queuePart{key: q.id.Key(), grant: view.Grant{Kind: q.id.Kind(), Slot: q.slot, Token: q.token}, seal: q.seal}
+			leaving = append(leaving, leavingQueue{q, empty, slices.Clone(q.calls)})
+		}
+	}
+
+	return leaving
+}
+
+// copyToTarget sends a queue until the present target of its slot has it. If that fails, the move still goes on.
+func (s *orderedQueues) copyToTarget(ctx context.Context, leaving leavingQueue) {
+	q := leaving.queue
+	parts := leaving.encode(s.host.Kinds[q.id.Kind()].Grain().Of, s.host.Limit)
+
+	var copiedTo view.SiloID
+	var err error
+	for range copyAttempts {
+		row, _ := s.host.ownership.newest().OfSlot(q.id.Kind(), q.slot)
+		target := row.Target.ID
+		if target == copiedTo || target == s.host.Self || target == "" {
+			err = nil
+			break
+		}
+
+		if err = s.sendParts(ctx, target, parts); err == nil {
+			copiedTo = target
+		} else if !backoff.Sleep(ctx, copyPause) {
+			break
+		}
+	}
+	if err != nil {
+		s.host.Logger.Warn("ordered calls cannot be sent to the grain's next silo", "grain", q.id.String(), "error", err)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if q.state == queueLeaving && q.seal == leaving.empty.seal {
+		q.copiedTo = copiedTo
+	}
+}
+
+func (s *orderedQueues) sendParts(ctx context.Context, to view.SiloID, parts [][]byte) error {
+	for _, part := range parts {
+		if _, err := s.host.HandOver(ctx, to, part); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// encode returns the messages that carry a queue. Each has at most maxBytes of calls, or else one call. of may be nil.
+func (l leavingQueue) encode(of *wire.Interface, maxBytes int) [][]byte {
+	var messages [][]byte
+	part := l.empty
+	size := 0
+
+	for i, call := range l.calls {
+		encoded := call.encode(of)
+		if len(part.calls) == maxPartCalls || len(part.calls) > 0 && size+len(encoded) > maxBytes {
+			messages = append(messages, appendQueuePart(nil, part))
+			part.first = uint64(i)
+			part.calls = nil
+			size = 0
+		}
+
+		part.calls = append(part.calls, encoded)
+		size += len(encoded)
+	}
+
+	return append(messages, appendQueuePart(nil, part))
+}
+
+// encode returns the call as a link.CallRequest without a grain.
+func (c orderedCall) encode(of *wire.Interface) []byte {
+	req := link.CallRequest{Method: c.method, Args: c.args, Values: c.values, Claims: c.values.Claims()}
+	if of != nil {
+		req.Of = *of
+	}
+	if cause := c.values.Cause(); cause != nil {
+		req.Caused = true
+		req.CausePosition = cause.Position()
+	}
+
+	return req.Append(nil)
+}
+
+// decodeOrderedCall reverses orderedCall.encode, for a grain of this build. The result shares no memory with b.
+func decodeOrderedCall(b []byte, kind *wire.GrainKind) (orderedCall, error) {
+	req, err := link.DecodeCallRequest(slices.Clone(b))
+	if err != nil {
+		return orderedCall{}, err
+	}
+	if kind.Of != nil && !kind.Of.Related(req.Of) {
+		return orderedCall{}, wire.ErrIncompatible
+	}
+
+	values := req.Values.WithClaims(req.Claims)
+	if req.Caused {
+		values = values.WithCause(req.CausePosition)
+	}
+
+	return orderedCall{method: req.Method, args: req.Args, values: values}, nil
+}
+
+// receive keeps a part of the queue of a grain that moves here. A part may come twice. The error says why it is not kept.
+func (s *orderedQueues) receive(part queuePart) error {
+	id := wire.NewID(part.grant.Kind, part.key)
+	kind := s.host.Kinds[id.Kind()].Grain()
+	if kind == nil || part.grant.Slot < 0 || part.grant.Slot >= view.Slots {
+		return fmt.Errorf("silo %s does not host %s", s.host.Addr, id)
+	}
+
+	var calls []orderedCall
+	for _, encoded := range part.calls {
+		call, err := decodeOrderedCall(encoded, kind)
+		if err != nil {
+			return fmt.Errorf("an ordered call of %s: %w", id, err)
+		}
+		calls = append(calls, call)
+	}
+
+	if !kind.HasOrdered() {
+		s.hasForeign.Store(true)
+	}
+
+	return s.keepCopy(id, part, calls)
+}
+
+// keepCopy adds the decoded calls of a part to the copy of a queue.
+func (s *orderedQueues) keepCopy(id wire.ID, part queuePart, calls []orderedCall) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.observeLocked(s.host.ownership.newest())
+	row, ok := s.membership.OfSlot(part.grant.Kind, part.grant.Slot)
+	q := s.all[id]
+
+	switch {
+	case s.host.draining.Load():
+		return fmt.Errorf("silo %s is stopping", s.host.Addr)
+	case !ok || row.Token > part.grant.Token || !part.seal.holdsIn(s.membership, row), q != nil && q.seal.membership > part.seal.membership:
+		return fmt.Errorf("the ordered calls of %s come too late: its slot has changed since", id)
+	case s.calls >= 2*s.host.Calls || s.bytes >= 2*s.host.CallBytes:
+		return fmt.Errorf("silo %s has no room for more ordered calls (Config.Calls, Config.CallBytes)", s.host.Addr)
+	}
+
+	if q != nil && q.seal != part.seal { // This silo is behind, and would remove it with the sender's membership.
+		s.remove(q)
+		q = nil
+	}
+	if q == nil {
+		q = &orderedQueue{id: id, slot: part.grant.Slot, token: part.grant.Token, state: queueArriving, seal: part.seal}
+	}
+	if q.state != queueArriving || part.first > uint64(len(q.calls)) {
+		return fmt.Errorf("the ordered calls of %s do not follow those that silo %s has", id, s.host.Addr)
+	}
+
+	s.all[id] = q
+	known := min(len(q.calls)-int(part.first), len(calls))
+	for _, call := range calls[known:] {
+		s.push(q, call)
+	}
+
+	return nil
+}
+
+// flush waits until no call is left that this silo can run, or ctx ends. Then it drops the rest, and takes no more.
+func (s *orderedQueues) flush(ctx context.Context) {
+	for pause := firstQueuePause; !s.closeIfDone(ctx); pause = backoff.Next(pause, lastQueuePause) {
+		backoff.Sleep(ctx, pause)
+	}
+}
+
+func (s *orderedQueues) closeIfDone(ctx context.Context) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, q := range s.all {
+		grant := view.Grant{Kind: q.id.Kind(), Slot: q.slot, Token: q.token}
+		if ctx.Err() == nil && q.state == queueOpen && s.host.Standing().Begin(s.host.Now(), grant) == nil {
+			return false
+		}
+	}
+
+	s.closed = true
+	for _, q := range s.all {
+		if q.copiedTo == "" && q.state != queueArriving {
+			s.reportLoss(q.id, len(q.calls), "the silo has stopped")
+		}
+		s.remove(q)
+	}
+
+	return true
+}

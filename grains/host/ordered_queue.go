@@ -1,0 +1,432 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file has the queues of ordered calls. A queue exists only while it has calls. It belongs to the grain and not to an
+// activation, so it outlives a deactivation. ordered_move.go has what happens when the grain moves.
+
+// orderedCall is a call in a queue.
+type orderedCall struct {
+	method uint32
+	args   []byte
+	values *wire.Values
+}
+
+func (c orderedCall) size() int { return len(c.args) + c.values.Size() }
+
+// queueState says whether the calls of a queue may run at this silo.
+type queueState uint8
+
+const (
+	queueOpen     queueState = iota // this silo holds the grain
+	queueLeaving                    // the slot is sealed and has no activations; the calls are copied to its next holder
+	queueArriving                   // it is such a copy
+	queueRemoved
+)
+
+// orderedQueue has the ordered calls of one grain. The lock of orderedQueues guards it.
+type orderedQueue struct {
+	id    wire.ID
+	slot  int
+	token uint64 // of the slot. The calls of an open queue begin only under this token
+	state queueState
+
+	calls   []orderedCall // that have not begun
+	bytes   int           // of calls
+	running bool          // a call has begun, and has not returned
+	ended   uint64        // how many calls have returned or were dropped
+
+	senders   []*queueWaiter // ordered calls that wait for room, oldest first
+	followers []*queueWaiter // ordinary calls that wait for earlier ordered ones, oldest first
+
+	hasWorker bool        // Host.runQueue is under way
+	seal      queueSeal   // of a queue that is leaving or arriving
+	copiedTo  view.SiloID // the silo that has confirmed a whole copy
+}
+
+// pending returns how many calls wait or run.
+func (q *orderedQueue) pending() int {
+	if q.running {
+		return len(q.calls) + 1
+	}
+
+	return len(q.calls)
+}
+
+// last returns the value that q.ended will have when the calls that are pending now have ended.
+func (q *orderedQueue) last() uint64 { return q.ended + uint64(q.pending()) }
+
+// interrupt makes all waiters ask again.
+func (q *orderedQueue) interrupt() {
+	for _, w := range slices.Concat(q.senders, q.followers) {
+		close(w.done)
+	}
+
+	q.senders = nil
+	q.followers = nil
+}
+
+// queueWaiter is one of the senders or followers of a queue.
+type queueWaiter struct {
+	queue  *orderedQueue
+	call   orderedCall // of a sender
+	after  uint64      // a follower passes when the queue's ended has reached this
+	passed bool
+	done   chan struct{} // closed when it has passed, or is interrupted
+}
+
+func (w *queueWaiter) pass() {
+	w.passed = true
+	close(w.done)
+}
+
+// orderedQueues has the queues of a silo. Its lock comes before those of gates.
+type orderedQueues struct {
+	host *Host
+	// hasForeign reports whether calls have ever arrived for a kind that has no ordered methods in this build.
+	hasForeign atomic.Bool
+
+	mu           sync.Mutex
+	all          map[wire.ID]*orderedQueue
+	calls, bytes int                   // of all queues
+	membership   *view.Table           // the newest that observeLocked has seen
+	handedOver   map[view.Place]uint64 // the sealed slots whose queues have stopped, with their tokens
+	closed       bool                  // the host has stopped
+	counts       wire.OneWayCounts
+}
+
+// has reports whether a grain has a queue.
+func (s *orderedQueues) has(id wire.ID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return s.all[id] != nil
+}
+
+// add queues a call for a grain, or returns a waiter that passes when the call is queued. inside says that a turn of the grain waits for
+// the call. The error is a *view.Refusal, a *view.StaleToken or a *wire.CallError.
+func (s *orderedQueues) add(to wire.ID, slot int, r *request, call orderedCall, inside bool) (*queueWaiter, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.closed {
+		return nil, &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
+	}
+
+	q, refusal := s.open(to, slot)
+	if q == nil {
+		return nil, refusal
+	}
+	if err := s.host.ownership.admits(r.by); err != nil {
+		return nil, err
+	}
+
+	// A turn may keep this very slot from moving, so its calls are queued in a sealed slot too. They cannot wait for room there.
+	if refusal != nil {
+		if len(r.waitingTurns()) == 0 || !s.hasRoom(q, call, 2) {
+			return nil, refusal
+		}
+
+		s.accept(q, call)
+		return nil, nil
+	}
+
+	if s.hasRoom(q, call, 1) && (inside || len(q.senders) == 0) {
+		s.accept(q, call)
+		return nil, nil
+	}
+
+	if why := s.whyNotWait(q, inside); why != "" {
+		s.counts.Refused++
+		return nil, overloaded(to, r, why)
+	}
+
+	w := &queueWaiter{queue: q, call: call, done: make(chan struct{})}
+	q.senders = append(q.senders, w)
+
+	return w, nil
+}
+
+// open returns the queue of a grain, or a new one that is not listed yet. If the silo does not serve the grain, the error is a
+// *view.Refusal. It then returns a queue only if the slot is sealed, and has not been handed over.
+//
+// The standing is read under the lock. So a seal finds each call that was queued without a refusal.
+func (s *orderedQueues) open(id wire.ID, slot int) (*orderedQueue, error) {
+	standing := s.host.Standing()
+	now := s.host.ownership.clock()
+	grant, refusal := standing.ActivateIn(now, id.Kind(), slot)
+	if refusal != nil && (!isMoving(refusal) || standing.Resume(now, grant) != nil) {
+		return nil, refusal
+	}
+
+	s.observeLocked(s.host.ownership.newest())
+	row, _ := s.membership.OfSlot(id.Kind(), slot)
+	q := s.all[id]
+
+	if row.Holder.ID != s.host.Self || row.Token != grant.Token || s.handedOver[row.Place] == row.Token || q != nil && q.state != queueOpen {
+		return nil, &view.Refusal{Reason: view.Moving, Silo: view.Run{ID: s.host.Self}, Kind: id.Kind(), Slot: slot, View: standing.Table().Number}
+	}
+
+	if q == nil {
+		q = &orderedQueue{id: id, slot: slot, token: row.Token}
+	}
+
+	return q, refusal
+}
+
+// accept queues a call that has not waited for room.
+func (s *orderedQueues) accept(q *orderedQueue, call orderedCall) {
+	s.all[q.id] = q
+	s.push(q, call)
+	s.startWorker(q)
+}
+
+// hasRoom reports whether a queue may take one more call, if the limits are multiplied by factor. A queue that already has as many calls
+// or bytes as the silo has left gets no more, so that slow grains leave room for others.
+func (s *orderedQueues) hasRoom(q *orderedQueue, call orderedCall, factor int) bool {
+	freeCalls := factor*s.host.Calls - s.calls
+	freeBytes := factor*s.host.CallBytes - s.bytes
+
+	return len(q.calls) < min(factor*s.host.Queue, freeCalls) && q.bytes < freeBytes && (call.size() <= freeBytes || s.bytes == 0)
+}
+
+// whyNotWait returns why an ordered call that has found no room must be refused at once, or "".
+func (s *orderedQueues) whyNotWait(q *orderedQueue, inside bool) string {
+	switch {
+	case q.pending() == 0:
+		return fmt.Sprintf("the silo has queued %d ordered calls with %d bytes, and has no room for more (Config.Calls, Config.CallBytes)", s.calls, s.bytes)
+	case inside:
+		return fmt.Sprintf("the grain has %d ordered calls in its queue (Config.Queue), and cannot make room while it waits for this one", len(q.calls))
+	case len(q.senders) >= s.host.Queue:
+		return fmt.Sprintf("%d callers wait for room in the grain's queue of ordered calls, the most that may (Config.Queue)", len(q.senders))
+	}
+
+	return ""
+}
+
+func (s *orderedQueues) push(q *orderedQueue, call orderedCall) {
+	q.calls = append(q.calls, call)
+	q.bytes += call.size()
+	s.calls++
+	s.bytes += call.size()
+}
+
+func (s *orderedQueues) pop(q *orderedQueue) {
+	size := q.calls[0].size()
+	q.calls[0] = orderedCall{}
+	q.calls = q.calls[1:]
+	q.bytes -= size
+	s.calls--
+	s.bytes -= size
+}
+
+func (s *orderedQueues) startWorker(q *orderedQueue) {
+	if !q.hasWorker {
+		q.hasWorker = true
+		go s.host.runQueue(q)
+	}
+}
+
+// follow returns a waiter that passes when the present calls in the queue of a's grain have ended. It returns nil if there are none,
+// or with an error of activation.run.
+func (s *orderedQueues) follow(a *activation, r *request) (*queueWaiter, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.observeLocked(s.host.ownership.newest())
+	q := s.all[a.id()]
+	if q == nil {
+		return nil, nil
+	}
+
+	if _, err := a.mayBegin(s.host.Standing(), r.by, false); err != nil {
+		return nil, err
+	}
+	if q.state != queueOpen {
+		return nil, errEnded
+	}
+	if len(q.followers) >= s.host.Queue {
+		return nil, s.host.limits.refuseAtGrain(q.id, r)
+	}
+
+	w := &queueWaiter{queue: q, after: q.last(), done: make(chan struct{})}
+	q.followers = append(q.followers, w)
+
+	return w, nil
+}
+
+// leave ends the wait of w, and reports whether it has passed.
+func (s *orderedQueues) leave(w *queueWaiter) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !w.passed {
+		isLeaving := func(other *queueWaiter) bool { return other == w }
+		w.queue.senders = slices.DeleteFunc(w.queue.senders, isLeaving)
+		w.queue.followers = slices.DeleteFunc(w.queue.followers, isLeaving)
+	}
+
+	return w.passed
+}
+
+// first returns the next call for the worker of a queue. If it returns false, the worker must end.
+func (s *orderedQueues) first(q *orderedQueue) (orderedCall, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if q.state != queueOpen {
+		q.hasWorker = false
+		return orderedCall{}, false
+	}
+
+	return q.calls[0], true
+}
+
+// begin takes the first call out of a queue, when that has its turn under token. If it returns false, the call must not run.
+func (s *orderedQueues) begin(q *orderedQueue, token uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if q.token != token {
+		s.observeLocked(s.host.ownership.newest())
+	}
+	if q.state != queueOpen || q.token != token {
+		return false
+	}
+
+	s.pop(q)
+	q.running = true
+	s.advance(q)
+
+	return true
+}
+
+// finish counts the outcome of the call that has begun, and returns false if none has.
+func (s *orderedQueues) finish(q *orderedQueue, err error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !q.running {
+		return false
+	}
+
+	call, _ := err.(*wire.CallError)
+	switch {
+	case err == nil:
+		s.counts.Delivered++
+	case call != nil && errors.Is(call.Cause, wire.ErrUnknown):
+		s.counts.Unknown++
+	default:
+		s.counts.Failed++
+	}
+
+	q.running = false
+	q.ended++
+	s.advance(q)
+
+	return true
+}
+
+// dropFirst gives up the first call of a queue, which has not begun.
+func (s *orderedQueues) dropFirst(q *orderedQueue, why error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if q.state != queueOpen {
+		return
+	}
+
+	s.reportLoss(q.id, 1, why.Error())
+	s.pop(q)
+	q.ended++
+	s.advance(q)
+}
+
+// advance lets the waiters of a queue pass that can, and removes the queue if it is empty.
+func (s *orderedQueues) advance(q *orderedQueue) {
+	if q.state != queueOpen {
+		return
+	}
+
+	for len(q.senders) > 0 && s.hasRoom(q, q.senders[0].call, 1) {
+		s.push(q, q.senders[0].call)
+		q.senders[0].pass()
+		q.senders = slices.Delete(q.senders, 0, 1)
+	}
+
+	for len(q.followers) > 0 && q.followers[0].after <= q.ended {
+		q.followers[0].pass()
+		q.followers = slices.Delete(q.followers, 0, 1)
+	}
+
+	if q.pending() == 0 {
+		s.remove(q)
+	}
+}
+
+// remove forgets a queue and its calls.
+func (s *orderedQueues) remove(q *orderedQueue) {
+	delete(s.all, q.id)
+	s.calls -= len(q.calls)
+	s.bytes -= q.bytes
+
+	q.state = queueRemoved
+	q.calls = nil
+	q.bytes = 0
+	q.interrupt()
+}
+
+// discard removes the queue of a grain, if it has one, because the grain is erased.
+func (s *orderedQueues) discard(id wire.ID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if q := s.all[id]; q != nil {
+		s.counts.Undelivered += uint64(len(q.calls))
+		s.remove(q)
+	}
+}
+
+// reportLoss counts and logs calls that were queued, and will never run.
+func (s *orderedQueues) reportLoss(id wire.ID, calls int, why string) {
+	if calls > 0 {
+		s.counts.Undelivered += uint64(calls)
+		s.host.Logger.Warn("ordered calls were dropped", "grain", id.String(), "calls", calls, "reason", why)
+	}
+}
+
+func (s *orderedQueues) countRefusal() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.counts.Refused++
+}
+
+// addCounts returns the sum of counts and those of ordered calls.
+func (s *orderedQueues) addCounts(counts wire.OneWayCounts) wire.OneWayCounts {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, q := range s.all {
+		if q.state == queueOpen {
+			counts.Pending += q.pending()
+		}
+	}
+
+	counts.Delivered += s.counts.Delivered
+	counts.Failed += s.counts.Failed
+	counts.Undelivered += s.counts.Undelivered
+	counts.Unknown += s.counts.Unknown
+	counts.Refused += s.counts.Refused
+
+	return counts
+}
