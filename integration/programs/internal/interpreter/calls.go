@@ -53,6 +53,8 @@ func (f *frame) call(ctx context.Context, record *program.Record, step *program.
 	switch step.Form {
 	case program.OneWay:
 		return "", target.OneWay(ctx, request)
+	case program.Ordered:
+		return "", target.Ordered(ctx, request)
 	case program.Durable:
 		return "", target.Durable(ctx, request)
 	case program.ReadOnly:

@@ -217,7 +217,7 @@ func GetWorker(c grains.Caller, key Key) Worker {
 
 type workerRef struct{ wire.Ref }
 
-var interfaceWorker = wire.Interface{Kind: "interpreter.Worker", Fingerprint: 0xc7efbd70c0732bd6, Lineage: 0xc7efbd70c0732bd6, Transparent: true}
+var interfaceWorker = wire.Interface{Kind: "interpreter.Worker", Fingerprint: 0x18e1f67066784261, Lineage: 0xc7efbd70c0732bd6, Transparent: true}
 
 var refWorker = wire.RefType[Worker]{
 	Kind: "interpreter.Worker",
@@ -275,6 +275,10 @@ func (r workerRef) Hold(ctx context.Context, a1 Request) error {
 
 func (r workerRef) Inspect(ctx context.Context) (Stored, error) {
 	return wire.Call(ctx, r.Ref, &methodWorkerInspect, struct{}{})
+}
+
+func (r workerRef) Ordered(ctx context.Context, a1 Request) error {
+	return wire.Send(ctx, r.Ref, &methodWorkerOrdered, a1)
 }
 
 var methodWorkerPlain = wire.Method[Request, Reply]{
@@ -412,6 +416,20 @@ var methodWorkerInspect = wire.Method[struct{}, Stored]{
 	},
 }
 
+var methodWorkerOrdered = wire.Method[Request, struct{}]{
+	Number: 11, Name: "Ordered", Of: &interfaceWorker,
+	Traits: wire.Traits{OneWay: true},
+	Limits: wire.Limits{Ordered: true},
+	Args:   codecRequest, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (struct{}, error) {
+		return struct{}{}, impl.(Worker).Ordered(ctx, args)
+	},
+}
+
 // SetWorkerTick has Tick called by a schedule, which takes the place of the one before.
 func SetWorkerTick(ctx context.Context, to Worker, s grains.Schedule) error {
 	return wire.SetReminder(ctx, to, &methodWorkerTick, s)
@@ -424,7 +442,7 @@ func ClearWorkerTick(ctx context.Context, to Worker) error {
 
 // WorkerMethods is for the generated code of packages that implement Worker.
 func WorkerMethods() []wire.Handler {
-	return []wire.Handler{&methodWorkerPlain, &methodWorkerReadOnly, &methodWorkerReentrant, &methodWorkerIdempotent, &methodWorkerTransactional, &methodWorkerOneWay, &methodWorkerDurable, &methodWorkerTick, &methodWorkerHold, &methodWorkerInspect}
+	return []wire.Handler{&methodWorkerPlain, &methodWorkerReadOnly, &methodWorkerReentrant, &methodWorkerIdempotent, &methodWorkerTransactional, &methodWorkerOneWay, &methodWorkerDurable, &methodWorkerTick, &methodWorkerHold, &methodWorkerInspect, &methodWorkerOrdered}
 }
 
 // Key is the key of the grain.
@@ -468,14 +486,14 @@ func Grains(lab *Lab) []grains.Kind {
 			return impl
 		}, &methodTellerPay),
 		stream.Subscribed(
-			wire.NewKind("interpreter.Worker", wire.KindOptions{NoReplies: "Durable Idempotent OneWay Plain ReadOnly Reentrant Tick", MultiStep: "Idempotent", Group: 1}, func(at *wire.Grain) *worker {
+			wire.NewKind("interpreter.Worker", wire.KindOptions{NoReplies: "Durable Idempotent OneWay Ordered Plain ReadOnly Reentrant Tick", MultiStep: "Idempotent", Group: 1}, func(at *wire.Grain) *worker {
 				impl := newWorker(lab)
 				wire.Bind(at, 1, "added", &impl.added, codecSliceOfInt)
 				wire.Keep(at, 2, "saved", &impl.saved, &impl.saved.Value, codecSliceOfInt)
 				wire.KeepJournal(at, 3, "journal", &impl.journal, codecHistory, codecEntry, (History).Fold)
 				wire.FoldIs(&impl.journal, 0x1ae4576bedc5d489)
 				return impl
-			}, &methodWorkerPlain, &methodWorkerReadOnly, &methodWorkerReentrant, &methodWorkerIdempotent, &methodWorkerTransactional, &methodWorkerOneWay, &methodWorkerDurable, &methodWorkerTick, &methodWorkerHold, &methodWorkerInspect),
+			}, &methodWorkerPlain, &methodWorkerReadOnly, &methodWorkerReentrant, &methodWorkerIdempotent, &methodWorkerTransactional, &methodWorkerOneWay, &methodWorkerDurable, &methodWorkerTick, &methodWorkerHold, &methodWorkerInspect, &methodWorkerOrdered),
 			stream.HandleBy(Events, "OnEvent", (*worker).OnEvent),
 		),
 	))
@@ -523,6 +541,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "stored call", Number: 8, Name: "Tick", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 				{Is: "method", Number: 9, Name: "Hold"},
 				{Is: "method", Number: 10, Name: "Inspect"},
+				{Is: "method", Number: 11, Name: "Ordered"},
 			}},
 			{Name: "program-counters", Is: "variable", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "program-events", Is: "stream", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{{Is: "event", Types: []string{"Request"}}}},
@@ -550,6 +569,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 8, Name: "Tick", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
 				{Number: 9, Name: "Hold", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
 				{Number: 10, Name: "Inspect", Result: "Stored"},
+				{Number: 11, Name: "Ordered", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
 			}},
 		},
 		Errors: []wire.FieldSchema{

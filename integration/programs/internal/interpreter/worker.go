@@ -87,6 +87,8 @@ type Worker interface {
 	Hold(ctx context.Context, r Request) error
 	// Inspect returns what the grain has stored.
 	Inspect(ctx context.Context) (Stored, error)
+	//grain:ordered
+	Ordered(ctx context.Context, r Request) error
 }
 
 //grain:group Home
@@ -120,6 +122,8 @@ func (w *worker) OneWay(ctx context.Context, r Request) error {
 	_, err := w.serve(ctx, r)
 	return err
 }
+
+func (w *worker) Ordered(ctx context.Context, r Request) error { return w.OneWay(ctx, r) }
 
 func (w *worker) Durable(ctx context.Context, r Request) error {
 	w.lab.deliver(ctx, w, w, r)

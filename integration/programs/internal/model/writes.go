@@ -112,10 +112,10 @@ func (c *checker) count(f frame, step *program.Step, record *program.Record) {
 	c.write(f, record, program.Effect{Step: step.ID, Place: program.InVariable})
 }
 
-// background checks a step whose body runs later: a one-way or durable call, an event, a reminder or a saga.
+// background checks a step whose body runs later: a one-way, ordered or durable call, an event, a reminder or a saga.
 func (c *checker) background(f frame, step *program.Step, record *program.Record) {
 	refusals := refusalsOfWrite(f, record)
-	if step.Form == program.OneWay && f.transaction != nil {
+	if (step.Form == program.OneWay || step.Form == program.Ordered) && f.transaction != nil {
 		refusals.require(failure(program.OneWayInTransaction | program.NotExecuted))
 	}
 	if step.Has(program.LargeArgument) {
@@ -138,7 +138,7 @@ func (c *checker) background(f frame, step *program.Step, record *program.Record
 		c.noteCaller(step.Grain, later.requestValue)
 	}
 
-	// A one-way call is dropped if its deadline passes while the grain is busy, or is being activated.
+	// A one-way call is dropped if its deadline passes while the grain is busy, or is being activated. An ordered call is not.
 	mayBeDropped := step.Form == program.OneWay && f.hasDeadline && (record.Expired || c.mayBeBusy(step.Grain))
 	c.dependsOnTiming = c.dependsOnTiming || mayBeDropped
 

@@ -134,6 +134,9 @@ func (g *generator) emphasis(s scope, depth int, c choice) int {
 // attempt generates a step of one kind, and reports false if it does not fit.
 func (g *generator) attempt(s scope, depth int, op Op, form Form) (Step, bool) {
 	step := Step{ID: g.lastID + 1, Op: op, Form: form}
+	if form == OneWay && step.ID%2 == 0 { // The two forms are allowed in the same places, and share a weight.
+		step.Form = Ordered
+	}
 	step.Options = g.options(s, &step, depth)
 	if !s.allows(&step) {
 		return step, false

@@ -77,6 +77,7 @@ const (
 	Idempotent    Form = "idempotent"
 	Transactional Form = "transactional"
 	OneWay        Form = "one-way"
+	Ordered       Form = "ordered"
 	Durable       Form = "durable"
 )
 
@@ -145,7 +146,7 @@ func (s *Step) HasTarget() bool {
 
 // IsBackground reports whether silos run the step's body later, while nobody waits for it.
 func (s *Step) IsBackground() bool {
-	return s.Op == Publish || s.Op == Remind || s.Op == StartSaga || s.Form == OneWay || s.Form == Durable
+	return s.Op == Publish || s.Op == Remind || s.Op == StartSaga || s.Form == OneWay || s.Form == Ordered || s.Form == Durable
 }
 
 // New returns a program with copies of the grains and steps, and gives each step an ID.

@@ -92,7 +92,7 @@ const SilosAfterScaleDown = 3
 var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "inflation", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
-	"own-writes", "updates",
+	"own-writes", "updates", "ordered",
 	"workflows", "holds", "accounts", "write-once", "write-once", "causes",
 }
 

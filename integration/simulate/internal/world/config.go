@@ -98,6 +98,9 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 	if w.plan.On("workflows") {
 		all = append(all, workflowKinds(w)...)
 	}
+	if w.plan.On("ordered") {
+		all = append(all, orderedKinds()...)
+	}
 	if w.plan.On("inflation") {
 		all = append(all, growth.Grains()...)
 	}

@@ -42,6 +42,7 @@ var workloads = map[string]func(*world) workload{
 	"background":   startBackground,
 	"causes":       startCauses,
 	"messages":     startMessages,
+	"ordered":      startOrdered,
 	"devices":      startDevices,
 	"holds":        startHolds,
 	"files":        startFiles,
