@@ -104,8 +104,9 @@ func Open(c Config) (*Hosts, error) {
 	s.openGrains()
 	s.Variables.SetLeaderPosition(blocks.Positions{Blocks: s.Blocks}.Shared)
 	s.Regions = regions.Open(regions.Config{
-		Self: s.Self, Life: s.Life, Health: s.Health, Kinds: s.Kinds, Builds: s.Policy.Builds, Format: s.Membership.Format,
-		Ledgers: s.Ledgers, Leaders: s.Leaders, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
+		Cluster: s.Self.Store.Cluster, Views: s.Self.Views, Logger: s.Self.Log, Life: s.Life, Health: s.Health, Kinds: s.Kinds,
+		Builds: s.Policy.Builds, Format: s.Membership.Format, Variables: s.Variables, Blocks: s.Blocks, Settings: s.Region,
+		Ledger: s.Ledgers.Ledger, Log: s.Ledgers.LedgerLog, History: s.Ledgers.Eras.History, Lead: s.Leaders.Lead,
 	})
 	if err := s.openFlows(); err != nil {
 		return nil, err

@@ -47,7 +47,7 @@ func (s *Regions) take(ctx context.Context, kind string) error {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
 	entry := commit.EncodeEntry(commit.SetRegion{Cluster: st.ID.Cluster, Families: []string{kind}})
-	_, err := s.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
+	_, err := s.Blocks.Leader.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
 	for ; err == nil && !st.IsGlobal(kind); st = s.state.Load() {
 		select {
 		case <-st.replaced:
@@ -84,7 +84,7 @@ func (s *Regions) Linked() (names []string) {
 
 // Has says whether the ledger keeps a built-in variable.
 func (s *Regions) Has(kind string) bool {
-	r := s.Ledgers.Ledger.Region() // The state may lag behind the deletions of a drop.
+	r := s.Ledger.Region() // The state may lag behind the deletions of a drop.
 	return r.IsGlobal(kind) && !r.IsDropped(kind)
 }
 
@@ -155,7 +155,7 @@ func (s *Regions) Writes(kind string) map[string]uint64 {
 
 // IsCaughtUp says whether this region has all writes that the others have reported.
 func (s *Regions) IsCaughtUp() bool {
-	r := s.Ledgers.Ledger.Region() // The state may lag behind the deletions of a transfer.
+	r := s.Ledger.Region() // The state may lag behind the deletions of a transfer.
 	has := r.Has()
 	return r.Stage.Sender == "" && !slices.ContainsFunc(r.Others, func(other commit.LinkedRegion) bool { return !has.Covers(other.Has) })
 }

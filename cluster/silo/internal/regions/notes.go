@@ -53,7 +53,7 @@ type noteWriter struct {
 
 // due returns what must be sent ahead of a frame that has been read from the ledger.
 func (w *noteWriter) due(s *Regions, now time.Duration, frame []byte) (notes [][]byte, _ error) {
-	r := s.Ledgers.Ledger.Region()
+	r := s.Ledger.Region()
 	other := r.Other(w.caller.from)
 	linked := r.Founded && other != nil && !other.Removed
 	if now >= w.statusAt {
@@ -143,7 +143,7 @@ func (n *noteReader) takeProfile(ctx context.Context, encoded []byte) error {
 	if err != nil {
 		return n.invalid(err)
 	}
-	_, refused := n.Ledgers.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
+	_, refused := n.Ledger.ExportNothing(p.ID) // the ledger admits the same clusters in both directions
 	if n.profiles++; n.profiles == 1 {
 		n.admitted = refused == nil && p.ID.Name == n.sender
 	}
@@ -175,7 +175,7 @@ func (n *noteReader) forgetDeclared(ctx context.Context) error {
 func (s *Regions) updateProfile(ctx context.Context, name string, update func(stored []byte) []byte) error {
 	key := versions.ProfileKey(name)
 	for {
-		version, stored, _ := s.Ledgers.Ledger.Get(key)
+		version, stored, _ := s.Ledger.Get(key)
 		next := update(stored)
 		if bytes.Equal(next, stored) {
 			return nil

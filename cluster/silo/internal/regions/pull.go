@@ -32,7 +32,7 @@ import (
 // pullWhileLeading runs a new puller whenever this silo begins to lead ledger 0, until the incarnation ends.
 func (s *Regions) pullWhileLeading() {
 	s.Life.Repeat(region.TickEvery, func() {
-		if s.Ledgers.LedgerLog.IsLeader() {
+		if s.Log.IsLeader() {
 			p := &puller{Regions: s, inputs: make(chan region.Input), open: map[uint64]*stream{}}
 			p.run()
 		}
@@ -60,13 +60,13 @@ func (p *puller) run() {
 	defer p.status.Store(nil)
 	defer p.tasks.Wait()
 	defer cancel()
-	idleClock := p.Self.Views.Lull
+	idleClock := p.Views.Lull
 	began := idleClock.Now()
 	random := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	links := region.NewLinks(region.Config{Ledger: p.Ledgers.Ledger, Check: p.checkDelta, Rand: random}, 0)
+	links := region.NewLinks(region.Config{Ledger: p.Ledger, Check: p.checkDelta, Rand: random}, 0)
 	tick := time.NewTicker(region.TickEvery)
 	defer tick.Stop()
-	for in := region.Input(region.Tick{}); p.Ledgers.LedgerLog.IsLeader(); {
+	for in := region.Input(region.Tick{}); p.Log.IsLeader(); {
 		for _, e := range links.Step(idleClock.Now().Sub(began), in, nil) {
 			p.do(e)
 		}

@@ -39,18 +39,18 @@ func (s *Regions) beginJoining(r *commit.Region, c commit.SetRegion) error {
 	if !begins || len(r.Others)+len(c.Others) == 0 {
 		return nil
 	}
-	rec, version := region.ReadRecord(s.Ledgers.Ledger)
+	rec, version := region.ReadRecord(s.Ledger)
 	if rec.Joining != nil && rec.Joining.Cluster == c.Cluster {
 		return nil
 	}
 	rec.Joining = &region.Joining{Cluster: c.Cluster, WasRunning: !s.isNew(r)}
-	rec.Repair = rec.Repair.Restored(r, s.Ledgers.Eras.History().Founding().Partial)
+	rec.Repair = rec.Repair.Restored(r, s.History().Founding().Partial)
 	return s.writeRecord(rec, version)
 }
 
 // isNew says that the cluster has just been bootstrapped, or was restored and is no region yet.
 func (s *Regions) isNew(r *commit.Region) bool {
-	eras := s.Ledgers.Eras.History().Eras // the id of an era is about the time of its start
+	eras := s.History().Eras // the id of an era is about the time of its start
 	return r.ID.Cluster != "" && !r.Founded || len(eras) == 0 || time.Since(time.Unix(0, int64(eras[0].ID))) < newFor
 }
 
@@ -85,12 +85,12 @@ func (s *Regions) keepRecord() {
 // isUnreviewed says that the region waits, and that the present leader of the ledger has not reviewed that.
 func (s *Regions) isUnreviewed() bool {
 	st := s.state.Load()
-	_, led := s.Ledgers.LedgerLog.Leader()
-	return led && st.Serves() && st.record.Waits(&st.Region) && st.record.Joining.Era != s.Ledgers.Ledger.Era()
+	_, led := s.Log.Leader()
+	return led && st.Serves() && st.record.Waits(&st.Region) && st.record.Joining.Era != s.Ledger.Era()
 }
 
 func (s *Regions) stopWaiting() error {
-	rec, version := region.ReadRecord(s.Ledgers.Ledger)
+	rec, version := region.ReadRecord(s.Ledger)
 	if rec.Joining == nil {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (s *Regions) stopWaiting() error {
 
 // facts returns what the record depends on. links is nil on a silo that does not run them.
 func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts {
-	ledger := s.Ledgers.Ledger
+	ledger := s.Ledger
 	f := region.Facts{Links: links, Replicas: s.leastReplicas(), Era: ledger.Era()}
 	for _, m := range members.Keepers() {
 		f.Keepers = append(f.Keepers, string(m.ID))
@@ -117,8 +117,8 @@ func (s *Regions) facts(links []region.Status, members *view.Table) region.Facts
 
 // review writes the record anew if the facts have changed it.
 func (s *Regions) review(links []region.Status) error {
-	f := s.facts(links, s.Self.Views.Current())
-	rec, version := region.ReadRecord(s.Ledgers.Ledger)
+	f := s.facts(links, s.Views.Current())
+	rec, version := region.ReadRecord(s.Ledger)
 	if next := rec.Review(f); !bytes.Equal(next.Encode(), rec.Encode()) {
 		return s.writeRecord(next, version)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"slices"
@@ -13,13 +14,14 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/internal/region"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/health"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/identity"
-	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/versions"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn/commit"
@@ -48,17 +50,33 @@ type Settings struct {
 
 // Config is what [Regions] depends on.
 type Config struct {
-	Self      *identity.Self
+	Cluster   func() string // returns its id
+	Views     *view.Holder
+	Logger    *slog.Logger
 	Life      *lifetime.Life
 	Health    *health.Health
 	Kinds     map[string]wire.Kind
 	Builds    *versions.Builds
 	Format    func() int // the newest that the cluster may write
-	Ledgers   *ledgers.Set
-	Leaders   *ledgers.Leaders
 	Variables *variables.Host
 	Blocks    *blocks.Coordinator
 	Settings  *Settings // nil without links
+
+	// These are of ledger 0. Lead answers a request if this silo leads it.
+	Ledger  *commit.Ledger
+	Log     Log
+	History func() history.History
+	Lead    func(context.Context, *link.LeaderRequest) *link.LeaderReply
+
+	// FrameBytes and Page are those of region.Sender. Only simulations set them, so that little data needs many frames.
+	FrameBytes, Page int
+}
+
+// Log is this silo's replica of the log of ledger 0. consensus.Group describes the methods.
+type Log interface {
+	IsLeader() bool
+	Leader() (consensus.Server, bool)
+	WaitApplied(ctx context.Context, position uint64) error
 }
 
 // Regions serves the global variables of an incarnation. Start and Report do nothing on a nil one.
@@ -140,11 +158,11 @@ func (s *Regions) Start() {
 // configure has the ledger take what this silo's settings and build add to its region, if this silo leads. That also makes a
 // restored cluster a region again.
 func (s *Regions) configure() error {
-	if !s.Ledgers.LedgerLog.IsLeader() {
+	if !s.Log.IsLeader() {
 		return nil
 	}
-	r := s.Ledgers.Ledger.Region()
-	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Self.Store.Cluster(), Now: time.Now().UnixNano()}
+	r := s.Ledger.Region()
+	c := commit.SetRegion{Name: s.Settings.Name, Cluster: s.Cluster(), Now: time.Now().UnixNano()}
 	for _, kind := range s.global {
 		if !r.IsGlobal(kind) && s.mayBecomeGlobal(kind) == nil && s.isWanted(&r, kind) {
 			c.Families = append(c.Families, kind)
@@ -193,7 +211,7 @@ func (s *Regions) mayBecomeGlobal(kind string) error {
 func (s *Regions) propose(ctx context.Context, entry []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposalTime)
 	defer cancel()
-	reply := s.Leaders.Lead(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
+	reply := s.Lead(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: entry})
 	if reply.Status != link.LeaderOK {
 		return nil, errors.New(reply.Detail)
 	}
@@ -206,7 +224,7 @@ func (s *Regions) CatchUp(ctx context.Context) (uint64, error) {
 	defer cancel()
 	pos, err := s.Blocks.Position(ctx, 0)
 	if err == nil {
-		err = s.Ledgers.LedgerLog.WaitApplied(ctx, pos)
+		err = s.Log.WaitApplied(ctx, pos)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("the ledger of the region does not answer (%s): %w", wire.WithoutFate(err.Error()), wire.ErrNotExecuted)

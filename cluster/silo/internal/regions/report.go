@@ -123,7 +123,7 @@ func judge(l region.Status) (state, what, next string) {
 
 // examine finds the troubles of the region, if this silo leads ledger 0.
 func (s *Regions) examine(f *wire.Findings) {
-	if !s.Ledgers.LedgerLog.IsLeader() {
+	if !s.Log.IsLeader() {
 		return
 	}
 	st := s.state.Load()

@@ -76,12 +76,12 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.serving.RLock()
 	defer s.serving.RUnlock()
 	if s.Life.Err() == nil {
-		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Self.Views.Lull.Now()}
+		a := &answer{Regions: s, ctx: ctx, w: w, control: control, frames: frames, seen: s.state.Load(), began: s.Views.Lull.Now()}
 		if g.has(wantsNotes) {
 			a.notes = &noteWriter{caller: g}
 		}
-		err = region.Serve(region.Sender{Ledger: s.Ledgers.Ledger, Host: a, Caller: g.from}, request)
-		s.Self.Log.Debug("a stream to another region has ended", "region", g.from, "error", err)
+		err = region.Serve(region.Sender{Ledger: s.Ledger, Host: a, Caller: g.from, FrameBytes: s.FrameBytes, Page: s.Page}, request)
+		s.Logger.Debug("a stream to another region has ended", "region", g.from, "error", err)
 	}
 }
 
@@ -114,7 +114,7 @@ type answer struct {
 }
 
 // Now implements region.Host.
-func (a *answer) Now() time.Duration { return a.Self.Views.Lull.Now().Sub(a.began) }
+func (a *answer) Now() time.Duration { return a.Views.Lull.Now().Sub(a.began) }
 
 // Send implements region.Host.
 func (a *answer) Send(frame []byte) error {
@@ -163,7 +163,7 @@ func (a *answer) Await(d time.Duration) error {
 	defer tick.Stop()
 	select {
 	case <-a.seen.replaced:
-	case <-a.Self.Views.Lull.Tick(tick):
+	case <-a.Views.Lull.Tick(tick):
 	case <-a.ctx.Done():
 	}
 	a.seen = a.state.Load()
@@ -191,8 +191,8 @@ func (a *answer) States(variables []wire.ID, pos uint64, limit int, each func(wi
 				a.Settings.Name, id.Kind()))
 		}
 		// region.Serve goes by the record, which follows a change of the members only at the leader's next review.
-		if members := a.Self.Views.Current(); members != checked {
-			if rec, _ := region.ReadRecord(a.Ledgers.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
+		if members := a.Views.Current(); members != checked {
+			if rec, _ := region.ReadRecord(a.Ledger); rec.Repair.Overlooks(a.facts(nil, members)) {
 				return commit.LinkUnreachable.Errorf("region %q sends no states, because silos with replicas are down or have been removed. If this lasts, see siloctl status there, and finish its upgrade",
 					a.Settings.Name)
 			}

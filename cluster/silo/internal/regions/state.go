@@ -51,17 +51,17 @@ func (st *state) isOpen() bool { return st.Serves() && !st.record.Waits(&st.Regi
 
 // readState reads the ledger. The record is written before a region is set up, so it is read after the region.
 func (s *Regions) readState() *state {
-	st := &state{Region: s.Ledgers.Ledger.Region(), replaced: make(chan struct{})}
-	st.record, _ = region.ReadRecord(s.Ledgers.Ledger)
-	st.pos = s.Ledgers.Ledger.Pos()
+	st := &state{Region: s.Ledger.Region(), replaced: make(chan struct{})}
+	st.record, _ = region.ReadRecord(s.Ledger)
+	st.pos = s.Ledger.Pos()
 	return st
 }
 
 // followLedger replaces the state after each change, until the incarnation ends.
 func (s *Regions) followLedger() {
 	changed := make(chan struct{}, 1)
-	defer s.Ledgers.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
-	defer s.Ledgers.Ledger.WatchWrites(func(writes []commit.Write) {
+	defer s.Ledger.WatchRegion(func() { lifetime.Signal(changed) })()
+	defer s.Ledger.WatchWrites(func(writes []commit.Write) {
 		if slices.ContainsFunc(writes, func(w commit.Write) bool { return w.Key == region.RecordKey }) {
 			lifetime.Signal(changed)
 		}
@@ -139,7 +139,7 @@ func (s *Regions) AwaitEverywhere(ctx context.Context, seen []wire.Stamp) error 
 		return err
 	}
 	for st := s.state.Load(); ; {
-		v := s.Self.Views.Current()
+		v := s.Views.Current()
 		if known := s.shown.Load(); known != nil && known.view == v.Number && known.has.Covers(wanted) {
 			return nil
 		}
@@ -200,7 +200,7 @@ func (s *Regions) hasLostOwn(ctx context.Context, st *state, wanted commit.Vecto
 		return false
 	}
 	_, err := s.CatchUp(ctx)
-	r := s.Ledgers.Ledger.Region()
+	r := s.Ledger.Region()
 	return err == nil && wanted.Of(own) > r.Has().Of(own)
 }
 
@@ -250,7 +250,7 @@ func (s *Regions) Stamps(ctx context.Context) (all []wire.Stamp, _ error) {
 	if _, err := s.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	r := s.Ledgers.Ledger.Region()
+	r := s.Ledger.Region()
 	for _, one := range r.Has() {
 		all = append(all, wire.RegionStamp(uint64(one.Origin), one.Number, one.Era))
 	}

@@ -95,11 +95,11 @@ type complaint struct{ region, about string }
 
 // hearStatus takes the status of a region that this silo fetches from.
 func (s *Regions) hearStatus(sender string, status senderStatus) {
-	own := s.Ledgers.Ledger.Region()
+	own := s.Ledger.Region()
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 	w := s.watches.senders[sender]
-	w.hear(s.Self.Views.Lull.Now(), time.Now(), status, &own)
+	w.hear(s.Views.Lull.Now(), time.Now(), status, &own)
 	s.watches.senders[sender] = w
 }
 
@@ -108,7 +108,7 @@ func (s *Regions) complaintsAbout(sender string) []string {
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 	w := s.watches.senders[sender]
-	return w.complaints(s.Self.Views.Lull.Now())
+	return w.complaints(s.Views.Lull.Now())
 }
 
 // hearComplaints takes those of a request that this silo is answering.
@@ -117,7 +117,7 @@ func (s *Regions) hearComplaints(g greeting) {
 	defer s.watches.mu.Unlock()
 	for _, about := range []string{unfetched, clockAhead} {
 		if g.has(about) {
-			s.watches.told[complaint{g.from, about}] = s.Self.Views.Lull.Now()
+			s.watches.told[complaint{g.from, about}] = s.Views.Lull.Now()
 		}
 	}
 }
@@ -125,7 +125,7 @@ func (s *Regions) hearComplaints(g greeting) {
 // examineWatches reports the complaints that this silo makes or is told.
 func (s *Regions) examineWatches(f *wire.Findings) {
 	const setClocks = "Set the clocks of both regions, and keep them right with NTP. Of two concurrent writes to a register, the one with the later time wins"
-	now, r := s.Self.Views.Lull.Now(), s.state.Load()
+	now, r := s.Views.Lull.Now(), s.state.Load()
 	s.watches.mu.Lock()
 	defer s.watches.mu.Unlock()
 	for _, other := range r.Others {
@@ -149,7 +149,7 @@ func (s *Regions) examineWatches(f *wire.Findings) {
 
 // examineSchemas reports each global variable whose schemas conflict, also before a write has paused a link.
 func (s *Regions) examineSchemas(f *wire.Findings) {
-	if !s.Ledgers.LedgerLog.IsLeader() {
+	if !s.Log.IsLeader() {
 		return
 	}
 	conflicts, _ := s.Builds.Conflicts() // a record that cannot be read is reported by package schemas

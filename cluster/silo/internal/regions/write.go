@@ -52,10 +52,10 @@ func (s *Regions) Write(ctx context.Context, once string, prepare func() (commit
 			}
 			hash := xxh3.HashString128(once)
 			key := commit.StateKey{Grain: wire.NewID(idsKind, strconv.FormatUint(hash.Hi%idRecords, 10)), State: wire.PlaceState}
-			version, ids, _ := s.Ledgers.Ledger.Get(key)
+			version, ids, _ := s.Ledger.Get(key)
 			ids, had := withID(ids, hash.Lo, now)
 			if had {
-				return s.Ledgers.Ledger.Pos(), nil
+				return s.Ledger.Pos(), nil
 			}
 			if len(ids) > mostIDs*idBytes {
 				return 0, errManyIDs
