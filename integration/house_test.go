@@ -186,6 +186,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/staff"},
 	// Roots.
 	{path: "cluster/silo"},
+	{path: "cluster/silo/partial"}, // for simulations
 	{path: "grains/graintest"},
 	{path: "grains/graintest/purse"}, // for its tests
 	{path: "cluster/login/logintest"},
@@ -408,6 +409,8 @@ var house = []struct {
 	{path: "integration/simulate/internal/model"},
 	{path: "integration/simulate/internal/world"},
 	{path: "integration/simulate/internal/engine"},
+	{path: "integration/simulate/internal/linked"},
+	{path: "integration/simulate/internal/regions"},
 	{path: "integration/simulate"},
 }
 
@@ -417,7 +420,7 @@ var soleImporters = map[string][]string{
 	"google.golang.org/grpc":            {"integration/bench"},
 	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/bench/internal/grains"},
 	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/bench/internal/grains"},
-	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "cluster/disk/pebblefs", "grains/variable/host", "cluster/silo", "cluster/silo/internal/disks", "cluster/silo/internal/ledgerdb", "grains/state/local", "integration/bench/internal/grains", "integration/life", "integration/simulate/internal/engine"},
+	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "cluster/disk/pebblefs", "grains/variable/host", "cluster/silo", "cluster/silo/internal/disks", "cluster/silo/internal/ledgerdb", "grains/state/local", "integration/bench/internal/grains", "integration/life", "cluster/silo/partial", "integration/simulate/internal/engine", "integration/simulate/internal/linked"},
 	"github.com/nats-io":                {"cluster/discovery", "grains/state/natskv", "grains/stream/natsstream", "grains/stream/natsserver", "integration/bench/internal/grains"},
 	"github.com/prometheus":             {"cluster/silo"},
 	"go.opentelemetry.io":               {"grains/telemetry"},

@@ -24,6 +24,7 @@ type Engine struct {
 // Engines lists the simulators of single engines.
 var Engines = []Engine{
 	variableEngine,
+	regionEngine,
 }
 
 // EngineNames returns the names of all [Engines].

@@ -1,0 +1,97 @@
+package partial
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/history"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
+	variables "github.com/martinelli-go/martinelli/grains/variable/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// This file keeps backups in memory. It stands for backups.Backups.captureAt and package restore.
+
+// Backup is the ledger and the variables of a cluster at one position.
+type Backup struct {
+	Cluster string
+	Partial bool // the variables of some silo are missing
+
+	ledger bytes.Buffer
+	states []variables.Delta
+}
+
+// NewBackup captures a ledger, with the deltas that it keeps for silos.
+func NewBackup(cluster string, ledger *commit.Ledger) (*Backup, error) {
+	snapshot := ledger.Snapshot()
+	defer snapshot.Release()
+	snapshot.Detach()
+
+	b := &Backup{Cluster: cluster}
+	err := snapshot.Write(&b.ledger)
+	if err != nil {
+		return nil, err
+	}
+
+	return b, snapshot.EachOwed(func(d commit.Delta) error { return b.add(d.Variable, d.Bytes) })
+}
+
+func (b *Backup) add(id wire.ID, state []byte) error {
+	b.states = append(b.states, variables.Delta{Variable: id, Bytes: slices.Clone(state)})
+
+	return nil
+}
+
+// Capture adds the variables of a silo. That must stay at the position of the backup's ledger meanwhile.
+func (b *Backup) Capture(ctx context.Context, s *Silo) error {
+	stored, err := s.Variables.Capture(ctx)
+	if err != nil {
+		return err
+	}
+
+	return errors.Join(stored.Each(b.add), stored.Release())
+}
+
+// Ledger returns the ledger with which a new cluster begins. The views of that cluster have greater numbers than firstView.
+func (b *Backup) Ledger(kinds map[string]wire.Kind, cluster string, firstView uint64) (*commit.Ledger, error) {
+	ledger := NewLedger(kinds, nil)
+	err := ledger.Restore(bytes.NewReader(b.ledger.Bytes()))
+	if err != nil {
+		return nil, err
+	}
+
+	version, value, _ := ledger.Get(history.Key)
+	past, err := history.Decode(value)
+	if err != nil {
+		return nil, err
+	}
+
+	pos := ledger.Pos()
+	past = past.Begin(pos, time.Now(), rand.Uint64())
+	past.Resumed = true
+	past.Origins = append(past.Origins, history.Restore{
+		From: b.Cluster, Position: pos, At: time.Now().UTC(), Cluster: cluster, View: firstView, Partial: b.Partial,
+	})
+
+	ledger.SkipClients(restore.SkippedClients)
+	ledger.Apply(pos+1, past.Entry(version, ledger.NextClient()))
+
+	return ledger, ledger.Halted()
+}
+
+// Load gives the variables to the silo that bootstraps the new cluster, before that serves.
+func (b *Backup) Load(ctx context.Context, s *Silo) error {
+	for _, state := range b.states {
+		err := s.Variables.Load(state.Variable, slices.Clone(state.Bytes))
+		if err != nil {
+			return err
+		}
+	}
+
+	return s.Variables.Loaded(ctx)
+}

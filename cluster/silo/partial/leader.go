@@ -1,0 +1,133 @@
+package partial
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/consensus"
+	"github.com/martinelli-go/martinelli/cluster/internal/history"
+	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/regions"
+	"github.com/martinelli-go/martinelli/txn/commit"
+	blocks "github.com/martinelli-go/martinelli/txn/host"
+)
+
+// This file answers the requests to the leader of ledger 0. It stands for ledgers.Leaders and eras.Eras.Begin.
+
+// Log is a silo's replica of the log of ledger 0, in place of a consensus.Group.
+type Log interface {
+	regions.Log
+
+	// Barrier returns when this replica has applied all that was committed, if it leads.
+	Barrier(ctx context.Context) error
+
+	// Append commits an entry if this replica leads, and returns its result when the replica has applied it. It passes the entry
+	// through Silo.Amend first. After a consensus.ErrNotLeader the entry is not in the log. After other errors it may be.
+	Append(ctx context.Context, entry []byte) (result []byte, err error)
+
+	// AskLeader carries a request to Silo.Lead of the leader. It answers link.LeaderElsewhere if none was reached.
+	AskLeader(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply
+}
+
+// leader is the state that a silo needs while it leads.
+type leader struct {
+	amend func(entries [][]byte, first int) bool
+	cuts  blocks.Cuts
+
+	beginning sync.Mutex
+	begun     bool // this incarnation has begun its era
+}
+
+// Amend returns an entry as the leader appends it. unapplied has the entries before it that this silo may not have applied.
+func (s *Silo) Amend(unapplied [][]byte, entry []byte) []byte {
+	entries := append(append([][]byte{}, unapplied...), entry)
+	s.leader.amend(entries, len(unapplied))
+
+	return entries[len(unapplied)]
+}
+
+// Lead answers a request, if this silo leads.
+func (s *Silo) Lead(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+	switch {
+	case !s.Log.IsLeader():
+		return elsewhere()
+	case r.Op == link.OpPropose:
+		return s.appendEntry(ctx, r.Entry)
+	case r.Op == link.OpValidate:
+		return s.validate(ctx, r)
+	case r.Op == link.OpLoad:
+		version, value, _ := s.Ledger.Get(r.Key)
+		return &link.LeaderReply{Status: link.LeaderOK, Version: version, Value: value}
+	}
+
+	return &link.LeaderReply{Status: link.LeaderDenied, Detail: "a partial silo lacks this operation"}
+}
+
+func elsewhere() *link.LeaderReply {
+	return &link.LeaderReply{Status: link.LeaderElsewhere, Detail: "the silo does not lead the ledger"}
+}
+
+func (s *Silo) appendEntry(ctx context.Context, entry []byte) *link.LeaderReply {
+	if !s.beginEra() {
+		return elsewhere()
+	}
+
+	result, err := s.Log.Append(ctx, commit.Exactly(entry))
+	if errors.Is(err, consensus.ErrNotLeader) {
+		return elsewhere()
+	}
+	if err != nil {
+		return &link.LeaderReply{Status: link.LeaderInDoubt, Detail: err.Error()}
+	}
+
+	reply := &link.LeaderReply{Status: link.LeaderOK, Result: result, Applied: s.Ledger.Pos(), Now: s.Now().UnixNano()}
+	s.Eras.TellOfEra(entry, reply)
+
+	return reply
+}
+
+// beginEra begins the era of this incarnation if necessary, and reports whether that has begun.
+func (s *Silo) beginEra() bool {
+	s.leader.beginning.Lock()
+	defer s.leader.beginning.Unlock()
+
+	if s.leader.begun {
+		return true
+	}
+	if s.Log.Barrier(s.Life.Context()) != nil {
+		return false
+	}
+
+	after := s.Ledger.Pos()
+	version, _, _ := s.Ledger.Get(history.Key)
+	next := s.Eras.History().Begin(after, time.Now(), rand.Uint64())
+	next.Resumed = next.Resumed || s.Incarnation > 1
+
+	_, err := s.Log.Append(s.Life.Context(), next.Entry(version, s.Ledger.NextClient()))
+	s.leader.begun = err == nil && s.Eras.History().Mark(after+1) == next.Mark(after+1)
+
+	return s.leader.begun
+}
+
+func (s *Silo) validate(ctx context.Context, r *link.LeaderRequest) *link.LeaderReply {
+	if s.Log.Barrier(ctx) != nil {
+		return elsewhere()
+	}
+	if r.Cut != (commit.ID{}) {
+		return s.leader.cuts.Take(s.Ledger, r, maxMessage/2)
+	}
+
+	reply := &link.LeaderReply{Status: link.LeaderOK, Stale: s.Ledger.Validate(r.Reads)}
+	if len(r.Checks) > 0 {
+		reply.Since = s.Ledger.Since(r.Checks, 0)
+	}
+	if reply.Since.Changed && !reply.Since.Missed && len(r.Copies) > 0 {
+		reply.Since = s.Ledger.Since(r.Copies, maxMessage/2)
+		reply.Since.Changed = true
+	}
+
+	return reply
+}

@@ -1,0 +1,156 @@
+package regions
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/linked"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// A write is known by its notes, which nobody else writes. So the deltas that a ledger gives to its variables show which writes
+// its region has, however they have arrived. The checkers do not rely on the engine's own account of that, its vector.
+
+// history is what the ledger of one cluster has taken. It includes what came with a backup.
+type history struct {
+	notes    map[wire.ID]uint64 // the position of the first delta of each
+	arriving []*write           // some of their notes have come while the ledger joins a transfer
+	writes   []*write           // in the order of their arrival; only appended to
+	arrived  map[*write]uint64  // the position of each of those
+
+	restoredFrom *linked.Backup // may be nil
+	joining      joining
+	servesSince  time.Time // when the first operation succeeded; zero before
+	stage        commit.Staged
+}
+
+// beginHistory implements linked.Config.Created.
+func (w *world) beginHistory(c *linked.Cluster, from *linked.Backup) {
+	others := w.current()
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	h := &history{notes: map[wire.ID]uint64{}, arrived: map[*write]uint64{}, restoredFrom: from}
+	h.joining = w.newJoining(c, others)
+	w.histories[c] = h
+	w.clusters = append(w.clusters, c)
+	if from == nil {
+		return
+	}
+
+	old := w.histories[from.Of]
+	h.notes = maps.Clone(old.notes)
+	maps.DeleteFunc(h.notes, func(_ wire.ID, pos uint64) bool { return pos > from.Position })
+
+	for _, wr := range slices.Concat(old.writes, old.arriving) {
+		if pos, ok := old.arrived[wr]; ok && pos <= from.Position {
+			h.add(wr, pos)
+		} else if slices.ContainsFunc(wr.notes, h.hasNote) {
+			h.arriving = append(h.arriving, wr)
+		}
+	}
+}
+
+func (h *history) add(wr *write, pos uint64) {
+	h.writes = append(h.writes, wr)
+	h.arrived[wr] = pos
+}
+
+func (h *history) has(wr *write) bool { return h.arrived[wr] != 0 }
+
+func (h *history) hasNote(id wire.ID) bool { return h.notes[id] != 0 }
+
+// follow implements linked.Config.Committed.
+func (w *world) follow(c *linked.Cluster, deltas []commit.Delta) {
+	region := c.Ledger().Region()
+	pos := c.Ledger().Pos()
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	h := w.histories[c]
+	for _, d := range deltas {
+		wr := w.writeOf[d.Variable]
+		if wr == nil || h.hasNote(d.Variable) {
+			continue
+		}
+
+		h.notes[d.Variable] = pos
+		if !h.has(wr) && !slices.Contains(h.arriving, wr) {
+			h.arriving = append(h.arriving, wr)
+		}
+	}
+
+	if region.Serves() {
+		w.checkArrivals(c, h, pos)
+	}
+
+	w.followTransfer(c, h, region.Stage)
+}
+
+// checkArrivals checks that each write which has become visible is whole, and comes after its causes.
+func (w *world) checkArrivals(c *linked.Cluster, h *history, pos uint64) {
+	for _, wr := range h.arriving {
+		if wr.origin == c {
+			wr.causes = slices.Clip(h.writes)
+		}
+		h.add(wr, pos)
+	}
+
+	for _, wr := range h.arriving {
+		if wr.refused {
+			w.Fail("errors", "%s has %v, whose error said that it had no effect", c.ID, wr)
+		}
+
+		for _, id := range wr.notes {
+			if !h.hasNote(id) {
+				w.Fail("causality", "at entry %d, %s has a part of %v, but not %v", pos, c.ID, wr, id)
+			}
+		}
+
+		for _, cause := range wr.causes {
+			if !cause.isPin && !h.has(cause) {
+				w.Fail("causality", "at entry %d, %s has %v without its cause, %v", pos, c.ID, wr, cause)
+			}
+		}
+	}
+
+	h.arriving = nil
+}
+
+// followTransfer counts the steps of transfers, and lets faults hit them.
+func (w *world) followTransfer(c *linked.Cluster, h *history, stage commit.Staged) {
+	before := h.stage
+	h.stage = stage
+
+	switch {
+	case stage.Whole && !before.Whole:
+		w.Count("a transfer of states is complete")
+	case stage.Sender != "" && stage.Received() == 1 && before.Received() > 1 && stage.Transfer.Done != commit.Tag{}:
+		w.Count("a transfer of states is resumed")
+	case stage.Sender != "" && before.Sender != "" && stage.Sender != before.Sender:
+		w.Count("another region takes a transfer over")
+	}
+
+	if stage.Sender != "" {
+		w.disturbTransfer(c.Region, w.Region(stage.Sender), stage.Whole != before.Whole)
+	}
+}
+
+// mayLackPins reports whether a cluster may have lost pins that its ledger has taken.
+func (w *world) mayLackPins(c *linked.Cluster) bool {
+	from := w.histories[c].restoredFrom
+
+	return c.Damaged() || from != nil && (from.Partial || w.mayLackPins(from.Of))
+}
+
+// writesOf returns the writes that a cluster has now.
+func (w *world) writesOf(c *linked.Cluster) []*write {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	return slices.Clip(w.histories[c].writes)
+}

@@ -1,0 +1,160 @@
+package regions
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/linked"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// The names of the two operations with tokens. They may fail in a healthy region.
+const readWithToken, awaitingToken = "read with a token", "await a token at all silos"
+
+// token is the session token of an acknowledged write. It stands for all that the write's region had. It is immutable.
+type token struct {
+	write  *write
+	text   string
+	stamps []wire.Stamp
+}
+
+func (t *token) String() string {
+	return fmt.Sprintf("the token %s of %v", linked.Describe(t.vector()), t.write)
+}
+
+func (t *token) vector() (v commit.Vector) {
+	for _, s := range t.stamps {
+		v = append(v, commit.Serial{Origin: crdt.Actor(s.Silo), Number: s.Number})
+	}
+
+	return v
+}
+
+func (w *world) keepToken(wr *write, text string) {
+	var session wire.Session
+	encoded, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || session.Merge(encoded) != nil {
+		w.Fail("tokens", "the token %q of %v cannot be read", text, wr)
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.tokens = append(w.tokens, &token{wr, text, session.RegionStamps()})
+}
+
+// useToken brings a recent token to any region, in a session or as an HTTP request does.
+func (w *world) useToken(p *linked.Process) {
+	w.mu.Lock()
+	t := pickRecent(w.tokens)
+	w.mu.Unlock()
+	if t == nil {
+		return
+	}
+
+	var err error
+	if model.OneIn(3) {
+		err = w.do(p, awaitingToken, t, func(ctx context.Context) error { return w.awaitEverywhere(ctx, p, t) })
+	} else {
+		err = w.do(p, readWithToken, t, func(ctx context.Context) error { return w.readInSession(ctx, p, t) })
+	}
+
+	if errors.Is(err, variable.ErrSessionLost) {
+		w.checkLoss(p, t)
+	}
+}
+
+// readInSession reads the write of a token. A read that succeeds must show it.
+func (w *world) readInSession(ctx context.Context, p *linked.Process, t *token) error {
+	session, err := variable.ResumeSession(t.text)
+	if err != nil {
+		return err
+	}
+
+	shown, err := w.shows(variable.WithSession(ctx, session), p, t.write, t.write.notes[0])
+	if err == nil && !shown && p.Runs() {
+		w.Fail("tokens", "a read at %v with %v lacks that write", p.Run, t)
+	}
+
+	return err
+}
+
+// awaitEverywhere waits as an HTTP request with a token does. Afterwards any silo must show the write without the token.
+func (w *world) awaitEverywhere(ctx context.Context, p *linked.Process, t *token) error {
+	began := time.Now()
+	err := p.Regions.AwaitEverywhere(ctx, t.stamps)
+	if err != nil {
+		return err
+	}
+
+	reader := model.Pick(append(p.Cluster.Serving(), p)...)
+	shown, err := w.shows(ctx, reader, t.write, t.write.notes[0])
+	if err == nil && !shown && p.Cluster.CalmSince(began) {
+		w.Fail("tokens", "%v has awaited %v, but %v lacks that write", p.Run, t, reader.Run)
+	}
+
+	return err
+}
+
+// missingEntries returns the entries of a token that none of some clusters has.
+func missingEntries(t *token, clusters []*linked.Cluster) commit.Vector {
+	return slices.DeleteFunc(t.vector(), func(s commit.Serial) bool {
+		return slices.ContainsFunc(clusters, func(c *linked.Cluster) bool {
+			region := c.Ledger().Region()
+			return region.Has().Of(s.Origin) >= s.Number
+		})
+	})
+}
+
+// checkLoss checks a silo's claim that no region has the writes of a token any more. A region that was removed does not count.
+func (w *world) checkLoss(p *linked.Process, t *token) {
+	w.Count("a token has lost writes")
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	// A restore may bring writes back, so a later restored cluster does not count either.
+	linkedClusters := slices.DeleteFunc(w.current(), func(c *linked.Cluster) bool {
+		return c != p.Cluster && (w.removed[c.Region] || w.histories[c].restoredFrom != nil && c.Began.After(p.Cluster.Began))
+	})
+
+	if len(missingEntries(t, linkedClusters)) == 0 {
+		w.Fail("tokens", "%v says that the writes of %v are lost, but the regions have them", p.Run, t)
+	}
+}
+
+// checkFinalToken checks that a token works, or fails as lost. It may wait for good only for a cluster that nobody has met.
+func (w *world) checkFinalToken(ctx context.Context, p *linked.Process, t *token) error {
+	missing := missingEntries(t, w.current())
+	if len(missing) > 0 && !slices.ContainsFunc(missing, w.isKnown) {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+
+	err := w.readInSession(ctx, p, t)
+	switch {
+	case len(missing) == 0:
+		return err
+	case errors.Is(err, variable.ErrSessionLost):
+		w.Count("a token has lost writes")
+		return nil
+	default:
+		return fmt.Errorf("no region has %s of %v, but its error is %v", linked.Describe(missing), t, err)
+	}
+}
+
+// isKnown reports whether a remaining region has the origin of an entry in its ledger.
+func (w *world) isKnown(s commit.Serial) bool {
+	return slices.ContainsFunc(w.current(), func(c *linked.Cluster) bool {
+		return slices.ContainsFunc(c.Ledger().Region().Origins, func(o commit.Origin) bool { return o.ID == s.Origin })
+	})
+}
