@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/builds"
 	"github.com/martinelli-go/martinelli/cluster/internal/schema"
@@ -33,10 +34,22 @@ type Profile struct {
 // ProfileKey is where ledger 0 keeps the last profile of another region. Release 0.4 carries the record without reading it.
 func ProfileKey(region string) commit.StateKey { return builds.SchemaKey("region/" + region) }
 
+// A compressor takes about a megabyte, and each stream between regions begins with profiles. So these are reused.
+var (
+	compressors = sync.Pool{New: func() any {
+		w, _ := flate.NewWriter(nil, flate.DefaultCompression) // the level is valid
+		return w
+	}}
+	decompressors = sync.Pool{New: func() any { return flate.NewReader(nil) }}
+)
+
 // Encode returns the form that is sent and stored. Equal profiles give equal bytes.
 func (p Profile) Encode() []byte {
+	w := compressors.Get().(*flate.Writer)
+	defer compressors.Put(w)
+
 	var b bytes.Buffer
-	w, _ := flate.NewWriter(&b, flate.DefaultCompression) // the level is valid
+	w.Reset(&b)
 	if err := cmp.Or(json.NewEncoder(w).Encode(p), w.Close()); err != nil {
 		panic(err) // it holds strings and numbers only
 	}
@@ -45,7 +58,11 @@ func (p Profile) Encode() []byte {
 
 // DecodeProfile reads what [Profile.Encode] returned.
 func DecodeProfile(b []byte) (p Profile, err error) {
-	if err := json.NewDecoder(io.LimitReader(flate.NewReader(bytes.NewReader(b)), maxProfile)).Decode(&p); err != nil {
+	r := decompressors.Get().(io.Reader)
+	defer decompressors.Put(r)
+
+	_ = r.(flate.Resetter).Reset(bytes.NewReader(b), nil) // it never fails
+	if err := json.NewDecoder(io.LimitReader(r, maxProfile)).Decode(&p); err != nil {
 		return Profile{}, fmt.Errorf("the schemas of a region cannot be read: %w", err)
 	}
 	return p, nil
