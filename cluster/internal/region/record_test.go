@@ -134,13 +134,14 @@ func TestTheRecordKeepsItsEncoding(t *testing.T) {
 	v := commit.Vector{{Origin: 7, Number: 8, Era: 9}}
 	rec := Record{
 		Joining: &Joining{Cluster: "c", WasRunning: true, Serves: true, Answers: []Answer{{Region: "us", Told: true, Has: v, Arrived: true}}, Era: 1},
-		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, From: []string{"us"}, Outage: true, Outages: 5},
+		Repair:  Repair{Stores: []string{"s"}, Copies: 2, Losses: 3, Lost: v, From: []string{"us"}, Deferred: []string{"asia"}, Outage: true, Outages: 5},
 		Met:     []crdt.Actor{4},
 	}
 	require.JSONEq(t, `{
 		"joining": {"cluster": "c", "was_running": true, "serves": true, "era": 1,
 			"answers": [{"region": "us", "told": true, "has": [{"Origin": 7, "Number": 8, "Era": 9}], "arrived": true}]},
-		"repair": {"stores": ["s"], "copies": 2, "losses": 3, "lost": [{"Origin": 7, "Number": 8, "Era": 9}], "from": ["us"], "outage": true, "outages": 5},
+		"repair": {"stores": ["s"], "copies": 2, "losses": 3, "lost": [{"Origin": 7, "Number": 8, "Era": 9}], "from": ["us"], "deferred": ["asia"],
+			"outage": true, "outages": 5},
 		"met": [4]}`, string(rec.Encode()))
 }
 
@@ -317,6 +318,34 @@ func TestEntriesOfAThirdRegionDoNotEndARepair(t *testing.T) {
 	}
 	require.Empty(t, eu.record().Repair.From)
 	w.requireRest()
+}
+
+func TestLostDataIsFetchedFromARegionThatIsLinkedAgain(t *testing.T) {
+	for name, removedFirst := range map[string]bool{"removed before the loss": true, "removed during the repair": false} {
+		t.Run(name, func(t *testing.T) {
+			w := calmWorld(t, 0)
+			w.readEvery = 0
+			eu, us := w.two()
+			eu.write("a")
+			w.requireRest()
+
+			w.Cut(eu.node, us.node)
+			eu.do(commit.SetOther{Name: "us", Removed: removedFirst})
+			eu.loseStore("a")
+			w.RunFor(time.Second)
+
+			eu.do(commit.SetOther{Name: "us", Removed: true})
+			w.RunFor(time.Second)
+			require.Empty(t, eu.record().Repair.From)
+
+			w.Heal()
+			eu.do(commit.SetOther{Name: "us"})
+			w.RunFor(time.Minute)
+			require.Contains(t, eu.sets, "a")
+			require.Empty(t, eu.record().Repair.Lost)
+			w.requireRest()
+		})
+	}
 }
 
 func TestTwoRegionsRepairEachOther(t *testing.T) {

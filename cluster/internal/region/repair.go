@@ -66,6 +66,8 @@ type Repair struct {
 	Lost   commit.Vector `json:"lost,omitempty"`
 	// From names the regions whose states have not been fetched since.
 	From []string `json:"from,omitempty"`
+	// Deferred names those that would be in From, but are removed. Each returns there if it is linked again.
+	Deferred []string `json:"deferred,omitempty"`
 	// Doubtful has the entries that the states of each other region may lack. Once the ledger counts them, they are a loss.
 	Doubtful map[string]commit.Vector `json:"doubtful,omitempty"`
 	// Outage says that all replicas of a variable may be on silos that are down, while others have taken their place. The
@@ -87,19 +89,39 @@ func (p Repair) lose(r *commit.Region, lost commit.Vector) Repair {
 	if len(lost) == 0 {
 		return p
 	}
-	p.Losses, p.Lost, p.From = p.Losses+1, lost, nil
-	for _, other := range linked(r) {
-		p.From = append(p.From, other.ID.Name)
+
+	var names []string
+	for _, other := range r.Others {
+		names = append(names, other.ID.Name)
 	}
+
+	p.Losses++
+	p.Lost = lost
+
+	return p.fetchingFrom(r, names)
+}
+
+// fetchingFrom replaces the regions whose states are yet to be fetched.
+func (p Repair) fetchingFrom(r *commit.Region, names []string) Repair {
+	p.From = nil
+	p.Deferred = nil
+
+	for _, name := range names {
+		if r.Other(name).Removed {
+			p.Deferred = append(p.Deferred, name)
+		} else {
+			p.From = append(p.From, name)
+		}
+	}
+
 	return p
 }
 
 // review is called while the ledger joins no states. So a transfer that a link has completed has taken effect.
 func (p Repair) review(f *Facts) Repair {
-	p.From = slices.DeleteFunc(slices.Clone(p.From), func(name string) bool {
-		return f.Region.Other(name).Removed || f.link(name).Repaired == p.Losses
-	})
-	if len(p.From) == 0 {
+	unfetched := slices.DeleteFunc(slices.Concat(p.From, p.Deferred), func(name string) bool { return f.link(name).Repaired == p.Losses })
+	p = p.fetchingFrom(&f.Region, unfetched)
+	if len(unfetched) == 0 {
 		p.Lost = nil
 	}
 	p = p.reviewDoubtful(f)
