@@ -12,21 +12,21 @@ var regionEngine = Engine{
 
 // regionSettings is [Settings] for the simulator of linked regions. Each duration is the upper bound of a random one.
 var regionSettings = map[string][]int{
-	"region-count": {2, 3, 3, 3, 3, 4},
-	"region-silos": {1, 2, 2, 3, 3}, // the most that one region has
-	"late-start":   {0, 0, 1},       // whether the last region starts during the faults
-	"replicas":     {3, 2},          // of each variable but the pins
-	"events":       {1, 2, 3, 4, 5, 6},
-	"gap-ms":       {4000, 200, 1000, 1000, 2000},
+	"region-count": {2, 2, 3, 3, 3, 3, 3, 4},
+	"region-silos": {1, 1, 2, 2, 3, 3}, // the most that one region has
+	"late-start":   {0, 0, 1},          // whether the last region starts during the faults
+	"replicas":     {3, 2},             // of each variable but the pins
+	"events":       {1, 2, 2, 3, 4, 5},
+	"gap-ms":       {4000, 200, 200, 1000, 1000, 1000},
 	"in-transfer":  {0, 1, 1}, // whether further faults hit the ends of a transfer of states
 
-	"log-bytes":   {0, 500, 500, 2000, 2000, 8000}, // Region.LogBytes
-	"frame-bytes": {0, 1, 400, 2000},               // how much one frame carries
-	"page":        {0, 4, 16},                      // how many variables a transfer reads at once
-	"link-ms":     {0, 20, 150},                    // the latency between regions
-	"frame-ms":    {0, 10, 60},                     // how long one frame occupies a link
-	"proxy-ms":    {0, 0, 0, 3000},                 // after which a proxy ends a stream
-	"skew-ms":     {0, 50, 2000},                   // between the timestamps of regions
+	"log-bytes":   {0, 1000, 2000, 2000, 4000}, // Region.LogBytes
+	"frame-bytes": {0, 1, 400, 2000},           // how much one frame carries
+	"page":        {0, 4, 16},                  // how many variables a transfer reads at once
+	"link-ms":     {0, 20, 150},                // the latency between regions
+	"frame-ms":    {0, 10, 60},                 // how long one frame occupies a link
+	"proxy-ms":    {0, 0, 0, 3000},             // after which a proxy ends a stream
+	"skew-ms":     {0, 50, 2000},               // between the timestamps of regions
 
 	"view-lag-ms":   {0, 100, 1000},
 	"ledger-lag-ms": {0, 200, 200, 2000},

@@ -63,7 +63,7 @@ func (w *world) causeFaults() {
 
 	// The regions catch up under load. That may begin further faults.
 	w.faults.Wait()
-	time.Sleep(time.Second + model.UpTo(2*time.Second))
+	time.Sleep(model.UpTo(2 * time.Second))
 	w.faults.Wait()
 }
 

@@ -26,7 +26,7 @@ func (w *world) startWorkloads(ctx context.Context) {
 		}
 
 		w.load.Go(func() {
-			for ; backoff.Sleep(ctx, model.UpTo(pause)); pause += pause / 16 {
+			for ; backoff.Sleep(ctx, model.UpTo(pause)); pause += pause / 8 {
 				if serving := w.serving(); len(serving) > 0 {
 					w.load.Go(func() { operation(model.Pick(serving...)) })
 				}
