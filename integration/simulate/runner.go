@@ -111,33 +111,14 @@ func (r *runner) command(f finished) string {
 // longestRun is the real time after which a seed counts as endless. A seed usually takes a few seconds.
 const longestRun = 5 * time.Minute
 
-// memoryOf returns the memory limit of a run, in MiB. No garbage is collected, so a stretched plan needs more: six silos
-// allocate up to 100 MiB per simulated second. So do regions that replace their files for erasures, or deploy after the faults.
-func memoryOf(run plan.Run) (int, error) {
-	p, err := run.Draw()
-	if err != nil || run.Engine != "" {
-		return replay.DefaultMemory, err
-	}
-	least := replay.DefaultMemory
-	switch {
-	case p.On("logins") && p.On("late-region") && p.Value("silos") > 4:
-		least *= 4
-	case p.On("regions") && p.On("logins"):
-		least *= 3
-	case p.On("regions") && (p.On("region-builds") || p.On("accounts")):
-		least *= 2
-	}
-	return max(least, 110*p.Value("seconds")*p.Value("stretch")), nil
-}
+// mostMemory is the memory limit of a run, in MiB. No garbage is collected, so it bounds the sum of all allocations. Most seeds need
+// less than a tenth of it. Those with long faults, or with regions that replace their files for erasures, need the most.
+const mostMemory = 8 << 10
 
 // runOnce returns an error only if the seed could not be tried, or ctx has ended.
 func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	f := finished{Run: run}
 	request, err := json.Marshal(run)
-	if err != nil {
-		return f, err
-	}
-	memory, err := memoryOf(run)
 	if err != nil {
 		return f, err
 	}
@@ -149,7 +130,7 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	limited, cancel := context.WithTimeout(ctx, longestRun)
 	defer cancel()
 	cmd := replay.Command(limited, r.binary, "-test.run=^TestSeed$")
-	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage, replay.MemoryLimit(memory))
+	cmd.Env = append(cmd.Env, plan.RunVariable+"="+string(request), "TMPDIR="+dir, "GOCOVERDIR="+r.coverage, replay.MemoryLimit(mostMemory))
 	cmd.Env = append(cmd.Env, plantSetting(run.Plant))
 	release := r.heaps.Lend(cmd)
 	defer release()

@@ -87,20 +87,6 @@ func TestAProcessWithoutAResultHasFailed(t *testing.T) {
 	}
 }
 
-func TestLongPlansGetMoreMemory(t *testing.T) {
-	t.Parallel()
-	for overrides, want := range map[string]int{
-		"regions=0 seconds=15 stretch=1": replay.DefaultMemory, "seconds=15 stretch=5": 8250,
-		"regions=1 region-builds=0 logins=1 stretch=1 silos=3": 3 * replay.DefaultMemory, "regions=1 region-builds=1 logins=0 stretch=1": 2 * replay.DefaultMemory,
-		"regions=1 region-builds=0 revocation=0 late-region=1 logins=1 stretch=1 silos=6": 4 * replay.DefaultMemory,
-		"regions=1 region-builds=0 logins=0 accounts=1 stretch=1":                         2 * replay.DefaultMemory,
-	} {
-		memory, err := memoryOf(plan.Run{Overrides: overrides})
-		require.NoError(t, err)
-		require.Equal(t, want, memory, overrides)
-	}
-}
-
 func TestWrongOverridesAreRefused(t *testing.T) {
 	t.Parallel()
 	for overrides, want := range map[string]string{"silo=3": "there is no draw", "silos": "with a number", "silos=0": "at least 1", "keys=-1": "with a number", "theme=1": "there is no theme"} {
