@@ -3,6 +3,7 @@ package view
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -295,8 +296,9 @@ func (s survey) allCame(t *Table) bool {
 	})
 }
 
-// IsRestarting reports whether most voters are not admitted. The log then only advances because they are running again, as after
-// a power cut, so they will be admitted soon.
+// IsRestarting reports whether silos that may have the latest writes are likely to be admitted soon. That is so if most voters are
+// not admitted: the log then only advances because they are running again, as after a power cut. It is also so if the cluster has
+// stopped silo by silo, which leaves one voter, and has begun again without the others.
 func (t *Table) IsRestarting() bool {
 	voters, living := 0, 0
 	for i := range t.Members {
@@ -308,5 +310,26 @@ func (t *Table) IsRestarting() bool {
 		}
 	}
 
+	if voters == 1 && t.hasStartedWithoutSome() {
+		return true
+	}
+
 	return voters > 0 && 2*living <= voters
+}
+
+// hasStartedWithoutSome reports whether a silo with a disk has ended before any of the present ones was admitted.
+func (t *Table) hasStartedWithoutSome() bool {
+	var oldestLiving, firstEnded uint64 = math.MaxUint64, math.MaxUint64
+	for i := range t.Members {
+		m := &t.Members[i]
+
+		switch {
+		case m.Alive():
+			oldestLiving = min(oldestLiving, m.Since)
+		case !m.IsDiskless():
+			firstEnded = min(firstEnded, m.Since)
+		}
+	}
+
+	return firstEnded < oldestLiving
 }
