@@ -136,7 +136,7 @@
 // The queue is in memory, and outlives a deactivation. Before a planned move or a graceful shutdown, the silo runs the
 // calls that are already queued, for up to 30 seconds, and hands the rest to the grain's next silo. Queued calls are lost:
 //
-//   - if the silo crashes, or is cut off until its grains move;
+//   - if the silo crashes, is cut off until its grains move, or runs out of time for its shutdown;
 //   - if there is no next silo, if that is of release 0.5, or if a silo that joins, leaves or fails during the handover
 //     changes which silo is next;
 //   - if the grain's activation keeps failing for 30 seconds, or the grain is erased.
