@@ -35,7 +35,9 @@ var house = []struct {
 	{path: "crdt/crdttest"}, // for tests: testify comes with it
 	{path: "grains/wire", wasm: true},
 	{path: "grains/wire/transcode", wasm: true},
+	{path: "grains/wire/messagejson", wasm: true},
 	{path: "grains", wasm: true},
+	{path: "grains/grpcgrain"},
 	{path: "grains/files/seam", wasm: true},
 	{path: "grains/files/internal/host"},
 	{path: "grains/files", wasm: true},
@@ -303,6 +305,8 @@ var house = []struct {
 	{path: "integration/internal/web/site"},
 	{path: "integration/internal/web/editors"},
 	{path: "integration/internal/vault"},
+	{path: "integration/internal/orders/pb"},
+	{path: "integration/internal/orders"},
 	{path: "integration/streams"},
 	{path: "integration/internal/encoders/mixed"},
 	{path: "integration/internal/encoders/parcel"},
@@ -417,7 +421,7 @@ var house = []struct {
 // soleImporters names the packages that alone may import a library, tests and benchmarks apart.
 var soleImporters = map[string][]string{
 	"github.com/asynkron/protoactor-go": {"actor", "integration/bench", "samples/protoactor"},
-	"google.golang.org/grpc":            {"integration/bench"},
+	"google.golang.org/grpc":            {"integration/bench", "grains/grpcgrain", "integration/internal/orders", "integration/internal/orders/pb"},
 	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/bench/internal/grains"},
 	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/bench/internal/grains"},
 	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "cluster/disk/pebblefs", "grains/variable/host", "cluster/silo", "cluster/silo/internal/disks", "cluster/silo/internal/ledgerdb", "grains/state/local", "integration/bench/internal/grains", "integration/life", "cluster/silo/partial", "integration/simulate/internal/engine", "integration/simulate/internal/linked"},
@@ -514,6 +518,26 @@ func TestWhatTheBrowserMayHave(t *testing.T) {
 			for _, heavy := range []string{"net", "net/http", "os/exec", "time/tzdata", "google.golang.org/grpc", "github.com/asynkron/protoactor-go/actor", "github.com/cockroachdb/pebble/v2", "github.com/hashicorp/raft"} {
 				require.NotEqual(t, heavy, dep, "%s reaches %s", p.path, dep)
 			}
+		}
+	}
+}
+
+// A program links gRPC or protobuf's JSON only if its own grains ask for them. No silo, client or tool does.
+func TestNothingElseLinksGRPC(t *testing.T) {
+	t.Parallel()
+	optional := []string{"google.golang.org/grpc", "connectrpc.com/", "google.golang.org/protobuf/encoding/protojson"}
+
+	packages := list(t)
+	require.Contains(t, packages["grains/grpcgrain"].Deps, "google.golang.org/grpc/status")
+
+	for path, l := range packages {
+		if path == "grains/grpcgrain" || path == "grains/wire/messagejson" || strings.HasPrefix(path, "integration/") {
+			continue
+		}
+
+		for _, dep := range l.Deps {
+			isOptional := slices.ContainsFunc(optional, func(prefix string) bool { return strings.HasPrefix(dep, prefix) })
+			require.False(t, isOptional, "%s links %s", path, dep)
 		}
 	}
 }

@@ -43,6 +43,7 @@ func TestMakeTestCoversThePackagesForApplications(t *testing.T) {
 	// A package without tests of its own is covered by the tests that import it.
 	packages, covered := list(t), []string{"grains/state/postgres", "cluster/grpcapi"} // modules of their own, whose targets make test calls
 	covered = append(covered, "grains/files/s3")                                       // its dependencies compile the silo again, so it is a part of make check-release
+	covered = append(covered, "grains/grpcgrain")                                      // test-grpc has its tests
 	for _, path := range testedBy(t, "test-quick") {
 		p := packages[path]
 		for _, imported := range slices.Concat(p.TestImports, p.XTestImports) {

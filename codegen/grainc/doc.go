@@ -17,6 +17,8 @@
 //     methods take a context first and return an error last, with at most one value before it, or an iter.Seq2[T,
 //     error] alone, a stream. Methods of embedded interfaces belong to it, with the comments above them, wherever
 //     those interfaces are declared.
+//   - A grain interface may embed the server interface of a gRPC service, with unary and server-streaming methods. See
+//     package grains/grpcgrain.
 //   - A struct that embeds grains.Implements[X] implements X, which may be another package's. Its fields
 //     of type grains.State[T] are its durable state, and those of type txn.State[T] its transactional state. If there is
 //     a function newUser for the struct user, it makes the grain, and its parameters become those of Grains: one for
@@ -195,6 +197,8 @@
 //   - A process has its records under its name in quotes, so it keeps that name until it is dropped.
 //   - grainc cannot see a change of meaning, such as two fields of one type that swap names. It does not look into
 //     protobuf messages, or into lattices with an encoding of their own.
+//   - The Go package of a protobuf message may move. The lock file records the protobuf name of each message for that, so run
+//     grainc once before the move if an earlier release wrote the file.
 //   - A struct of your module that gains a field does not compile until grainc has run again.
 //
 // Migrations can follow each other, one for each version. The old and the new type must differ in more than their Go
@@ -228,6 +232,9 @@
 //	//grain:version 2    a grain interface, for people: errors about interfaces that cannot talk name it
 //	//grain:kind a.User  a grain interface: the name of its kind in the cluster, in place of package and
 //	                     interface. Another name means other grains: give it before the first is stored
+//	//grain:grpc         a grain interface: the errors of its methods keep their gRPC status, as they do if it
+//	                     embeds a gRPC service
+//	//grain:protojson    anywhere: the package's protobuf messages appear as their standard JSON, and not as base64
 //	//grain:idle 5m      an implementation: for how long its grains are kept without calls, a second or more;
 //	                     else it is as long as the silo's Config says
 //	//grain:worker 8     an implementation: each silo runs the calls that are made there, or arrive there, on up
@@ -287,6 +294,13 @@
 //   - If you add a field, old clients leave it zero, and old silos refuse it. A field whose name is taken gets a number: name2.
 //   - If you remove a field, requests that still have it are refused.
 //
+// With //grain:protojson, the protobuf messages in a package's calls, events, sagas and errors have their standard JSON. The
+// directive changes nothing that is stored or sent between silos, but it breaks clients that expect base64. TypeScript gets that
+// JSON unconverted: a 64-bit integer, a Timestamp and bytes are strings, and a field with its default value is absent. An unknown
+// field is refused in a request, and left out of a response. null is a nil pointer, also for a google.protobuf.Value. A message that
+// has no JSON, such as an Any of a type that the silo does not link, gives an error. Exports of stored data keep base64, which
+// loses nothing.
+//
 // With -proto FILE it also writes FILE, a description of a package's interfaces that protoc takes: a service for
 // each interface, whose methods have requests, responses and streams of responses, and the messages that the
 // encoders read and write, with the same numbers. Numbers that are retired are reserved.
@@ -340,6 +354,8 @@
 //	  with several results, variadic, unexported     one struct; a slice; export it
 //	a stream without errors, with other results,     iter.Seq2[T, error], alone
 //	  that is no result, or by another name
+//	a client-streaming or bidirectional gRPC method, declare the other methods, with //grain:grpc;
+//	  or a service without its Unimplemented struct    embed that struct
 //	an observer interface whose methods return       remove them; two interfaces; another name
 //	  something or lack a context, that is generic,
 //	  or a grain interface too

@@ -72,6 +72,9 @@ type result struct {
 	// offers are the lock files whose users have not been told of location transparency, each with a comment that offers it.
 	// They replace those in files. A lock file without the comment is not stale.
 	offers []file
+	// records are the lock files that lack the protobuf name of a message, each with it. They replace those in files. A lock
+	// file of an earlier release has no such names, and is not stale.
+	records []file
 	// ignores says which problems do not count. Tests set it, to switch a check off.
 	ignores func(load.Problem) bool
 }
@@ -230,7 +233,13 @@ func (r *result) add(program *load.Program, p *load.Package, dir string) error {
 		r.files = append(r.files, file{r.proto, emit.Proto(m, numbers)})
 	}
 	if !numbers.Empty() || !numbers.IsNew() {
-		r.files = append(r.files, file{name, []byte(numbers.String())})
+		required := numbers.String()
+		r.files = append(r.files, file{name, []byte(required)})
+
+		m.RecordMessages(numbers)
+		if recorded := numbers.String(); recorded != required {
+			r.records = append(r.records, file{name, []byte(recorded)})
+		}
 	}
 
 	if len(m.Interfaces) > 0 && !numbers.Transparent && !numbers.Offered {

@@ -49,6 +49,8 @@ Directives:
   //grain:idempotent  above a method that may run twice: the call is retried if its reply is lost
   //grain:version 2   above a grain interface: shown in errors about incompatible builds
   //grain:kind a.User above a grain interface: sets the name of its kind, if the default collides with another package's
+  //grain:grpc        above a grain interface: the errors of its methods keep their gRPC status
+  //grain:protojson   anywhere: the package's protobuf messages appear in JSON with their fields, and not as base64
   //grain:idle 5m     above an implementation: how long its grains stay in memory without calls
   //grain:was Old     above a declaration that was renamed from Old: it keeps the number of Old
   //grain:migrate     above a function that converts a stored type to its next version
@@ -138,7 +140,7 @@ func run(ctx context.Context, dir string, args []string, stdout, stderr io.Write
 		}
 		return 0
 	}
-	for _, f := range slices.Concat(stale, result.offers) {
+	for _, f := range slices.Concat(stale, result.records, result.offers) {
 		if err := f.write(); err != nil {
 			fmt.Fprintln(stderr, "grainc:", err)
 			return 1

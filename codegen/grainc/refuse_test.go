@@ -25,6 +25,29 @@ type Y interface { Party; G(ctx context.Context) error }
 type E struct { Of []Party }
 func (*E) Error() string { return "" }`,
 		want: []string{"whose key does not tell its kind: keep the text of its GrainID, and pass that to the function of its kind, such as ParseX or ParseY"}},
+	{"grpcstreams", `import "google.golang.org/grpc"
+import pb "google.golang.org/protobuf/types/known/emptypb"
+type FeedServer interface {
+	Upload(grpc.ClientStreamingServer[pb.Empty, pb.Empty]) error
+	Chat(grpc.BidiStreamingServer[pb.Empty, pb.Empty]) error
+	Raw(*pb.Empty, grpc.ServerStream) error
+	mustEmbedUnimplementedFeedServer()
+}
+type UnimplementedFeedServer struct{}
+type X interface { grains.Keyed[string]; FeedServer }
+type ListServer interface { List(*pb.Empty, grpc.ServerStreamingServer[pb.Empty]) error; mustEmbedUnimplementedListServer() }
+type UnimplementedListServer struct{}
+type Y interface { grains.Keyed[string]; ListServer }
+//grain:worker 2
+type y struct { grains.Implements[Y] }
+func (*y) List(*pb.Empty, grpc.ServerStreamingServer[pb.Empty]) error { return nil }
+type Z interface { grains.Keyed[string]; Odd(chan int, grpc.ServerStreamingServer[func()]) error }`,
+		[]string{
+			"method X.Upload is client-streaming, but a grain has only unary and server-streaming methods: declare the service's other methods",
+			"method X.Chat is a bidirectional stream", "method X.Raw takes a gRPC stream in an unusual form",
+			"y implements a gRPC service, whose servers must embed a struct: embed UnimplementedListServer", "method Y.List returns an iterator",
+			"the request of Z.Odd: a channel", "the response of Z.Odd: a function",
+		}},
 	{"nocontext", `type X interface { grains.Keyed[string]; F(n int) error }`,
 		[]string{"method X.F must take a context first: F(ctx context.Context, …)"}},
 	{"noerror", `type X interface { grains.Keyed[string]; F(ctx context.Context) int; G(ctx context.Context) }`,

@@ -13,6 +13,7 @@ import (
 var rows = map[string][]string{
 	"a method without context":      {"nocontext", "noerror", "resultorder", "tworesults", "variadic", "unexportedmethod"},
 	"a stream without errors":       {"streams"},
+	"a client-streaming or":         {"grpcstreams"},
 	"an observer interface whose":   {"observers"},
 	"a channel, function":           {"channel", "function", "anything", "complexnumber", "pointers", "badstate", "badevent", "errorstruct"},
 	"a grain reference":             {"reference", "embeddedreference"},

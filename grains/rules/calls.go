@@ -77,6 +77,11 @@ func methodOf[G Grain](k wire.Kind, method any) ([]action, error) {
 
 // accepts says whether grains.Arguments can return the arguments of a method expression as args.
 func accepts(method, args reflect.Type) bool {
+	// A server-streaming method of a gRPC service takes its request and a stream, and no context.
+	if method.NumIn() == 3 && method.In(1).Kind() != reflect.Interface {
+		return method.In(1) == args
+	}
+
 	const first = 2 // after the grain and the context
 	if method.NumIn() == first+1 && method.In(first) == args {
 		return true

@@ -175,13 +175,14 @@ type ErrorEntry struct {
 	sentinel error // nil for an error struct
 	find     func(error) ([]byte, bool)
 	decode   func([]byte) (error, error)
+	attach   func(error, []byte) error // only of a gRPC status
 }
 
 // Sentinel returns the entry of a package-level error.
 func Sentinel(number uint32, sentinel error) ErrorEntry {
 	return ErrorEntry{number, sentinel,
 		func(err error) ([]byte, bool) { return nil, errors.Is(err, sentinel) },
-		func([]byte) (error, error) { return sentinel, nil }}
+		func([]byte) (error, error) { return sentinel, nil }, nil}
 }
 
 // ErrorStruct returns the entry of an exported error struct; T is the type that is returned as an error,
@@ -203,7 +204,7 @@ func ErrorStruct[T error](number uint32, codec Codec[T]) ErrorEntry {
 				return nil, err
 			}
 			return e, nil
-		}}
+		}, nil}
 }
 
 // receivedError is an error that came over the wire: the sender's text, and the errors inside it that this build knows.
@@ -473,7 +474,7 @@ func decodeError(b []byte, t *ErrorTable, depth int) error {
 			return cause
 		}
 	}
-	return e
+	return t.attachStatus(e, b)
 }
 
 // equivalentTo says whether cause has the text of e and matches all its other causes, so that it can be returned in place of

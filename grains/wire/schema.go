@@ -18,6 +18,16 @@ type Schema struct {
 	// Types describes each type that a part or another type names. Types without an entry are bool, int8 to int64,
 	// uint8 to uint64, float32, float64, string, bytes, time and error.
 	Types map[string]TypeSchema
+	// Messages has the protobuf messages among the Types, if the package has //grain:protojson.
+	Messages map[string]MessageJSON `json:"-"`
+}
+
+// MessageJSON converts between the encoding of a protobuf message and its standard JSON. Package grains/wire/messagejson
+// implements it, so that other programs do not link the conversion.
+type MessageJSON interface {
+	// AppendJSON appends JSON without line breaks.
+	AppendJSON(b, encoded []byte) ([]byte, error)
+	Encode(json []byte) ([]byte, error)
 }
 
 // Sort says what a kind, or a part of one, is.

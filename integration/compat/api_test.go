@@ -22,7 +22,7 @@ var promised = map[string][]string{
 		"crdt", "crdt/crdttest", "crdt/flow", "txn",
 		"grains", "grains/variable", "grains/dataflow", "grains/query", "grains/rules", "grains/presence", "grains/graintest", "grains/telemetry", "grains/files",
 		"grains/state", "grains/state/local", "grains/state/natskv", "grains/statetest",
-		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream",
+		"grains/stream", "grains/stream/natsserver", "grains/stream/natsstream", "grains/grpcgrain",
 		"cluster", "cluster/silo", "cluster/discovery", "cluster/edge", "cluster/edge/store",
 		"cluster/edge/friends", "cluster/edge/qr", "cluster/edge/worker", "cluster/mesh", "cluster/mesh/meshtest",
 		"cluster/machine", "cluster/machine/omit", "cluster/machine/sim",

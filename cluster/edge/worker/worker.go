@@ -21,12 +21,13 @@ type Config struct {
 
 // Schema is what a generated GrainSchema points to. Only grainc fills it.
 //
-//	Package    string                // the import path
-//	Kinds      []KindSchema          // the package's kinds
-//	Interfaces []InterfaceSchema     // its interfaces of grains and observers
-//	Errors     []FieldSchema         // its errors that keep their identity
-//	Imports    []*Schema             // the packages whose interfaces it implements or names
-//	Types      map[string]TypeSchema // the types that these name
+//	Package    string                 // the import path
+//	Kinds      []KindSchema           // the package's kinds
+//	Interfaces []InterfaceSchema      // its interfaces of grains and observers
+//	Errors     []FieldSchema          // its errors that keep their identity
+//	Imports    []*Schema              // the packages whose interfaces it implements or names
+//	Types      map[string]TypeSchema  // the types that these name
+//	Messages   map[string]MessageJSON // the JSON of its protobuf messages
 type Schema = wire.Schema
 
 // Type is a type of variables that a worker can read and write as JSON.

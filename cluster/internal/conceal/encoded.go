@@ -61,10 +61,11 @@ func (f *Filter) error(encoded []byte, mayReadCounter bool) []byte {
 	if call, ok := errors.AsType[*wire.CallError](err); ok && errors.Is(call.Cause, wire.ErrPanic) {
 		h.panic = call.Detail
 	}
-	const errorText, errorCall, errorReason, callDetail, callCause = 1, 6, 8, 4, 5
+	const errorText, errorEntry, errorCall, errorReason, callDetail, callCause = 1, 3, 6, 8, 4, 5
 	var ofError, ofCall fields
 	depth := 0
 	ofError = fields{errorText: asBytes(h.text), errorReason: asBytes(h.text), errorCall: func(b []byte) []byte { return ofCall.in(b) }}
+	ofError[errorEntry] = func(b []byte) []byte { return statusEntry(b, h.text) }
 	ofCall = fields{callDetail: asBytes(h.text), callCause: func(b []byte) []byte {
 		const deepest = 8 // more than any reader decodes
 		if depth++; depth > deepest {
@@ -73,6 +74,28 @@ func (f *Filter) error(encoded []byte, mayReadCounter bool) []byte {
 		return ofError.in(b)
 	}}
 	return ofError.in(encoded)
+}
+
+// statusEntry replaces the message of a gRPC status, which often repeats the text of another error. It leaves the entries of
+// the application's own errors as they are.
+func statusEntry(entry []byte, show func(string) string) []byte {
+	const entryNumber, entryPayload = 1, 2
+
+	var first wire.Field
+	if _, err := first.Read(entry, 0); err != nil {
+		return entry
+	}
+	if number, _ := first.Raw(); first.Number != entryNumber || number != wire.StatusNumber {
+		return entry
+	}
+
+	return Field(entry, entryPayload, func(status []byte) []byte { return Status(status, show) })
+}
+
+// Status replaces the message of an encoded google.rpc.Status.
+func Status(status []byte, show func(string) string) []byte {
+	const message = 2
+	return Field(status, message, asBytes(show))
 }
 
 // Batch is Error for the result of a call that reads an iterator.

@@ -38,7 +38,7 @@ func unguardedField(m *Impl) *types.Var {
 	for f := range m.Type.Underlying().(*types.Struct).Fields() {
 		_, isState := load.Is(f.Type(), txnPath, "State")
 		_, isImplements := load.Is(f.Type(), grainsPath, "Implements")
-		if !isState && !isImplements {
+		if !isState && !isImplements && !isUnimplemented(f) {
 			return f
 		}
 	}

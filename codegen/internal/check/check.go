@@ -84,6 +84,7 @@ func Check(program *load.Program, p *load.Package) (*Model, []load.Problem) {
 	c.dependencies()
 	sagaReader{c}.sagaReferences()
 	c.m.Types.finish()
+	protoMessages(c)
 	c.fingerprints()
 	c.m.checker = c
 	c.contexts()
@@ -228,6 +229,10 @@ func (c *checker) iface(t *types.TypeName) {
 			i.Methods = append(i.Methods, m)
 		}
 	}
+	i.GRPC = isGRPC(c, named) || slices.ContainsFunc(i.Methods, func(m *Method) bool { return m.ServerStream != nil })
+	if i.GRPC {
+		nameRequests(i)
+	}
 	c.m.Interfaces = append(c.m.Interfaces, i)
 }
 
@@ -242,7 +247,7 @@ func (c *checker) methods(named *types.Named) []*types.Func {
 	slices.SortFunc(all, func(a, b *types.Func) int { return load.InSource(c.program.Fset, a.Pos(), b.Pos()) })
 	var inherited []*types.Func
 	for f := range iface.Methods() {
-		if f.Name() == "GrainID" || slices.Contains(all, f) {
+		if f.Name() == "GrainID" || slices.Contains(all, f) || unimplementedOf(f) != nil {
 			continue
 		}
 		inherited = append(inherited, f)
@@ -269,6 +274,9 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	}
 	if f.Name() == "Key" {
 		c.report(pos, "method %s has the name of the method Key, which grainc writes for implementations and which returns the key of the grain: rename it, say to %sKey", full, i.Name)
+	}
+	if grpcStream(sig) != nil {
+		return streamingMethod(c, pos, full, &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Was: was}, sig)
 	}
 	params, results := sig.Params(), sig.Results()
 	if params.Len() == 0 || !isContext(params.At(0).Type()) {

@@ -56,6 +56,8 @@ var knownDirectives = []*directiveSpec{
 	{"//grain:", "migrate", "", "a function from the earlier version of a stored type to the present one"},
 	{"//grain:", "dropped", "variable NAME", "any place"},
 	{"//grain:", "expire", "30m", "a txn.State or grains.State of a grain"},
+	{"//grain:", "grpc", "", "a grain interface"},
+	{"//grain:", "protojson", "", "any place"},
 	{"//grain:", "pipelined", "", "the implementation of a method of a grain interface"},
 	{"//crdt:", "lattice", "", "a struct whose fields are lattices"},
 }

@@ -64,6 +64,7 @@ func (c *checker) impl(t *types.TypeName) {
 		}
 	}
 	c.lacking(t, of)
+	lackingUnimplemented(c, t, of)
 	c.ownKey(t, named, of)
 	c.lifecycle(t, of)
 	c.handsOver(t, of)

@@ -74,6 +74,8 @@ type Interface struct {
 	// Reentrant says that all its methods are reentrant.
 	Reentrant bool
 	Version   uint32
+	// GRPC says that the errors of its methods keep their gRPC status.
+	GRPC bool
 	// Fingerprint and Lineage are known once there are numbers.
 	Fingerprint, Lineage uint64
 }
@@ -94,6 +96,8 @@ type Method struct {
 	Result *Type   // nil if it returns only an error; for an iterator, the type of its elements
 	Number uint32
 	JSON   []string // the names of the parameters in JSON
+	// ServerStream is the type of the gRPC stream that a server-streaming method takes. It is nil for other methods.
+	ServerStream types.Type
 	// wasStored says that the method was durable or a reminder once, so that calls of it may still wait.
 	wasStored bool
 }
@@ -247,6 +251,9 @@ type Type struct {
 	Unknown   string
 	Mutable   bool // a plain copy would share memory with the original
 	Recursive bool // the type contains itself
+	// Message is the full protobuf name of a Proto, if it is known. ProtoJSON says that JSON shows its fields, and not base64.
+	Message   string
+	ProtoJSON bool
 	// Was is the old name of a struct.
 	Was string
 	Pos token.Pos

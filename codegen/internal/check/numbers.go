@@ -31,6 +31,7 @@ func (m *Model) Number(f *lock.File, previous string) []load.Problem {
 		n.group(i)
 		n.place(i)
 	}
+	n.moveMessages()
 	n.renameSections()
 	n.likelyRenames = n.guessRenames()
 	for _, i := range m.Interfaces {

@@ -200,6 +200,7 @@ func oldTitle(title, was string) string {
 // changeAdvice returns the advice for a shape that has changed. If likelyRenames explain the whole change, it first advises
 // to declare those renames, and then gives fix.
 func (n *numberer) changeAdvice(changed *lock.Changed, fix string) string {
+	n.guessMoves(changed)
 	if lock.RenameWords(changed.Locked, n.likelyRenames) != changed.Declared {
 		return fix
 	}

@@ -47,7 +47,7 @@ func (c *checker) stateless(t *types.TypeName, m *Impl, of *types.Named) {
 	}
 	for _, f := range c.methods(of) {
 		switch full := c.show(of) + "." + f.Name(); {
-		case returnsIterator(f.Signature().Results()):
+		case returnsIterator(f.Signature().Results()) || grpcStream(f.Signature()) != nil:
 			c.report(t.Pos(), "method %s returns an iterator, and %s is a //grain:worker: an iterator is read by several calls, which would reach different activations: %s", full, m.Name, fix)
 		case c.directives.find(f.Pos(), "//grain:", "reminder") != nil, c.directives.find(f.Pos(), "//grain:", "durable") != nil:
 			c.report(t.Pos(), "method %s is called by what the grain has stored, and %s is a //grain:worker, which stores nothing: %s", full, m.Name, fix)

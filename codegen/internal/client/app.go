@@ -22,12 +22,15 @@ type App struct {
 	docs     map[token.Pos]string     // doc comments, by the positions of their names
 	source   map[string]*load.Package // the application's own packages, by path
 	module   string                   // the path of the application's module
+
+	protoTypes map[string]load.ProtoType // the messages and enums that appear as JSON, by their full names
 }
 
 // New describes the packages of models, which must have their numbers. serve has patterns as in silo.APIConfig.Serve.
 // Without patterns, everything is described.
 func New(program *load.Program, models []*check.Model, serve []string) (*App, error) {
 	a, f := &App{docs: comments(program), source: program.Source, module: program.Module}, filter{serve, make([]bool, len(serve))}
+	a.protoTypes = protoTypesOf(program, models)
 	for _, m := range models {
 		for _, i := range m.Impls {
 			of := types.Unalias(i.Iface).(*types.Named).Obj().Pkg()
@@ -104,6 +107,9 @@ func identity(t *check.Type) string {
 	for queue := []*check.Type{t}; len(queue) > 0; queue = queue[1:] {
 		if t := queue[0]; !seen[t] {
 			seen[t], queue = true, append(queue, t.Key, t.Elem)
+			if t.ProtoJSON {
+				id = append(id, protoIdentity(t.Message))
+			}
 			for _, f := range t.Fields {
 				id, queue = append(id, f.JSON), append(queue, f.Type)
 			}

@@ -42,6 +42,9 @@ func (d *document) unfolded(t *check.Type) object {
 	case check.Bytes, check.ByteArray:
 		return base64()
 	case check.Proto:
+		if t.ProtoJSON {
+			return orNull(d.protoSchema(t.Message))
+		}
 		return described(orNull(base64()), "An encoded protobuf message.")
 	case check.Text:
 		return described(typed("string"), "The text of a "+t.Name+". An empty string is its zero value.")

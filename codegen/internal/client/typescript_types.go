@@ -73,6 +73,9 @@ func (s *tsFile) unfolded(t *check.Type) form {
 		}
 		return form{"$.Int", "$.int"}
 	case check.Proto:
+		if t.ProtoJSON {
+			return s.messageForm(t)
+		}
 		return basicForms[check.Bytes].orNull()
 	case check.Ref:
 		if name := s.interfaces[t.Go]; name != "" {

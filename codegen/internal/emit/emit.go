@@ -108,6 +108,7 @@ func File(v check.Variant, schema *wire.Schema, transparent bool) (text []byte, 
 	}
 	e.errors()
 	e.methodErrorTable()
+	grpcErrorTable(e)
 	e.errorStructMethods()
 	e.sizeFunctions()
 	e.encoders()
@@ -234,11 +235,11 @@ func (e *emitter) iface(i *check.Interface) {
 	get, ref := e.declare("Get"+load.Upper(i.Name)), e.declare(refName(i))
 	e.p("// %s returns the %s of that key; it makes no call.", get, i.Name)
 	e.p("func %s(c %s.Caller, key %s) %s {", get, e.grains(), e.typ(i.Key), i.Name)
-	e.p("return %s{%s.NewRef(c, %q, %s)}\n}\n", ref, e.wire(), i.Kind, e.keyText(i.Key, "key"))
+	e.p("return %s\n}\n", stubOf(e, i.Type, fmt.Sprintf("%s.NewRef(c, %q, %s)", e.wire(), i.Kind, e.keyText(i.Key, "key"))))
 	if ofRef(i) == "r.Ref" {
-		e.p("type %s struct { %s.Ref }\n", ref, e.wire())
+		e.p("type %s struct { %s%s.Ref }\n", ref, embeddedInStub(e, i), e.wire())
 	} else {
-		e.p("type %s struct { of %s.Ref }\n", ref, e.wire())
+		e.p("type %s struct { %sof %s.Ref }\n", ref, embeddedInStub(e, i), e.wire())
 		e.p("func (r %s) GrainID() %s.ID { return r.of.GrainID() }\n", ref, e.wire())
 		if !i.Has("String") {
 			e.p("func (r %s) String() string { return r.of.String() }\n", ref)
@@ -316,6 +317,10 @@ func resultType(e *emitter, m *check.Method) string {
 
 // stubMethod writes the stub's method that calls m.
 func (e *emitter) stubMethod(i *check.Interface, m *check.Method, ref string) {
+	if m.ServerStream != nil {
+		serverStreamStub(e, i, m)
+		return
+	}
 	ctx := e.use("context", "context")
 	params := []string{"ctx " + ctx + ".Context"}
 	for n, p := range m.Params {
@@ -379,7 +384,7 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 		e.p("Limits: %s,", e.limits(m.Limits))
 	}
 	e.p("Args: %s, %s: %s,", codec, yields, result)
-	if table := e.methodErrors(); table != "" {
+	if table := errorsOf(e, i); table != "" {
 		e.p("Errors: %s,", table)
 	}
 	e.sizeFields(m, typ, yields)
@@ -388,6 +393,9 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 	call := fmt.Sprintf("impl.(%s).%s(%s)", i.Name, m.Name, strings.Join(append([]string{"ctx"}, uses...), ", "))
 	if m.Result == nil {
 		call = "struct{}{}, " + call
+	}
+	if m.ServerStream != nil {
+		call = fmt.Sprintf("%s.Stream(ctx, impl.(%s).%s, args)", useGRPCGrain(e), i.Name, m.Name)
 	}
 	e.p("return %s\n},", call)
 	if bind != "" {

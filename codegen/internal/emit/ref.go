@@ -21,7 +21,7 @@ func (e *emitter) reference(i *check.Interface) {
 	ref, parse := e.declare("ref"+load.Upper(i.Name)), e.declare("Parse"+load.Upper(i.Name))
 	e.p("var %s = %s.RefType[%s]{", ref, e.wire(), i.Name)
 	e.p("Kind: %q,", i.Kind)
-	e.p("Make: func(r %s.Ref) %s { return %s{r} },", e.wire(), i.Name, refName(i))
+	e.p("Make: func(r %s.Ref) %s { return %s },", e.wire(), i.Name, stubOf(e, i.Type, "r"))
 	if check := e.keyCheck(i.Key); check != "" {
 		e.p("Check: func(key string) error {\n_, err := %s\nreturn err\n},", check)
 	}
@@ -54,7 +54,7 @@ func (e *emitter) ownStubs(declared types.Type) (elements string) {
 // stubMaker returns a function literal that makes references of a grain interface.
 func (e *emitter) stubMaker(iface types.Type) string {
 	name := types.Unalias(iface).(*types.Named).Obj()
-	stub := load.Lower(name.Name()) + "Ref{r}"
+	stub := stubOf(e, iface, "r")
 	if name.Pkg() != e.m.Package.Types {
 		stub = e.foreignRefType(name) + ".Make(r)"
 	}

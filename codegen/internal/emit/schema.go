@@ -40,6 +40,7 @@ func (e *emitter) schema(s *wire.Schema) {
 			e.p("%s,", field)
 		}
 	}
+	messageConverters(e, s)
 	e.p("Types: map[string]%s.TypeSchema{", w)
 	for _, name := range slices.Sorted(maps.Keys(s.Types)) {
 		t := s.Types[name]

@@ -106,6 +106,9 @@ type Program struct {
 	Source map[string]*Package
 	// Module is the path of the main module, or of the first one in a workspace.
 	Module string
+
+	listed       map[string]*packages.Package // with all dependencies, by path
+	messageNames map[string]map[string]string // see MessageName; by package path and name in Go
 }
 
 // loader is the state of Load.
@@ -139,6 +142,7 @@ func Load(ctx context.Context, dir string, patterns []string) (*Program, error) 
 		listed:  map[string]*packages.Package{},
 		program: &Program{Fset: fset, Source: map[string]*Package{}},
 	}
+	l.program.listed, l.program.messageNames = l.listed, map[string]map[string]string{}
 	if at := slices.IndexFunc(roots, fromSource); at >= 0 {
 		l.program.Module = roots[at].Module.Path
 	}

@@ -35,7 +35,8 @@
 //     an object if its keys are strings or integers (NamesMembers), and else an array of entries.
 //   - Arguments are encoded like a struct, except that a single one is alone. JSON may give them as an array.
 //   - A Reference to a grain has the text of its key as field 1. An Observer is a reference to a callback object, and becomes
-//     null in JSON. Proto is an application's protobuf message, and is base64 like Bytes.
+//     null in JSON. Proto is an application's protobuf message, and is base64 like Bytes. With //grain:protojson, the schema
+//     has a function that converts it (message.go).
 //
 // The encoder embeds a scanner, whose methods (text, number, object, array) read the next JSON value. It writes a nested
 // message between open and seal, which fills in the length. Inner functions return an *[Error]. Its methods in and at put a

@@ -142,8 +142,10 @@ func (e *encoder) field(number uint32, t *Type) *Error {
 		text, err := e.text("a string")
 		e.out = wire.AppendBytes(e.out, protowire.Number(number), text)
 		return err
-	case Bytes, ByteArray, Proto:
+	case Bytes, ByteArray:
 		return e.binary(number, t)
+	case Proto:
+		return e.protoMessage(number, t)
 	case Time:
 		moment, err := e.moment()
 		e.out = wire.AppendTime(e.out, protowire.Number(number), moment)

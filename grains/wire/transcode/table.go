@@ -18,6 +18,7 @@ type Table struct {
 	byName map[string]*Kind
 	byRef  map[string]*Kind // by the import path and name of the type of its references
 	added  []string         // import paths
+	base64 bool             // //grain:protojson is ignored
 }
 
 // Kind is a grain, an observer interface, a variable, a view, a stream or a saga.
@@ -58,8 +59,14 @@ func New(schemas ...*wire.Schema) *Table {
 }
 
 // Of returns the table of the packages of some kinds. It leaves out generated code that has no JSON names.
-func Of(kinds []wire.Kind) *Table {
+func Of(kinds []wire.Kind) *Table { return tableOf(kinds, false) }
+
+// Base64Of is Of, but all protobuf messages are base64. Unlike their standard JSON, that keeps unknown fields.
+func Base64Of(kinds []wire.Kind) *Table { return tableOf(kinds, true) }
+
+func tableOf(kinds []wire.Kind, base64 bool) *Table {
 	t := New()
+	t.base64 = base64
 	for _, k := range kinds {
 		if s := k.Table(); s != nil && s.Package != "" {
 			t.add(s)

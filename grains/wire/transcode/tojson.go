@@ -289,7 +289,7 @@ func (d *decoder) optional(t *Type, b []byte) *Error {
 	case b == nil:
 		d.write("null")
 	case t.Class == Proto:
-		d.out = appendBlob(d.out, b)
+		return d.protoMessage(t, b)
 	case t.Class == ErrorValue:
 		return d.errorValue(t.Fields, b)
 	default:

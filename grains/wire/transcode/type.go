@@ -60,6 +60,8 @@ type Type struct {
 	To *Kind
 
 	entry *Type // of a map
+	// message converts a Proto to its standard JSON. It is nil for base64.
+	message wire.MessageJSON
 	// version and bare say how a kind stores the value: in the layer of a migration, or as its bytes without a message.
 	version uint32
 	bare    bool
@@ -209,6 +211,9 @@ func (r resolver) typ(name string) *Type {
 		t.Class, t.withKind = Reference, true
 	case "proto":
 		t.Class = Proto
+		if !r.table.base64 {
+			t.message = r.schema.Messages[name]
+		}
 	case "pointer":
 		t.Class = Pointer
 	case "slice":

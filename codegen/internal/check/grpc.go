@@ -1,0 +1,147 @@
+package check
+
+import (
+	"go/token"
+	"go/types"
+	"strings"
+)
+
+// This file reads grain interfaces that embed the server interface of a gRPC service, as protoc-gen-go-grpc writes it. Unary
+// methods already have the form of a grain's. A server-streaming method becomes an iterator. The unexported method that the
+// generator adds is no method of the grain: the stub gets it from the Unimplemented struct, as the implementation does.
+
+// isGRPC reports whether a grain interface embeds a service or has //grain:grpc, itself or through another interface.
+func isGRPC(c *checker, t types.Type) bool {
+	if named, ok := types.Unalias(t).(*types.Named); ok && named.Obj().Pkg() != nil {
+		name := named.Obj()
+		isService := strings.HasSuffix(name.Name(), "Server") && name.Pkg().Scope().Lookup("Register"+name.Name()) != nil && importsGRPC(name.Pkg())
+		if isService || c.directives.has(name.Pos(), "//grain:", "grpc") {
+			return true
+		}
+	}
+
+	iface, ok := t.Underlying().(*types.Interface)
+	if !ok {
+		return false
+	}
+	for embedded := range iface.EmbeddedTypes() {
+		if isGRPC(c, embedded) {
+			return true
+		}
+	}
+	return false
+}
+
+func importsGRPC(p *types.Package) bool {
+	for _, imported := range p.Imports() {
+		if imported.Path() == "google.golang.org/grpc" {
+			return true
+		}
+	}
+	return false
+}
+
+// unimplementedOf returns the struct UnimplementedXServer if f is the method mustEmbedUnimplementedXServer, and else nil.
+func unimplementedOf(f *types.Func) *types.TypeName {
+	name, ok := strings.CutPrefix(f.Name(), "mustEmbed")
+	if !ok || !strings.HasPrefix(name, "Unimplemented") {
+		return nil
+	}
+
+	t, _ := f.Pkg().Scope().Lookup(name).(*types.TypeName)
+	return t
+}
+
+// Unimplemented returns the structs that the stub of the interface must embed.
+func (i *Interface) Unimplemented() (all []types.Type) {
+	for f := range i.Type.Underlying().(*types.Interface).Methods() {
+		if t := unimplementedOf(f); t != nil {
+			all = append(all, t.Type())
+		}
+	}
+	return all
+}
+
+// isUnimplemented reports whether a field is the Unimplemented struct of a service, which holds no data.
+func isUnimplemented(f *types.Var) bool {
+	s, ok := f.Type().Underlying().(*types.Struct)
+	return ok && s.NumFields() == 0 && f.Embedded() && strings.HasPrefix(f.Name(), "Unimplemented")
+}
+
+// lackingUnimplemented reports an implementation of a service that does not embed its Unimplemented struct.
+func lackingUnimplemented(c *checker, t *types.TypeName, of *types.Named) {
+	for f := range of.Underlying().(*types.Interface).Methods() {
+		required := unimplementedOf(f)
+		if required == nil {
+			continue
+		}
+
+		if found, _, _ := types.LookupFieldOrMethod(types.NewPointer(t.Type()), false, f.Pkg(), f.Name()); found == nil {
+			c.report(t.Pos(), "%s implements a gRPC service, whose servers must embed a struct: embed %s", t.Name(), c.show(required.Type()))
+		}
+	}
+}
+
+// grpcStream returns the last parameter of a method if that is a gRPC stream, and else nil.
+func grpcStream(sig *types.Signature) types.Type {
+	if sig.Params().Len() == 0 {
+		return nil
+	}
+
+	last := sig.Params().At(sig.Params().Len() - 1).Type()
+	if !types.IsInterface(last) || methodOf(last, "SendMsg") == nil || methodOf(last, "SetTrailer") == nil {
+		return nil
+	}
+	return last
+}
+
+func methodOf(t types.Type, name string) *types.Signature {
+	found, _, _ := types.LookupFieldOrMethod(t, false, nil, name)
+	if f, ok := found.(*types.Func); ok {
+		return f.Signature()
+	}
+	return nil
+}
+
+// streamingMethod completes m, a method with a gRPC stream. full is its name with that of the interface. It returns nil after
+// a report.
+func streamingMethod(c *checker, pos token.Pos, full string, m *Method, sig *types.Signature) *Method {
+	stream := grpcStream(sig)
+	send, receive := methodOf(stream, "Send"), methodOf(stream, "Recv")
+
+	const fix = "declare the service's other methods in the grain interface instead of embedding it, and write //grain:grpc above the interface"
+	switch {
+	case receive != nil && send != nil:
+		c.report(pos, "method %s is a bidirectional stream, but a grain has only unary and server-streaming methods: %s", full, fix)
+		return nil
+	case receive != nil:
+		c.report(pos, "method %s is client-streaming, but a grain has only unary and server-streaming methods: %s", full, fix)
+		return nil
+	case send == nil || send.Params().Len() != 1 || sig.Params().Len() != 2 || sig.Results().Len() != 1 || !isError(sig.Results().At(0).Type()):
+		c.report(pos, "method %s takes a gRPC stream in an unusual form: write %s(*Request, grpc.ServerStreamingServer[Response]) error", full, m.Name)
+		return nil
+	}
+
+	before := len(c.problems)
+	request := sig.Params().At(0)
+	m.Stream, m.ServerStream = true, stream
+	m.Params = []Param{{request.Name(), c.typeOf(pos, "the request of "+full, request.Type())}}
+	m.Result = c.typeOf(pos, "the response of "+full, send.Params().At(0).Type())
+	if len(c.problems) == before {
+		c.conflicts(pos, full, m)
+	}
+
+	if len(c.problems) > before {
+		return nil
+	}
+	return m
+}
+
+// nameRequests names the only parameter of each method, which protoc-gen-go-grpc leaves without a name. JSON shows that name.
+func nameRequests(i *Interface) {
+	for _, m := range i.Methods {
+		if len(m.Params) == 1 && m.Params[0].Name == "" {
+			m.Params[0].Name = "request"
+		}
+	}
+}

@@ -1,0 +1,132 @@
+package check
+
+import (
+	"cmp"
+	"go/types"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/martinelli-go/martinelli/codegen/internal/lock"
+)
+
+// This file handles the protobuf messages that a package sends or stores.
+//
+// A shape names a message by its Go type, but the message is the same as long as its protobuf name is. So the lock file has a
+// section with the protobuf name of each such Go type. If another Go type now has a recorded name, the generated package has
+// moved, and the shapes are rewritten. The name of the Go type alone would not do: pay/v1.Money and pay/v2.Money differ.
+
+// messagesTitle is the title of that section. The name of an entry is a Go type, and its shape is the protobuf name.
+const messagesTitle = "protobuf messages"
+
+// wellKnownPath begins the Go packages of the messages that come with protobuf. They never move.
+const wellKnownPath = "google.golang.org/protobuf/"
+
+// protoMessages reads //grain:protojson, wherever it stands, and gives each message its protobuf name.
+func protoMessages(c *checker) {
+	asJSON := false
+	for _, one := range c.directives.all {
+		if one.spec != nil && one.text == "protojson" && one.arg == "" {
+			one.used = true
+			asJSON = true
+		}
+	}
+
+	for _, t := range c.m.Types.All {
+		if t.Class == Proto {
+			t.Message = c.program.MessageName(t.MessageType())
+			t.ProtoJSON = asJSON
+		}
+	}
+}
+
+// MessageType returns the Go struct of a type of the class Proto.
+func (t *Type) MessageType() *types.TypeName {
+	return types.Unalias(t.Go.(*types.Pointer).Elem()).(*types.Named).Obj()
+}
+
+// messageNames returns the protobuf names of the messages that could move, by their Go types as shapes have them.
+func (m *Model) messageNames() map[string]string {
+	names := map[string]string{}
+	for _, t := range m.Types.All {
+		if t.Class == Proto && t.Message != "" && !strings.HasPrefix(t.MessageType().Pkg().Path(), wellKnownPath) {
+			names[strings.TrimPrefix(m.Types.Shape(t), "proto:")] = t.Message
+		}
+	}
+	return names
+}
+
+// moveMessages rewrites the shapes of the messages that have another Go type than the lock file has recorded.
+func (n *numberer) moveMessages() {
+	s := n.f.Peek(messagesTitle)
+	if s == nil {
+		return
+	}
+
+	declared := n.m.messageNames()
+	moved := map[string]string{}
+	for _, goType := range slices.Sorted(maps.Keys(declared)) {
+		for _, e := range s.Entries {
+			if e.Retired || e.Shape != declared[goType] || declared[e.Name] != "" {
+				continue
+			}
+
+			moved[e.Name] = goType
+			if s.Entry(goType) == nil {
+				e.Name = goType
+			} else {
+				e.Retired = true
+			}
+		}
+	}
+
+	// The protobuf names in the section are no Go types, although they may look like one.
+	names := slices.Clone(s.Entries)
+	s.Entries = nil
+	n.f.RenameWords(moved)
+	s.Entries = names
+}
+
+// RecordMessages adds the protobuf names of the package's messages to the lock file. Call it after Number.
+func (m *Model) RecordMessages(f *lock.File) {
+	declared := m.messageNames()
+	if len(declared) == 0 {
+		return
+	}
+
+	// A message that is no longer used keeps its entry, because dropped sections may have it.
+	s := f.Section(messagesTitle)
+	for _, e := range s.Entries {
+		if e.Retired {
+			continue
+		}
+
+		e.Shape = cmp.Or(declared[e.Name], e.Shape)
+		_, _ = s.Take(e.Name, e.Shape) // The shapes are equal.
+	}
+
+	for _, goType := range slices.Sorted(maps.Keys(declared)) {
+		_, _ = s.Take(goType, declared[goType]) // Likewise.
+	}
+}
+
+var messageInShape = regexp.MustCompile(`proto:([^\s,\])]+)`)
+
+// guessMoves adds to likelyRenames the messages of a changed shape that may have moved before the lock file had their names.
+func (n *numberer) guessMoves(changed *lock.Changed) {
+	locked := messageInShape.FindAllStringSubmatch(changed.Locked, -1)
+	declared := messageInShape.FindAllStringSubmatch(changed.Declared, -1)
+	if len(locked) != len(declared) {
+		return
+	}
+
+	recorded := n.f.Peek(messagesTitle)
+	for at := range locked {
+		old, name := locked[at][1], declared[at][1]
+		if old != name && path.Ext(old) == path.Ext(name) && (recorded == nil || recorded.Entry(old) == nil) {
+			n.likelyRenames[old] = name
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package transcode
+
+// This file converts the application's protobuf messages. They are base64, unless their package has //grain:protojson.
+
+func (e *encoder) protoMessage(number uint32, t *Type) *Error {
+	if t.message == nil {
+		return e.binary(number, t)
+	}
+
+	json, failure := e.skip()
+	if failure != nil {
+		return failure
+	}
+
+	encoded, err := t.message.Encode(json)
+	if err != nil {
+		return e.wrap(err)
+	}
+
+	e.putBytes(number, encoded)
+	return nil
+}
+
+func (d *decoder) protoMessage(t *Type, encoded []byte) *Error {
+	if t.message == nil {
+		d.out = appendBlob(d.out, encoded)
+		return nil
+	}
+
+	out, err := t.message.AppendJSON(d.out, encoded)
+	if err != nil {
+		return damaged(err.Error())
+	}
+
+	d.out = out
+	return nil
+}

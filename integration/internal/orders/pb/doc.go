@@ -1,0 +1,2 @@
+// Package pb is what protoc generates from orders.proto.
+package pb
