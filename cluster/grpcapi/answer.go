@@ -25,6 +25,8 @@ type answer struct {
 	outer  http.ResponseWriter
 	header http.Header
 	yield  func(element []byte) error // nil unless the method is an iterator
+	// passesStatus says that the gRPC status of the method's error is sent, if it has one.
+	passesStatus bool
 
 	status int
 	body   []byte
@@ -79,7 +81,7 @@ func (a *answer) Write(b []byte) (int, error) {
 func (a *answer) event(event []byte) error {
 	switch _, data, hasData := bytes.Cut(event, []byte("data: ")); {
 	case bytes.HasPrefix(event, []byte("event: problem\n")):
-		return errorOf(a.status, data)
+		return a.errorOf(data)
 	case bytes.HasPrefix(event, []byte("event: end\n")):
 		a.ended = true
 	case hasData:
@@ -99,11 +101,23 @@ func (a *answer) result(ctx context.Context) ([]byte, error) {
 	case (failed || cut) && ctx.Err() != nil:
 		return nil, ctx.Err()
 	case failed:
-		return nil, errorOf(a.status, a.body)
+		return nil, a.errorOf(a.body)
 	case cut:
 		return nil, cmp.Or(a.err, errors.New("the iterator was lost before its end"))
 	}
 	return a.body, nil
+}
+
+// errorOf returns the error for a problem that the API has written.
+func (a *answer) errorOf(body []byte) error {
+	var p struct{ GRPCStatus []byte }
+	if a.passesStatus && json.Unmarshal(body, &p) == nil {
+		if own := statusError(p.GRPCStatus); own != nil {
+			return own
+		}
+	}
+
+	return errorOf(a.status, body)
 }
 
 // problem is an error of the API.

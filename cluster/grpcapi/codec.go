@@ -102,6 +102,9 @@ func (x *exchange) convert(in *request) (_ []byte, err error) {
 	if err == nil && in.isJSON {
 		message, err = c.fromJSON(message)
 	}
+	if err == nil && x.own != nil {
+		message, err = c.arguments(message)
+	}
 	if err != nil {
 		return nil, err
 	}

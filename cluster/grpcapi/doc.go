@@ -1,4 +1,4 @@
-// Package grpcapi serves grains over gRPC, gRPC-Web and Connect, for the .proto files that grainc writes.
+// Package grpcapi serves grains over gRPC, gRPC-Web and Connect, for your own .proto files or those that grainc writes.
 //
 // It passes each call to the handler of Silo.API, inside the process. Both therefore have the same principals, rules,
 // quotas and idempotency keys, and serve the same methods. docs/http.md has an example, and the error codes.
@@ -32,6 +32,19 @@
 // contains fate, which says whether the call ran. Where they apply, it also contains id, field, data (in JSON) and
 // reason (the message of the rule that denied the call). A google.rpc.RetryInfo means that the call is safe to retry.
 //
+// # Your own services
+//
+// [NewWithServices] serves a service of your own .proto file under its own names, so existing clients work unchanged. Package
+// grains/grpcgrain says how it becomes the interface of a grain. These calls differ from the above in a few ways:
+//
+//   - The key may be in a field of the request, or in a metadata entry of your choice: see [Service]. If it is in a field, the
+//     rules are asked after the message has been received. The login and the Memory quota still come first.
+//   - If the method's error has a gRPC status, the client gets its code, message and details, without an ErrorInfo of ours. Other
+//     errors are as above. That includes a status from OnActivate, because the method has not run.
+//   - Unknown fields in protobuf reach the grain. A message passes inside the silo as base64, so it may have three quarters of
+//     APIConfig.MaxBody. Messages are nested at most 400 deep.
+//   - Other metadata does not reach the grain. The login function of Silo.API sees it as headers.
+//
 // # Limits
 //
 //   - Only methods of grains are served. Use Silo.API for variables, views, sagas, events and observers. A reference to an
@@ -50,7 +63,9 @@ package grpcapi
 // For maintainers: "the API" is the http.Handler of Silo.API, and Connect is the library that speaks all three protocols.
 //
 //	grpcapi.go   compiles the .proto files, and registers a handler for each method
-//	method.go    that handler; it makes the inner request for the API
+//	service.go   does the same for the application's own services; message.go converts their messages
+//	key.go       finds the grain's key
+//	method.go    the handler of a method; it makes the inner request for the API
 //	exchange.go  one call, for which the API and Connect run side by side
 //	codec.go     the request, from protobuf to the API's JSON
 //	answer.go    the API's result, events or problem, for Connect

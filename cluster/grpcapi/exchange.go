@@ -44,6 +44,7 @@ func (m *method) serve(handler http.Handler, w http.ResponseWriter, r *http.Requ
 		method: m, answer: answer{outer: w, header: http.Header{}}, inner: front.Inner{MaxBody: m.MaxMessage, Reserve: func(int) error { return nil }},
 		wanted: make(chan struct{}), message: make(chan *request, 1), done: make(chan struct{}),
 	}
+	x.answer.passesStatus = m.own != nil
 	ctx, cancel := context.WithCancel(r.Context())
 	inner := m.request(ctx, r, &x.inner)
 	x.cancel, inner.Body = cancel, io.NopCloser(x)

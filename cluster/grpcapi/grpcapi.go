@@ -23,7 +23,7 @@ import (
 // New compiles the texts of the .proto files at run time, so no generated protobuf code is needed. The comments that grainc
 // writes into a file say which kind a service is, and which number a method has. Each method gets a handler (method.go).
 
-// Config says what a handler serves. Grains and Protos are required.
+// Config says what a handler serves. Grains are required, and so are Protos unless the handler has a [Service].
 type Config struct {
 	// Grains are those of the silo's Config.
 	Grains []grains.Kind
@@ -37,24 +37,29 @@ type Config struct {
 
 // New returns a handler for the paths /package.Service/Method. api is what Silo.API has returned, without http.StripPrefix.
 // gRPC requires a server with HTTP/2.
-func New(api http.Handler, c Config) (http.Handler, error) {
-	if api == nil || len(c.Protos) == 0 || c.MaxMessage < 0 {
-		return nil, errors.New("grpcapi: give the handler of Silo.API, Config.Protos, and a MaxMessage that is not negative")
+func New(api http.Handler, c Config) (http.Handler, error) { return NewWithServices(api, c) }
+
+// NewWithServices is [New], and also serves services of your own .proto files. It fails if a method of a grain has other
+// messages than the rpc of the same name. An rpc that the grain lacks, or that takes a stream, returns UNIMPLEMENTED.
+func NewWithServices(api http.Handler, c Config, services ...Service) (http.Handler, error) {
+	if api == nil || len(c.Protos)+len(services) == 0 || c.MaxMessage < 0 {
+		return nil, errors.New("grpcapi: give the handler of Silo.API, Config.Protos or a Service, and a MaxMessage that is not negative")
 	}
 	c.MaxMessage = cmp.Or(c.MaxMessage, 4<<20)
-	s := &server{Config: c, api: api, table: transcode.Of(c.Grains)}
+	s := &server{Config: c, api: api, table: transcode.Base64Of(c.Grains)}
 	for n, text := range c.Protos {
 		if err := s.addFile(text); err != nil {
 			return nil, fmt.Errorf("grpcapi: Protos[%d]: %w", n, err)
 		}
 	}
+	for _, service := range services {
+		if err := s.addOwnService(service); err != nil {
+			return nil, fmt.Errorf("grpcapi: service %s: %w", service.Name, err)
+		}
+	}
 	s.mux.Handle(grpchealth.NewHandler(health{s}, smallRequests))
 	if c.Reflection {
-		details, err := detailsFile()
-		if err == nil {
-			err = s.register(details)
-		}
-		if err != nil {
+		if err := s.registerDetails(); err != nil {
 			return nil, fmt.Errorf("grpcapi: %w", err)
 		}
 		services := grpcreflect.NamerFunc(func() []string { return s.services })
@@ -125,15 +130,19 @@ func (s *server) addFile(text string) error {
 // register adds a file, and those that it imports.
 func (s *server) register(file protoreflect.FileDescriptor) error {
 	for n := range file.Imports().Len() {
-		imported := file.Imports().Get(n).FileDescriptor
-		if _, err := s.files.FindFileByPath(imported.Path()); err == nil {
-			continue
-		}
-		if err := s.register(imported); err != nil {
+		if err := s.registerOnce(file.Imports().Get(n).FileDescriptor); err != nil {
 			return err
 		}
 	}
 	return s.files.RegisterFile(file)
+}
+
+// registerOnce is register for a file that may be there already, or that the program does not link.
+func (s *server) registerOnce(file protoreflect.FileDescriptor) error {
+	if _, err := s.files.FindFileByPath(file.Path()); err == nil || file.IsPlaceholder() {
+		return nil
+	}
+	return s.register(file)
 }
 
 func (s *server) addService(service protoreflect.ServiceDescriptor) error {

@@ -3,7 +3,6 @@ package grpcapi
 import (
 	"compress/gzip"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -29,11 +28,12 @@ type method struct {
 	rpc protoreflect.MethodDescriptor
 	// lossy says that the .proto file has a field that would not pass through JSON.
 	lossy bool
+	own   *ownMethod // nil unless the method is of a Service
 }
 
 func (s *server) method(kind string, m *transcode.Method, rpc protoreflect.MethodDescriptor) *method {
 	seen := map[*transcode.Type]bool{}
-	return &method{s, kind, m, rpc, hidesFields(m.Args, seen) || hidesFields(m.Result, seen)}
+	return &method{server: s, kind: kind, Method: m, rpc: rpc, lossy: hidesFields(m.Args, seen) || hidesFields(m.Result, seen)}
 }
 
 // hidesFields is Type.HidesFields for types that may contain themselves.
@@ -53,8 +53,12 @@ func (s *server) limit() connect.HandlerOption {
 		func() connect.Decompressor { return new(passThrough) }, func() connect.Compressor { return gzip.NewWriter(io.Discard) }))
 }
 
+func pathOf(rpc protoreflect.MethodDescriptor) string {
+	return fmt.Sprintf("/%s/%s", rpc.Parent().FullName(), rpc.Name())
+}
+
 func (m *method) handler() (path string, _ http.Handler) {
-	path = fmt.Sprintf("/%s/%s", m.rpc.Parent().FullName(), m.rpc.Name())
+	path = pathOf(m.rpc)
 	options := []connect.HandlerOption{m.limit(), connect.WithCompressMinBytes(1 << 10)}
 	for _, name := range []string{"proto", "json", "json; charset=utf-8"} {
 		options = append(options, connect.WithCodec(codec{name, m.rpc}))
@@ -103,6 +107,9 @@ func (m *method) stream(ctx context.Context, in *request, out *connect.ServerStr
 
 func (m *method) response(json []byte) (*response, error) {
 	encoded, err := m.Result.FromJSON(nil, json, transcode.Options{MaxSize: math.MaxInt, MaxDepth: math.MaxInt})
+	if err == nil && m.own != nil {
+		encoded, err = unwrapped(encoded)
+	}
 	if err != nil {
 		return nil, connect.NewError(connect.CodeInternal, fmt.Errorf("the method has run, but its result cannot be sent: %w", err))
 	}
@@ -111,7 +118,16 @@ func (m *method) response(json []byte) (*response, error) {
 
 // request returns what the API is asked. A login may depend on any part of the caller's request.
 func (m *method) request(ctx context.Context, outer *http.Request, inner *front.Inner) *http.Request {
-	key, err := keyOf(outer.Header)
+	var key string
+	var err error
+	switch {
+	case m.own == nil:
+		key, err = keyOf(outer.Header, defaultKeyMetadata)
+	case m.own.keyField.path == nil:
+		key, err = keyOf(outer.Header, m.own.keyMetadata)
+	default:
+		inner.KeyInBody = true
+	}
 	if err != nil {
 		inner.Refusal = front.Refuse(front.BadRequest, "%v", err)
 	}
@@ -123,19 +139,4 @@ func (m *method) request(ctx context.Context, outer *http.Request, inner *front.
 		r.Header.Del(name)
 	}
 	return r
-}
-
-func keyOf(header http.Header) (string, error) {
-	plain, binary := header.Values("Grain-Key"), header.Values("Grain-Key-Bin")
-	switch {
-	case len(plain)+len(binary) != 1:
-		return "", errors.New("name one grain: put its key into the metadata grain-key, or into grain-key-bin if it is not plain ASCII")
-	case len(plain) == 1:
-		return plain[0], nil
-	}
-	key, err := connect.DecodeBinaryHeader(binary[0])
-	if err != nil {
-		return "", fmt.Errorf("grain-key-bin: %w", err)
-	}
-	return string(key), nil
 }

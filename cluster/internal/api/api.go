@@ -79,6 +79,7 @@ type handler struct {
 	reception    *gateway.Reception
 	withoutLogin *gateway.Reception // of the requests with a signed address, and of those for a public store
 	table        *transcode.Table
+	innerTable   func() *transcode.Table // for the requests of package grpcapi
 	shapes       front.Shapes
 	served       map[servedName]bool
 	public       map[string]bool // by the kind of a store
@@ -96,6 +97,7 @@ func New(who func(*http.Request) (string, error), c Config, s Silo) http.Handler
 	c.MaxBody, c.Timeout, c.KeepKeys = cmp.Or(c.MaxBody, s.MaxMessage), cmp.Or(c.Timeout, calling.DefaultTimeout), cmp.Or(c.KeepKeys, 24*time.Hour)
 	c.AddressTime = cmp.Or(c.AddressTime, defaultAddressTime)
 	h := &handler{Config: c, Silo: s, table: transcode.Of(s.Kinds), shapes: front.AllShapes(), served: map[servedName]bool{}, public: map[string]bool{}}
+	h.innerTable = sync.OnceValue(func() *transcode.Table { return transcode.Base64Of(s.Kinds) })
 	h.withoutLogin, _ = gateway.NewReception(knownLogin, s.Host, s.Logger, gateway.Config{}) // No argument can be wrong.
 	h.reception, h.broken = gateway.NewReception(who, s.Host, s.Logger, gateway.Config{
 		Origins: c.Origins, MaxSessions: c.MaxSockets, Every: c.Every, RefuseAnonymous: c.RefuseAnonymous, Prefix: c.Prefix, Reserved: c.Reserved,

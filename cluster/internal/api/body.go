@@ -33,7 +33,7 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 	if r.ContentLength > int64(c.MaxBody) {
 		return nil, c.tooLarge()
 	}
-	if r.ContentLength > lightBody || r.ContentLength < 0 {
+	if !to.keyInBody && (r.ContentLength > lightBody || r.ContentLength < 0) {
 		if err := c.mayBegin(r.Context(), &to.Request); err != nil {
 			return nil, err
 		}
@@ -57,6 +57,9 @@ func (c *caller) receive(w http.ResponseWriter, r *http.Request, to *route) (rel
 	if err != nil {
 		held.release()
 		return nil, err
+	}
+	if to.keyInBody {
+		to.Key = front.InnerOf(r.Context()).Key
 	}
 	if len(body) > smallBody {
 		c.visitor.Pace(r.Context(), len(body))

@@ -24,6 +24,7 @@ type caller struct {
 	visitor   *gateway.Visitor
 	data      front.Data
 	observers *sync.Map // observer by the text of its request's id; nil without a socket
+	isInner   bool      // it serves a request of package grpcapi
 }
 
 func (h *handler) caller(v *gateway.Visitor) *caller {
@@ -82,7 +83,16 @@ func noMethod(kind, method string) error {
 	return front.Refuse(front.NotFound, "no method %.100q of %s is served here. Check the name, and APIConfig.Serve", method, kind)
 }
 
+// method is servedMethod, and also checks the key.
 func (c *caller) method(r *front.Request) (*transcode.Kind, *transcode.Method, error) {
+	k, m, err := c.servedMethod(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	return k, m, front.CheckKey(k, r.Key)
+}
+
+func (c *caller) servedMethod(r *front.Request) (*transcode.Kind, *transcode.Method, error) {
 	k, err := c.data.Kind(r.Name, wire.IsGrain)
 	if err != nil {
 		return nil, nil, err
@@ -91,7 +101,7 @@ func (c *caller) method(r *front.Request) (*transcode.Kind, *transcode.Method, e
 	if m == nil || !c.served[servedName{k.Name, m.Name}] {
 		return nil, nil, noMethod(k.Name, r.Method)
 	}
-	return k, m, front.CheckKey(k, r.Key)
+	return k, m, nil
 }
 
 func (c *caller) encode(t *transcode.Type, json []byte) (wire.Encoded, error) {
@@ -138,7 +148,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 			return nil, front.Wrong("Idempotency-Key", "an iterator cannot be made to run once. Leave the key out")
 		}
 		method := &wire.StreamMethod[wire.Encoded, wire.Encoded]{Number: m.Number, Name: m.Name, Traits: m.Traits, Of: of, Args: encoded, Element: encoded, Errors: table}
-		return nil, iterate(wire.Stream(ctx, ref, method, args), k, m, table, emit)
+		return nil, c.iterate(wire.Stream(ctx, ref, method, args), k, m, table, emit)
 	}
 	ctx, cancel := c.bound(ctx, key, strconv.Itoa(int(m.Number)), args)
 	defer cancel()
@@ -151,7 +161,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 		result, err = wire.Call(ctx, ref, method, args)
 	}
 	if _, ran := err.(front.Ran); ran { // Not explain: an error of a saga or a stream that the method returns does not refuse this request.
-		return nil, withErrorName(front.Explain(err), err, k, table)
+		return nil, c.withStatus(withErrorName(front.Explain(err), err, k, table), err, table)
 	}
 	if err != nil || m.Result.Class == transcode.Nothing {
 		return nil, err
@@ -160,7 +170,7 @@ func (c *caller) call(ctx context.Context, r *front.Request, emit front.Emit) (_
 }
 
 // iterate emits each element of an iterator as JSON, until the first error.
-func iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *transcode.Method, table *wire.ErrorTable, emit front.Emit) error {
+func (c *caller) iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *transcode.Method, table *wire.ErrorTable, emit front.Emit) error {
 	begun := false
 	for element, err := range elements {
 		if err != nil {
@@ -168,7 +178,7 @@ func iterate(elements iter.Seq2[wire.Encoded, error], k *transcode.Kind, m *tran
 			if begun || p.Name == front.Internal.Name { // The method has yielded it.
 				p = front.Explain(front.Ran{Err: err})
 			}
-			return withErrorName(p, err, k, table)
+			return c.withStatus(withErrorName(p, err, k, table), err, table)
 		}
 		json, err := resultJSON(m.Result, element)
 		if begun = true; err == nil {

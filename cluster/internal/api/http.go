@@ -126,8 +126,14 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 	defer done()
 	c, ctx := h.caller(v), r.Context()
 	to.principal = v.Identity().Principal
-	if inner != nil && inner.Refusal != nil {
-		return inner.Refusal
+	if inner != nil {
+		if inner.Refusal != nil {
+			return inner.Refusal
+		}
+
+		c.isInner = true
+		c.data.Table = h.innerTable()
+		to.keyInBody = inner.KeyInBody
 	}
 	if _, _, isFile := fileOf(r); isFile {
 		return c.file(w, r, to)

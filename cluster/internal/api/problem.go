@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/conceal"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/session"
@@ -73,6 +74,7 @@ func (h *handler) shown(p *front.Problem) *front.Problem {
 	}
 	own := *p
 	own.Detail, own.Reason = h.reception.Shown(p.Detail), h.reception.Shown(p.Reason)
+	own.GRPCStatus = conceal.Status(p.GRPCStatus, h.reception.Shown)
 	return &own
 }
 
@@ -98,6 +100,14 @@ func whyEnded(ctx context.Context) *front.Problem {
 func withErrorName(p *front.Problem, err error, k *transcode.Kind, table *wire.ErrorTable) *front.Problem {
 	if name, data := k.Error(wire.AppendError(nil, err, table)); name != "" && p.Fate == front.Run {
 		p.Name, p.Data, p.Status = name, data, front.Failed.Status
+	}
+	return p
+}
+
+// withStatus gives the problem of a gRPC call the status of the method's error, if that has one.
+func (c *caller) withStatus(p *front.Problem, err error, table *wire.ErrorTable) *front.Problem {
+	if p.Fate == front.Run && c.isInner {
+		p.GRPCStatus = table.StatusOf(err)
 	}
 	return p
 }

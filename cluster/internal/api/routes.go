@@ -25,6 +25,8 @@ type route struct {
 	posts bool // the method is POST; respond clears it for a query, which changes nothing
 	// keyInQuery says that the path leaves the key to the parameter of that name.
 	keyInQuery bool
+	// keyInBody says that the key is known only when the body has been read: see front.Inner.
+	keyInBody bool
 
 	principal string // for the request log; "" until the login is checked
 
@@ -144,7 +146,10 @@ func (c *caller) route(r *http.Request, to *route) (err error) {
 
 func (c *caller) routeCall(to *route, method string) error {
 	to.Op, to.Method, to.Body = "call", method, []byte(to.query.Get("args"))
-	_, m, err := c.method(&to.Request)
+	k, m, err := c.servedMethod(&to.Request)
+	if err == nil && !to.keyInBody {
+		err = front.CheckKey(k, to.Key)
+	}
 	if err != nil {
 		return err
 	}
@@ -153,7 +158,7 @@ func (c *caller) routeCall(to *route, method string) error {
 	}
 	to.accepted, to.iterates = m.OneWay || m.Durable, m.Stream
 	// GET is only for readonly methods, and not for those of a room of presence.
-	if k, _ := c.visitor.Hosted(to.Name); !m.ReadOnly || k.Presence() != nil { // Any page can cause a GET with the user's cookies.
+	if hosted, _ := c.visitor.Hosted(to.Name); !m.ReadOnly || hosted.Presence() != nil { // Any page can cause a GET with the user's cookies.
 		to.allow = onlyPost
 	}
 	return nil

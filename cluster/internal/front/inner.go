@@ -13,6 +13,10 @@ type Inner struct {
 	Refusal *Problem
 	// Probe only asks whether the silo serves, and needs no login.
 	Probe bool
+	// KeyInBody says that the request names its grain in its message. The endpoint then sets Key while the body is read, and
+	// the rules are asked only afterwards.
+	KeyInBody bool
+	Key       string
 
 	// The API sets these two before it reads the body. Reserve counts the memory that the endpoint takes to make the body.
 	Reserve func(total int) error

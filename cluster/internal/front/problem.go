@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,6 +30,8 @@ type Problem struct {
 	Reason string
 	// Data is an error struct of the application, as JSON.
 	Data []byte
+	// GRPCStatus is the encoded google.rpc.Status that the method has returned. Only package grpcapi gets it.
+	GRPCStatus []byte
 	// Retry says that sending the same request again is safe, and may help. RetryAfter is how long to wait first.
 	Retry      bool
 	RetryAfter time.Duration
@@ -84,6 +87,9 @@ func (p *Problem) Append(b []byte) []byte {
 		if m.text != "" {
 			o = o.Text(m.name, m.text)
 		}
+	}
+	if p.GRPCStatus != nil {
+		o = o.Text("grpcStatus", base64.StdEncoding.EncodeToString(p.GRPCStatus))
 	}
 	if p.Retry {
 		o = o.Raw("retry", []byte("true"))
