@@ -105,8 +105,15 @@ test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse 
 	cd integration/routers && $(GO) test -vet=off -tags faults,nomsgpack .
 
 .PHONY: test-grpc
-test-grpc: ## test package cluster/grpcapi, also with grpcurl, which micromamba installs
+test-grpc: ## test the packages cluster/grpcapi and grains/grpcgrain, also with grpcurl, which micromamba installs
 	cd integration/routers && PATH="$$PATH:$$(../../.ci/conda grpcurl)" $(GO) test -vet=off ./grpc
+
+# A module of its own, too.
+.PHONY: test-wallet
+test-wallet: ## check samples/wallet, and call it on three silos while one is killed; micromamba installs protoc and grpcurl
+	tools=$$(.ci/conda protoc libprotobuf):$$(.ci/conda grpcurl) && cd samples/wallet && PATH="$$PATH:$$tools" $(GO) test -vet=off -count=1 ./...
+	cd samples/wallet && $(GO) run github.com/martinelli-go/martinelli/codegen/grainc -check .
+	@$(call lint-in,samples/wallet)
 
 # A module of its own, too.
 .PHONY: test-postgres
@@ -365,6 +372,7 @@ lint: ## check formatting, vet, staticcheck, and that generated code is fresh
 	$(GO) tool grainc -check ./samples/... ./integration/...
 	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
 	cd integration/internal/trips && $(GO) tool grainc -check -ts grain_gen.ts
+	cd integration/internal/orders && $(GO) tool grainc -check -ts grain_gen.ts -openapi openapi.json
 	cd samples/rental && $(GO) tool grainc -check -ts web/grain_gen.ts ./...
 	cd $(TEMPLATE) && $(GO) tool grainc -check -ts web/grain_gen.ts -openapi ../service/openapi.json ./...
 
@@ -417,7 +425,7 @@ part-rental: test-rental
 # Applications are built without the tag faults.
 part-plain:
 	export GOFLAGS="$$GOFLAGS -tags="; mkdir -p bin && $(GO) build -o bin/wine-plain ./samples/wine/cmd/wine && bin/wine-plain
-part-modules: test-deploy test-alerts lint-apart
+part-modules: test-deploy test-alerts lint-apart test-wallet
 part-server: test-login test-caddy test-s3 lint-s3
 
 # With the variable, tests check out earlier releases and build them.
@@ -466,6 +474,7 @@ test-protoc: ## check that protoc accepts the output of grainc -proto; apt-get i
 generate: ## write all generated code anew
 	$(GO) run ./codegen/internal/formatc
 	$(GO) generate -run grainc ./samples/... ./integration/... ./codegen/grainc/testdata/ok/... ./codegen/martinelli/...
+	cd samples/wallet && $(GO) generate -run grainc .
 
 .PHONY: bench
 bench: ## compare calls and purchases with the alternatives, side by side in one run (some minutes)

@@ -1,0 +1,2 @@
+// Package pb is what protoc generates from wallet.proto.
+package pb
