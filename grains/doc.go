@@ -198,6 +198,7 @@
 //	ErrNoLease *          no                     at another silo, or later
 //	ErrNoSuchMethod *     no                     when the silo has been upgraded
 //	ErrOneWayInBlock *    no                     after the transaction
+//	ErrNotActive *        no                     when the grain is active, or without IfActive
 //	ErrTooLarge *         no: arguments, chain   never
 //	ErrTooLarge alone     yes: its result        never
 //	ErrCycle              no                     not in this chain of calls
@@ -212,8 +213,8 @@
 //
 // Errors without an asterisk do not match [ErrNotExecuted], so that a caller that retries on ErrNotExecuted does not
 // loop forever. If an activation fails, its waiting calls did not run: their error is an ErrNotExecuted that also wraps
-// the activation's error. After an ErrOneWayInBlock, or arguments that are too large, retrying the same call does not
-// help: check for those first.
+// the activation's error. After an ErrOneWayInBlock, an ErrNotActive, or arguments that are too large, retrying the
+// same call does not help: check for those first.
 //
 // If a call ended because its context ended, errors.Is finds context.Canceled or context.DeadlineExceeded. It also
 // finds ErrNotExecuted if the call was not sent or did not get its turn, and ErrUnknown if it was sent and not

@@ -25,9 +25,15 @@ type (
 	Schedule = wire.Schedule
 	// Reminder is one of [Reminders]. Its fields for you are
 	//
-	//	Name     string // of the method
-	//	Schedule Schedule
+	//	Name     string    // of the method; for a delayed call also its own: "Charge/renewal"
+	//	Schedule Schedule  // At says when a delayed call is due
 	//	Set      time.Time // when it was set
+	//
+	// and its methods
+	//
+	//	SplitName() (method, call string) // call is "" unless it is a delayed call
+	//	IsDelayed() bool                  // see Delayed
+	//	IsAlwaysActive() bool             // see SetAlwaysActive
 	//
 	// Method, ID, Post, Args, Values and To are for the silos.
 	Reminder = wire.Reminder
@@ -92,7 +98,7 @@ func ClearReminder(ctx context.Context, g wire.Referrer, r Reminder) error {
 }
 
 // Reminders returns the reminders of a grain, and the calls of durable methods that have not succeeded yet: those that the
-// grain has made, and those that clients have made of it.
+// grain has made, those that clients have made of it, and all [Delayed] calls of it.
 func Reminders(ctx context.Context, g wire.Referrer) ([]Reminder, error) {
 	return wire.RemindersOf(ctx, g)
 }

@@ -268,6 +268,7 @@ var house = []struct {
 	{path: "integration/internal/hooks"},
 	{path: "integration/internal/ordered"},
 	{path: "integration/internal/lifecycle"},
+	{path: "integration/internal/scheduling"},
 	{path: "integration/internal/location"},
 	{path: "integration/internal/location/regenerated"},
 	{path: "integration/internal/location/server"},

@@ -65,7 +65,7 @@ func (s *Service) call(e *entry, tick wire.Tick) {
 	s.log(e, tick, v, err)
 	_, single := e.plan.(once)
 	over := v == delivered || v == givenUp
-	sweeps := single && over && s.finished.add(e.grain, e.Reminder)
+	sweeps := single && over && !e.IsAlwaysActive() && s.finished.add(e.grain, e.Reminder)
 	release() // after finished.add, so that Settle removes the work before its slot moves
 	s.mu.Lock()
 	s.settle(e, tick, v, err)
@@ -110,7 +110,12 @@ func (s *Service) isOutage(e *entry, err error, before *view.Table) bool {
 func (s *Service) deliver(e *entry, tick wire.Tick) error {
 	h := s.method(e)
 	try := wire.Background{Timeout: wire.LimitsOf(h).Timeout, Position: s.source.causePosition()}
-	if !s.isEvent(e) && !e.isSaga() { // else the host need not check that the work is wanted: nobody withdraws an event, and a saga checks its own record
+	switch {
+	case e.IsAlwaysActive():
+		if wanted, err := s.shouldActivate(e); !wanted {
+			return err
+		}
+	case !s.isEvent(e) && !e.isSaga(): // else the host need not check that the work is wanted: nobody withdraws an event, and a saga checks its own record
 		try.Keeper, try.ID = e.grain, e.ID
 	}
 	// The function is asked before the call is sent again. It ends the try if the slot has left this silo meanwhile.
@@ -369,6 +374,10 @@ func (s *Service) settle(e *entry, tick wire.Tick, v verdict, err error) {
 		e.missed = 0
 	}
 	e.try, e.failed, e.unactivated, e.outage = 0, 0, 0, time.Time{}
+	if e.IsAlwaysActive() {
+		s.settleActivation(e)
+		return
+	}
 	if e.done = single; single {
 		s.passed(e)
 		return

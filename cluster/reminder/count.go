@@ -32,7 +32,7 @@ type sleepingCalls struct {
 func (s *Service) startCounting() {
 	wanted := s.horizon.postponed
 	for _, c := range s.horizon.cursors {
-		wanted = wanted || c.paused && strings.HasPrefix(c.Lists[0], callList)
+		wanted = wanted || c.paused && hasCalls(c.Lists[0])
 	}
 	if !wanted || !s.sleepingCalls.running.CompareAndSwap(false, true) {
 		return
@@ -79,12 +79,16 @@ func (s *Service) countIn(ledger int) (n int64, _ error) {
 		for _, l := range lists.Lengths {
 			q := commit.ListQuery{Kind: kind, State: wire.ReminderState, Lists: []string{l.List}, Order: math.MinInt64, Size: pageSize}
 			// Lists of ticks are skipped.
-			for more := strings.HasPrefix(l.List, callList); more && s.life.Err() == nil; {
+			for more := hasCalls(l.List); more && s.life.Err() == nil; {
 				page, err := s.listIn(ledger, q)
 				if err != nil {
 					return n, err
 				}
 				for _, listed := range page.States {
+					if strings.HasPrefix(l.List, delayList) && listed.Order > time.Now().Unix() { // it is not pending before it is due
+						page.More = false
+						break
+					}
 					n += s.sleepingAt(wire.NewID(kind, listed.Key), l.List, listed)
 					q.After(listed)
 				}

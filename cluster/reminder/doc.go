@@ -75,7 +75,7 @@
 //
 // # Lists
 //
-// The ledger keeps three ordered lists for each method:
+// The ledger keeps four ordered lists for each method:
 //
 //   - Single ticks, by the second in which they are due. Each silo reads up to a minute ahead, and loads those of its
 //     slots. It pauses while 16,384 of them wait for their first call. A change of the membership makes it read that
@@ -83,7 +83,11 @@
 //   - Durable calls, by the second in which they were stored, or to which they were postponed. They are read the same
 //     way, but not ahead. While the silo pauses, new calls stay in the ledger too. A postponed call goes back there for
 //     five minutes at most, with one write for each grain (postpone.go).
+//   - Delayed calls, by the second in which they are due. They are read and postponed like other durable calls.
 //   - Reminders that recur, by period and phase, or by the hash of the crontab. They are read in rounds.
+//
+// A grain that is always active has a single tick that is never swept, and is delivered again after each deactivation
+// (alwaysactive.go). Its entry stays in memory.
 //
 // # Rounds
 //
@@ -155,7 +159,7 @@
 //
 // # Metrics
 //
-// martinelli_durable_calls_pending includes the calls on disk. A silo counts those every 10 seconds, or up to five
+// martinelli_durable_calls_pending includes the calls on disk, except delayed ones whose time has not come. A silo counts those every 10 seconds, or up to five
 // minutes apart if counting takes long. While one of several ledgers does not answer, the count may be too low. The
 // other metrics and siloctl status show only what is in memory.
 //

@@ -68,7 +68,7 @@ func (s *Service) cursorOf(kind, list string) *cursor {
 
 // limit returns the last second that is fetched of a list. Calls are not fetched ahead, or they could not be postponed for less.
 func (h *horizon) limit(list string) int64 {
-	if strings.HasPrefix(list, callList) {
+	if hasCalls(list) {
 		return h.at - ahead
 	}
 	return h.at
@@ -86,7 +86,7 @@ func (h *horizon) beyond(list string, order int64) bool {
 	return order > limit
 }
 
-// sleeps says whether a single tick or a postponed call is left in the ledger.
+// sleeps says whether a single tick, a delayed call or a postponed call is left in the ledger.
 func (s *Service) sleeps(grain wire.ID, r wire.Reminder) bool {
 	if r.Schedule.At.IsZero() && r.Schedule.In == 0 {
 		return false

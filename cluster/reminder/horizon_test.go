@@ -32,6 +32,9 @@ func TestTheMarksOfReminders(t *testing.T) {
 		{Method: 5, Set: set, Post: true}, {Method: 6}, {Method: 5, Set: set, Post: true, ID: 2},
 		{Method: 5, Set: set, Post: true, To: wire.NewID("Mail", "a"), Schedule: wire.Schedule{At: time.Unix(2000, 0)}},
 	})))
+	delayed := wire.Reminder{Method: 5, Name: "Pay/rent", Set: set, Post: true, Schedule: wire.Schedule{At: set}}
+	require.Equal(t, []commit.Mark{{List: "c5 ", Order: 1000}, {List: "d5 ", Order: 1000}},
+		Marks(wire.ReminderCodec.Append(nil, wire.Reminders{delayed, {Method: 5, Name: "Pay", Set: set, Post: true}})))
 	unconfirmed := brief(wire.Reminder{Args: []byte{1}, Schedule: wire.Schedule{Cron: "@daily"}})
 	require.Equal(t, unconfirmed, Marks([]byte(unconfirmed))[0].Brief)
 	require.Equal(t, []commit.Mark{{List: "awake"}}, Marks([]byte{0xff}))

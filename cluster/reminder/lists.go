@@ -1,6 +1,7 @@
 package reminder
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
@@ -24,8 +25,14 @@ const unreadableList = "awake"
 const (
 	tickList  = "t" // single ticks, by the second in which they are due
 	callList  = "c" // durable calls, likewise. A space and the receiver's kind follow, which is empty for the grain itself
+	delayList = "d" // delayed calls, likewise. The space follows too
 	roundList = "r" // reminders that recur: see orderOf. The brief has the schedule, and whether it is unconfirmed
 )
+
+// hasCalls reports whether a list has durable calls, delayed or not.
+func hasCalls(list string) bool {
+	return strings.HasPrefix(list, callList) || strings.HasPrefix(list, delayList)
+}
 
 // Marks returns the rows that a grain's encoded reminders have in the ledger's lists. Durable calls with the same method,
 // kind of receiver and second share one row, whose brief has their number.
@@ -40,7 +47,7 @@ func Marks(record []byte) (marks []commit.Mark) {
 		_, one := f.Raw()
 		// A durable call is only counted. One like the call before it reuses that mark.
 		if r, err := skim(one, last.To); err != nil || r.Post {
-			if !last.Post || r.Method != last.Method || r.To != last.To || secondOf(r) != secondOf(last) {
+			if !last.Post || r.Method != last.Method || r.To != last.To || r.Name != last.Name || secondOf(r) != secondOf(last) {
 				last, lastMark = r, markOf(r)
 			}
 			calls[lastMark]++
@@ -84,6 +91,10 @@ func skim(one []byte, likely wire.ID) (r wire.Reminder, err error) {
 		switch n, body := f.Raw(); f.Number {
 		case 1:
 			r.Method = uint32(n)
+		case 2: // only whether it is that of a delayed call
+			if bytes.Contains(body, []byte(wire.NameSeparator)) {
+				r.Name = wire.NameSeparator
+			}
 		case 3:
 			r.Set, err = f.Time()
 		case 7:
@@ -105,6 +116,9 @@ func secondOf(r wire.Reminder) int64 { return later(r.Set, r.Schedule.At).Unix()
 // markOf returns the row of one reminder or durable call.
 func markOf(r wire.Reminder) commit.Mark {
 	method, when := strconv.FormatUint(uint64(r.Method), 10), r.Schedule
+	if r.IsDelayed() {
+		return commit.Mark{List: delayList + method + " " + r.To.Kind(), Order: secondOf(r)}
+	}
 	if r.Post {
 		return commit.Mark{List: callList + method + " " + r.To.Kind(), Order: secondOf(r)}
 	}

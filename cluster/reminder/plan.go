@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/cron"
@@ -146,6 +147,9 @@ func CheckIn(t *view.Table, s wire.Schedule) error {
 
 // storedPlan returns the plan of a reminder that the ledger has. A schedule that Check refuses by now goes on ticking.
 func (s *Service) storedPlan(e *entry) plan {
+	if strings.HasPrefix(e.mark.List, delayList) {
+		return once(later(e.Set, e.Schedule.At))
+	}
 	if e.Post {
 		return once(e.Set)
 	}

@@ -83,6 +83,7 @@ type Service struct {
 	sleepingCalls sleepingCalls
 	warnings      warnings
 	finished      finished
+	alwaysActive  alwaysActive
 	// What fails of the service's own writes.
 	noting, sweeping wire.Failing
 
@@ -163,6 +164,7 @@ type entry struct {
 	fetched     bool        // its list counts it until its first call
 	partly      bool        // other calls of its grain and list wait in the ledger for room
 	unconfirmed bool        // as the source has last said
+	deactivated bool        // its grain is always active, and was deactivated during a try
 	unactivated int         // of the failed calls, those whose grain has failed to activate
 }
 
@@ -428,6 +430,7 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 			continue
 		}
 		e := &entry{Reminder: r, grain: id, slot: s.slotOf(id, grant), mark: markOf(r), heapIndex: -1, unconfirmed: isUnconfirmed(r)}
+		e.Name, _ = r.SplitName() // logs, metrics and dead letters go by the method
 		if e.mark.Brief = ""; err == nil && s.maySleep(id.Kind(), e.mark.List) {
 			e.list = s.cursorOf(id.Kind(), e.mark.List)
 		}
@@ -487,6 +490,9 @@ func (s *Service) adopt(e *entry) *entry {
 	case !s.declares(e): // it stays undelivered, for a silo whose build does
 		s.warn(e, "this build lacks a method: its reminders and durable calls are kept for a build that has it")
 		e.fails(noMethod, nil)
+	case e.IsAlwaysActive():
+		s.alwaysActive.add(e)
+		s.planActivation(e, 0)
 	case s.isEvent(e):
 		e.order = waiting // releaseEvents queues it when the events before it have gone out
 	default:
@@ -502,6 +508,7 @@ func (s *Service) drop(e *entry) {
 	delete(e.slot.entries, e)
 	delete(s.resting, e)
 	delete(s.toConfirm, e)
+	s.alwaysActive.remove(e)
 	e.slot.newcomers.remember(e)
 	e.unfetch()
 	e.slot.dirty = e.slot.dirty || e.named

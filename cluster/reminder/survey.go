@@ -16,12 +16,15 @@ import (
 type Group struct {
 	Kind string `json:"kind"`
 	List string `json:"list"`
-	// Is is "once" or "recurring" for reminders, and otherwise "durable call".
+	// Is is "once", "recurring" or "always active" for reminders, and otherwise "durable call" or "delayed call".
 	Is     string `json:"is"`
 	Method string `json:"method"`
 	// Count counts the durable calls that one grain has stored within a second as one.
 	Count int64 `json:"count"`
 }
+
+// DelayedCalls is the Group.Is of delayed calls.
+const DelayedCalls = "delayed call"
 
 // Groups returns those of a kind, in the whole cluster. It leaves out the methods that this build lacks.
 func (s *Service) Groups(kind string) (all []Group, _ error) {
@@ -36,7 +39,10 @@ func (s *Service) Groups(kind string) (all []Group, _ error) {
 		}
 	}
 	for _, list := range slices.Sorted(maps.Keys(counts)) {
-		is := map[string]string{tickList: "once", roundList: "recurring", callList: "durable call"}[list[:1]]
+		is := map[string]string{tickList: "once", roundList: "recurring", callList: "durable call", delayList: DelayedCalls}[list[:1]]
+		if sampleOf(kind, list).IsAlwaysActive() {
+			is = "always active"
+		}
 		digits, receiver, _ := strings.Cut(list[1:], " ")
 		if receiver == "" {
 			receiver = kind

@@ -82,6 +82,7 @@ type request struct {
 	local        bool // made in this process, so the grain must be added to the participants of its block
 	internal     bool // made by the host for its own ends: interceptors and limits do not apply
 	withoutGrain bool // the grain is not activated for it
+	ifActive     bool // it is refused if the grain is not active (ifactive.go)
 	mayDivert    bool // if a slow method or a backlog has the turn, it goes to the secondary activation
 	inCycle      bool // a turn of the grain waits for it, so only the secondary activation can serve it
 	diverted     bool // it runs at the secondary activation
@@ -215,6 +216,9 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 	began, err := a.mayBegin(standing, r.by, inside)
 	if err != nil {
 		return notRun, err
+	}
+	if r.ifActive && !a.gate.isActivated() {
+		return ran, notActive(a.id(), r)
 	}
 	if r.in != nil {
 		a.host.attempts.shareChanges(r.in, a)

@@ -145,8 +145,9 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 	if kind.Grain().Sealed && detaches(ctx, inv) {
 		return h.callDetached(ctx, site.by, to, inv, root, retry)
 	}
+	inv, ifActive := wire.CutIfActive(inv)
 	r := request{
-		from: site.from, in: site.in, root: root, retry: retry, local: true,
+		from: site.from, in: site.in, root: root, retry: retry, local: true, ifActive: ifActive,
 		method: inv.Method(), name: name, traits: *traits, what: inv, by: site.by,
 	}
 	if err := r.from.checkChain(kind.Grain(), r.in); err != nil {
@@ -212,6 +213,11 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (a *activation, v verdict, err error) {
 	if kind.Workers > 0 {
 		return h.tryWorker(ctx, to, kind, r)
+	}
+	if r.ifActive {
+		if v, err := h.refuseIfAbsent(ctx, to, kind, r); err != nil {
+			return nil, v, err
+		}
 	}
 	if crowded := h.limits.checkRoom(&h.table, to, r); crowded != nil {
 		if _, refused := h.ownership.grantFor(to); refused != nil {

@@ -73,7 +73,7 @@ func (h *Host) collectIdle() {
 	now := h.now()
 	h.table.eachPausing(10*time.Millisecond, func(a *activation) bool { // long pauses: nobody waits for this walk
 		// unusedFor is negative for a busy grain. It is only a first test: retire checks again under the gate's lock.
-		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since && h.retire(a, since, string(wire.DeactivatedIdle)) {
+		if since := now - h.idleAfter(a.kind); a.gate.unusedFor(now) >= now-since && !h.isAlwaysActive(a) && h.retire(a, since, string(wire.DeactivatedIdle)) {
 			h.counts.idle.Add(1)
 		}
 		return !h.draining.Load()

@@ -115,6 +115,7 @@ func (a *activation) markGone() {
 	a.host.timers.end(a)
 	a.host.durable.rewritten.end(a)
 	a.host.observers.end(a)
+	a.host.reportDeactivation(a)
 }
 
 // deactivateTime bounds OnDeactivate, as a call without a deadline is bounded.

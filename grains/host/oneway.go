@@ -118,7 +118,11 @@ func (h *Host) finishOneWay(ctx context.Context, req *link.CallRequest, reply *l
 		}
 	}
 	// The call has not run, and its sender will not repeat it. So this silo makes it again, wherever the grain is now.
-	return h.deliver(ctx, req.By, req.To, &relayedCall{encodedCall{method: method, args: req.Args}})
+	var again wire.Invocation = &relayedCall{encodedCall{method: method, args: req.Args}}
+	if wire.IsIfActive(req.Method) {
+		again = wire.OnlyIfActive(again)
+	}
+	return h.deliver(ctx, req.By, req.To, again)
 }
 
 // relayedCall is a one-way call that came encoded and is made again, perhaps at another silo. It implements

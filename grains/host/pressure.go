@@ -65,7 +65,7 @@ func (h *Host) freeMemory(live, cycle uint64) {
 	var idle ages
 	now := h.now()
 	h.table.each(func(a *activation) bool {
-		idle.add(a.gate.unusedFor(now))
+		idle.add(h.collectableFor(a, now))
 		return !h.draining.Load()
 	})
 	share := min(max(1-relievedAt*limit/float64(live), 1./16), 1./2)
@@ -75,7 +75,7 @@ func (h *Host) freeMemory(live, cycle uint64) {
 	// First those that are older for sure, then as many of about the same age as are missing.
 	for _, least := range []int{oldest + 1, oldest} {
 		h.table.each(func(a *activation) bool {
-			if ended < most && age(a.gate.unusedFor(now)) >= least && h.retire(a, now, string(wire.DeactivatedMemoryPressure)) {
+			if ended < most && age(h.collectableFor(a, now)) >= least && h.retire(a, now, string(wire.DeactivatedMemoryPressure)) {
 				ended++
 				h.counts.memory.Add(1)
 			}

@@ -132,6 +132,9 @@ func (a *activation) Takes(all wire.Reminders, r wire.Reminder) error {
 		return fmt.Errorf("the call of %s is not stored, because it has a reference to a grain of another kind than the declared one, "+
 			"and a silo runs a release that cannot read that. Finish the upgrade: %w", r.Name, wire.ErrIncompatible)
 	}
+	if (r.IsDelayed() || r.IsAlwaysActive()) && a.host.Format != nil && a.host.Format() < view.CausalFormat {
+		return wire.ErrUpgradeUnfinished
+	}
 	return all.Admit(a, a.id(), r, a.host.Limit-2*patchSlack)
 }
 

@@ -231,11 +231,14 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 	if reply, refused := h.authorize(ctx, req, kind, method, subject); reply != nil || refused != nil {
 		return reply, refused
 	}
+	if reply, refused := h.authorizeStored(ctx, req, kind, method); reply != nil || refused != nil {
+		return reply, refused
+	}
 	served := &s.call
 	served.method, served.args = method, req.Args
 	r := request{
 		chain: req.Chain, root: req.Root, retry: req.Retry, method: method, name: info.Name, traits: info.Traits, what: served, by: req.By,
-		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background,
+		size: len(req.Args), admitted: admitted, answered: req.Answered, background: req.Background, ifActive: wire.IsIfActive(req.Method),
 	}
 	r.awaited = !req.OneWay && !req.Ordered
 	if !req.Block.IsPlain() {

@@ -56,7 +56,8 @@
 //
 //   - For each grain: Reminders lists reminders and durable calls, and ClearReminder withdraws any of them. Setting the
 //     reminder of a method, clearing it by its generated Clear function, and storing a durable call all use the name of
-//     that method.
+//     that method. A delayed call needs both that name and ClearReminder, because it can replace another. AlwaysActive sets and
+//     clears grains.SetAlwaysActive, which sessions never may.
 //   - For a stream: Publish, PublishLater (in a transaction), and Events.
 //   - For a saga: Start, Wait, Status, Data, Signal, Cancel, Resume, Repair, Abandon, Delete and List. Clients can never call the
 //     methods by which runs, their children and their limiters call each other.

@@ -104,6 +104,7 @@ var frameworkErrors = []error{
 	18: ErrNoLease, 19: ErrOverloaded, 20: ErrIncompatible, 21: ErrStreamLost,
 	22: ErrYieldInBlock, 23: ErrOneWayInBlock, 24: ErrNestedUpdate, 25: ErrReadOnly, 26: errUnserved,
 	27: ErrSaveInBlock, 28: ErrClientGone, 29: ErrObserverGone, 30: ErrDeleted, 31: ErrUnfinishedCall, 32: ErrWrongRetry,
+	33: ErrNotActive,
 }
 
 // errUnserved marks the error of a method that failed inside an atomic block because one of its calls was not executed. It
@@ -307,7 +308,7 @@ func unserved(err error) bool {
 	if !errors.Is(err, ErrNotExecuted) && !errors.Is(err, errUnserved) || errors.Is(err, ErrAborted) {
 		return false
 	}
-	for _, lasting := range []error{ErrTooLarge, ErrNoSuchMethod, ErrOneWayInBlock} {
+	for _, lasting := range []error{ErrTooLarge, ErrNoSuchMethod, ErrOneWayInBlock, ErrNotActive} {
 		if errors.Is(err, lasting) {
 			return false
 		}

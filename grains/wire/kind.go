@@ -101,9 +101,9 @@ type GrainKind struct {
 }
 
 // Method returns the method of that number, nil if there is none. Beyond the interface's own it knows those that the
-// framework adds: for reminders, for expiry, for the delivery of events, and for calls through embedded interfaces.
+// framework adds: for reminders, for expiry, for the delivery of events, and for calls through embedded interfaces or IfActive.
 func (k *GrainKind) Method(number uint32) Handler {
-	if int(number) >= len(k.Methods) {
+	if number >= uint32(len(k.Methods)) {
 		if number == remind.Number {
 			return &remind
 		}
@@ -116,7 +116,7 @@ func (k *GrainKind) Method(number uint32) Handler {
 		if number == DeliverNumber && k.Delivery != nil {
 			return k.Delivery.Method
 		}
-		return k.embedded[number]
+		return k.applicationMethod(number)
 	}
 	return k.Methods[number]
 }

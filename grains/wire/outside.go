@@ -25,6 +25,8 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 		return errBringsEvents
 	case isExpiry(method):
 		return errExpiry
+	case method == alwaysActiveMethod:
+		return errAlwaysActive
 	case !IsAboutReminders(m):
 		if _, closed := m.(interface{ OnlyForSilos() }); closed {
 			return errOnlySilos
@@ -44,7 +46,7 @@ func (k *GrainKind) Closed(method uint32, args []byte) error {
 		return errExpiry
 	case k.Sealed && !posts:
 		return errSealed
-	case posts && (s.Cron != "" || s.Period != 0 || !s.At.IsZero() || s.In != 0 || s.Tries != 0 || s.Pause != 0):
+	case posts && !c.IsDelayed() && (s.Cron != "" || s.Period != 0 || !s.At.IsZero() || s.In != 0 || s.Tries != 0 || s.Pause != 0):
 		return errPostSchedule
 	}
 	return nil

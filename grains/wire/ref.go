@@ -153,6 +153,7 @@ func (t *RefType[T]) Bind(e Engine, v T) T {
 	if embedded, ok := e.(embeddedEngine); ok {
 		e = embedded.Engine
 	}
+	e = withoutOptions(e)
 
 	id := v.GrainID()
 	if !isOtherKind(t.Kind, id) {

@@ -54,7 +54,7 @@ type Tick struct {
 //pb:options check=.dropBareKey
 type Reminder struct {
 	Method   uint32    `pb:"1,cast"` // the number of the method that is called
-	Name     string    `pb:"2"`      // of the method, when the reminder was set
+	Name     string    `pb:"2"`      // of the method, when the reminder was set; see SplitName
 	Schedule Schedule  `pb:"5=Cron 6=Period,zigzag 7=At 8=In,zigzag 9=Tries,zigzag 10=Pause,zigzag"`
 	Set      time.Time `pb:"3"` // when it was set: periods begin then
 	ID       uint64    `pb:"4"` // differs from that of every earlier one of the method
@@ -115,6 +115,7 @@ var reminderErrors = ErrorTable{Package: "github.com/martinelli-go/martinelli/gr
 	ErrorStruct(1, Codec[*Invalid]{Append: putInvalid, Decode: decodeInvalid}),
 	Sentinel(2, errPosts),
 	Sentinel(3, errPostSize),
+	Sentinel(4, ErrUpgradeUnfinished),
 }}
 
 // remind is the method by which a grain's reminders are changed from elsewhere. It copies no other variable: Go would do that
@@ -135,7 +136,10 @@ var remind = Method[reminderChange, Reminders]{
 }
 
 // IsAboutReminders says whether a method only lists or changes its grain's reminders and durable calls.
-func IsAboutReminders(m Handler) bool { return m == Handler(&remind) }
+func IsAboutReminders(m Handler) bool {
+	_, is := m.(*Method[reminderChange, Reminders])
+	return is
+}
 
 // Subject returns the method name that rules and hooks are asked about for a call. That is the called method's, except that
 // setting or clearing a reminder, or storing a durable call, has the name of the method that silos would call. The error
@@ -156,7 +160,7 @@ func (k *GrainKind) Subject(called Handler, args []byte) (name string, err error
 	// Only a grain's own turn stores a call for another grain, and it does not come this way.
 	case !c.To.IsZero():
 		return "", fmt.Errorf("a call for %s is not kept here", c.To)
-	case c.clear && (m == nil || c.ID != 0): // it may be a call for another grain
+	case c.clear && (m == nil || c.ID != 0 || c.IsDelayed()): // it may be a call for another grain, or of another method
 		return "ClearReminder", nil
 	// A stored call requires a durable method, and a schedule a reminder method. Clearing requires neither.
 	case m == nil || !c.clear && (c.Post && !m.Info().Durable || !c.Post && !m.Info().Reminder):
@@ -208,6 +212,9 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 	if !ok || !keeps {
 		return nil, ErrUnsupported
 	}
+	if err := c.normalize(at, id); err != nil {
+		return nil, err
+	}
 	if err := c.toOwnMethod(at, id); err != nil {
 		return nil, err
 	}
@@ -242,7 +249,8 @@ func changeReminders(ctx context.Context, id ID, at Activation, c reminderChange
 				if c.clear && len(*r) == 0 {
 					return errNothingToClear
 				}
-				if *r = slices.DeleteFunc(*r, keeper.Finished); !c.clear {
+				*r = slices.DeleteFunc(*r, keeper.Finished).withoutReplaced(c)
+				if !c.clear {
 					err := keeper.Takes(*r, c.Reminder)
 					// The wait is inside the block, because only a call's first block is protected against repetition.
 					for w, waits := at.(roomWaiter); waits && err == errPosts && w.AwaitRoom(ctx, *r); {
@@ -307,7 +315,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 	for _, r := range all {
 		// same says that the change removes r.
 		same := !c.Post && !r.Post && r.Method == c.Method
-		if r.Schedule.recurs() && !c.clear && same && r.Schedule == set.Schedule {
+		if !c.clear && same && (r.Schedule.recurs() && r.Schedule == set.Schedule || r.IsAlwaysActive()) {
 			return all // a program that sets it whenever it starts does not put its ticks off
 		}
 		if c.clear && c.ID != 0 {
@@ -334,7 +342,10 @@ func (all Reminders) listed() Reminders {
 	told := slices.DeleteFunc(slices.Clone(all), Reminder.isKept)
 	for i := range told {
 		told[i].Args, told[i].Values = nil, nil
-		if told[i].Post { // silos note there that they have postponed it
+		switch { // silos note in the schedule that they have postponed a call
+		case told[i].IsDelayed():
+			told[i].Schedule = Schedule{At: told[i].Schedule.At}
+		case told[i].Post:
 			told[i].Schedule = Schedule{}
 		}
 	}
@@ -367,7 +378,7 @@ func change(ctx context.Context, to Referrer, c reminderChange) (Reminders, erro
 		}
 	}
 
-	return Call(ctx, Ref{r.at(), to.GrainID()}, &remind, c)
+	return Call(ctx, Ref{r.at(), to.GrainID()}, c.carrier(), c)
 }
 
 // writeChecker is a Block that knows whether its transaction is read-only.
@@ -383,7 +394,7 @@ func changeOwn(ctx context.Context, id ID, at Activation, c reminderChange) (Rem
 		}
 	}
 
-	return Call(ctx, Ref{engine: at, id: id}, &remind, c)
+	return Call(ctx, Ref{engine: at, id: id}, c.carrier(), c)
 }
 
 // SetReminder has a method of a grain called by a schedule, which takes the place of the one before.

@@ -110,6 +110,8 @@ type Pending struct {
 	ID uint64 // as in wire.Reminder
 	// Failed is how many attempts had failed when the call was postponed. It is zero for other work.
 	Failed int64
+	// Delayed reports whether it is a delayed call.
+	Delayed bool
 }
 
 // Pending returns the reminders and durable calls of a grain.
@@ -127,6 +129,7 @@ func (d Reader) Pending(ctx context.Context, k *Kind, key string) (all []Pending
 		p := Pending{Record: r}
 		if i < len(reminders) {
 			p.ID = reminders[i].ID
+			p.Delayed = reminders[i].IsDelayed()
 			p.Failed = int64(max(-reminders[i].Schedule.Tries, 0))
 		}
 		all = append(all, p)

@@ -135,6 +135,7 @@ func (p *Part) showEvents(r Record, segment []byte) (all []Record) {
 
 // reminderJSON is the value of a reminder or a durable call.
 type reminderJSON struct {
+	Name   string    `json:"name,omitempty"` // of a delayed call
 	Set    time.Time `json:"set,omitzero"`
 	Cron   string    `json:"cron,omitempty"`
 	Every  string    `json:"every,omitempty"`
@@ -159,6 +160,7 @@ func (c *Catalog) showReminders(r Record, stored []byte) (all []Record) {
 			to, v.ToKind, v.ToKey = one.To.Kind(), one.To.Kind(), exactText(one.To.Key())
 		}
 		if one.Post {
+			r.State, v.Name = one.SplitName()
 			r.Is, v.Tries = IsCall, 0 // a postponed call counts its failures there
 			v.Arguments, err = c.partOf(to, func(p *Part) bool { return !schema.IsState(p.PartSchema) && p.Number == one.Method }).toJSON(one.Args)
 		}

@@ -126,9 +126,12 @@ var methods = map[string]map[uint32]string{
 		12: "Repair", 13: silosOnly, 14: silosOnly, 15: silosOnly, 16: silosOnly, 17: silosOnly, 18: silosOnly, 19: silosOnly, 20: silosOnly,
 		21: silosOnly, reserved: silosOnly, reserved + 16: silosOnly,
 	},
-	"sales":      {1: "Publish", 2: silosOnly, 3: "Events", reserved: silosOnly, reserved + 16: silosOnly},
-	"queue":      {1: "Show", 2: "Hide", 3: "Watch", reserved: silosOnly, reserved + 16: silosOnly},
-	"doors.Till": {1: "Total", 2: "Receipt", reserved: "Reminders", reserved + 1: silosOnly, reserved + 16: silosOnly},
+	"sales": {1: "Publish", 2: silosOnly, 3: "Events", reserved: silosOnly, reserved + 16: silosOnly},
+	"queue": {1: "Show", 2: "Hide", 3: "Watch", reserved: silosOnly, reserved + 16: silosOnly},
+	"doors.Till": {
+		1: "Total", 2: "Receipt", reserved: "Reminders", reserved + 1: silosOnly, reserved + 16: silosOnly,
+		reserved + 32: "Reminders", reserved + 33: silosOnly,
+	},
 }
 
 // constants returns those of a type in a package, with the package's name.

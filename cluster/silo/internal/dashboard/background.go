@@ -121,7 +121,9 @@ func (q *request) remindersOfGroup() (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		pending = append(pending, slices.DeleteFunc(found, func(p records.Pending) bool { return p.State != groups[at].Method })...)
+		pending = append(pending, slices.DeleteFunc(found, func(p records.Pending) bool {
+			return p.State != groups[at].Method || p.Delayed != (groups[at].Is == reminder.DelayedCalls)
+		})...)
 	}
 
 	failures, unknown := q.admin.Failures(q.ctx, k.Schema.Name, slices.Collect(maps.Keys(seen)))
@@ -143,6 +145,11 @@ func (q *request) cancelReminder() (any, error) {
 		return nil, err
 	}
 	k := q.Calls.Table.Kind(r.Kind)
+	if k != nil && k.Is == wire.IsGrain && k.Method(r.State) == nil && r.State == wire.AlwaysActive {
+		q.audit("cancel a reminder", r.Kind, r.Key, "method", r.State)
+		ref := wire.NewRef(wire.NewCaller(q.Engine), r.Kind, r.Key)
+		return q.inTime(func() (any, error) { return struct{}{}, explained(wire.ClearAlwaysActive(q.ctx, ref)) })
+	}
 	if k == nil || k.Is != wire.IsGrain || k.Method(r.State) == nil || !k.Method(r.State).Reminder || q.Kinds[r.Kind].Grain() == nil {
 		return nil, wrongf("%.100s has no reminder %.100q in this silo's build", r.Kind, r.State)
 	}

@@ -213,11 +213,11 @@ func (e *erasing) checkSettled(ctx context.Context, k *records.Kind, id wire.ID,
 
 // owes says whether the reminders of a grain may have a durable call that is still to be made. Such a call is a reminder
 // with Post, and its To is zero if the grain calls itself. The calls of a saga's run to itself only drive it, and do not
-// count.
+// count. Nor do delayed calls, which are erased like reminders: they call the erased grain, perhaps in years.
 func (e *erasing) owes(k *records.Kind, id wire.ID, reminders []byte) bool {
 	all, err := wire.ReminderCodec.Decode(reminders)
 	return err != nil || slices.ContainsFunc(all, func(r wire.Reminder) bool {
-		return r.Post && (k.Schema.Is != wire.IsSaga || !r.To.IsZero()) && !e.Hosts.Reminders.Finished(id, r.ID)
+		return r.Post && !r.IsDelayed() && (k.Schema.Is != wire.IsSaga || !r.To.IsZero()) && !e.Hosts.Reminders.Finished(id, r.ID)
 	})
 }
 

@@ -1,0 +1,110 @@
+package reminder
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// The reminder of a grain that is always active is a single tick that is never swept. So each new holder of the slot finds it overdue,
+// and activates the grain by delivering it. The entry then stays in memory, outside of its queue, until the host reports that the
+// activation has ended. Nothing is polled or written meanwhile.
+
+// reactivationPause keeps a grain that deactivates itself from spinning.
+const reactivationPause = time.Second
+
+// alwaysActive has the entries of those reminders. The host asks about each grain that it collects, so they have a lock of their own,
+// which is taken after Service.mu.
+type alwaysActive struct {
+	mu      sync.Mutex
+	entries map[wire.ID]*entry
+}
+
+func (a *alwaysActive) find(grain wire.ID) *entry {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	return a.entries[grain]
+}
+
+func (a *alwaysActive) add(e *entry) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.entries == nil {
+		a.entries = map[wire.ID]*entry{}
+	}
+	a.entries[e.grain] = e
+}
+
+// remove does nothing for other entries.
+func (a *alwaysActive) remove(e *entry) {
+	if !e.IsAlwaysActive() {
+		return
+	}
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.entries[e.grain] == e {
+		delete(a.entries, e.grain)
+	}
+}
+
+// IsAlwaysActive reports whether this silo has to keep a grain active.
+func (s *Service) IsAlwaysActive(grain wire.ID) bool { return s.alwaysActive.find(grain) != nil }
+
+// Deactivated activates a grain again if it is always active. The host calls it after each activation has ended.
+func (s *Service) Deactivated(grain wire.ID) {
+	if !s.IsAlwaysActive(grain) {
+		return
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	switch e := s.alwaysActive.find(grain); {
+	case e == nil:
+	case e.busy: // the tick may have run in the activation that has ended
+		e.deactivated = true
+	case e.heapIndex < 0:
+		s.planActivation(e, reactivationPause)
+		s.news.wake()
+	}
+}
+
+// planActivation queues the tick. s.mu is held.
+func (s *Service) planActivation(e *entry, after time.Duration) {
+	e.deactivated = false
+	e.due = time.Now().Add(after)
+	s.plan(e, e.due)
+}
+
+// settleActivation follows a tick that has succeeded. s.mu is held.
+func (s *Service) settleActivation(e *entry) {
+	e.due = time.Time{}
+	if e.deactivated {
+		s.planActivation(e, reactivationPause)
+	}
+}
+
+// shouldActivate asks the ledger whether the reminder is still stored. For other ticks the host does that, but only after it has
+// activated the grain. That would bring a grain back which was just released and deactivated, or erased.
+func (s *Service) shouldActivate(e *entry) (bool, error) {
+	if !s.mayAttempt(e) {
+		return false, errLeft
+	}
+
+	ctx, cancel := context.WithTimeout(s.life, latest)
+	defer cancel()
+
+	kept, err := s.Kept(ctx, wire.Background{Keeper: e.grain, ID: e.ID})
+	if err != nil {
+		detail := "the ledger has not said whether the grain is still always active: " + err.Error()
+		return false, &wire.CallError{To: e.grain, Method: e.Name, Cause: wire.ErrNotExecuted, Detail: detail}
+	}
+
+	return kept, nil
+}

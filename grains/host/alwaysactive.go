@@ -1,0 +1,40 @@
+package host
+
+import (
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// Config.Work knows which of this silo's grains are always active, and activates them. The host does not collect those, and reports
+// when their activations end for another reason.
+
+// alwaysActiveWork is a Work that keeps grains active.
+type alwaysActiveWork interface {
+	// IsAlwaysActive reports whether a grain must stay in memory.
+	IsAlwaysActive(grain wire.ID) bool
+	// Deactivated is called after each activation has left the table. It does not wait.
+	Deactivated(grain wire.ID)
+}
+
+// isAlwaysActive reports whether the collection of idle grains must leave an activation alone.
+func (h *Host) isAlwaysActive(a *activation) bool {
+	work, ok := h.Work.(alwaysActiveWork)
+	return ok && work.IsAlwaysActive(a.id())
+}
+
+// collectableFor is gate.unusedFor, except that it is also negative for a grain that is always active.
+func (h *Host) collectableFor(a *activation, now time.Duration) time.Duration {
+	if h.isAlwaysActive(a) {
+		return -1
+	}
+
+	return a.gate.unusedFor(now)
+}
+
+// reportDeactivation lets a grain that is always active come back.
+func (h *Host) reportDeactivation(a *activation) {
+	if work, ok := h.Work.(alwaysActiveWork); ok {
+		work.Deactivated(a.id())
+	}
+}

@@ -1,0 +1,70 @@
+package host
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file refuses the calls of wire.IfActive. If the grain is not in the table, Host.try refuses the call before it stores anything.
+// Otherwise the call waits for its turn, and activation.perform refuses it if the grain has no instance by then.
+
+// notActive returns the result of such a call. Its verdict is ran, because the caller must not look for another silo.
+func notActive(to wire.ID, r *request) error {
+	return &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotActive}
+}
+
+// refuseIfAbsent refuses a call if its grain is not in the table. The error is nil if the call may go on. A retry always may, because
+// it is answered from the ledger if the first call has committed.
+func (h *Host) refuseIfAbsent(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
+	if r.retry || h.table.find(to) != nil {
+		return notRun, nil
+	}
+
+	if kind.ChoosesSlot() {
+		placed, refused := h.isPlaced(ctx, to)
+		if refused != nil {
+			return notRun, refused
+		}
+		if !placed {
+			return ran, notActive(to, r)
+		}
+	}
+
+	// Only the silo that may activate the grain knows that no other has it.
+	if _, refused := h.ownership.grantFor(to); refused != nil {
+		return notRun, refused
+	}
+
+	return ran, notActive(to, r)
+}
+
+// laggingDirectory is a Directory that may not know the latest choices.
+type laggingDirectory interface {
+	// CatchUp returns when Find knows all choices that were recorded before.
+	CatchUp(ctx context.Context) error
+}
+
+// isPlaced reports whether a slot was chosen for a grain, which precedes its first activation. The error is a *view.Refusal.
+func (h *Host) isPlaced(ctx context.Context, id wire.ID) (bool, error) {
+	_, known := h.Directory.Find(id)
+	directory, lags := h.Directory.(laggingDirectory)
+	if known || !lags {
+		return known, nil
+	}
+
+	if _, err := h.ownership.grantFor(id); err != nil && !isGrantLost(err) { // no lease
+		return false, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, recordSlotWithin)
+	defer cancel()
+
+	if directory.CatchUp(ctx) != nil {
+		return false, &view.Refusal{Reason: view.Unplaced, Silo: view.Run{ID: h.Self}, Kind: id.Kind(), Slot: view.Slot(id), View: h.ownership.newest().Number}
+	}
+	_, known = h.Directory.Find(id)
+
+	return known, nil
+}
