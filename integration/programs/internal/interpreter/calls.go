@@ -3,6 +3,7 @@ package interpreter
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
@@ -50,6 +51,13 @@ func (f *frame) call(ctx context.Context, record *program.Record, step *program.
 	target := f.target(step)
 	request := f.request(record, step)
 
+	switch {
+	case step.Has(program.Delayed):
+		return "", f.delay(ctx, step, request)
+	case step.Has(program.IfActive):
+		target = GetWorker(grains.IfActive(f.caller), f.run.key(step.Grain))
+	}
+
 	switch step.Form {
 	case program.OneWay:
 		return "", target.OneWay(ctx, request)
@@ -68,6 +76,12 @@ func (f *frame) call(ctx context.Context, record *program.Record, step *program.
 	}
 
 	return describe(target.Plain(ctx, request))
+}
+
+// delay stores a delayed call.
+func (f *frame) delay(ctx context.Context, step *program.Step, request Request) error {
+	later := grains.Delayed(f.caller, strconv.Itoa(request.Invocation), time.Now().Add(shortSleep))
+	return GetWorker(later, f.run.key(step.Grain)).Durable(ctx, request)
 }
 
 func describe(reply Reply, err error) (string, error) {

@@ -65,6 +65,7 @@ var sentinels = []struct {
 	{grains.ErrTurnOver, program.TurnOver},
 	{grains.ErrTooLarge, program.TooLarge},
 	{grains.ErrCycle, program.Cycle},
+	{grains.ErrNotActive, program.NotActive},
 	{grains.ErrPanic, program.MethodPanicked},
 }
 

@@ -96,6 +96,9 @@ func (c *checker) refusalsOfCall(f frame, step *program.Step, record *program.Re
 	if failed, ok := c.failedActivation(step.Grain); ok {
 		r.require(failed)
 	}
+	if step.Has(program.IfActive) {
+		c.addRefusalIfInactive(r, step, record)
+	}
 
 	// A retry that is not executed says nothing about the first call.
 	for i, refusal := range r.patterns {
@@ -198,7 +201,7 @@ func resultsOfCall(f frame, step *program.Step, record *program.Record, executio
 
 // passedOn returns a method's error as its caller sees it.
 func passedOn(step *program.Step, outcome program.Outcome, changes *call) pattern {
-	seen := exactly(outcome).without(program.NotExecuted | program.OneWayInTransaction | program.IsForeignStruct)
+	seen := exactly(outcome).without(program.NotExecuted | program.NotActive | program.OneWayInTransaction | program.IsForeignStruct)
 
 	switch {
 	case step.Form == program.Idempotent || step.Form == program.ReadOnly: // they declare that a repetition is safe

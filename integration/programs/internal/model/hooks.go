@@ -23,7 +23,7 @@ func (c *checker) failedActivation(index int) (pattern, bool) {
 		return failure(program.NotExecuted | program.MethodPanicked), true
 	}
 
-	cause := failure(program.NotExecuted | hook.Outcome).without(program.Unknown | program.HasID | program.IsForeignStruct)
+	cause := failure(program.NotExecuted | hook.Outcome).without(program.Unknown | program.HasID | program.NotActive | program.IsForeignStruct)
 
 	return cause.or(hook.Outcome & (program.OneWayInTransaction | program.Aborted)), true
 }

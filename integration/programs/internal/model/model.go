@@ -146,6 +146,9 @@ func (c *checker) sequence(f frame, steps []program.Step, execution *program.Exe
 	}
 }
 
+// lastingRefusals match ErrNotExecuted, but a transaction that fails with one is not worth repeating.
+const lastingRefusals = program.TooLarge | program.OneWayInTransaction | program.NotActive
+
 func (c *checker) step(f frame, step *program.Step, record *program.Record) {
 	c.note(f, step, record)
 
@@ -191,7 +194,7 @@ func (c *checker) step(f frame, step *program.Step, record *program.Record) {
 		c.retry(f, step, record)
 	}
 
-	if f.transaction != nil && record.Outcome.Has(program.NotExecuted) && !record.Outcome.Has(program.TooLarge|program.OneWayInTransaction) {
+	if f.transaction != nil && record.Outcome.Has(program.NotExecuted) && !record.Outcome.Has(lastingRefusals) {
 		f.transaction.hasUnservedCall = true
 	}
 

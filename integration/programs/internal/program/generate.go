@@ -185,6 +185,8 @@ func (g *generator) options(s scope, step *Step, depth int) Options {
 	offer(Hurries, step.Op == Retry, 70)
 	offer(Cancels, step.Op == WithDeadline, 40)
 	offer(StaysSlow, s.hasInnerDeadline && (step.Form == Long || options&Lingers != 0), 50)
+	offer(Delayed, step.Form == Durable, 30)
+	offer(IfActive, isAwaited && options&Deactivates == 0, 6)
 
 	return options
 }

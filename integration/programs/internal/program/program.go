@@ -129,11 +129,13 @@ const (
 	Hurries                           // the first attempt of the retry loop has a deadline
 	Cancels                           // the context is cancelled when its time is over, and has no deadline
 	StaysSlow                         // the long sleep is long in each attempt of its transaction
+	Delayed                           // the durable call is due a moment later
+	IfActive                          // the call does not activate its grain
 )
 
 var optionNames = []string{
 	"ignores error", "large argument", "large result", "deactivates", "lingers", "joins goroutines", "without cancel", "first attempt has deadline",
-	"cancels", "stays slow",
+	"cancels", "stays slow", "delayed", "if active",
 }
 
 // Has reports whether the step has an option.

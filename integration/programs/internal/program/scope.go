@@ -118,6 +118,8 @@ func (s scope) allows(step *Step) bool {
 		return false
 	case step.Has(StaysSlow) && (!step.sleepsLong() || !s.hasInnerDeadline || s.inRetry):
 		return false
+	case (step.Has(Delayed) || step.Has(IfActive)) && s.inRetry:
+		return false
 	case step.Has(Joins) && s.inTransaction:
 		return false
 	case s.inGoroutine && (step.Op == WithDeadline || step.Op == Leave || step.Op == Go || step.sleepsLong()):
@@ -193,7 +195,7 @@ func (u *usage) admitTarget(s scope, step *Step) bool {
 	}
 
 	if grain.Shared {
-		return step.Op != Remind && step.Op != Leave && !step.Has(Deactivates) && (!isAwaited || u.admitWaitForShared(s, step.Grain))
+		return step.Op != Remind && !step.Has(Delayed) && step.Op != Leave && !step.Has(Deactivates) && (!isAwaited || u.admitWaitForShared(s, step.Grain))
 	}
 
 	blocksShared := u.blocksShared[step.Grain] || s.holdsShared || s.isInHook

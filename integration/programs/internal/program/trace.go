@@ -137,6 +137,7 @@ const (
 	TurnOver
 	TooLarge
 	Cycle
+	NotActive
 	MethodPanicked
 	Panicking       // the step did not return, because a Panic step has run
 	RuntimePanicked // the step did not return, because other code has panicked
@@ -145,7 +146,7 @@ const (
 var outcomeNames = []string{
 	"error", "own sentinel", "own struct", "sql.ErrNoRows", "*fs.PathError", "context ended", "ErrNotExecuted", "ErrUnknown", "txn.IDOf", "InDoubt",
 	"ErrAborted", "ErrUnfinishedCall", "ErrReplyLost", "ErrWrongRetry", "ErrReadOnly", "ErrNoBlock", "ErrSaveInBlock", "ErrOneWayInBlock",
-	"ErrTurnOver", "ErrTooLarge", "ErrCycle", "ErrPanic", "panic", "panic of the runtime",
+	"ErrTurnOver", "ErrTooLarge", "ErrCycle", "ErrNotActive", "ErrPanic", "panic", "panic of the runtime",
 }
 
 // Has reports whether the outcome has any of the given elements.
