@@ -12,7 +12,7 @@ import { count, every, Pages } from "./background-status";
 export interface Group {
   kind: string;
   list: string;
-  is: "once" | "recurring" | "durable call";
+  is: "once" | "recurring" | "always active" | "durable call" | "delayed call";
   method: string;
   count: number;
 }
@@ -30,13 +30,30 @@ interface Attempts {
 }
 
 type Reminder = Omit<Row, "value"> & {
-  value?: { set?: string; cron?: string; every?: string; at?: string; in?: string; to_kind?: string; to_key?: string; arguments?: Json };
+  value?: {
+    name?: string;
+    set?: string;
+    cron?: string;
+    every?: string;
+    at?: string;
+    in?: string;
+    to_kind?: string;
+    to_key?: string;
+    arguments?: Json;
+  };
 };
 
-const titles = { once: "one-time reminders", recurring: "recurring reminders", "durable call": "durable calls" };
+const titles = {
+  once: "one-time reminders",
+  recurring: "recurring reminders",
+  "always active": "grains that are always active",
+  "durable call": "durable calls",
+  "delayed call": "delayed calls",
+};
 
 function scheduleOf({ value: v = {} }: Reminder) {
   const parts = [
+    v.name && `"${v.name}"`,
     v.cron && `cron ${v.cron}`,
     v.every && `every ${v.every}`,
     v.at && `at ${moment(v.at)}`,
@@ -70,7 +87,7 @@ export function Reminders({ kind, list, group }: { kind: string; list: string; g
                       <KeyText text={r.key} />
                     </a>
                   </td>
-                  <td>{r.problem ?? scheduleOf(r)}</td>
+                  <td>{r.problem ?? (group?.is === "always active" ? "after each deactivation" : scheduleOf(r))}</td>
                   <td>{moment(r.value?.set)}</td>
                   {areCalls && <td class="prose">{r.value?.to_kind ? `${r.value.to_kind}/${r.value.to_key ?? ""}` : "the same grain"}</td>}
                   {areCalls && (
