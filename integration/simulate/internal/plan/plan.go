@@ -93,7 +93,7 @@ var Workloads = []string{
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "inflation", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
 	"own-writes", "updates", "ordered",
-	"workflows", "holds", "accounts", "write-once", "write-once", "causes",
+	"workflows", "holds", "accounts", "write-once", "write-once", "causes", "scheduling",
 }
 
 // Faults are the names of all kinds of fault.

@@ -104,6 +104,9 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 	if w.plan.On("inflation") {
 		all = append(all, growth.Grains()...)
 	}
+	if w.plan.On("scheduling") {
+		all = append(all, roomKinds(w)...)
+	}
 	if w.plan.On("causes") {
 		all = append(all, causes.Grains()...)
 	}

@@ -40,6 +40,7 @@ var workloads = map[string]func(*world) workload{
 	"sagas":        startSagas,
 	"workflows":    startWorkflows,
 	"background":   startBackground,
+	"scheduling":   startScheduling,
 	"causes":       startCauses,
 	"messages":     startMessages,
 	"ordered":      startOrdered,

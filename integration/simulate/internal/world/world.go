@@ -37,6 +37,7 @@ type world struct {
 	work   sync.WaitGroup  // the goroutines that end with faulty
 
 	failures  failures
+	rooms     rooms
 	inflation *inflation
 	bucket    *bucket
 	turns     list[register.Turn]
