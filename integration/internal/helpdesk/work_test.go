@@ -79,6 +79,24 @@ func TestAPausedRunIsRepaired(t *testing.T) {
 	})
 }
 
+func TestDelayedCallsAndGrainsThatAreAlwaysActive(t *testing.T) {
+	onThreeSilos(t, func(t *testing.T, r *rig) {
+		require.NoError(t, GetCustomer(grains.Delayed(r, "welcome", time.Now().Add(time.Hour)), "ada").Mail(r.ctx))
+		require.NoError(t, grains.SetAlwaysActive(r.ctx, GetCustomer(r, "ada")))
+
+		rows := map[string][]cluster.Record{}
+		for _, g := range get[[]struct{ Kind, List, Is string }](r, "reminders") {
+			rows[g.Is] = get[table](r, "reminders?kind="+g.Kind+"&list="+url.QueryEscape(g.List)).Rows
+		}
+		require.Len(t, rows["delayed call"], 1)
+		require.Contains(t, string(rows["delayed call"][0].Value), `"name":"welcome"`)
+		require.Len(t, rows["always active"], 1)
+
+		r.post("cancel-reminder", edited(rows["always active"][0], ""))
+		require.Len(t, must(grains.Reminders(r.ctx, GetCustomer(r, "ada"))), 1)
+	})
+}
+
 func TestRemindersAndDeadLetters(t *testing.T) {
 	onThreeSilos(t, func(t *testing.T, r *rig) {
 		for i := range 60 {

@@ -169,6 +169,19 @@ func TestWhatIfActiveRefuses(t *testing.T) {
 	})
 }
 
+// The checks of clients' calls know the framework's methods by their numbers, so the flag must not give those a second number.
+func TestOnlyMethodsOfTheApplicationTakeTheFlag(t *testing.T) {
+	const flag, reserved = 1 << 31, 1 << 28
+
+	for _, kind := range Grains(&Hooks{}) {
+		require.Equal(t, kind.Grain().Workers == 0, kind.Grain().Method(flag|1) != nil, kind.Name())
+
+		for _, number := range []uint32{0, 1, 16, 32, 33, 1<<20 + 1} {
+			require.Nil(t, kind.Grain().Method(flag|(reserved+number)))
+		}
+	}
+}
+
 func TestIfActiveIsAuthorizedLikeItsMethod(t *testing.T) {
 	onCluster(t, allowing("Ping"), func(t *testing.T, f *fixture) {
 		for _, c := range []grains.Caller{f, f.session()} {

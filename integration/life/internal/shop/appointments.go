@@ -42,22 +42,22 @@ func appointments() []probe.Feature {
 
 func sentry(c grains.Caller, key string) Alarm { return GetAlarm(c, key+" sentry") }
 
-func diary(c grains.Caller, key string) Till { return GetTill(c, key+" diary") }
+func bookings(c grains.Caller, key string) Till { return GetTill(c, key+" bookings") }
 
 // moveAppointments leaves two calls whose times show the round. One replaces that of the round before, and one follows its cancellation.
 func moveAppointments(ctx context.Context, u probe.Use) error {
 	due := farFuture.Add(time.Duration(u.Round()) * time.Hour)
 	delay := func(ctx context.Context, name string) error {
-		return diary(grains.Delayed(u, name, due), u.Key).Charge(ctx, "never", u.Round(), nil)
+		return bookings(grains.Delayed(u, name, due), u.Key).Charge(ctx, "never", u.Round(), nil)
 	}
 
 	return txn.Atomic(ctx, u, func(ctx context.Context) error {
-		return errors.Join(delay(ctx, "next"), grains.CancelDelayed(ctx, diary(u, u.Key), fmt.Sprint(u.Before())), delay(ctx, fmt.Sprint(u.Round())))
+		return errors.Join(delay(ctx, "next"), grains.CancelDelayed(ctx, bookings(u, u.Key), fmt.Sprint(u.Before())), delay(ctx, fmt.Sprint(u.Round())))
 	})
 }
 
 func appointedRounds(ctx context.Context, u probe.Use) (rounds []int64, _ error) {
-	calls, err := grains.Reminders(ctx, diary(u, u.Key))
+	calls, err := grains.Reminders(ctx, bookings(u, u.Key))
 	for _, call := range calls {
 		rounds = append(rounds, int64(call.Schedule.At.Sub(farFuture)/time.Hour))
 	}
