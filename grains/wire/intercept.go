@@ -182,6 +182,8 @@ func encodeResult(call, codec any) (_ []byte, ok bool) {
 	switch call := call.(type) {
 	case *embeddedCall:
 		return encodeResult(call.Invocation, codec)
+	case *ifActiveCall:
+		return encodeResult(call.Invocation, codec)
 	case encodedResulter:
 		return call.EncodedResult(), true
 	case describer:

@@ -169,6 +169,27 @@ func TestWhatIfActiveRefuses(t *testing.T) {
 	})
 }
 
+func TestInterceptorsSeeTheValuesOfIfActiveCalls(t *testing.T) {
+	var result any
+	observe := func(ctx context.Context, c grains.CallInfo, next func(context.Context) error) (err error) {
+		if err := next(ctx); err != nil || c.Method != "Echo" {
+			return err
+		}
+
+		result, err = grains.Result[any](ctx)
+
+		return err
+	}
+
+	onCluster(t, graintest.Config{Outgoing: []grains.Interceptor{observe}}, func(t *testing.T, f *fixture) {
+		require.NoError(t, GetRoom(f, "open").Ping(f.ctx))
+
+		_, err := GetRoom(grains.IfActive(f), "open").Echo(f.ctx, GetRoom(f, "other"), false)
+		require.NoError(t, err)
+		require.Equal(t, "other", result.(Room).GrainID().Key())
+	})
+}
+
 // The checks of clients' calls know the framework's methods by their numbers, so the flag must not give those a second number.
 func TestOnlyMethodsOfTheApplicationTakeTheFlag(t *testing.T) {
 	const flag, reserved = 1 << 31, 1 << 28
