@@ -19,8 +19,8 @@ var ErrNotActive = wire.ErrNotActive
 //
 // A one-way call to an inactive grain is dropped. An iterator whose grain is deactivated ends with [ErrStreamLost].
 //
-// The call fails with [ErrNoSuchMethod] if the method is durable, the grain is a worker, or its silo runs release 0.5 or an earlier one.
-// So do the functions for reminders.
+// The call fails with [ErrNoSuchMethod] if the method is durable or ordered, the grain is a worker, or its silo runs release 0.5 or an
+// earlier one. So do the functions for reminders.
 func IfActive(c Caller) Caller { return wire.IfActive(c) }
 
 // SetAlwaysActive keeps a grain active until [ClearAlwaysActive]. Silos do not deactivate it when it is idle or memory is short. They

@@ -45,8 +45,8 @@ func (e ifActiveEngine) Call(ctx context.Context, to ID, inv Invocation) error {
 	kind, _ := e.inner().Hosted(to.kind)
 
 	switch {
-	case IsAboutReminders(inv.Method()):
-		return inapplicable(to, name, "grains.IfActive does not apply to durable calls and reminders")
+	case IsAboutReminders(inv.Method()) || IsOrdered(inv.Method()): // these run later, in any activation
+		return inapplicable(to, name, "grains.IfActive does not apply to durable calls, ordered calls and reminders")
 	case kind.grain != nil && (kind.grain.Sealed || kind.grain.Workers > 0):
 		return inapplicable(to, name, "grains.IfActive does not apply to workers, sagas, streams and presence")
 	}
