@@ -416,6 +416,8 @@ var house = []struct {
 	{path: "integration/simulate/internal/engine"},
 	{path: "integration/simulate/internal/linked"},
 	{path: "integration/simulate/internal/regions"},
+	{path: "integration/simulate/internal/ledgers/bank"},
+	{path: "integration/simulate/internal/ledgers"},
 	{path: "integration/simulate"},
 }
 

@@ -25,6 +25,7 @@ type Engine struct {
 var Engines = []Engine{
 	variableEngine,
 	regionEngine,
+	ledgerEngine,
 }
 
 // EngineNames returns the names of all [Engines].

@@ -1,0 +1,148 @@
+package ledgers
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// These checks run during the faults, so nothing can repair the damage first.
+
+// protocol is what the logs of all clusters have said so far.
+type protocol struct {
+	mu        sync.Mutex
+	committed map[commit.ID]commit.Attempt
+	concluded map[commit.Sum]bool
+	prepared  map[vote]bool // the votes that are not finished
+}
+
+func newProtocol() *protocol {
+	return &protocol{committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote]bool{}}
+}
+
+// vote is the prepare of a transaction in one ledger of one cluster.
+type vote struct {
+	group *group
+	sum   commit.Sum
+}
+
+// checkEntry notes an entry in the history, and checks it against all earlier entries of all ledgers.
+func (g *group) checkEntry(e *entry) {
+	w := g.c.w
+	commands, err := commit.DecodeEntry(e.bytes)
+	results, _ := commit.DecodeResults(e.result)
+	if err != nil || len(results) != len(commands) {
+		w.Fail("replicas", "ledger %d has %d results for %d commands: %v, halted: %v", g.number, len(results), len(commands), err, g.reference.Halted())
+	}
+
+	var words []string
+	for i, command := range commands {
+		words = append(words, fmt.Sprint(describeCommand(command), ": ", results[i].Code))
+	}
+	w.Note("ledger %d, entry %d from %s: %s", g.number, g.position()+1, e.from, strings.Join(words, "; "))
+
+	p := w.protocol
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	for i, command := range commands {
+		p.checkCommand(g, command, results[i])
+	}
+}
+
+func (p *protocol) checkCommand(g *group, command commit.Command, result commit.Result) {
+	w := g.c.w
+
+	if id := result.Attempt.ID; result.Code == commit.Committed && isDecision(command) {
+		if earlier, twice := p.committed[id]; twice {
+			w.Fail("once", "ledger %d commits %v, but %v has committed before", g.number, result.Attempt, earlier)
+		}
+		p.committed[id] = result.Attempt
+	}
+
+	switch c := command.(type) {
+	case commit.Prepare:
+		if result.Code == commit.Done {
+			p.prepared[vote{g, c.Sum}] = true
+		}
+	case commit.Conclude:
+		if result.Code == commit.Committed {
+			p.checkConclude(g, c)
+		}
+	case commit.Finish:
+		if p.prepared[vote{g, c.Sum}] && c.Commit != p.concluded[c.Sum] {
+			w.Fail("two-phase", "ledger %d finishes %v with Commit = %v, against the decision of its home", g.number, c.Attempt, c.Commit)
+		}
+		delete(p.prepared, vote{g, c.Sum})
+	}
+}
+
+// checkConclude checks a commit at the home.
+func (p *protocol) checkConclude(home *group, c commit.Conclude) {
+	home.c.w.Count("a transaction commits in two phases")
+	p.concluded[c.Sum] = true
+
+	for _, number := range c.Participants {
+		if !p.prepared[vote{home.c.groups[number], c.Sum}] {
+			home.c.w.Fail("two-phase", "ledger %d commits %v, but ledger %d holds no prepare of it", home.number, c.Share.Attempt, number)
+		}
+	}
+}
+
+func isDecision(command commit.Command) bool {
+	switch command.(type) {
+	case commit.Decision, commit.Conclude:
+		return true
+	}
+
+	return false
+}
+
+func describeCommand(command commit.Command) string {
+	switch c := command.(type) {
+	case commit.Decision:
+		return fmt.Sprint("decide ", describeDecision(c))
+	case commit.Prepare:
+		return fmt.Sprintf("prepare %s for ledger %d", describeDecision(c.Share), c.Home)
+	case commit.Conclude:
+		return fmt.Sprintf("conclude %s with %v", describeDecision(c.Share), c.Participants)
+	case commit.Finish:
+		return fmt.Sprintf("finish %v, commit %v", c.Attempt, c.Commit)
+	case commit.Abort:
+		return fmt.Sprintf("abort %v, parts %v", c.Attempt, c.Parts)
+	case commit.Register:
+		return "register"
+	}
+
+	return fmt.Sprintf("%T%+v", command, command)
+}
+
+func describeDecision(d commit.Decision) string {
+	text := fmt.Sprintf("%v (reads %v, %d writes, %d operations)", d.Attempt, d.Reads, len(d.Writes), len(d.Ops))
+	if !d.Call.IsZero() {
+		text += fmt.Sprint(" as a part of ", d.Call)
+	}
+
+	return text
+}
+
+// checkTallies compares the ledgers as a restarted silo does. They have lost nothing, so it must find no gap.
+func (w *world) checkTallies() {
+	c := w.cluster.Load()
+	read := func() map[int]commit.Tallies {
+		all := map[int]commit.Tallies{}
+		for _, g := range c.groups {
+			w.hold(w.latency())
+			all[g.number] = g.reference.Tallies()
+		}
+
+		return all
+	}
+
+	first := read()
+	if gap, found := commit.FindGap(first, read()); found {
+		w.Fail("tallies", "ledger %d seems to lack %d transactions that ledger %d has", gap.Lacks, gap.Blocks, gap.Has)
+	}
+}
