@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"maps"
 	"math"
@@ -15,9 +14,8 @@ import (
 // knows nothing of. Such a ledger is ahead, and goes back to the entry before that part. This may put a third ledger ahead, so it
 // is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing Surveys 2002).
 //
-// A log may also end with entries of a deposed leader, which the old cluster has discarded. If such an entry decides a transaction,
-// the participants have aborted that, and may have committed others since. The tallies only count, so they would take one
-// transaction for the other. A ledger is therefore also ahead if it has committed a transaction that a participant has aborted.
+// A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never heard
+// of. The tallies may not show that: see parts.go.
 
 // cut takes ledgers back until none is ahead.
 func (r *recovery) cut(ctx context.Context) error {
@@ -53,10 +51,11 @@ func (r *recovery) tallies() map[int]commit.Tallies {
 // takeBack replays a ledger up to its last state that is not ahead of the others. It reports false if the log has none.
 func (r *recovery) takeBack(ctx context.Context, number int, others map[int]commit.Tallies) (possible bool, _ error) {
 	end := r.ledgers[number].Pos()
+	unmatched := r.firstUnmatched(number)
 
 	var last uint64
 	err := r.replay(ctx, number, 0, func(l *commit.Ledger) bool {
-		if r.isAhead(number, l.Tallies(), others) {
+		if l.Pos() >= unmatched || r.isAhead(number, l.Tallies(), others) {
 			return true
 		}
 
@@ -93,7 +92,7 @@ func (r *recovery) giveUpCut(ctx context.Context, ahead int) error {
 // firstAhead returns the lowest number of a ledger that is ahead.
 func (r *recovery) firstAhead(tallies map[int]commit.Tallies) (number int, found bool) {
 	for _, number := range slices.Sorted(maps.Keys(tallies)) {
-		if r.isAhead(number, tallies[number], tallies) {
+		if r.ledgers[number].Pos() >= r.firstUnmatched(number) || r.isAhead(number, tallies[number], tallies) {
 			return number, true
 		}
 	}
@@ -137,21 +136,4 @@ func kept(coordinator, participant commit.Tally) uint64 {
 	}
 
 	return count
-}
-
-// noteAborts records the prepared transactions that the next entry of a participant's log aborts.
-func (r *recovery) noteAborts(participant *commit.Ledger, entry []byte) {
-	commands, _ := commit.DecodeEntry(entry) // Apply judges an invalid entry
-	for _, command := range commands {
-		finish, ok := command.(commit.Finish)
-		if !ok || finish.Commit {
-			continue
-		}
-
-		// Without a prepare, it is a late copy, and the transaction may have committed.
-		sum := binary.BigEndian.Uint64(finish.Sum[:])
-		if slices.ContainsFunc(participant.Tallies().All, func(t commit.Tally) bool { return slices.Contains(t.Prepared, sum) }) {
-			r.aborted[sum] = true
-		}
-	}
 }

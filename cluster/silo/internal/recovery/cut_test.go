@@ -39,6 +39,28 @@ func (n transaction) finish(committed bool) commit.Command {
 	return commit.Finish{Attempt: n.share().Attempt, Commit: committed, Sum: commit.Sum{byte(n)}, Counted: committed}
 }
 
+// survivor is a replica of a ledger: the commands that are only in its snapshot, and those of its log.
+type survivor struct{ snapshot, log []commit.Command }
+
+// replayed returns a recovery that has replayed the two ledgers.
+func replayed(t *testing.T, ofHome, ofParticipant survivor) *recovery {
+	r := newRecovery(Config{Log: slog.New(slog.DiscardHandler)}, &survivors.Plan{})
+
+	for number, s := range []survivor{home: ofHome, participant: ofParticipant} {
+		p := &replayer{recovery: r, number: number, ledger: commit.NewLedger(commit.Config{Number: number}), notes: true}
+		r.ledgers = append(r.ledgers, p.ledger)
+
+		for _, command := range s.snapshot {
+			p.ledger.Apply(p.ledger.Pos()+1, commit.EncodeEntry(command))
+		}
+		for _, command := range s.log {
+			require.NoError(t, p.Apply(p.ledger.Pos()+1, commit.EncodeEntry(command)))
+		}
+	}
+
+	return r
+}
+
 // The home's log ends with its decision to commit the first transaction.
 func TestWhichLedgerIsAhead(t *testing.T) {
 	const first, second transaction = 1, 2
@@ -57,17 +79,55 @@ func TestWhichLedgerIsAhead(t *testing.T) {
 		"another committed instead": {[]commit.Command{first.prepare(), first.finish(false), second.prepare(), second.finish(true)}, home},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &recovery{Config: Config{Log: slog.New(slog.DiscardHandler)}, plan: &survivors.Plan{}, aborted: map[uint64]bool{}}
-			for number, log := range [][]commit.Command{home: {first.conclude()}, participant: test.participant} {
-				p := &replayer{recovery: r, number: number, ledger: commit.NewLedger(commit.Config{Number: number})}
-				r.ledgers = append(r.ledgers, p.ledger)
-
-				for i, command := range log {
-					require.NoError(t, p.Apply(uint64(i+1), commit.EncodeEntry(command)))
-				}
-			}
+			r := replayed(t, survivor{log: []commit.Command{first.conclude()}}, survivor{log: test.participant})
 
 			ahead, found := r.firstAhead(r.tallies())
+			require.Equal(t, test.ahead != neither, found)
+			require.Equal(t, test.ahead, ahead)
+		})
+	}
+}
+
+// In all cases the tallies agree: the home has committed the first transaction, and the participant has finished one.
+func TestEqualTalliesDoNotHideDifferentTransactions(t *testing.T) {
+	const first, second transaction = 1, 2
+	const neither = 0
+
+	committed := func(n transaction) []commit.Command { return []commit.Command{n.prepare(), n.finish(true)} }
+	decided := []commit.Command{first.conclude()}
+	settled := []commit.Command{first.conclude(), commit.Settled{Attempt: first.share().Attempt}}
+	forgotten := commit.Confirm{Client: 1, UpTo: 1}
+
+	for name, test := range map[string]struct {
+		home, participant survivor
+		ahead             int
+	}{
+		"a deposed home decides what the participant has yet to prepare": {
+			survivor{log: decided}, survivor{snapshot: committed(second)}, home,
+		},
+		"a deposed home decides what was aborted before the participant's snapshot": {
+			survivor{log: decided}, survivor{snapshot: []commit.Command{first.prepare(), first.finish(false)}, log: committed(second)}, participant,
+		},
+		"a deposed participant finishes a later transaction": {
+			survivor{snapshot: settled}, survivor{log: committed(second)}, participant,
+		},
+		"the commit is in the participant's snapshot": {
+			survivor{log: decided}, survivor{snapshot: committed(first)}, neither,
+		},
+		"the commit is in the home's snapshot": {
+			survivor{snapshot: settled}, survivor{log: committed(first)}, neither,
+		},
+		"both have forgotten the outcome": {
+			survivor{log: append(settled, forgotten)}, survivor{log: append(committed(first), forgotten)}, neither,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := replayed(t, test.home, test.participant)
+			tallies := r.tallies()
+			require.False(t, r.isAhead(home, tallies[home], tallies))
+			require.False(t, r.isAhead(participant, tallies[participant], tallies))
+
+			ahead, found := r.firstAhead(tallies)
 			require.Equal(t, test.ahead != neither, found)
 			require.Equal(t, test.ahead, ahead)
 		})

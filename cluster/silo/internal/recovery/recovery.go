@@ -52,6 +52,7 @@ type recovery struct {
 	stores  *ledgerdb.Stores
 	ledgers []*commit.Ledger // by number; a missing ledger is empty
 	aborted map[uint64]bool  // the transactions that a participant has aborted, by their sums as in a commit.Tally
+	parts   map[int][]part   // what each log has of transactions that span ledgers, in its order
 
 	nextProgress time.Time
 }
@@ -76,7 +77,7 @@ func Run(ctx context.Context, c Config) error {
 		return err
 	}
 
-	r := &recovery{Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), aborted: map[uint64]bool{}, nextProgress: time.Now().Add(progressEvery)}
+	r := newRecovery(c, plan)
 	_, err = backup.Read(backup.Pending(c.DataDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = r.makeBackup(ctx)
@@ -90,6 +91,13 @@ func Run(ctx context.Context, c Config) error {
 	}
 
 	return disk.SyncDir(disk.OS, backup.Pending(c.DataDir))
+}
+
+func newRecovery(c Config, plan *survivors.Plan) *recovery {
+	return &recovery{
+		Config: c, plan: plan, copies: survivors.CopiesIn(c.DataDir), aborted: map[uint64]bool{}, parts: map[int][]part{},
+		nextProgress: time.Now().Add(progressEvery),
+	}
 }
 
 func hasCopies(dataDir string) bool {

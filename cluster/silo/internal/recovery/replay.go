@@ -31,7 +31,7 @@ func (r *recovery) replayAll(ctx context.Context) error {
 			continue
 		}
 
-		// Ledger 0 is never a participant. The others start from their oldest snapshots, so that noteAborts sees all that it can.
+		// Ledger 0 is never a participant. The others start from their oldest snapshots, so that applyAndNote sees all that it can.
 		var from uint64
 		if number == 0 {
 			from = math.MaxUint64
@@ -55,7 +55,7 @@ func (r *recovery) replay(ctx context.Context, number int, from uint64, stop fun
 	}
 	defer log.Close()
 
-	p := &replayer{recovery: r, number: number, end: log.Position, stop: stop}
+	p := &replayer{recovery: r, number: number, end: log.Position, stop: stop, notes: r.ledgers[number] == nil && len(r.ledgers) > 1}
 	if err := p.open(); err != nil {
 		return err
 	}
@@ -86,6 +86,7 @@ type replayer struct {
 	end    uint64 // the last position of the log
 	stop   func(*commit.Ledger) bool
 	ledger *commit.Ledger
+	notes  bool // this is the first replay of one of several ledgers
 
 	// Only for ledger 0.
 	judge  *schemas.Judge
@@ -149,11 +150,11 @@ func (p *replayer) restore(state io.Reader, files string) error {
 
 // Apply implements consensus.Replayer.
 func (p *replayer) Apply(position uint64, entry []byte) error {
-	if p.number > 0 {
-		p.noteAborts(p.ledger, entry)
+	if p.notes {
+		p.applyAndNote(position, entry)
+	} else {
+		p.ledger.Apply(position, entry)
 	}
-
-	p.ledger.Apply(position, entry)
 	p.progress("recovery: replaying a ledger", "ledger", p.number, "position", position, "of", p.end)
 
 	return p.advanced()
