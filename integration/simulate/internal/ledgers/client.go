@@ -29,7 +29,7 @@ func (c *cluster) superviseClient() {
 func (c *cluster) startClient(name string) *node {
 	n := c.startNode(name, name, false)
 	n.blocks = blocks.New(blocks.Config{
-		Addr: n.addr, Views: n.views, Format: n.format, Ask: n.askStatus, Logger: c.w.Logger(name),
+		Addr: n.addr, Views: n.views, Format: n.format, Ask: n.askStatus, Logger: c.w.Logger(name), Settle: c.w.settleTime(),
 		Leader: &link.Leader{Peers: n.peers.With(link.ServicePropose), Ledgers: c.layout},
 		Tell: func(addr string, notice link.Notice) {
 			if addr != n.addr {

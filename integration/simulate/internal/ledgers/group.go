@@ -193,8 +193,8 @@ func (g *group) commit(proposals []*proposal) {
 
 // offerStep lets a fault strike now, if one waits and the entry concerns a commit.
 func (g *group) offerStep(p *proposal) {
-	commands, _ := commit.DecodeEntry(p.bytes) // checkEntry reports an invalid one
-	if !slices.ContainsFunc(commands, isStep) {
+	commands, err := commit.DecodeEntry(p.bytes)
+	if err != nil || stepOf(commands[0]) == 0 {
 		return
 	}
 
@@ -210,11 +210,18 @@ type step struct {
 	from  string // the address of the proposer
 }
 
-func isStep(command commit.Command) bool {
+// stepOf returns the step of a commit that a command is, as the setting late-step numbers them, or 0.
+func stepOf(command commit.Command) int {
 	switch command.(type) {
-	case commit.Decision, commit.Prepare, commit.Conclude, commit.Finish, commit.Abort:
-		return true
+	case commit.Prepare:
+		return 1
+	case commit.Decision, commit.Conclude:
+		return 2
+	case commit.Finish:
+		return 3
+	case commit.Abort:
+		return 4
 	}
 
-	return false
+	return 0
 }

@@ -2,6 +2,7 @@ package ledgers
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -15,11 +16,11 @@ type protocol struct {
 	mu        sync.Mutex
 	committed map[commit.ID]commit.Attempt
 	concluded map[commit.Sum]bool
-	prepared  map[vote]bool // the votes that are not finished
+	prepared  map[vote][]commit.Read // the votes that are not finished, with the states that they hold
 }
 
 func newProtocol() *protocol {
-	return &protocol{committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote]bool{}}
+	return &protocol{committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote][]commit.Read{}}
 }
 
 // vote is the prepare of a transaction in one ledger of one cluster.
@@ -60,22 +61,34 @@ func (p *protocol) checkCommand(g *group, command commit.Command, result commit.
 			w.Fail("once", "ledger %d commits %v, but %v has committed before", g.number, result.Attempt, earlier)
 		}
 		p.committed[id] = result.Attempt
+		p.checkHolds(g, commit.ShareOf(command))
 	}
 
 	switch c := command.(type) {
 	case commit.Prepare:
 		if result.Code == commit.Done {
-			p.prepared[vote{g, c.Sum}] = true
+			p.prepared[vote{g, c.Sum}] = c.Share.Reads
 		}
 	case commit.Conclude:
 		if result.Code == commit.Committed {
 			p.checkConclude(g, c)
 		}
 	case commit.Finish:
-		if p.prepared[vote{g, c.Sum}] && c.Commit != p.concluded[c.Sum] {
+		if p.prepared[vote{g, c.Sum}] != nil && c.Commit != p.concluded[c.Sum] {
 			w.Fail("two-phase", "ledger %d finishes %v with Commit = %v, against the decision of its home", g.number, c.Attempt, c.Commit)
 		}
 		delete(p.prepared, vote{g, c.Sum})
+	}
+}
+
+// checkHolds checks that a commit writes no state that a prepare in its ledger has read.
+func (p *protocol) checkHolds(g *group, d commit.Decision) {
+	for holder, reads := range p.prepared {
+		for _, write := range d.Writes {
+			if holder.group == g && slices.ContainsFunc(reads, func(r commit.Read) bool { return r.Key == write.Key }) {
+				g.c.w.Fail("two-phase", "ledger %d lets %v write %v, which a prepare holds", g.number, d.Attempt, write.Key)
+			}
+		}
 	}
 }
 
@@ -85,7 +98,7 @@ func (p *protocol) checkConclude(home *group, c commit.Conclude) {
 	p.concluded[c.Sum] = true
 
 	for _, number := range c.Participants {
-		if !p.prepared[vote{home.c.groups[number], c.Sum}] {
+		if p.prepared[vote{home.c.groups[number], c.Sum}] == nil {
 			home.c.w.Fail("two-phase", "ledger %d commits %v, but ledger %d holds no prepare of it", home.number, c.Share.Attempt, number)
 		}
 	}

@@ -121,7 +121,7 @@ func (r *replica) proposeAll(ctx context.Context, from string, all []link.Propos
 		}
 	}
 
-	if c := r.silo.c; c.lagging.Load() && c.w.plan.On("late-ms") && model.OneIn(25) {
+	if c := r.silo.c; c.lagging.Load() && c.w.isLate(all[0].Entry) {
 		go func() {
 			c.w.hold(model.UpTo(c.w.millis("late-ms")))
 			r.order.Submit(r, r.ledger, all, proposals)
@@ -143,6 +143,20 @@ func (r *replica) proposeAll(ctx context.Context, from string, all []link.Propos
 	reply.Now = time.Now().UnixNano()
 
 	return reply
+}
+
+// isLate decides whether an entry is delayed on its way into the log. That prolongs one phase of many commits.
+func (w *world) isLate(entry []byte) bool {
+	commands, err := commit.DecodeEntry(entry)
+	if err != nil || !w.plan.On("late-ms") {
+		return false
+	}
+
+	if step := stepOf(commands[0]); step > 0 && step == w.plan.Value("late-step") {
+		return model.OneIn(2)
+	}
+
+	return model.OneIn(30)
 }
 
 // load confirms no leadership, so its answer may be stale.

@@ -77,7 +77,7 @@ func (s *silo) openEngines() {
 	})
 	s.blocks = blocks.New(blocks.Config{
 		Addr: s.addr, Silo: true, Tell: s.tell, Ask: s.askStatus, Views: s.views, Format: s.format, Logger: logger,
-		Replica: s.replicas[0].Load().ledger, Leader: s.leaders, Kinds: w.kinds,
+		Replica: s.replicas[0].Load().ledger, Leader: s.leaders, Kinds: w.kinds, Settle: w.settleTime(),
 	})
 
 	s.grains.Blocks = s.blocks

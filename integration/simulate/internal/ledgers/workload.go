@@ -32,7 +32,7 @@ func (w *world) startWorkloads(ctx context.Context) *sync.WaitGroup {
 	}
 
 	repeat(200*time.Millisecond, w.write)
-	repeat(500*time.Millisecond, w.read)
+	repeat(1500*time.Millisecond, w.read)
 	if w.plan.On("coins") {
 		repeat(800*time.Millisecond, w.moveCoin)
 		repeat(800*time.Millisecond, w.countCoins)

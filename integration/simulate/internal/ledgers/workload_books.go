@@ -106,6 +106,13 @@ func (w *world) write(n *node) {
 	t := &transaction{Transaction: w.drawWrite(), way: model.Pick("plain", "plain", "idempotent", "planned", "forwarded", "caller-begins")}
 	defer w.transactions.Add(t)
 
+	// A reader of the same books races with the commit.
+	var race sync.WaitGroup
+	defer race.Wait()
+	if other := w.anyNode(); other != nil && len(t.keys()) > 1 && model.OneIn(3) {
+		race.Go(func() { w.readBooks(other, t.keys()) })
+	}
+
 	t.takeID(w.call(n, t))
 	if !t.id.IsZero() {
 		w.resolve(n, t)
@@ -120,12 +127,25 @@ func (t *transaction) takeID(err error) {
 	}
 }
 
-// read reads books, and perhaps a variable, as of one moment.
-func (w *world) read(n *node) {
+// keys returns those of the transaction's books, in random order.
+func (t *transaction) keys() (all []string) {
+	for _, s := range t.Steps {
+		if !slices.Contains(all, s.Key) {
+			all = slices.Insert(all, rand.IntN(len(all)+1), s.Key)
+		}
+	}
+
+	return all
+}
+
+func (w *world) read(n *node) { w.readBooks(n, w.someKeys(model.Pick(1, 2, 3, 4))) }
+
+// readBooks reads books, and perhaps a variable, as of one moment.
+func (w *world) readBooks(n *node, keys []string) {
 	t := &transaction{way: "read-only"}
 	t.ID = w.Tick()
-	t.Pause = model.Pick(0, w.latency(), 5*w.latency())
-	for _, key := range w.someKeys(model.Pick(1, 2, 3, 4)) {
+	t.Pause = model.Pick(0, w.latency(), 10*w.latency()+time.Millisecond, model.UpTo(100*time.Millisecond))
+	for _, key := range keys {
 		t.Steps = append(t.Steps, bank.Step{Key: key})
 	}
 	if w.plan.On("sales") && model.OneIn(2) {

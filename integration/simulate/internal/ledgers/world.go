@@ -66,6 +66,9 @@ func tuningsOf(seed uint64, p plan.Plan) (choice string) {
 	if p.On("short-timeouts") {
 		choice += " OverFor=1s FollowTime=1s QuietTime=3s TendTime=300ms"
 	}
+	if p.On("short-locks") {
+		choice += " KeepLocksTime=0"
+	}
 
 	return choice
 }
@@ -103,6 +106,15 @@ func (w *world) run(favouredPoint string) {
 	load.Wait()
 
 	w.check()
+}
+
+// settleTime is blocks.Config.Settle. The default is longer than any outage here.
+func (w *world) settleTime() time.Duration {
+	if w.plan.On("short-timeouts") {
+		return time.Second
+	}
+
+	return 0
 }
 
 // anyNode returns a silo or a client at which a caller can begin work, or nil.

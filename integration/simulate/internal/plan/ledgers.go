@@ -14,15 +14,17 @@ var ledgerEngine = Engine{
 		"events":  {1, 2, 3, 4, 6}, // how many faults begin
 		"gap-ms":  {1000, 50, 200, 200, 500},
 
-		"view-lag-ms":   {0, 100, 1000},       // how late a node applies the membership
-		"ledger-lag-ms": {0, 200, 1000, 3000}, // how late a replica applies its ledger
-		"late-ms":       {0, 300, 5000},       // how late a few entries reach the log of their leader
-		"snapshots":     {0, 1, 1},            // whether running replicas restore snapshots
+		"view-lag-ms":   {0, 100, 1000},          // how late a node applies the membership
+		"ledger-lag-ms": {0, 200, 1000, 3000},    // how late a replica applies its ledger
+		"late-ms":       {0, 50, 300, 300, 5000}, // how late a few entries reach the log of their leader
+		"late-step":     {0, 1, 2, 3, 3, 4},      // every other prepare (1), commit (2), finish (3) or abort (4) is that late
+		"snapshots":     {0, 1, 1},               // whether running replicas restore snapshots
 		"latency-us":    {0, 1000, 10_000, 10_000, 50_000},
 		"preempt":       {0, 0, 200},
 		"point-ms":      {0, 0, 20, 300},
 
 		"tunings":         {0, 0, 0, 1},
+		"short-locks":     {0, 1}, // a commit across ledgers unlocks its grains at once, so that only the prepares guard them
 		"short-timeouts":  {0, 1},
 		"short-deadlines": {0, 1, 1},
 	},
