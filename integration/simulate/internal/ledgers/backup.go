@@ -116,10 +116,21 @@ func (c *contents) add(state commit.Write) error {
 		return err
 	}
 
-	book, err := bank.DecodeBook(state.Value)
+	book, err := decodeBook(state.Value)
 	c.books[state.Key.Grain.Key()] = book.IDs
 
 	return err
+}
+
+// decodeBook uses the codec of the method that returns a book, because generated code exports no other.
+func decodeBook(stored []byte) (bank.Book, error) {
+	for _, method := range bank.AccountMethods() {
+		if read, ok := method.(*wire.Method[struct{}, bank.Book]); ok {
+			return read.Result.Decode(stored)
+		}
+	}
+
+	return bank.Book{}, errors.New("no method returns a book")
 }
 
 func (c *contents) addDurableCalls(stored []byte) error {

@@ -24,7 +24,7 @@ type Account interface {
 	RunPlanned(ctx context.Context, t Transaction) (Receipt, error)
 	Append(ctx context.Context, id, padding int64) (position int64, err error)
 	//grain:readonly
-	Read(ctx context.Context) ([]int64, error)
+	Read(ctx context.Context) (Book, error)
 }
 
 type account struct {
@@ -65,10 +65,10 @@ func (a *account) Append(ctx context.Context, id, padding int64) (int64, error) 
 	})
 }
 
-func (a *account) Read(ctx context.Context) ([]int64, error) {
-	return txn.AtomicValue(ctx, a, func(ctx context.Context) ([]int64, error) {
+func (a *account) Read(ctx context.Context) (Book, error) {
+	return txn.AtomicValue(ctx, a, func(ctx context.Context) (Book, error) {
 		book, err := a.book.Read(ctx)
-		return book.IDs, err
+		return Book{IDs: book.IDs}, err
 	})
 }
 
@@ -96,6 +96,3 @@ func (c *clerk) Forward(ctx context.Context, t Transaction) (Receipt, error) {
 }
 
 func (*clerk) Send(context.Context, int64) error { return nil }
-
-// DecodeBook decodes the state of an account, as a ledger stores it.
-func DecodeBook(stored []byte) (Book, error) { return codecBook.Decode(stored) }

@@ -30,7 +30,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "bank.Account", Fingerprint: 0xba646897d9085fbc, Lineage: 0xba646897d9085fbc, Transparent: true}
+var interfaceAccount = wire.Interface{Kind: "bank.Account", Fingerprint: 0xb157679272f90e02, Lineage: 0xb157679272f90e02, Transparent: true}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "bank.Account",
@@ -60,7 +60,7 @@ func (r accountRef) Append(ctx context.Context, a1 int64, a2 int64) (int64, erro
 	return wire.Call(ctx, r.Ref, &methodAccountAppend, argsAccountAppend{a1, a2})
 }
 
-func (r accountRef) Read(ctx context.Context) ([]int64, error) {
+func (r accountRef) Read(ctx context.Context) (Book, error) {
 	return wire.Call(ctx, r.Ref, &methodAccountRead, struct{}{})
 }
 
@@ -171,15 +171,15 @@ var methodAccountAppend = wire.Method[argsAccountAppend, int64]{
 	},
 }
 
-var methodAccountRead = wire.Method[struct{}, []int64]{
+var methodAccountRead = wire.Method[struct{}, Book]{
 	Number: 5, Name: "Read", Of: &interfaceAccount,
 	Traits: wire.Traits{ReadOnly: true},
-	Args:   wire.EmptyCodec, Result: codecSliceOfInt64,
+	Args:   wire.EmptyCodec, Result: codecBook,
 	Errors: methodErrorTable,
-	ResultSize: func(v []int64) (s int) {
-		return 10 + 10*len(v)
+	ResultSize: func(v Book) (s int) {
+		return 10 + sizeBoundBook(v)
 	},
-	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+	Do: func(ctx context.Context, impl any, _ struct{}) (Book, error) {
 		return impl.(Account).Read(ctx)
 	},
 }
@@ -401,7 +401,7 @@ func GrainSchema() *wire.Schema {
 					{Number: 1, Name: "id", Type: "int64"},
 					{Number: 2, Name: "padding", Type: "int64"},
 				}},
-				{Number: 5, Name: "Read", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
+				{Number: 5, Name: "Read", Traits: wire.Traits{ReadOnly: true}, Result: "Book"},
 			}},
 			{Name: "bank.Clerk", Is: "grain", Ref: "Clerk", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Forward", Result: "Receipt", Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "Transaction"}}},
@@ -413,7 +413,10 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Coins", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
 			}},
 		},
-		Errors: []wire.FieldSchema{{Number: 1, Name: "bank.ErrDeclined"}},
+		Errors: []wire.FieldSchema{
+			{Number: 1, Name: "bank.ErrNotForwarded"},
+			{Number: 2, Name: "bank.ErrDeclined"},
+		},
 		Types: map[string]wire.TypeSchema{
 			"(int64)": {Class: "arguments", Of: []string{"int64"}},
 			"Book": {Class: "struct", Fields: []wire.FieldSchema{
@@ -448,7 +451,8 @@ func GrainSchema() *wire.Schema {
 }
 
 var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/integration/simulate/internal/ledgers/bank", Errors: []wire.ErrorEntry{
-	wire.Sentinel(1, ErrDeclined),
+	wire.Sentinel(1, ErrNotForwarded),
+	wire.Sentinel(2, ErrDeclined),
 }}
 
 var methodErrorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/integration/simulate/internal/ledgers/bank", Errors: errorTable.Errors, Transparent: true}
@@ -459,6 +463,10 @@ func sizeBoundTransaction(v Transaction) (s int) {
 
 func sizeBoundReceipt(v Receipt) (s int) {
 	return 35 + sizeBoundSliceOfBook(v.Reads) + 10*len(v.Sales)
+}
+
+func sizeBoundBook(v Book) (s int) {
+	return 20 + 10*len(v.IDs) + len(v.Padding)
 }
 
 func sizeBoundSliceOfStep(v []Step) (s int) {
@@ -477,10 +485,6 @@ func sizeBoundSliceOfBook(v []Book) (s int) {
 
 func sizeBoundStep(v Step) (s int) {
 	return 25 + len(v.Key)
-}
-
-func sizeBoundBook(v Book) (s int) {
-	return 20 + 10*len(v.IDs) + len(v.Padding)
 }
 
 func _(v *Transaction) {
@@ -609,37 +613,6 @@ func cloneReceipt(v Receipt) Receipt {
 	return v
 }
 
-func appendSliceOfInt64(b []byte, v []int64) []byte {
-	if len(v) > 0 {
-		b = wire.Sealed(wire.PackInts(append(b, 0x0a, 0), v), len(b)+2)
-	}
-	return b
-}
-
-var fieldsOfSliceOfInt64 = wire.Fields{
-	{0x0a, "SliceOfInt64"},
-}
-
-func readSliceOfInt64(b []byte, v *[]int64) error {
-	r := wire.NewReader(b, fieldsOfSliceOfInt64)
-	for {
-		switch r.Next() {
-		case 0:
-			return r.Err()
-		case 0x0a: // SliceOfInt64
-			*v = wire.ReadInts(&r, *v)
-		case 0x08: // SliceOfInt64, not packed
-			*v = append(*v, wire.ReadInt[int64](&r))
-		default:
-			r.Skip()
-		}
-	}
-}
-
-func cloneSliceOfInt64(v []int64) []int64 {
-	return wire.CloneSlice(v, nil)
-}
-
 func _(v *Book) { type runGoGenerate Book; _ = runGoGenerate{v.IDs, v.Padding} } // fails if there is a new field
 
 func appendBook(b []byte, v *Book) []byte {
@@ -730,22 +703,6 @@ func decodeTransaction(b []byte) (v Transaction, err error) {
 	return v, nil
 }
 
-func encodeSliceOfInt64(b []byte, v []int64) []byte {
-	if b != nil {
-		return appendSliceOfInt64(b, v)
-	}
-	s := wire.NewScratch()
-	return s.Copy(appendSliceOfInt64(s.Bytes(), v))
-}
-
-func decodeSliceOfInt64(b []byte) (v []int64, err error) {
-	if err := readSliceOfInt64(b, &v); err != nil {
-		var none []int64 // a value that was decoded in part is not given away
-		return none, err
-	}
-	return v, nil
-}
-
 func encodeBook(b []byte, v Book) []byte {
 	if b != nil {
 		return appendBook(b, &v)
@@ -779,9 +736,8 @@ func decodeReceipt(b []byte) (v Receipt, err error) {
 }
 
 var (
-	codecBook         = wire.Codec[Book]{Append: encodeBook, Decode: decodeBook, Clone: cloneBook}
-	codecInt64        = wire.IntCodec[int64]()
-	codecReceipt      = wire.Codec[Receipt]{Append: encodeReceipt, Decode: decodeReceipt, Clone: cloneReceipt}
-	codecSliceOfInt64 = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
-	codecTransaction  = wire.Codec[Transaction]{Append: encodeTransaction, Decode: decodeTransaction, Clone: cloneTransaction}
+	codecBook        = wire.Codec[Book]{Append: encodeBook, Decode: decodeBook, Clone: cloneBook}
+	codecInt64       = wire.IntCodec[int64]()
+	codecReceipt     = wire.Codec[Receipt]{Append: encodeReceipt, Decode: decodeReceipt, Clone: cloneReceipt}
+	codecTransaction = wire.Codec[Transaction]{Append: encodeTransaction, Decode: decodeTransaction, Clone: cloneTransaction}
 )

@@ -51,7 +51,7 @@ type Receipt struct {
 // bookKeeper is an account, or a reference to one.
 type bookKeeper interface {
 	Append(ctx context.Context, id, padding int64) (int64, error)
-	Read(ctx context.Context) ([]int64, error)
+	Read(ctx context.Context) (Book, error)
 }
 
 func keeperOf(c grains.Caller, key string) bookKeeper {
@@ -90,8 +90,8 @@ func (t Transaction) Perform(ctx context.Context, c grains.Caller) (r Receipt, e
 
 func (t Transaction) step(ctx context.Context, c grains.Caller, s Step, r *Receipt) error {
 	if !s.Append {
-		ids, err := keeperOf(c, s.Key).Read(ctx)
-		r.Reads = append(r.Reads, Book{IDs: ids})
+		book, err := keeperOf(c, s.Key).Read(ctx)
+		r.Reads = append(r.Reads, book)
 		return err
 	}
 
