@@ -56,7 +56,9 @@ func chooseForRegions(seed uint64, p Plan) {
 		p[RegionFaults[random.IntN(len(RegionFaults))]] = 1
 	}
 
-	if !p.On("lose-disk") && !p.On("partial-backup") && random.IntN(4) > 0 {
+	if p.On("lose-disk") || p.On("partial-backup") {
+		p["region-silos"] = max(2, p["region-silos"])
+	} else if random.IntN(4) > 0 {
 		p["pins"] = 0
 	}
 }

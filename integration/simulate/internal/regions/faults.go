@@ -15,7 +15,7 @@ var faultKinds = map[string]func(*world, *linked.Cluster){
 	"cut-link":       (*world).cutLink,
 	"break-streams":  (*world).breakStreams,
 	"restore-region": func(w *world, c *linked.Cluster) { w.restore(c, false) },
-	"partial-backup": func(w *world, c *linked.Cluster) { w.restore(c, true) },
+	"partial-backup": func(w *world, c *linked.Cluster) { w.restore(w.withSeveralSilos(c), true) },
 	"replace-region": (*world).replace,
 	"lose-region":    (*world).lose,
 	"relink-region":  (*world).removeByMistake,
@@ -132,13 +132,21 @@ func (w *world) breakStreams(c *linked.Cluster) {
 	}
 }
 
-// loseDisk takes a disk from this cluster, or else from another that can spare one.
-func (w *world) loseDisk(c *linked.Cluster) {
-	for _, c := range append([]*linked.Cluster{c}, w.current()...) {
-		if silos := c.Serving(); len(silos) > 0 && model.Pick(silos...).LoseDisk() {
-			w.Count("a region loses a disk")
-			return
+// withSeveralSilos returns a cluster that has more than one silo. It returns c if that has, or if none has.
+func (w *world) withSeveralSilos(c *linked.Cluster) *linked.Cluster {
+	for _, candidate := range append([]*linked.Cluster{c}, w.current()...) {
+		if len(candidate.Serving()) > 1 {
+			return candidate
 		}
+	}
+
+	return c
+}
+
+func (w *world) loseDisk(c *linked.Cluster) {
+	silos := w.withSeveralSilos(c).Serving()
+	if len(silos) > 0 && model.Pick(silos...).LoseDisk() {
+		w.Count("a region loses a disk")
 	}
 }
 

@@ -43,6 +43,9 @@ func (w *world) checkRecovery() {
 		return err
 	})
 
+	// A status is up to a tick old, and a deletion has no note. So one may still be on its way.
+	w.eventually("regions", func(context.Context) error { return w.checkVectors() })
+
 	w.Note("=== the regions have the same writes")
 	for _, c := range w.current() {
 		w.checkVariables(c, survivors)
@@ -91,6 +94,22 @@ func (w *world) checkLinks() error {
 
 			if link.State != want || link.Behind > 0 {
 				return fmt.Errorf("in %s, the link from %s is %s, and %d entries behind. %s", c.ID, link.Region, link.State, link.Behind, link.Problem)
+			}
+		}
+	}
+
+	return nil
+}
+
+// checkVectors returns an error unless all regions have applied the same entries.
+func (w *world) checkVectors() error {
+	for _, c := range w.current() {
+		for _, other := range w.current() {
+			ours := c.Ledger().Region()
+			theirs := other.Ledger().Region()
+
+			if !ours.Has().Covers(theirs.Has()) {
+				return fmt.Errorf("%s has %s, and %s has %s", c.ID, linked.Describe(ours.Has()), other.ID, linked.Describe(theirs.Has()))
 			}
 		}
 	}

@@ -40,7 +40,7 @@ func (w *world) startWorkloads(ctx context.Context) {
 	repeat("pins", 600*time.Millisecond, w.writePin)
 	repeat("shared-forms", 4*time.Second, w.fillForm)
 	repeat("diaries", 3*time.Second, w.useDiary)
-	repeat("tokens", 900*time.Millisecond, w.useToken)
+	repeat("tokens", 500*time.Millisecond, w.useToken)
 }
 
 // write is a transaction or a plain write. It adds its id to each of its notes.

@@ -1,6 +1,7 @@
 package regions
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -50,11 +51,20 @@ func (w *world) keepToken(wr *write, text string) {
 	w.tokens = append(w.tokens, &token{wr, text, session.RegionStamps()})
 }
 
-// useToken brings a recent token to any region, in a session or as an HTTP request does.
-func (w *world) useToken(p *linked.Process) {
+// pickToken returns a recent token, or nil. It prefers those of clusters that have ended, and those whose writes a cluster lacks.
+func (w *world) pickToken(c *linked.Cluster) *token {
 	w.mu.Lock()
-	t := pickRecent(w.tokens)
-	w.mu.Unlock()
+	defer w.mu.Unlock()
+
+	lacking := slices.DeleteFunc(slices.Clone(w.tokens), func(t *token) bool { return w.histories[c].has(t.write) })
+	orphaned := slices.DeleteFunc(slices.Clone(lacking), func(t *token) bool { return t.write.origin.Alive() })
+
+	return cmp.Or(pickRecent(model.Pick(orphaned, orphaned, lacking, w.tokens)), pickRecent(lacking), pickRecent(w.tokens))
+}
+
+// useToken brings a token to any region, in a session or as an HTTP request does.
+func (w *world) useToken(p *linked.Process) {
+	t := w.pickToken(p.Cluster)
 	if t == nil {
 		return
 	}
