@@ -84,6 +84,12 @@ func (p Repair) Restored(r *commit.Region, partial bool) Repair {
 	return p
 }
 
+// MayLackData reports whether a backup with this Repair may lack global data, although it names no silo as missing. A store that
+// was removed just before the backup is not named, and is recorded as a loss only later. silos is how many took part.
+func (p Repair) MayLackData(silos int) bool {
+	return p.Outage || len(p.Stores) > 0 && len(p.Stores)-silos >= p.Copies
+}
+
 // lose notes that the region may lack any of the writes of a vector.
 func (p Repair) lose(r *commit.Region, lost commit.Vector) Repair {
 	if len(lost) == 0 {

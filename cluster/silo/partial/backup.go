@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/restore"
 	variables "github.com/martinelli-go/martinelli/grains/variable/host"
@@ -19,8 +20,8 @@ import (
 
 // Backup is the ledger and the variables of a cluster at one position.
 type Backup struct {
-	Cluster string
-	Partial bool // the variables of some silo are missing
+	// Manifest has the cluster, and the silos that have taken part. The caller adds those that are missing.
+	backup.Manifest
 
 	ledger bytes.Buffer
 	states []variables.Delta
@@ -32,7 +33,7 @@ func NewBackup(cluster string, ledger *commit.Ledger) (*Backup, error) {
 	defer snapshot.Release()
 	snapshot.Detach()
 
-	b := &Backup{Cluster: cluster}
+	b := &Backup{Manifest: backup.Manifest{Cluster: cluster, Position: ledger.Pos()}}
 	err := snapshot.Write(&b.ledger)
 	if err != nil {
 		return nil, err
@@ -54,6 +55,8 @@ func (b *Backup) Capture(ctx context.Context, s *Silo) error {
 		return err
 	}
 
+	b.Silos = append(b.Silos, string(s.ID))
+
 	return errors.Join(stored.Each(b.add), stored.Release())
 }
 
@@ -72,10 +75,11 @@ func (b *Backup) Ledger(kinds map[string]wire.Kind, cluster string, firstView ui
 	}
 
 	pos := ledger.Pos()
+	isPartial := restore.IsPartial(&b.Manifest, ledger, past)
 	past = past.Begin(pos, time.Now(), rand.Uint64())
 	past.Resumed = true
 	past.Origins = append(past.Origins, history.Restore{
-		From: b.Cluster, Position: pos, At: time.Now().UTC(), Cluster: cluster, View: firstView, Partial: b.Partial,
+		From: b.Cluster, Position: pos, At: time.Now().UTC(), Cluster: cluster, View: firstView, Partial: isPartial,
 	})
 
 	ledger.SkipClients(restore.SkippedClients)

@@ -19,6 +19,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/backup"
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/internal/history"
+	"github.com/martinelli-go/martinelli/cluster/internal/region"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/disks"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgerdb"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
@@ -143,10 +144,11 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 	// The number must not be random or depend on the time: a start that was cut off may have seeded some ledgers with it.
 	ledger.SkipClients(SkippedClients + xxh3.HashString(cluster)%spreadClients)
 	pos, now := max(m.Position, ledger.Pos()), time.Now()
+	partial := IsPartial(m, ledger, h)
 	h = h.Begin(pos, now, rand.Uint64())
 	h.Resumed = true // the ledger may have gone back in time
 	h.Origins = append(h.Origins, history.Restore{
-		From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: len(m.Missing) > 0,
+		From: m.Cluster, Position: pos, At: now.UTC(), Cluster: cluster, View: s.Views.Current().Number, Partial: partial,
 	})
 	ledger.Apply(pos+1, h.Entry(version, ledger.NextClient()))
 	// The entry writes the history like a block. An unchanged version shows that the ledger has refused it.
@@ -154,6 +156,17 @@ func (s *Restore) restoredLedger(cluster string) (*commit.Ledger, error) {
 		return nil, errors.New("its ledger does not take the record of the restore")
 	}
 	return ledger, s.Amend(ledger, cluster)
+}
+
+// IsPartial reports whether a backup may lack variables, so that a restored region must fetch them from the others. ledger and
+// past are those of the backup.
+func IsPartial(m *backup.Manifest, ledger *commit.Ledger, past history.History) bool {
+	record, _ := region.ReadRecord(ledger)
+
+	// A restored region records its loss when it is set up, and a backup may come before that.
+	inherited := past.Founding().Partial && ledger.Region().ID.Cluster != m.Cluster
+
+	return len(m.Missing) > 0 || inherited || record.Repair.MayLackData(len(m.Silos))
 }
 
 // SeedViews is the membership that the new cluster begins with: nobody, and a number. The old cluster may have gone on after

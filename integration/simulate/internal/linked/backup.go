@@ -12,8 +12,7 @@ import (
 // Backup is a backup of a cluster.
 type Backup struct {
 	*partial.Backup
-	Of       *Cluster
-	Position uint64 // in ledger 0
+	Of *Cluster
 }
 
 // backupTime bounds how long a backup holds the ledger.
@@ -48,8 +47,10 @@ func (c *Cluster) Backup() (*Backup, error) {
 		}
 	}
 
-	b.Partial = len(missing) > 0
-	c.n.Note("* %s is backed up at %d; partial: %v", c.ID, b.Position, b.Partial)
+	for _, m := range missing {
+		b.Missing = append(b.Missing, string(m.id))
+	}
+	c.n.Note("* %s is backed up at %d, without %v", c.ID, b.Position, b.Missing)
 
 	return b, nil
 }
@@ -69,7 +70,7 @@ func (c *Cluster) hold() (*Backup, error) {
 		c.n.Fail("silos", "%s cannot back its ledger up: %v", c.ID, err)
 	}
 
-	return &Backup{Backup: captured, Of: c, Position: l.end()}, nil
+	return &Backup{Backup: captured, Of: c}, nil
 }
 
 // capture adds the variables of this process to a backup.

@@ -230,7 +230,7 @@ func (w *world) restore(c *linked.Cluster, partial bool) {
 	w.succeed(c, func() { c.Region.Restore(backup, w.drawSilos()) })
 
 	w.Count("a region is restored")
-	if backup.Partial {
+	if len(backup.Missing) > 0 {
 		w.Count("a region is restored from a partial backup")
 	}
 }

@@ -144,7 +144,7 @@ func (w *world) followTransfer(c *linked.Cluster, h *history, stage commit.Stage
 func (w *world) mayLackPins(c *linked.Cluster) bool {
 	from := w.histories[c].restoredFrom
 
-	return c.Damaged() || from != nil && (from.Partial || w.mayLackPins(from.Of))
+	return c.Damaged() || from != nil && (len(from.Missing) > 0 || w.mayLackPins(from.Of))
 }
 
 // writesOf returns the writes that a cluster has now.
