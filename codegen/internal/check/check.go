@@ -267,7 +267,7 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	before := len(c.problems)
 	traits, was := c.traits(i, f), c.directives.was(f.Pos())
 	limits := c.limits(f.Pos(), traits.Durable || traits.Reminder)
-	limits.Ordered = c.isOrdered(f)
+	limits.Ordered = isOrdered(c, f)
 	traits.OneWay = traits.OneWay || limits.Ordered
 	if !f.Exported() {
 		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))

@@ -7,12 +7,12 @@ import (
 
 // This file checks //grain:ordered. Such a method gets the trait OneWay, and Limits.Ordered.
 
-func (c *checker) isOrdered(method *types.Func) bool {
+func isOrdered(c *checker, method *types.Func) bool {
 	return c.directives.has(method.Pos(), "//grain:", "ordered")
 }
 
 // orderedConflicts is conflicts for an ordered method.
-func (c *checker) orderedConflicts(pos token.Pos, full string, m *Method) {
+func orderedConflicts(c *checker, pos token.Pos, full string, m *Method) {
 	if m.Result != nil {
 		c.report(pos, "method %s is //grain:ordered, so it runs when its caller has gone on: return an error alone, or remove the directive", full)
 	}

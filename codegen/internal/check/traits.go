@@ -98,7 +98,7 @@ func isReminder(m *Method) bool {
 // conflicts reports directives of a method that cannot both be meant.
 func (c *checker) conflicts(pos token.Pos, full string, m *Method) {
 	if m.Limits.Ordered {
-		c.orderedConflicts(pos, full, m)
+		orderedConflicts(c, pos, full, m)
 		return
 	}
 

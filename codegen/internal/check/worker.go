@@ -51,7 +51,7 @@ func (c *checker) stateless(t *types.TypeName, m *Impl, of *types.Named) {
 			c.report(t.Pos(), "method %s returns an iterator, and %s is a //grain:worker: an iterator is read by several calls, which would reach different activations: %s", full, m.Name, fix)
 		case c.directives.find(f.Pos(), "//grain:", "reminder") != nil, c.directives.find(f.Pos(), "//grain:", "durable") != nil:
 			c.report(t.Pos(), "method %s is called by what the grain has stored, and %s is a //grain:worker, which stores nothing: %s", full, m.Name, fix)
-		case c.isOrdered(f):
+		case isOrdered(c, f):
 			c.report(t.Pos(), "method %s is //grain:ordered, and %s is a //grain:worker, whose activations run at the same time: %s", full, m.Name, fix)
 		}
 	}
