@@ -16,7 +16,8 @@ import (
 // this:
 //
 //  1. It refuses methods that only silos may call, because the grain's silo may run a release that does not.
-//  2. It weighs the arguments. For large ones it first asks the rules, because weighing costs work.
+//  2. It weighs the arguments. For large ones it first asks the rules, because weighing costs work. It also decodes those of a
+//     visitor's one-way call, because nobody would hear that the grain refuses them.
 //  3. It counts a published event against Quota.Written.
 //  4. It replaces the names by which repetitions are recognized (PublishOnce, grains.CallKey) with ownName.
 func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.Reply {
@@ -34,6 +35,12 @@ func (c *client) guardedCall(ctx context.Context, r *protocol.Request) protocol.
 		defer w.release()
 		if err := w.weighCall(kind, r, c.silo.MaxMessage); err != nil {
 			return protocol.Reply{Error: err}
+		}
+
+		if c.guest.visitor != nil && r.Method.OneWay && !r.Method.Stream {
+			if bad := wire.RefusedArguments(kind, r.Method.Number, r.Body, w.scale(c.silo.MaxMessage)); bad != nil {
+				return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: wire.ErrIncompatible, Detail: bad.Error()}}
+			}
 		}
 	}
 	if s := c.guest.sessionQuota; kind.Events() != nil && !c.traitsOf(r).Stream && s != nil { // It publishes.

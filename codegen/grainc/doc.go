@@ -122,10 +122,10 @@
 //     added after the value was stored, and for a zero value that the methods cannot write or read.
 //   - The lock file has the type's name, and which pair encodes it. If either changes, so does the type. //grain:was renames a
 //     type of your own. grainc cannot see whether a new version of the methods reads what the old one wrote.
-//   - If marshalling fails, so does the call: with ErrNotExecuted for an argument. In a state it is a panic of the method, and
-//     nothing is stored. If unmarshalling fails, the JSON API answers with status 400, but drops a one-way call.
-//   - The methods get the bytes of untrusted callers, and no limit applies to what they allocate. If a short text such as
-//     1e999999999 is expensive for your decimal type, take a string and check it before you parse it.
+//   - If marshalling fails, or the type cannot read what it has written, the call fails: with ErrNotExecuted for an argument. In a
+//     state it is a panic of the method, and nothing is stored. The JSON API answers a text that the type refuses with status 400.
+//   - The methods get the bytes of untrusted callers. If a number type writes 1e3 as 1000, its exponents are limited to three digits.
+//     No other limit applies to what the methods allocate. If other short texts are expensive, take a string and check it first.
 //
 // Decoders can be given hostile bytes. Errors name the field and the offset. Unknown fields are skipped, or kept and
 // written back if the struct has a grains.Unknown. A recursive type ends at a depth of 1,000. The memory that is

@@ -31,17 +31,13 @@ func (e *MarshalFailure) Unwrap() error { return e.Err }
 
 // Bytes returns the encoding of v. It panics with a *MarshalFailure.
 func (m Marshaler[T]) Bytes(v T) []byte {
-	b, err := m.encode(v)
-	if err != nil {
-		panic(&MarshalFailure{fmt.Sprintf("%T", v), err})
-	}
-
+	b, _ := m.roundTrip(v)
 	return b
 }
 
-// Size returns the length of the encoding of v, or 0 if there is none. Bytes reports that.
+// Size returns an upper bound of the length of the encoding of v. It leaves errors to Bytes.
 func (m Marshaler[T]) Size(v T) int {
-	b, _ := m.encode(v)
+	b, _ := m.marshal(v)
 	return len(b)
 }
 
@@ -55,31 +51,27 @@ func (m Marshaler[T]) Read(r *Reader) T {
 
 // Clone returns v as it arrives at another silo. It panics with a *MarshalFailure.
 func (m Marshaler[T]) Clone(v T) T {
-	clone, err := m.decode(m.Bytes(v))
-	if err != nil {
-		panic(&MarshalFailure{fmt.Sprintf("%T", v), err})
-	}
-
+	_, clone := m.roundTrip(v)
 	return clone
 }
 
-// encode returns the encoding of v. Many types cannot write their zero value, or cannot read it again. It is then empty.
-func (m Marshaler[T]) encode(v T) ([]byte, error) {
-	isZero := reflect.ValueOf(&v).Elem().IsZero()
-
-	b, err := m.marshal(v)
-	if !isZero {
-		return b, err
-	}
-
+// roundTrip returns the encoding of v, and what that decodes to. It panics with a *MarshalFailure.
+//
+// Some types write what they cannot read, such as "invalid Prefix". If that were stored, its grain could never be activated again.
+// Many types cannot write or read their zero value. Its encoding is then empty.
+func (m Marshaler[T]) roundTrip(v T) (encoded []byte, decoded T) {
+	encoded, err := m.marshal(v)
 	if err == nil {
-		_, err = m.decode(b)
+		decoded, err = m.decode(encoded)
 	}
-	if err != nil {
-		return nil, nil
+	if err == nil {
+		return encoded, decoded
 	}
 
-	return b, nil
+	if reflect.ValueOf(&v).Elem().IsZero() {
+		return nil, v
+	}
+	panic(&MarshalFailure{fmt.Sprintf("%T", v), err})
 }
 
 func (m Marshaler[T]) marshal(v T) (_ []byte, err error) {
@@ -92,10 +84,44 @@ func (m Marshaler[T]) decode(b []byte) (v T, err error) {
 		return v, nil
 	}
 
+	if hasLongExponent(b) && m.expandsExponents() {
+		return v, errLongExponent
+	}
+
 	defer recoverMarshaler(&err)
 	err = m.Unmarshal(&v, bytes.Clone(b)) // The method may keep its argument, which the caller reuses.
 
 	return v, err
+}
+
+// expandsExponents reports whether T is a number that reads exponents, and writes all digits instead. The eleven bytes of 1e999999999
+// would then take a gigabyte when the value is copied. Such a type writes no exponents, so a limit affects nothing that is stored.
+func (m Marshaler[T]) expandsExponents() bool {
+	thousand, err := m.decode([]byte("1e3"))
+	if err != nil {
+		return false
+	}
+
+	text, _ := m.marshal(thousand)
+	return bytes.HasPrefix(text, []byte("1000"))
+}
+
+// maxExponentDigits allows for the range of a float64.
+const maxExponentDigits = 3
+
+var errLongExponent = fmt.Errorf("the exponent of the number has more than %d digits", maxExponentDigits)
+
+// hasLongExponent reports whether a text ends in an exponent with too many digits, in the syntax of package big.
+func hasLongExponent(text []byte) bool {
+	mark := bytes.LastIndexAny(text, "eEpP")
+	if mark < 0 {
+		return false
+	}
+
+	exponent := bytes.TrimLeft(text[mark+1:], "+-0_")
+	isNumber := len(bytes.TrimLeft(exponent, "0123456789_")) == 0
+
+	return isNumber && len(exponent) > maxExponentDigits
 }
 
 // recoverMarshaler must be deferred. It turns a panic of the type's method into an error, because decoders get untrusted bytes.
@@ -110,6 +136,10 @@ func recoverMarshaler(err *error) {
 // too heavy to be decoded.
 func RefusedArguments(k Kind, number uint32, args []byte, s meter.Scale) *BadArguments {
 	method := k.grain.Method(number)
+	if method == nil {
+		return nil
+	}
+
 	if method.Info().Stream {
 		args = AppendBytes(nil, pullArgs, args)
 	}

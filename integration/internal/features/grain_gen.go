@@ -199,7 +199,7 @@ func GetTill(c grains.Caller, key string) Till {
 
 type tillRef struct{ wire.Ref }
 
-var interfaceTill = wire.Interface{Kind: "features.Till", Fingerprint: 0x889ab7991fcd03f8, Lineage: 0x889ab7991fcd03f8, Transparent: true}
+var interfaceTill = wire.Interface{Kind: "features.Till", Fingerprint: 0x09bd0d0034f776a8, Lineage: 0x889ab7991fcd03f8, Transparent: true}
 
 var refTill = wire.RefType[Till]{
 	Kind: "features.Till",
@@ -243,8 +243,21 @@ func (r tillRef) Book(ctx context.Context, a1 Invoice) error {
 	return wire.Post(ctx, r.Ref, &methodTillBook, a1)
 }
 
+func (r tillRef) Drop(ctx context.Context, a1 Invoice) error {
+	return wire.Send(ctx, r.Ref, &methodTillDrop, a1)
+}
+
 func (r tillRef) Senders(ctx context.Context, a1 Invoice) iter.Seq2[netip.Addr, error] {
 	return wire.Stream(ctx, r.Ref, &methodTillSenders, a1)
+}
+
+func (r tillRef) Allow(ctx context.Context, a1 netip.Addr, a2 int) error {
+	_, err := wire.Call(ctx, r.Ref, &methodTillAllow, argsTillAllow{a1, a2})
+	return err
+}
+
+func (r tillRef) Allowed(ctx context.Context, a1 netip.Prefix) (bool, error) {
+	return wire.Call(ctx, r.Ref, &methodTillAllowed, a1)
 }
 
 var methodTillEcho = wire.Method[Invoice, Invoice]{
@@ -395,6 +408,19 @@ var methodTillBook = wire.Method[Invoice, struct{}]{
 	},
 }
 
+var methodTillDrop = wire.Method[Invoice, struct{}]{
+	Number: 9, Name: "Drop", Of: &interfaceTill,
+	Traits: wire.Traits{OneWay: true},
+	Args:   codecInvoice, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Invoice) (s int) {
+		return 10 + sizeBoundInvoice(v)
+	},
+	Do: func(ctx context.Context, impl any, args Invoice) (struct{}, error) {
+		return struct{}{}, impl.(Till).Drop(ctx, args)
+	},
+}
+
 var methodTillSenders = wire.StreamMethod[Invoice, netip.Addr]{
 	Number: 8, Name: "Senders", Of: &interfaceTill,
 	Traits: wire.Traits{Stream: true},
@@ -411,9 +437,88 @@ var methodTillSenders = wire.StreamMethod[Invoice, netip.Addr]{
 	},
 }
 
+type argsTillAllow struct {
+	A1 netip.Addr
+	A2 int
+}
+
+func appendArgsTillAllow(b []byte, v *argsTillAllow) []byte {
+	b = wire.AppendBytes(b, 1, marshalerNetipAddr.Bytes(v.A1))
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	return b
+}
+
+var fieldsOfArgsTillAllow = wire.Fields{
+	{0x0a, "address"},
+	{0x10, "bits"},
+}
+
+func readArgsTillAllow(b []byte, v *argsTillAllow) error {
+	r := wire.NewReader(b, fieldsOfArgsTillAllow)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // address
+			v.A1 = marshalerNetipAddr.Read(&r)
+		case 0x10: // bits
+			v.A2 = wire.ReadInt[int](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneArgsTillAllow(v argsTillAllow) argsTillAllow {
+	v.A1 = cloneNetipAddr(v.A1)
+	return v
+}
+
+func encodeArgsTillAllow(b []byte, v argsTillAllow) []byte {
+	if b != nil {
+		return appendArgsTillAllow(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsTillAllow(s.Bytes(), &v))
+}
+
+func decodeArgsTillAllow(b []byte) (v argsTillAllow, err error) {
+	if err := readArgsTillAllow(b, &v); err != nil {
+		var none argsTillAllow // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodTillAllow = wire.Method[argsTillAllow, struct{}]{
+	Number: 10, Name: "Allow", Of: &interfaceTill,
+	Args: wire.Codec[argsTillAllow]{Append: encodeArgsTillAllow, Decode: decodeArgsTillAllow, Clone: cloneArgsTillAllow}, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v argsTillAllow) (s int) {
+		return 25 + marshalerNetipAddr.Size(v.A1)
+	},
+	Do: func(ctx context.Context, impl any, args argsTillAllow) (struct{}, error) {
+		return struct{}{}, impl.(Till).Allow(ctx, args.A1, args.A2)
+	},
+}
+
+var methodTillAllowed = wire.Method[netip.Prefix, bool]{
+	Number: 11, Name: "Allowed", Of: &interfaceTill,
+	Args: codecNetipPrefix, Result: codecBool,
+	Errors: methodErrorTable,
+	ArgsSize: func(v netip.Prefix) (s int) {
+		return 10 + marshalerNetipPrefix.Size(v)
+	},
+	Do: func(ctx context.Context, impl any, args netip.Prefix) (bool, error) {
+		return impl.(Till).Allowed(ctx, args)
+	},
+}
+
 // TillMethods is for the generated code of packages that implement Till.
 func TillMethods() []wire.Handler {
-	return []wire.Handler{&methodTillEcho, &methodTillKeep, &methodTillKept, &methodTillAdd, &methodTillIssue, &methodTillSpoil, &methodTillBook, &methodTillSenders}
+	return []wire.Handler{&methodTillEcho, &methodTillKeep, &methodTillKept, &methodTillAdd, &methodTillIssue, &methodTillSpoil, &methodTillBook, &methodTillDrop, &methodTillSenders, &methodTillAllow, &methodTillAllowed}
 }
 
 // GetProbe returns the Probe of that key; it makes no call.
@@ -1013,8 +1118,9 @@ func Grains(notes *Notes) []grains.Kind {
 			impl := new(till)
 			wire.Keep(at, 1, "kept", &impl.kept, &impl.kept.Value, codecInvoice)
 			wire.Bind(at, 2, "sum", &impl.sum, codecBigInt)
+			wire.Keep(at, 3, "allowed", &impl.allowed, &impl.allowed.Value, codecNetipPrefix)
 			return impl
-		}, &methodTillEcho, &methodTillKeep, &methodTillKept, &methodTillAdd, &methodTillIssue, &methodTillSpoil, &methodTillBook, &methodTillSenders),
+		}, &methodTillEcho, &methodTillKeep, &methodTillKept, &methodTillAdd, &methodTillIssue, &methodTillSpoil, &methodTillBook, &methodTillDrop, &methodTillSenders, &methodTillAllow, &methodTillAllowed),
 		wire.NewKind("features.Witness", wire.KindOptions{Workers: wire.DefaultWorkers()}, func(at *wire.Grain) *witness {
 			impl := new(witness)
 			return impl
@@ -1081,6 +1187,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "features.Till", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "kept", Types: []string{"Invoice"}},
 				{Is: "txn.State", Number: 2, Name: "sum", Types: []string{"string"}},
+				{Is: "grains.State", Number: 3, Name: "allowed", Types: []string{"string"}},
 				{Is: "method", Number: 1, Name: "Echo"},
 				{Is: "method", Number: 2, Name: "Keep"},
 				{Is: "method", Number: 3, Name: "Kept"},
@@ -1088,7 +1195,10 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 5, Name: "Issue"},
 				{Is: "method", Number: 6, Name: "Spoil"},
 				{Is: "stored call", Number: 7, Name: "Book", Types: []string{"(Invoice)"}},
+				{Is: "method", Number: 9, Name: "Drop"},
 				{Is: "method", Number: 8, Name: "Senders"},
+				{Is: "method", Number: 10, Name: "Allow"},
+				{Is: "method", Number: 11, Name: "Allowed"},
 			}},
 			{Name: "features.Witness", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Reason"}}},
 			{Name: "features.Probe", Is: "grain", Key: "string", Parts: []wire.PartSchema{
@@ -1137,7 +1247,13 @@ func GrainSchema() *wire.Schema {
 				{Number: 5, Name: "Issue", Result: "bytes", Args: []wire.FieldSchema{{Number: 1, Name: "secret", Type: "string"}}},
 				{Number: 6, Name: "Spoil"},
 				{Number: 7, Name: "Book", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "i", Type: "Invoice"}}},
+				{Number: 9, Name: "Drop", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "i", Type: "Invoice"}}},
 				{Number: 8, Name: "Senders", Traits: wire.Traits{Stream: true}, Result: "string", Args: []wire.FieldSchema{{Number: 1, Name: "i", Type: "Invoice"}}},
+				{Number: 10, Name: "Allow", Args: []wire.FieldSchema{
+					{Number: 1, Name: "address", Type: "string"},
+					{Number: 2, Name: "bits", Type: "int64"},
+				}},
+				{Number: 11, Name: "Allowed", Result: "bool", Args: []wire.FieldSchema{{Number: 1, Name: "network", Type: "string"}}},
 			}},
 			{Name: "features.Probe", Is: "grain", Ref: "Probe", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Silo", Result: "[2]string"},
@@ -1574,6 +1690,35 @@ func readNetipAddr(b []byte, v *netip.Addr) error {
 
 func cloneNetipAddr(v netip.Addr) netip.Addr {
 	return marshalerNetipAddr.Clone(v)
+}
+
+var marshalerNetipPrefix = wire.Marshaler[netip.Prefix]{Marshal: (*netip.Prefix).MarshalText, Unmarshal: (*netip.Prefix).UnmarshalText}
+
+func appendNetipPrefix(b []byte, v netip.Prefix) []byte {
+	b = wire.AppendBytes(b, 1, marshalerNetipPrefix.Bytes(v))
+	return b
+}
+
+var fieldsOfNetipPrefix = wire.Fields{
+	{0x0a, "NetipPrefix"},
+}
+
+func readNetipPrefix(b []byte, v *netip.Prefix) error {
+	r := wire.NewReader(b, fieldsOfNetipPrefix)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // NetipPrefix
+			*v = marshalerNetipPrefix.Read(&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneNetipPrefix(v netip.Prefix) netip.Prefix {
+	return marshalerNetipPrefix.Clone(v)
 }
 
 func appendArray2OfString(b []byte, v [2]string) []byte {
@@ -2034,6 +2179,22 @@ func decodeInvoice(b []byte) (v Invoice, err error) {
 	return v, nil
 }
 
+func encodeNetipPrefix(b []byte, v netip.Prefix) []byte {
+	if b != nil {
+		return appendNetipPrefix(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendNetipPrefix(s.Bytes(), v))
+}
+
+func decodeNetipPrefix(b []byte) (v netip.Prefix, err error) {
+	if err := readNetipPrefix(b, &v); err != nil {
+		var none netip.Prefix // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeArray2OfString(b []byte, v [2]string) []byte {
 	if b != nil {
 		return appendArray2OfString(b, v)
@@ -2124,6 +2285,7 @@ var (
 	codecInvoice          = wire.Codec[Invoice]{Append: encodeInvoice, Decode: decodeInvoice, Clone: cloneInvoice}
 	codecMapOfStringToInt = wire.Codec[map[string]int]{Append: encodeMapOfStringToInt, Decode: decodeMapOfStringToInt, Clone: cloneMapOfStringToInt}
 	codecNetipAddr        = wire.Codec[netip.Addr]{Append: encodeNetipAddr, Decode: decodeNetipAddr, Clone: cloneNetipAddr}
+	codecNetipPrefix      = wire.Codec[netip.Prefix]{Append: encodeNetipPrefix, Decode: decodeNetipPrefix, Clone: cloneNetipPrefix}
 	codecParty            = refParty.Codec()
 	codecPerson           = refPerson.Codec()
 	codecPointerToBigInt  = wire.Codec[*big.Int]{Append: encodePointerToBigInt, Decode: decodePointerToBigInt, Clone: clonePointerToBigInt}

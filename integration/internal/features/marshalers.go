@@ -80,7 +80,12 @@ type Till interface {
 	Spoil(ctx context.Context) error
 	//grain:durable
 	Book(ctx context.Context, i Invoice) error
+	//grain:oneway
+	Drop(ctx context.Context, i Invoice) error
 	Senders(ctx context.Context, i Invoice) iter.Seq2[netip.Addr, error]
+	// Allow saves a network that it makes of the address and the bits, which may be too many.
+	Allow(ctx context.Context, address netip.Addr, bits int) error
+	Allowed(ctx context.Context, network netip.Prefix) (bool, error)
 }
 
 // ErrAbort is the error of Add with abort.
@@ -88,8 +93,9 @@ var ErrAbort = errors.New("aborted as requested")
 
 type till struct {
 	grains.Implements[Till]
-	kept grains.State[Invoice]
-	sum  txn.State[big.Int]
+	kept    grains.State[Invoice]
+	sum     txn.State[big.Int]
+	allowed grains.State[netip.Prefix]
 }
 
 func (t *till) Echo(_ context.Context, i Invoice) (Invoice, error) { return i, nil }
@@ -123,6 +129,17 @@ func (t *till) Spoil(ctx context.Context) error {
 }
 
 func (t *till) Book(ctx context.Context, i Invoice) error { return t.Keep(ctx, i) }
+
+func (t *till) Drop(ctx context.Context, i Invoice) error { return t.Keep(ctx, i) }
+
+func (t *till) Allow(ctx context.Context, address netip.Addr, bits int) error {
+	t.allowed.Value = netip.PrefixFrom(address, bits)
+	return t.allowed.Save(ctx)
+}
+
+func (t *till) Allowed(_ context.Context, network netip.Prefix) (bool, error) {
+	return t.allowed.Value == network, nil
+}
 
 func (t *till) Senders(_ context.Context, i Invoice) iter.Seq2[netip.Addr, error] {
 	return func(yield func(netip.Addr, error) bool) {

@@ -122,8 +122,9 @@ func TestTypesThatEncodeThemselvesInJSON(t *testing.T) {
 
 			require.JSONEq(t, invoiceJSON, send("Echo", invoiceJSON).Body.String())
 			require.Contains(t, send("Senders", invoiceJSON).Body.String(), `"2001:db8::1"`)
+			require.Equal(t, http.StatusAccepted, send("Drop", invoiceJSON).Code)
 
-			for _, method := range []string{"Echo", "Book", "Senders"} {
+			for _, method := range []string{"Echo", "Book", "Drop", "Senders"} {
 				for wrong, field := range map[string]string{`{"total": "12,5"}`: "Total", `{"token": "AQ=="}`: "panicked", `{"total": 12}`: "total"} {
 					response := send(method, wrong)
 					require.Equal(t, http.StatusBadRequest, response.Code, "%s of %s: %s", method, wrong, response.Body)
@@ -132,5 +133,44 @@ func TestTypesThatEncodeThemselvesInJSON(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// A netip.Prefix with too many bits writes "invalid Prefix", which it cannot read.
+func TestWhatATypeCannotReadIsNeitherSentNorStored(t *testing.T) {
+	run(t, graintest.Config{}, func(t *testing.T, w *world) {
+		address := netip.MustParseAddr("192.0.2.0")
+		for _, c := range w.callers() {
+			_, err := GetTill(c, "a").Allowed(w.ctx, netip.PrefixFrom(address, 99))
+			require.ErrorIs(t, err, grains.ErrNotExecuted)
+			require.ErrorContains(t, err, "netip.Prefix cannot be encoded")
+		}
+
+		till := GetTill(w, "a")
+		require.NoError(t, till.Allow(w.ctx, address, 24))
+		require.ErrorIs(t, till.Allow(w.ctx, address, 99), grains.ErrPanic)
+
+		w.crashAll()
+		require.True(t, must(till.Allowed(w.ctx, netip.PrefixFrom(address, 24))))
+	})
+}
+
+func TestTheExponentOfANumberIsLimited(t *testing.T) {
+	run(t, graintest.Config{}, func(t *testing.T, w *world) {
+		echo := func(invoice string) *httptest.ResponseRecorder {
+			return w.post(0, "features.Till/a/Echo", `{"i": `+invoice+`}`)
+		}
+
+		for _, rate := range []string{"1e1000", "1E+999999", "1e-0001000", "1e1_000", "0x1p9999"} {
+			response := echo(`{"rate": "` + rate + `"}`)
+			require.Equal(t, http.StatusBadRequest, response.Code, rate)
+			require.Contains(t, response.Body.String(), "exponent")
+		}
+
+		require.Contains(t, echo(`{"rate": "1e+0999"}`).Body.String(), `"1`+strings.Repeat("0", 999)+`"`)
+
+		// A type that is not a number has no such limit.
+		link := Invoice{Link: &url.URL{Path: "1e999999"}}
+		require.Equal(t, link.Link, must(GetTill(w, "a").Echo(w.ctx, link)).Link)
 	})
 }
