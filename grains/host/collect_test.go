@@ -111,10 +111,12 @@ func TestTheLongestIdleGoFirst(t *testing.T) {
 		n := w.silos[0]
 		var mu sync.Mutex
 		var gone []string
-		w.onDeactivate = func(_ context.Context, g *grain) error {
+		reasons := map[grains.DeactivationReason]int{}
+		w.onDeactivate = func(ctx context.Context, g *grain) error {
 			mu.Lock()
 			defer mu.Unlock()
 			gone = append(gone, g.GrainID().Key())
+			reasons[grains.DeactivationReasonOf(ctx)]++
 			return nil
 		}
 		for i := range 100 {
@@ -137,6 +139,7 @@ func TestTheLongestIdleGoFirst(t *testing.T) {
 		n.host.Relieve(5*limit, 3)
 		synctest.Wait()
 		require.Len(t, gone, 60, "half of them at most")
+		require.Equal(t, map[grains.DeactivationReason]int{grains.DeactivatedMemoryPressure: 60}, reasons)
 
 		for i := range 40 {
 			key := fmt.Sprint("new-", i)

@@ -5,6 +5,7 @@ package shop
 import (
 	"context"
 	"iter"
+	"math/big"
 	"slices"
 	"strconv"
 	"time"
@@ -32,6 +33,7 @@ var (
 	_ Voucher  = voucherRef{}
 	_ Scanner  = scannerRef{}
 	_ Shredder = shredderRef{}
+	_ GiftCard = giftCardRef{}
 	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
 	_ Notebook = notebookRef{}
@@ -54,6 +56,7 @@ var (
 	_ Voucher  = (*voucher)(nil)
 	_ Scanner  = (*scanner)(nil)
 	_ Shredder = (*shredder)(nil)
+	_ GiftCard = (*giftCard)(nil)
 	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
 	_ Notebook = (*notebook)(nil)
@@ -790,6 +793,116 @@ var methodShredderShred = wire.Method[struct{}, struct{}]{
 // ShredderMethods is for the generated code of packages that implement Shredder.
 func ShredderMethods() []wire.Handler {
 	return []wire.Handler{&methodShredderShred}
+}
+
+// GetGiftCard returns the GiftCard of that key; it makes no call.
+func GetGiftCard(c grains.Caller, key string) GiftCard {
+	return giftCardRef{wire.NewRef(c, "shop.GiftCard", key)}
+}
+
+type giftCardRef struct{ wire.Ref }
+
+var interfaceGiftCard = wire.Interface{Kind: "shop.GiftCard", Fingerprint: 0xfb57080d089b9248, Lineage: 0xfb57080d089b9248}
+
+var refGiftCard = wire.RefType[GiftCard]{
+	Kind: "shop.GiftCard",
+	Make: func(r wire.Ref) GiftCard { return giftCardRef{r} },
+}
+
+// ParseGiftCard is the opposite of what a reference prints as: "shop.GiftCard/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseGiftCard(c grains.Caller, text string) (GiftCard, error) { return refGiftCard.Parse(c, text) }
+
+// GiftCardRefType is for the generated code of packages that pass references to GiftCard on.
+func GiftCardRefType() *wire.RefType[GiftCard] { return &refGiftCard }
+
+func (r giftCardRef) Redeem(ctx context.Context, a1 int64, a2 Notebook) error {
+	_, err := wire.Call(ctx, r.Ref, &methodGiftCardRedeem, argsGiftCardRedeem{a1, a2})
+	return err
+}
+
+func (r giftCardRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodGiftCardRounds, struct{}{})
+}
+
+type argsGiftCardRedeem struct {
+	A1 int64
+	A2 Notebook
+}
+
+func appendArgsGiftCardRedeem(b []byte, v *argsGiftCardRedeem) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	b = refNotebook.Append(b, 2, v.A2)
+	return b
+}
+
+var fieldsOfArgsGiftCardRedeem = wire.Fields{
+	{0x08, "round"},
+	{0x12, "in"},
+}
+
+func readArgsGiftCardRedeem(b []byte, v *argsGiftCardRedeem) error {
+	r := wire.NewReader(b, fieldsOfArgsGiftCardRedeem)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // round
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x12: // in
+			v.A2 = wire.ReadPart(&r, v.A2, refNotebook.Take)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsGiftCardRedeem(b []byte, v argsGiftCardRedeem) []byte {
+	if b != nil {
+		return appendArgsGiftCardRedeem(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsGiftCardRedeem(s.Bytes(), &v))
+}
+
+func decodeArgsGiftCardRedeem(b []byte) (v argsGiftCardRedeem, err error) {
+	if err := readArgsGiftCardRedeem(b, &v); err != nil {
+		var none argsGiftCardRedeem // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func bindArgsGiftCardRedeem(e wire.Engine, v argsGiftCardRedeem) argsGiftCardRedeem {
+	v.A2 = bindNotebook(e, v.A2)
+	return v
+}
+
+var methodGiftCardRedeem = wire.Method[argsGiftCardRedeem, struct{}]{
+	Number: 1, Name: "Redeem", Of: &interfaceGiftCard,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   wire.Codec[argsGiftCardRedeem]{Append: encodeArgsGiftCardRedeem, Decode: decodeArgsGiftCardRedeem}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsGiftCardRedeem) (struct{}, error) {
+		return struct{}{}, impl.(GiftCard).Redeem(ctx, args.A1, args.A2)
+	},
+	BindArgs: bindArgsGiftCardRedeem,
+}
+
+var methodGiftCardRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceGiftCard,
+	Args: wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(GiftCard).Rounds(ctx)
+	},
+}
+
+// GiftCardMethods is for the generated code of packages that implement GiftCard.
+func GiftCardMethods() []wire.Handler {
+	return []wire.Handler{&methodGiftCardRedeem, &methodGiftCardRounds}
 }
 
 // GetUsher returns the Usher of that key; it makes no call.
@@ -1829,6 +1942,11 @@ func (g *shredder) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *giftCard) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *usher) Key() string {
 	return g.GrainID().Key()
 }
@@ -2111,6 +2229,12 @@ func Grains() []grains.Kind {
 			impl := new(shredder)
 			return impl
 		}, &methodShredderShred),
+		wire.NewKind("shop.GiftCard", wire.KindOptions{}, func(at *wire.Grain) *giftCard {
+			impl := newGiftCard()
+			wire.Bind(at, 1, "credit", &impl.credit, codecInt64)
+			wire.Keep(at, 2, "redemption", &impl.redemption, &impl.redemption.Value, wire.Binding(at, codecRedemption, bindRedemption))
+			return impl
+		}, &methodGiftCardRedeem, &methodGiftCardRounds),
 		wire.NewKind("shop.Usher", wire.KindOptions{}, func(at *wire.Grain) *usher {
 			impl := new(usher)
 			return impl
@@ -2327,6 +2451,12 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Rounds"},
 			}},
 			{Name: "shop.Shredder", Is: "grain", Key: "string", Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Shred"}}},
+			{Name: "shop.GiftCard", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "credit", Types: []string{"int64"}},
+				{Is: "grains.State", Number: 2, Name: "redemption", Types: []string{"Redemption"}},
+				{Is: "method", Number: 1, Name: "Redeem"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Usher", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Caller"},
 				{Is: "method", Number: 2, Name: "Rounds"},
@@ -2534,6 +2664,13 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
 			}},
 			{Name: "shop.Shredder", Is: "grain", Ref: "Shredder", Key: "string", Methods: []wire.MethodSchema{{Number: 1, Name: "Shred"}}},
+			{Name: "shop.GiftCard", Is: "grain", Ref: "GiftCard", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Redeem", Traits: wire.Traits{Idempotent: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "round", Type: "int64"},
+					{Number: 2, Name: "in", Type: "&Notebook"},
+				}},
+				{Number: 2, Name: "Rounds", Result: "[]int64"},
+			}},
 			{Name: "shop.Usher", Is: "grain", Ref: "Usher", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Caller", Result: "string"},
 				{Number: 2, Name: "Rounds", Result: "[]int64"},
@@ -2614,7 +2751,8 @@ func GrainSchema() *wire.Schema {
 		},
 		Errors: []wire.FieldSchema{{Number: 1, Name: "shop.ErrShut"}},
 		Types: map[string]wire.TypeSchema{
-			"()": {Class: "arguments"},
+			"&Notebook": {Class: "reference"},
+			"()":        {Class: "arguments"},
 			"(github.com/martinelli-go/martinelli/grains/wire.Tick)": {Class: "arguments", Of: []string{"github.com/martinelli-go/martinelli/grains/wire.Tick"}},
 			"(int64)":                {Class: "arguments", Of: []string{"int64"}},
 			"(string, int64, bytes)": {Class: "arguments", Of: []string{"string", "int64", "bytes"}},
@@ -2627,7 +2765,8 @@ func GrainSchema() *wire.Schema {
 				{Number: 3, Name: "Steps", Type: "crdt.List[int64]"},
 				{Number: 4, Name: "Order", Type: "crdt.MovableList[int64]"},
 			}},
-			"Chore": {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Key", Type: "string"}}},
+			"*string": {Class: "pointer", Of: []string{"string"}},
+			"Chore":   {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Key", Type: "string"}}},
 			"CubbyHeldRow": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Key", Type: "string"},
 				{Number: 2, Name: "Value", Type: "int64"},
@@ -2665,6 +2804,10 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Key", Type: "string"},
 				{Number: 2, Name: "Round", Type: "int64"},
 				{Number: 3, Name: "Padding", Type: "bytes"},
+			}},
+			"Redemption": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Highest", Type: "*string"},
+				{Number: 2, Name: "In", Type: "&Notebook"},
 			}},
 			"Sale": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Round", Type: "int64"},
@@ -3105,6 +3248,45 @@ func readHeard(b []byte, v *Heard) error {
 
 func cloneHeard(v Heard) Heard {
 	v.Rounds = wire.CloneSlice(v.Rounds, nil)
+	return v
+}
+
+func _(v *Redemption) { type runGoGenerate Redemption; _ = runGoGenerate{v.Highest, v.In} } // fails if there is a new field
+
+func appendRedemption(b []byte, v *Redemption) []byte {
+	if v.Highest != nil {
+		b = wire.Sealed(appendBigInt(append(b, 0x0a, 0), (*v.Highest)), len(b)+2)
+	}
+	b = refNotebook.Append(b, 2, v.In)
+	return b
+}
+
+var fieldsOfRedemption = wire.Fields{
+	{0x0a, "Redemption.Highest"},
+	{0x12, "Redemption.In"},
+}
+
+func readRedemption(b []byte, v *Redemption) error {
+	r := wire.NewReader(b, fieldsOfRedemption)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Redemption.Highest
+			if v.Highest == nil {
+				v.Highest = new(big.Int)
+			}
+			r.Fail(readBigInt(r.Message(), v.Highest))
+		case 0x12: // Redemption.In
+			v.In = wire.ReadPart(&r, v.In, refNotebook.Take)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneRedemption(v Redemption) Redemption {
+	v.Highest = wire.ClonePointer(v.Highest, cloneBigInt)
 	return v
 }
 
@@ -3658,6 +3840,35 @@ func readWireObserverRef(b []byte, v *wire.ObserverRef) error {
 	}
 }
 
+var marshalerBigInt = wire.Marshaler[big.Int]{Marshal: (*big.Int).MarshalText, Unmarshal: (*big.Int).UnmarshalText}
+
+func appendBigInt(b []byte, v big.Int) []byte {
+	b = wire.AppendBytes(b, 1, marshalerBigInt.Bytes(v))
+	return b
+}
+
+var fieldsOfBigInt = wire.Fields{
+	{0x0a, "BigInt"},
+}
+
+func readBigInt(b []byte, v *big.Int) error {
+	r := wire.NewReader(b, fieldsOfBigInt)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // BigInt
+			*v = marshalerBigInt.Read(&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneBigInt(v big.Int) big.Int {
+	return marshalerBigInt.Clone(v)
+}
+
 func _(v *grains.Subscription[ListenerRef]) {
 	type runGoGenerate grains.Subscription[ListenerRef]
 	_ = runGoGenerate{v.Ref, v.Until}
@@ -3690,6 +3901,15 @@ func readGrainsSubscriptionOfListenerRef(b []byte, v *grains.Subscription[Listen
 			r.Skip()
 		}
 	}
+}
+
+func bindNotebook(e wire.Engine, v Notebook) Notebook {
+	return refNotebook.Bind(e, v)
+}
+
+func bindRedemption(e wire.Engine, v Redemption) Redemption {
+	v.In = bindNotebook(e, v.In)
+	return v
 }
 
 func encodeSliceOfInt64(b []byte, v []int64) []byte {
@@ -3900,6 +4120,22 @@ func decodeHeard(b []byte) (v Heard, err error) {
 	return v, nil
 }
 
+func encodeRedemption(b []byte, v Redemption) []byte {
+	if b != nil {
+		return appendRedemption(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendRedemption(s.Bytes(), &v))
+}
+
+func decodeRedemption(b []byte) (v Redemption, err error) {
+	if err := readRedemption(b, &v); err != nil {
+		var none Redemption // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeNest(b []byte, v Nest) []byte {
 	if b != nil {
 		return appendNest(b, v, 0)
@@ -4080,6 +4316,7 @@ var (
 	codecOrderSavedRow                             = wire.Codec[OrderSavedRow]{Append: encodeOrderSavedRow, Decode: decodeOrderSavedRow}
 	codecPlaced                                    = wire.Codec[Placed]{Append: encodePlaced, Decode: decodePlaced}
 	codecPurchase                                  = wire.Codec[Purchase]{Append: encodePurchase, Decode: decodePurchase, Clone: clonePurchase}
+	codecRedemption                                = wire.Codec[Redemption]{Append: encodeRedemption, Decode: decodeRedemption, Clone: cloneRedemption}
 	codecSale                                      = wire.Codec[Sale]{Append: encodeSale, Decode: decodeSale, Clone: cloneSale}
 	codecShopper                                   = wire.Codec[Shopper]{Append: encodeShopper, Decode: decodeShopper}
 	codecSliceOfInt64                              = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
