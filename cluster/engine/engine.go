@@ -82,7 +82,7 @@ func (e *Engine) Events() wire.EventLog { return e.Log }
 // for if it begins a block.
 func (e *Engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 	if len(e.Outgoing) > 0 {
-		return wire.MakeCall(ctx, e.Outgoing, e, wire.TurnOf(ctx), to, c, func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
+		return wire.InterceptOutgoing(ctx, e.Outgoing, e, wire.TurnOf(ctx), to, c, func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
 			return e.(*Engine).call(ctx, to, c)
 		})
 	}

@@ -22,7 +22,7 @@ import (
 // Call implements wire.Engine.
 func (e *engine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
 	if around := e.link.config.Outgoing; len(around) > 0 {
-		return wire.MakeCall(ctx, around, e, wire.TurnOf(ctx), to, inv, func(ctx context.Context, e wire.Engine, to wire.ID, inv wire.Invocation) error {
+		return wire.InterceptOutgoing(ctx, around, e, wire.TurnOf(ctx), to, inv, func(ctx context.Context, e wire.Engine, to wire.ID, inv wire.Invocation) error {
 			return e.(*engine).call(ctx, to, inv)
 		})
 	}

@@ -74,7 +74,9 @@ func (activation) Aside(_ context.Context, wait func() error) error { return wai
 
 func (activation) Keep(context.Context, func(error)) (release func()) { return func() {} }
 
-func (activation) Deactivate(wire.DeactivationReason) {}
+func (activation) Deactivate() {}
+
+func (activation) DeactivateFor(wire.DeactivationReason) {}
 
 func (activation) KeepAlive(time.Duration) {}
 

@@ -262,7 +262,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		} else if len(a.host.Incoming) == 0 || r.internal {
 			err = a.guard(r.name, func() error { return r.what.Run(t, impl) })
 		} else {
-			err = a.guard(r.name, func() error { return a.intercepted(t, t, impl, *r) })
+			err = a.guard(r.name, func() error { return intercepted(t, t, impl, *r) })
 		}
 	}
 	err = t.reportEffects(r, err)

@@ -150,7 +150,7 @@ func (a *activation) runBackground(t *turn, impl any, r *request) error {
 		if len(a.host.Incoming) == 0 {
 			err = r.what.Run(ctx, impl)
 		} else {
-			err = a.intercepted(ctx, t, impl, *r)
+			err = intercepted(ctx, t, impl, *r)
 		}
 		// Explain the error only if this timeout has caused it, and it does not say so yet.
 		if err == nil || context.Cause(timed) != errTimeout || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errTimeout) {

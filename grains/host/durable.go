@@ -35,9 +35,9 @@ type stateOwner interface {
 	owner() states.Owner
 	mayContinue(ctx context.Context) error
 	afterWait(ctx context.Context, err error) error
-	// drop ends the activation if the provider knows a newer one. Deactivate ends it if the stored value has changed.
+	// drop ends the activation if the provider knows a newer one. DeactivateFor ends it if the stored value has changed.
 	drop(why error)
-	Deactivate(why wire.DeactivationReason)
+	DeactivateFor(why wire.DeactivationReason)
 }
 
 func fieldOf(s wire.Saved) states.Field { return states.Field{Number: s.Number(), Name: s.Name()} }
@@ -118,7 +118,7 @@ func (d *durableStates) store(ctx context.Context, a stateOwner, s wire.Saved, c
 		a.drop(why)
 		return why
 	case errors.Is(err, states.ErrChanged): // what is in memory is old: the next call begins with what is stored
-		a.Deactivate(wire.DeactivatedStateChanged)
+		a.DeactivateFor(wire.DeactivatedStateChanged)
 	default:
 		s.Lost()
 	}

@@ -17,7 +17,7 @@ import (
 // Call implements wire.Engine. A grain's call is no call from outside, so it has no id of its own.
 func (a *activation) Call(ctx context.Context, to wire.ID, c wire.Invocation) error {
 	if len(a.host.Outgoing) > 0 {
-		return wire.MakeCall(ctx, a.host.Outgoing, a, a.id(), to, c, func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
+		return wire.InterceptOutgoing(ctx, a.host.Outgoing, a, a.id(), to, c, func(ctx context.Context, e wire.Engine, to wire.ID, c wire.Invocation) error {
 			return e.(*activation).call(ctx, to, c, wire.BlockID{}, false)
 		})
 	}

@@ -8,7 +8,8 @@ import (
 
 // intercepted runs a method with the incoming interceptors around it. It is apart from perform, so that a host without
 // interceptors does not allocate its closures.
-func (a *activation) intercepted(ctx context.Context, t *turn, impl any, r request) error {
+func intercepted(ctx context.Context, t *turn, impl any, r request) error {
+	a := t.activation
 	c := wire.CallInfo{Grain: a.id(), Method: r.name, Interface: r.method.Info().Of.GoName(), Traits: r.traits, Incoming: true, InBlock: r.in != nil}
 	if t.from != nil {
 		c.Caller = t.from.activation.id()

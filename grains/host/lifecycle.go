@@ -20,16 +20,19 @@ import (
 //
 // A transaction that calls the grain again afterwards reaches another activation, and must start over. It would do so for ever. So
 // after some attempts, the activation lasts until the transaction has ended.
-func (a *activation) Deactivate(why wire.DeactivationReason) {
+func (a *activation) Deactivate() {
 	const immediateAttempts = 2
 
 	attempt := a.gate.runningAttempt()
-	if why == wire.DeactivatedOnRequest && attempt.N > immediateAttempts && a.host.attempts.deactivateAfter(attempt, a) {
+	if attempt.N > immediateAttempts && a.host.attempts.deactivateAfter(attempt, a) {
 		return
 	}
 
-	a.host.deactivateOnRequest(a, why)
+	a.DeactivateFor(wire.DeactivatedOnRequest)
 }
+
+// DeactivateFor implements wire.Activation.
+func (a *activation) DeactivateFor(why wire.DeactivationReason) { a.host.deactivateOnRequest(a, why) }
 
 func (h *Host) deactivateOnRequest(a *activation, why wire.DeactivationReason) {
 	if a.gate.close() {

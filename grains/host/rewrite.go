@@ -97,7 +97,7 @@ func (r rewrite) Run(ctx context.Context, _ any) error {
 	}
 	if active && r.replaces { // also if the save fails, because it may have arrived
 		a.host.durable.rewritten.add(a, r.field.Number, true)
-		defer a.Deactivate(wire.DeactivatedStateChanged)
+		defer a.DeactivateFor(wire.DeactivatedStateChanged)
 	}
 	_, err = a.host.States.Save(ctx, owner, r.field, states.Record{Version: records[0].Version, Value: value})
 	return err

@@ -125,7 +125,7 @@ func ExpireSlot[T any](field interface{ slot() *Slot[T] }, after time.Duration) 
 		deleted := false // set before the commit, whose outcome may stay unknown
 		defer func() {
 			if deleted {
-				g.activation.Deactivate(DeactivatedStateExpired)
+				g.activation.DeactivateFor(DeactivatedStateExpired)
 			}
 		}()
 		return g.activation.Atomic(ctx, Closure{
@@ -171,7 +171,7 @@ func ExpireField[T any](field interface{ keeper() *Keeper[T] }, after time.Durat
 		if due, err := e.isDue(ctx, at, saved[T]{k}, k.expires()); !due {
 			return err
 		}
-		defer k.grain.activation.Deactivate(DeactivatedStateExpired)
+		defer k.grain.activation.DeactivateFor(DeactivatedStateExpired)
 		return ClearField(ctx, field)
 	}
 }

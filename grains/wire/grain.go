@@ -24,7 +24,9 @@ type Activation interface {
 	// ErrNestedUpdate.
 	Change(ctx context.Context, d Draft) error
 	// Deactivate ends the activation when the turns that run have left.
-	Deactivate(why DeactivationReason)
+	Deactivate()
+	// DeactivateFor is Deactivate with another reason than the grain's own request.
+	DeactivateFor(why DeactivationReason)
 	// KeepAlive keeps the activation for d, whether or not it is called; 0 takes that back.
 	KeepAlive(d time.Duration)
 	// Tick begins a timer, which ends with the activation, or when it is stopped.
@@ -126,7 +128,7 @@ type Implementation interface {
 // Deactivate ends g's activation; where no silo made g there is none.
 func Deactivate(g Implementation) {
 	if c := g.self(); c != nil {
-		c.activation.Deactivate(DeactivatedOnRequest)
+		c.activation.Deactivate()
 	}
 }
 

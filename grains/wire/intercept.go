@@ -60,15 +60,36 @@ func InterceptIncoming(ctx context.Context, around []Interceptor, c CallInfo, me
 	return i.proceed(i, 0)
 }
 
-// MakeCall is what a node does for a call that is made on it: send, with the outgoing interceptors around it. send gets e, to and
-// inv. caller is the grain whose turn makes the call, or zero.
-func MakeCall(ctx context.Context, around []Interceptor, e Engine, caller, to ID, inv Invocation, send func(context.Context, Engine, ID, Invocation) error) error {
+// InterceptOutgoing calls send with the interceptors around it. send gets e, to and inv. caller is the grain whose turn makes the
+// call, or zero.
+func InterceptOutgoing(
+	ctx context.Context, around []Interceptor, e Engine, caller, to ID, inv Invocation, send func(context.Context, Engine, ID, Invocation) error,
+) error {
 	method := inv.Method()
 	info := method.Info()
 	c := CallInfo{Grain: to, Method: info.Name, Interface: info.Of.GoName(), Traits: inv.Traits(), Caller: caller, InBlock: BlockOf(ctx) != nil}
 
 	i := &Interception{Context: ctx, around: around, info: c, method: method, values: inv, engine: e, send: send}
 	return i.proceed(i, 0)
+}
+
+// Intercept makes a call, with the interceptors around it, the first one outermost.
+//
+// Deprecated: Use [InterceptIncoming], which lets interceptors read the arguments and the result.
+func Intercept(ctx context.Context, around []Interceptor, c CallInfo, call func(context.Context) error) error {
+	if len(around) == 0 {
+		return call(ctx)
+	}
+
+	return around[0](ctx, c, func(ctx context.Context) error { return Intercept(ctx, around[1:], c, call) })
+}
+
+// MakeCall makes a call, with the outgoing interceptors around it.
+//
+// Deprecated: Use [InterceptOutgoing].
+func MakeCall(ctx context.Context, around []Interceptor, caller, to ID, inv Invocation, call func(context.Context) error) error {
+	send := func(ctx context.Context, _ Engine, _ ID, _ Invocation) error { return call(ctx) }
+	return InterceptOutgoing(ctx, around, nil, caller, to, inv, send)
 }
 
 // proceed calls the interceptor with that index, or makes the call after the last one.

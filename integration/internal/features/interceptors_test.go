@@ -114,7 +114,7 @@ type idleEngine struct {
 }
 
 func (e *idleEngine) Call(ctx context.Context, to wire.ID, inv wire.Invocation) error {
-	return wire.MakeCall(ctx, e.around, e, wire.ID{}, to, inv, func(context.Context, wire.Engine, wire.ID, wire.Invocation) error { return nil })
+	return wire.InterceptOutgoing(ctx, e.around, e, wire.ID{}, to, inv, func(context.Context, wire.Engine, wire.ID, wire.Invocation) error { return nil })
 }
 
 func TestAnInterceptorThatAsksForNothingPaysForNothing(t *testing.T) {
