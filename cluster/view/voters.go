@@ -3,7 +3,6 @@ package view
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 )
 
@@ -284,8 +283,16 @@ func (e Electorate) demote(s survey) (VoterChange, bool) {
 
 // dependsOnLeavingVoters reports whether the voters that stay are no majority. The others then lose their votes while they are
 // still handing their data over, because too little time may remain afterwards.
+//
+// One of those that stay must be active. A silo that is only joining gets no handover, and may have missed the latest writes. As
+// the only voter it could start the cluster again without the others, and [Table.IsRestarting] would not tell.
 func (e Electorate) dependsOnLeavingVoters(s survey) bool {
-	return e.Settled && len(s.serving) > 0 && len(s.serving) <= len(s.leaving)+len(s.dead)
+	isActive := func(v Server) bool {
+		m, _ := e.Table.Member(v.ID)
+		return m.State == Active
+	}
+
+	return e.Settled && slices.ContainsFunc(s.serving, isActive) && len(s.serving) <= len(s.leaving)+len(s.dead)
 }
 
 // allCame says whether every voter has been a member: before that, the cluster is still being founded.
@@ -296,9 +303,8 @@ func (s survey) allCame(t *Table) bool {
 	})
 }
 
-// IsRestarting reports whether silos that may have the latest writes are likely to be admitted soon. That is so if most voters are
-// not admitted: the log then only advances because they are running again, as after a power cut. It is also so if the cluster has
-// stopped silo by silo, which leaves one voter, and has begun again without the others.
+// IsRestarting reports whether most voters are not admitted. The log then only advances because they are running again, as after
+// a power cut, so they will be admitted soon.
 func (t *Table) IsRestarting() bool {
 	voters, living := 0, 0
 	for i := range t.Members {
@@ -310,26 +316,5 @@ func (t *Table) IsRestarting() bool {
 		}
 	}
 
-	if voters == 1 && t.hasStartedWithoutSome() {
-		return true
-	}
-
 	return voters > 0 && 2*living <= voters
-}
-
-// hasStartedWithoutSome reports whether a silo with a disk has ended before any of the present ones was admitted.
-func (t *Table) hasStartedWithoutSome() bool {
-	var oldestLiving, firstEnded uint64 = math.MaxUint64, math.MaxUint64
-	for i := range t.Members {
-		m := &t.Members[i]
-
-		switch {
-		case m.Alive():
-			oldestLiving = min(oldestLiving, m.Since)
-		case !m.IsDiskless():
-			firstEnded = min(firstEnded, m.Since)
-		}
-	}
-
-	return firstEnded < oldestLiving
 }

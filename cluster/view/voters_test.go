@@ -284,6 +284,29 @@ func TestLeavingVotersLoseTheirVotesWhileTheOthersAreNoMajority(t *testing.T) {
 	require.Equal(t, []string{"demote 4", "demote 3", "demote 2"}, c.settle())
 }
 
+// A silo that crashed during its start became the only voter. It later served alone, and its processes computed from older inputs.
+func TestVotesDoNotPassToASiloThatIsOnlyJoining(t *testing.T) {
+	t.Parallel()
+
+	c := newMembershipLog(t, 3)
+	for n := range 3 {
+		c.join(n, 1)
+	}
+
+	c.put(Remove{Run: member(0, 1).Run})
+	join, err := NewJoin(member(0, 2))
+	require.NoError(t, err)
+	c.put(join)
+
+	c.put(Leave{member(1, 1).Run})
+	c.put(Leave{member(2, 1).Run})
+	c.settled = true
+	require.Empty(t, c.settle())
+
+	c.put(Ready{join.Member.Run})
+	require.Equal(t, []string{"demote 2", "demote 1"}, c.settle())
+}
+
 func TestTheLogDoesNotDependOnASiloThatMayExit(t *testing.T) {
 	t.Parallel()
 	c := newMembershipLog(t, 3)
