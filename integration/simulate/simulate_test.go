@@ -102,7 +102,8 @@ func TestAThemeNarrowsTheDrawsThatAreNotOverridden(t *testing.T) {
 		drawn, err := plan.Draw(seed, "sales=0 theme=elections")
 		require.NoError(t, err)
 
-		require.Equal(t, []string{"transactions", "write-once"}, drawn.Chosen(plan.Workloads))
+		require.True(t, drawn.On("transactions") && drawn.On("write-once"))
+		require.False(t, drawn.On("sets") || drawn.On("regions"))
 		require.True(t, drawn.On("snapshot-kb"))
 		require.False(t, drawn.On("sales") || drawn.On("backup"))
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// Post has a durable call and a reminder.
+// Post has a durable call and two reminders.
 type Post interface {
 	grains.Keyed[int64]
 	// Send fails at the first attempt for a quarter of the ids.
@@ -15,21 +15,27 @@ type Post interface {
 	Send(ctx context.Context, id int64) error
 	//grain:reminder
 	Ring(ctx context.Context, t grains.Tick) error
+	//grain:reminder
+	Chime(ctx context.Context, t grains.Tick) error
 }
 
 type post struct{ grains.Implements[Post] }
 
 func (p *post) Send(ctx context.Context, id int64) error {
-	if MailTried.record(id, grains.CallKey(ctx)) == 1 && id%4 == 0 {
-		return ErrDeclined
+	return perform(ctx, id, grains.CallKey(ctx), &MailTried, &MailSent)
+}
+
+func (p *post) Ring(ctx context.Context, t grains.Tick) error {
+	if err := Rings.deliver(ctx, p.Key(), t); err != nil {
+		return err
 	}
-	MailSent.record(id, grains.CallKey(ctx))
+	Rang.record(p.Key(), "")
+
 	return nil
 }
 
-func (p *post) Ring(context.Context, grains.Tick) error {
-	Rang.record(p.Key(), "")
-	return nil
+func (p *post) Chime(ctx context.Context, t grains.Tick) error {
+	return Chimes.deliver(ctx, p.Key(), t)
 }
 
 // Order is the data of a run of Buy.

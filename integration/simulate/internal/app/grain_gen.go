@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
@@ -26,6 +27,7 @@ var (
 	_ Diary      = diaryRef{}
 	_ Ticket     = ticketRef{}
 	_ Person     = personRef{}
+	_ Teller     = tellerRef{}
 	_ Account    = (*account)(nil)
 	_ Post       = (*post)(nil)
 	_ Clerk      = (*clerk)(nil)
@@ -33,6 +35,7 @@ var (
 	_ Diary      = (*diary)(nil)
 	_ Ticket     = (*ticket)(nil)
 	_ Person     = (*person)(nil)
+	_ Teller     = (*teller)(nil)
 )
 
 // GetAccount returns the Account of that key; it makes no call.
@@ -201,7 +204,7 @@ func GetPost(c grains.Caller, key int64) Post {
 
 type postRef struct{ wire.Ref }
 
-var interfacePost = wire.Interface{Kind: "app.Post", Fingerprint: 0x2b0fbc78faee951e, Lineage: 0x2b0fbc78faee951e}
+var interfacePost = wire.Interface{Kind: "app.Post", Fingerprint: 0xf74ff180a3afba85, Lineage: 0x2b0fbc78faee951e}
 
 var refPost = wire.RefType[Post]{
 	Kind: "app.Post",
@@ -228,6 +231,11 @@ func (r postRef) Ring(ctx context.Context, a1 wire.Tick) error {
 	return err
 }
 
+func (r postRef) Chime(ctx context.Context, a1 wire.Tick) error {
+	_, err := wire.Call(ctx, r.Ref, &methodPostChime, a1)
+	return err
+}
+
 var methodPostSend = wire.Method[int64, struct{}]{
 	Number: 1, Name: "Send", Of: &interfacePost,
 	Traits: wire.Traits{Durable: true},
@@ -248,6 +256,16 @@ var methodPostRing = wire.Method[wire.Tick, struct{}]{
 	},
 }
 
+var methodPostChime = wire.Method[wire.Tick, struct{}]{
+	Number: 3, Name: "Chime", Of: &interfacePost,
+	Traits: wire.Traits{Reminder: true},
+	Args:   codecWireTick, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args wire.Tick) (struct{}, error) {
+		return struct{}{}, impl.(Post).Chime(ctx, args)
+	},
+}
+
 // SetPostRing has Ring called by a schedule, which takes the place of the one before.
 func SetPostRing(ctx context.Context, to Post, s grains.Schedule) error {
 	return wire.SetReminder(ctx, to, &methodPostRing, s)
@@ -258,9 +276,19 @@ func ClearPostRing(ctx context.Context, to Post) error {
 	return wire.ClearReminder(ctx, to, &methodPostRing)
 }
 
+// SetPostChime has Chime called by a schedule, which takes the place of the one before.
+func SetPostChime(ctx context.Context, to Post, s grains.Schedule) error {
+	return wire.SetReminder(ctx, to, &methodPostChime, s)
+}
+
+// ClearPostChime ends the schedule by which Chime is called.
+func ClearPostChime(ctx context.Context, to Post) error {
+	return wire.ClearReminder(ctx, to, &methodPostChime)
+}
+
 // PostMethods is for the generated code of packages that implement Post.
 func PostMethods() []wire.Handler {
-	return []wire.Handler{&methodPostSend, &methodPostRing}
+	return []wire.Handler{&methodPostSend, &methodPostRing, &methodPostChime}
 }
 
 // GetClerk returns the Clerk of that key; it makes no call.
@@ -498,7 +526,7 @@ func GetDiary(c grains.Caller, key string) Diary {
 
 type diaryRef struct{ wire.Ref }
 
-var interfaceDiary = wire.Interface{Kind: "app.Diary", Fingerprint: 0x92a273cc829c2aa4, Lineage: 0x92a273cc829c2aa4}
+var interfaceDiary = wire.Interface{Kind: "app.Diary", Fingerprint: 0x54dbd0dd0e4c56b6, Lineage: 0x92a273cc829c2aa4}
 
 var refDiary = wire.RefType[Diary]{
 	Kind: "app.Diary",
@@ -532,6 +560,10 @@ func (r diaryRef) Events(ctx context.Context) iter.Seq2[int64, error] {
 
 func (r diaryRef) Total(ctx context.Context) (Total, error) {
 	return wire.Call(ctx, r.Ref, &methodDiaryTotal, struct{}{})
+}
+
+func (r diaryRef) Audit(ctx context.Context) (Audit, error) {
+	return wire.Call(ctx, r.Ref, &methodDiaryAudit, struct{}{})
 }
 
 var methodDiarySave = wire.Method[int64, struct{}]{
@@ -632,9 +664,18 @@ var methodDiaryTotal = wire.Method[struct{}, Total]{
 	},
 }
 
+var methodDiaryAudit = wire.Method[struct{}, Audit]{
+	Number: 6, Name: "Audit", Of: &interfaceDiary,
+	Args: wire.EmptyCodec, Result: codecAudit,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (Audit, error) {
+		return impl.(Diary).Audit(ctx)
+	},
+}
+
 // DiaryMethods is for the generated code of packages that implement Diary.
 func DiaryMethods() []wire.Handler {
-	return []wire.Handler{&methodDiarySave, &methodDiarySaved, &methodDiaryAppend, &methodDiaryEvents, &methodDiaryTotal}
+	return []wire.Handler{&methodDiarySave, &methodDiarySaved, &methodDiaryAppend, &methodDiaryEvents, &methodDiaryTotal, &methodDiaryAudit}
 }
 
 // GetTicket returns the Ticket of that key; it makes no call.
@@ -795,6 +836,79 @@ func PersonMethods() []wire.Handler {
 	return []wire.Handler{&methodPersonKeep, &methodPersonSecret}
 }
 
+// GetTeller returns the Teller of that key; it makes no call.
+func GetTeller(c grains.Caller, key int64) Teller {
+	return tellerRef{wire.NewRef(c, "app.Teller", strconv.FormatInt(key, 10))}
+}
+
+type tellerRef struct{ wire.Ref }
+
+var interfaceTeller = wire.Interface{Kind: "app.Teller", Fingerprint: 0xfbdfc3c20aaa6b35, Lineage: 0xfbdfc3c20aaa6b35}
+
+var refTeller = wire.RefType[Teller]{
+	Kind: "app.Teller",
+	Make: func(r wire.Ref) Teller { return tellerRef{r} },
+	Check: func(key string) error {
+		_, err := wire.ParseInt64Key(key)
+		return err
+	},
+}
+
+// ParseTeller is the opposite of what a reference prints as: "app.Teller/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseTeller(c grains.Caller, text string) (Teller, error) { return refTeller.Parse(c, text) }
+
+// TellerRefType is for the generated code of packages that pass references to Teller on.
+func TellerRefType() *wire.RefType[Teller] { return &refTeller }
+
+func (r tellerRef) Pay(ctx context.Context, a1 time.Duration) error {
+	_, err := wire.Call(ctx, r.Ref, &methodTellerPay, a1)
+	return err
+}
+
+func (r tellerRef) PayIdempotent(ctx context.Context, a1 time.Duration) error {
+	_, err := wire.Call(ctx, r.Ref, &methodTellerPayIdempotent, a1)
+	return err
+}
+
+func (r tellerRef) Payments(ctx context.Context) (int, error) {
+	return wire.Call(ctx, r.Ref, &methodTellerPayments, struct{}{})
+}
+
+var methodTellerPay = wire.Method[time.Duration, struct{}]{
+	Number: 1, Name: "Pay", Of: &interfaceTeller,
+	Args: codecTimeDuration, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args time.Duration) (struct{}, error) {
+		return struct{}{}, impl.(Teller).Pay(ctx, args)
+	},
+}
+
+var methodTellerPayIdempotent = wire.Method[time.Duration, struct{}]{
+	Number: 2, Name: "PayIdempotent", Of: &interfaceTeller,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   codecTimeDuration, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args time.Duration) (struct{}, error) {
+		return struct{}{}, impl.(Teller).PayIdempotent(ctx, args)
+	},
+}
+
+var methodTellerPayments = wire.Method[struct{}, int]{
+	Number: 3, Name: "Payments", Of: &interfaceTeller,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecInt,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (int, error) {
+		return impl.(Teller).Payments(ctx)
+	},
+}
+
+// TellerMethods is for the generated code of packages that implement Teller.
+func TellerMethods() []wire.Handler {
+	return []wire.Handler{&methodTellerPay, &methodTellerPayIdempotent, &methodTellerPayments}
+}
+
 // ListenerRef is a reference to a Listener, to be sent and stored. Its methods do not wait; see grains.Observer.
 type ListenerRef struct{ wire.ObserverRef }
 
@@ -902,6 +1016,11 @@ func (g *person) Key() string {
 	return g.GrainID().Key()
 }
 
+// Key is the key of the grain.
+func (g *teller) Key() int64 {
+	return wire.MustKey(wire.ParseInt64Key(g.GrainID().Key()))
+}
+
 // AccountBookRow is what is indexed of the state book of one grain.
 type AccountBookRow struct {
 	Key  string
@@ -922,7 +1041,7 @@ func Grains() []grains.Kind {
 		wire.NewKind("app.Post", wire.KindOptions{}, func(at *wire.Grain) *post {
 			impl := new(post)
 			return impl
-		}, &methodPostSend, &methodPostRing),
+		}, &methodPostSend, &methodPostRing, &methodPostChime),
 		wire.NewKind("app.Clerk", wire.KindOptions{}, func(at *wire.Grain) *clerk {
 			impl := new(clerk)
 			return impl
@@ -940,7 +1059,7 @@ func Grains() []grains.Kind {
 			wire.KeepJournal(at, 2, "journal", &impl.journal, codecTotal, codecInt64, (Total).Fold)
 			wire.FoldIs(&impl.journal, 0x07f8c5cdc8b23b2b)
 			return impl
-		}, &methodDiarySave, &methodDiarySaved, &methodDiaryAppend, &methodDiaryEvents, &methodDiaryTotal),
+		}, &methodDiarySave, &methodDiarySaved, &methodDiaryAppend, &methodDiaryEvents, &methodDiaryTotal, &methodDiaryAudit),
 		wire.NewKind("app.Ticket", wire.KindOptions{}, func(at *wire.Grain) *ticket {
 			impl := new(ticket)
 			wire.Keep(at, 1, "saved", &impl.saved, &impl.saved.Value, codecInt64)
@@ -954,6 +1073,12 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 1, "secret", &impl.secret, codecString)
 			return impl
 		}, &methodPersonKeep, &methodPersonSecret),
+		wire.NewKind("app.Teller", wire.KindOptions{}, func(at *wire.Grain) *teller {
+			impl := new(teller)
+			wire.Bind(at, 1, "payments", &impl.payments, codecInt)
+			return impl
+		}, &methodTellerPay, &methodTellerPayIdempotent, &methodTellerPayments),
+		reportAlarm.Kind(),
 		bindCounts.Kind(),
 		measureTags.Kind(),
 		reportTags.Kind(),
@@ -970,6 +1095,7 @@ func Shared() []grains.Kind {
 			variable.SetKindBy(Sales, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(SalesOnOne, codecInt64).WithCode(0xa68d7e8893ca16b5),
 			variable.SetKindBy(Marks, codecInt64).WithCode(0xa68d7e8893ca16b5),
+			variable.SetKindBy(Alarms, codecInt64).WithCode(0x92ff7b8b80446488),
 			variable.CounterKindBy(Serials).WithCode(0x83044882ff353315),
 			variable.RegisterKind(Ballast, codecString).WithCode(0xfd37ff1cbb76dd9e),
 			variable.MergingMapKind(Complaints, codecInt64, codecComplaint, map[uint32]string{1: "Closed", 2: "ClosedBy", 3: "ReopenedBy"}).WithCode(0xccfe51772f9b3f80),
@@ -1027,6 +1153,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "app.Post", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "stored call", Number: 1, Name: "Send", Types: []string{"(int64)"}},
 				{Is: "stored call", Number: 2, Name: "Ring", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
+				{Is: "stored call", Number: 3, Name: "Chime", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 			}},
 			{Name: "app.Clerk", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "method", Number: 1, Name: "Issue"},
@@ -1045,6 +1172,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 3, Name: "Append"},
 				{Is: "method", Number: 4, Name: "Events"},
 				{Is: "method", Number: 5, Name: "Total"},
+				{Is: "method", Number: 6, Name: "Audit"},
 			}},
 			{Name: "app.Ticket", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "grains.State", Number: 1, Name: "saved", Types: []string{"int64"}},
@@ -1057,10 +1185,17 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Keep"},
 				{Is: "method", Number: 2, Name: "Secret"},
 			}},
+			{Name: "app.Teller", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "payments", Types: []string{"int64"}},
+				{Is: "method", Number: 1, Name: "Pay"},
+				{Is: "method", Number: 2, Name: "PayIdempotent"},
+				{Is: "method", Number: 3, Name: "Payments"},
+			}},
 			{Name: "sold", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "sales", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "sales-on-one", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "marks", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
+			{Name: "alarms", Is: "variable", Key: "int64", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Set[int64]"}}}},
 			{Name: "serials", Is: "variable", Key: "string", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Counter"}}}},
 			{Name: "ballast", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.Register[string]"}}}},
 			{Name: "complaints", Is: "variable", Parts: []wire.PartSchema{{Is: "value", Types: []string{"crdt.MergingMap[int64,Complaint]"}}}},
@@ -1094,6 +1229,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "sale-counts", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
 			{Name: "card-rows", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,entry[int64,Card]]"}}}},
 			{Name: "book-sizes", Is: "view", Parts: []wire.PartSchema{{Is: "value", Types: []string{"entry[string,int64]"}}}},
+			{Name: "report-alarm", Is: "process"},
 			{Name: "bind-counts", Is: "process"},
 			{Name: "measure-tags", Is: "process"},
 			{Name: "report-tags", Is: "process"},
@@ -1116,6 +1252,7 @@ func GrainSchema() *wire.Schema {
 			{Name: "app.Post", Is: "grain", Ref: "Post", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Send", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},
 				{Number: 2, Name: "Ring", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 3, Name: "Chime", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
 			}},
 			{Name: "app.Clerk", Is: "grain", Ref: "Clerk", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Issue", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "e", Type: "Errand"}}},
@@ -1141,6 +1278,7 @@ func GrainSchema() *wire.Schema {
 				}},
 				{Number: 4, Name: "Events", Traits: wire.Traits{Stream: true}, Result: "int64"},
 				{Number: 5, Name: "Total", Result: "Total"},
+				{Number: 6, Name: "Audit", Result: "Audit"},
 			}},
 			{Name: "app.Ticket", Is: "grain", Ref: "Ticket", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Set", Args: []wire.FieldSchema{
@@ -1152,6 +1290,11 @@ func GrainSchema() *wire.Schema {
 			{Name: "app.Person", Is: "grain", Ref: "Person", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Keep", Args: []wire.FieldSchema{{Number: 1, Name: "secret", Type: "string"}}},
 				{Number: 2, Name: "Secret", Result: "string"},
+			}},
+			{Name: "app.Teller", Is: "grain", Ref: "Teller", Key: "int64", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Pay", Args: []wire.FieldSchema{{Number: 1, Name: "delay", Type: "int64"}}},
+				{Number: 2, Name: "PayIdempotent", Traits: wire.Traits{Idempotent: true}, Args: []wire.FieldSchema{{Number: 1, Name: "delay", Type: "int64"}}},
+				{Number: 3, Name: "Payments", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
 			}},
 			{Name: "app.Listener", Is: "observer", Ref: "ListenerRef", Methods: []wire.MethodSchema{{Number: 1, Name: "Heard", Args: []wire.FieldSchema{
 				{Number: 1, Name: "id", Type: "int64"},
@@ -1168,6 +1311,10 @@ func GrainSchema() *wire.Schema {
 			"AccountBookRow": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Key", Type: "string"},
 				{Number: 2, Name: "Size", Type: "int64"},
+			}},
+			"Audit": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "State", Type: "Total"},
+				{Number: 2, Name: "Folded", Type: "Total"},
 			}},
 			"Book": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Size", Type: "int64"},
@@ -1608,6 +1755,35 @@ func readTotal(b []byte, v *Total) error {
 	}
 }
 
+func _(v *Audit) { type runGoGenerate Audit; _ = runGoGenerate{v.State, v.Folded} } // fails if there is a new field
+
+func appendAudit(b []byte, v *Audit) []byte {
+	b = wire.SealedUnlessEmpty(appendTotal(append(b, 0x0a, 0), &v.State), len(b), 2)
+	b = wire.SealedUnlessEmpty(appendTotal(append(b, 0x12, 0), &v.Folded), len(b), 2)
+	return b
+}
+
+var fieldsOfAudit = wire.Fields{
+	{0x0a, "Audit.State"},
+	{0x12, "Audit.Folded"},
+}
+
+func readAudit(b []byte, v *Audit) error {
+	r := wire.NewReader(b, fieldsOfAudit)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // Audit.State
+			r.Fail(readTotal(r.Message(), &v.State))
+		case 0x12: // Audit.Folded
+			r.Fail(readTotal(r.Message(), &v.Folded))
+		default:
+			r.Skip()
+		}
+	}
+}
+
 func _(v *Complaint) {
 	type runGoGenerate Complaint
 	_ = runGoGenerate{v.Closed, v.ClosedBy, v.ReopenedBy}
@@ -1948,6 +2124,22 @@ func decodeTotal(b []byte) (v Total, err error) {
 	return v, nil
 }
 
+func encodeAudit(b []byte, v Audit) []byte {
+	if b != nil {
+		return appendAudit(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendAudit(s.Bytes(), &v))
+}
+
+func decodeAudit(b []byte) (v Audit, err error) {
+	if err := readAudit(b, &v); err != nil {
+		var none Audit // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeAccountBookRow(b []byte, v AccountBookRow) []byte {
 	if b != nil {
 		return appendAccountBookRow(b, &v)
@@ -2014,6 +2206,7 @@ func decodeCard(b []byte) (v Card, err error) {
 
 var (
 	codecAccountBookRow                                     = wire.Codec[AccountBookRow]{Append: encodeAccountBookRow, Decode: decodeAccountBookRow}
+	codecAudit                                              = wire.Codec[Audit]{Append: encodeAudit, Decode: decodeAudit}
 	codecBook                                               = wire.Codec[Book]{Append: encodeBook, Decode: decodeBook, Clone: cloneBook}
 	codecBool                                               = wire.BoolCodec[bool]()
 	codecCard                                               = wire.Codec[Card]{Append: encodeCard, Decode: decodeCard}
@@ -2022,11 +2215,13 @@ var (
 	codecElementFlowEntryOfStringAndFlowEntryOfInt64AndCard = flow.EntryCodec(codecString, codecElementFlowEntryOfInt64AndCard)
 	codecElementFlowEntryOfStringAndInt64                   = flow.EntryCodec(codecString, codecInt64)
 	codecErrand                                             = wire.Codec[Errand]{Append: encodeErrand, Decode: decodeErrand, Clone: cloneErrand}
+	codecInt                                                = wire.IntCodec[int]()
 	codecInt64                                              = wire.IntCodec[int64]()
 	codecOrder                                              = wire.Codec[Order]{Append: encodeOrder, Decode: decodeOrder}
 	codecReceipt                                            = wire.Codec[Receipt]{Append: encodeReceipt, Decode: decodeReceipt, Clone: cloneReceipt}
 	codecSliceOfInt64                                       = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
 	codecString                                             = wire.StringCodec[string]()
+	codecTimeDuration                                       = wire.IntCodec[time.Duration]()
 	codecTotal                                              = wire.Codec[Total]{Append: encodeTotal, Decode: decodeTotal}
 	codecTransaction                                        = wire.Codec[Transaction]{Append: encodeTransaction, Decode: decodeTransaction, Clone: cloneTransaction}
 	codecWireTick                                           = wire.Codec[wire.Tick]{Append: encodeWireTick, Decode: decodeWireTick}

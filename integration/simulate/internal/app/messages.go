@@ -51,7 +51,6 @@ func (s *subscriber) Publish(ctx context.Context, id int64, decline bool) error 
 }
 
 //grain:subscribe News
-func (s *subscriber) OnNews(_ context.Context, id int64, _ stream.Position) error {
-	Received.record(id, "")
-	return nil
+func (s *subscriber) OnNews(ctx context.Context, id int64, _ stream.Position) error {
+	return perform(ctx, id, "", &NewsTried, &Received)
 }

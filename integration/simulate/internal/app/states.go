@@ -27,6 +27,9 @@ type Total struct{ Events, Sum int64 }
 // Fold applies one event.
 func (t Total) Fold(id int64) Total { return Total{t.Events + 1, t.Sum + id} }
 
+// Audit has the state of a journal and the fold of its events, from one turn.
+type Audit struct{ State, Folded Total }
+
 // Diary has a saved state and a journal.
 type Diary interface {
 	grains.Keyed[string]
@@ -35,6 +38,7 @@ type Diary interface {
 	Append(ctx context.Context, id, times int64) error
 	Events(ctx context.Context) iter.Seq2[int64, error]
 	Total(ctx context.Context) (Total, error)
+	Audit(ctx context.Context) (Audit, error)
 }
 
 //grain:place ledger
@@ -59,6 +63,18 @@ func (d *diary) Append(ctx context.Context, id, times int64) error {
 func (d *diary) Events(ctx context.Context) iter.Seq2[int64, error] { return d.journal.Events(ctx, 0) }
 
 func (d *diary) Total(context.Context) (Total, error) { return d.journal.State(), nil }
+
+func (d *diary) Audit(ctx context.Context) (Audit, error) {
+	var folded Total
+	for id, err := range d.journal.Events(ctx, 0) {
+		if err != nil {
+			return Audit{}, err
+		}
+		folded = folded.Fold(id)
+	}
+
+	return Audit{d.journal.State(), folded}, nil
+}
 
 // TicketTTL is the duration in the directives of a Ticket.
 const TicketTTL = 3 * time.Second

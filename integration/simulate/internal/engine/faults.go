@@ -28,6 +28,7 @@ var faultKinds = map[string]func(*world){
 	"crash":     func(w *world) { w.crash(false) },
 	"lose-disk": func(w *world) { w.crash(true) },
 	"partition": (*world).partition,
+	"replace":   (*world).replace,
 }
 
 // causeFaults starts the faults of the plan at random times, without waiting for earlier ones.
@@ -99,6 +100,25 @@ func (w *world) crash(forGood bool) {
 	<-p.done
 }
 
+// replace crashes a silo that stays down until the faults end. Another one joins when the membership has replaced it.
+func (w *world) replace() {
+	staying := w.staying()
+	if len(staying) < 2 {
+		return
+	}
+
+	p := model.Pick(staying...)
+	p.machine.staysDown.Store(true)
+	w.Note("* %v crashes, and stays down", p.Run)
+	p.crash()
+	<-p.done
+
+	w.membership.setVoter(p.ID, false)
+	time.Sleep(model.UpTo(time.Second))
+	w.join()
+	time.Sleep(model.UpTo(2 * time.Second))
+}
+
 // partition cuts one machine or two off from the others and from the logs. If it lasts, the membership ends their processes.
 func (w *world) partition() {
 	if w.partitioned.Swap(true) {
@@ -123,6 +143,9 @@ func (w *world) partition() {
 		if p := m.process.Load(); p != nil && p.joined.Load() {
 			p.leaseLost.Store(true)
 			w.membership.advance(p.Run, view.Dead)
+		}
+		if model.OneIn(2) { // A voter stays a replica while it is down.
+			w.membership.setVoter(m.id, false)
 		}
 	}
 	time.Sleep(duration - silence)

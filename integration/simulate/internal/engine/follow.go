@@ -50,7 +50,7 @@ func (p *process) followMembership() {
 
 	for number := uint64(1); ; number++ {
 		if end := ms.End(); p.skipsEntries(number, end) {
-			number += rand.Uint64N(end - number + 1)
+			number = model.Pick(end, number+rand.Uint64N(end-number+1))
 			p.w.Note("%v restores the membership at %d", p.Run, number)
 			p.w.Count("a silo restores a snapshot of the membership")
 		}

@@ -30,6 +30,7 @@ type machine struct {
 
 	handover  atomic.Pointer[handover] // the latest that was recorded
 	removedIn atomic.Uint64            // the view from which silos know that the store is removed, or 0
+	staysDown atomic.Bool              // after its process, until the machines must return
 	gone      atomic.Bool              // the silo never starts again
 }
 
@@ -138,6 +139,9 @@ func (m *machine) supervise() {
 			return
 		}
 
+		if m.staysDown.Load() {
+			<-m.w.healing.Done()
+		}
 		m.w.hold(model.UpTo(model.Pick(10*time.Millisecond, time.Second, 5*time.Second, time.Minute)))
 	}
 }

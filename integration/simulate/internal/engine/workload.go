@@ -21,19 +21,27 @@ const requestTimeout = 8 * time.Second
 func (w *world) startWorkloads(ctx context.Context) *sync.WaitGroup {
 	var load sync.WaitGroup
 
-	// The pauses grow, so that a long run costs little more than a short one.
-	repeat := func(pause time.Duration, operation func(*process)) {
+	// The pauses grow with each operation, so that a long run costs little more than a short one.
+	repeatAt := func(processes func() []*process, pause time.Duration, operation func(*process)) {
 		load.Go(func() {
-			for ; backoff.Sleep(ctx, model.UpTo(pause)); pause += pause / 12 {
-				if serving := w.serving(); len(serving) > 0 {
-					load.Go(func() { operation(model.Pick(serving...)) })
+			for backoff.Sleep(ctx, model.UpTo(pause)) {
+				if some := processes(); len(some) > 0 {
+					load.Go(func() { operation(model.Pick(some...)) })
+					pause += pause / 12
 				}
 			}
 		})
 	}
+	repeat := func(pause time.Duration, operation func(*process)) { repeatAt(w.serving, pause, operation) }
 
+	if w.plan.On("focus") {
+		repeatAt(w.beingReplaced, 50*time.Millisecond, (*process).useOwnSet)
+	}
 	if w.plan.On("writes") {
 		repeat(50*time.Millisecond, (*process).writeSet)
+	}
+	if w.plan.On("sessions") {
+		repeat(200*time.Millisecond, (*process).writeInSession)
 	}
 	if w.plan.On("commits") {
 		repeat(150*time.Millisecond, (*process).commitSets)
@@ -75,7 +83,7 @@ func (p *process) do(what string, id wire.ID, level wire.Level, operation func(c
 	p.w.Count(what + plan.OutcomeSeparator + outcome)
 	p.w.Note("%v: %s of %v since %.3f s: %v", p.Run, what, id, time.Since(before.time).Seconds(), err)
 
-	if outcome == "failed" && level == wire.One && id.Kind() != stockKind && what != validatedRead {
+	if outcome == "failed" && level == wire.One && id.Kind() != stockKind && what != validatedRead && what != sessionRead {
 		p.w.checkRefusal(p, id, before, err)
 	}
 

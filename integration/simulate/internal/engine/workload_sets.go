@@ -9,6 +9,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/crdt"
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
@@ -31,6 +32,7 @@ type write struct {
 	level wire.Level // of a plain write
 	pos   uint64     // of a transaction in the ledger; 0 for a plain write
 	mark  uint64     // the last one before the transaction
+	token string     // of the session in which a plain write was made, or ""
 }
 
 func (wr *write) String() string {
@@ -63,11 +65,30 @@ func (w *world) acknowledge(wr *write) {
 
 // writeSet adds to a new set, at any level.
 func (p *process) writeSet() {
-	wr := &write{id: p.w.newKey(), level: model.Pick(wire.One, wire.Majority, wire.All, wire.All)}
+	p.write(&write{id: p.w.newKey(), level: model.Pick(wire.One, wire.Majority, wire.All, wire.All)})
+}
 
+// write makes a plain write, and reports whether it was acknowledged.
+func (p *process) write(wr *write) bool {
 	what := fmt.Sprint("write at ", levelNames[wr.level])
 	err := p.do(what, wr.id, wr.level, func(ctx context.Context) error { return p.host.Mutate(ctx, wr.id, addition()) })
 	if err == nil {
+		p.w.acknowledge(wr)
+	}
+
+	return err == nil
+}
+
+// writeInSession adds to a new set at the level One, and keeps the token of its session.
+func (p *process) writeInSession() {
+	wr := &write{id: p.w.newKey(), level: wire.One}
+	session := new(variable.Session)
+
+	err := p.do("write in a session", wr.id, wire.One, func(ctx context.Context) error {
+		return p.host.Mutate(variable.WithSession(ctx, session), wr.id, addition())
+	})
+	if err == nil {
+		wr.token = session.Token()
 		p.w.acknowledge(wr)
 	}
 }
@@ -103,10 +124,34 @@ func (p *process) readSet() {
 	}
 }
 
-const validatedRead = "validated read"
+// These reads have the level One, and may be refused although a replica serves.
+const validatedRead, sessionRead = "validated read", "read in a session"
 
-// read reads a write in a way that must show it: a commit by a validated read, and a plain write at a level that overlaps its own.
+// readInSession reads a write with the token of its session.
+func (p *process) readInSession(wr *write) {
+	session, err := variable.ResumeSession(wr.token)
+	if err != nil {
+		p.w.Fail("sessions", "the token of %v is invalid: %v", wr, err)
+	}
+
+	var shown bool
+	err = p.do(sessionRead, wr.id, wire.One, func(ctx context.Context) error {
+		return p.host.Read(variable.WithSession(ctx, session), wr.id, func(o wire.Object) { shown = hasElement(o) })
+	})
+
+	if err == nil && !shown {
+		p.w.Fail("sessions", "a %s at %v in view %d lacks %v; %s", sessionRead, p.Run, p.viewNumber(), wr, p.w.whereIs(wr))
+	}
+}
+
+// read reads a write in a way that must show it: a commit by a validated read, and a plain write with its token, or at a level
+// that overlaps its own.
 func (p *process) read(wr *write) {
+	if wr.token != "" {
+		p.readInSession(wr)
+		return
+	}
+
 	level := map[wire.Level]wire.Level{wire.One: wire.All, wire.Majority: wire.Majority, wire.All: wire.One}[wr.level]
 	what := fmt.Sprint("read at ", levelNames[level])
 	if wr.pos > 0 {

@@ -54,6 +54,7 @@ var Settings = map[string][]int{
 	"keys":            {2, 4, 8},
 	"padding":         {0, 0, 0, 20_000}, // bytes that some states carry
 	"short-deadlines": {0, 1},
+	"erratic-calls":   {0, 0, 1}, // silos delay some calls, and send some idempotent ones twice
 	"replica-counts":  {0, 1},    // sets with one replica, with two, and with one on each silo
 	"bursts":          {0, 0, 1}, // many transactions at once
 	"planned":         {0, 1},    // txn.Planned
@@ -75,10 +76,11 @@ var Settings = map[string][]int{
 	"late-region":     {0, 0, 1}, // one more region starts during the faults
 
 	// The faults.
-	"seconds":   {8, 15},                        // how long workloads and faults run
-	"gap-ms":    {4000, 700, 700, 2000},         // the longest time between two faults
-	"stretch":   {1, 1, 1, 1, 1, 1, 1, 1, 1, 5}, // multiplies both, so that voters and replicas get replaced
-	"permanent": {0, 0, 0, 0, 0, 0, 0, 0, 0, 1}, // a last fault that does not heal
+	"seconds":     {8, 15},                        // how long workloads and faults run
+	"gap-ms":      {4000, 700, 700, 2000},         // the longest time between two faults
+	"lone-faults": {0, 0, 0, 1},                   // each fault waits for the last to heal, so that a majority stays and reacts
+	"stretch":     {1, 1, 1, 1, 1, 1, 1, 1, 1, 5}, // multiplies both, so that voters and replicas get replaced
+	"permanent":   {0, 0, 0, 0, 0, 0, 0, 0, 0, 1}, // a last fault that does not heal
 }
 
 // oldAge, in seconds, exceeds the grace periods after a start. During the longest, which is one minute, a silo keeps the ledger's
@@ -90,16 +92,22 @@ const SilosAfterScaleDown = 3
 
 // Workloads are the names of all workloads. One that is listed twice is drawn twice as often.
 var Workloads = []string{
+	"ticks", // It comes first, because its start takes time.
 	"transactions", "transactions", "transactions", "sets", "sets", "maps", "records", "inflation", "texts", "counters", "stock", "deletions",
 	"activations", "states", "journals", "expiry", "sagas", "background", "messages", "devices", "files", "erasure", "regions",
 	"own-writes", "updates", "ordered",
-	"workflows", "holds", "accounts", "write-once", "write-once", "causes", "scheduling",
+	"workflows", "holds", "accounts", "write-once", "write-once", "causes", "scheduling", "payments", "triggers",
 }
+
+// lightWorkloads cost little beside the cluster itself. Each joins one plan in lightOdds, whatever else that draws.
+var lightWorkloads = []string{"payments", "background", "ticks", "messages", "triggers", "journals", "states", "sagas"}
+
+const lightOdds = 3
 
 // Faults are the names of all kinds of fault.
 var Faults = []string{
-	"crash", "crash-leader", "crash-at-file", "power-cut", "stop", "drain", "remove", "scale-down", "join", "upgrade", "backup", "backup",
-	"cut", "cut-client", "partition", "one-way", "no-inbound", "no-outbound", "pause", "slow-link", "reset",
+	"crash", "crash-leader", "crash-at-file", "crash-at-call", "power-cut", "stop", "drain", "remove", "scale-down", "join", "upgrade", "backup", "backup",
+	"cut", "cut-client", "partition", "one-way", "no-inbound", "no-outbound", "pause", "slow-link", "reset", "reset-at-call",
 	"stall-disk", "fail-disk", "fill-disk", "lose-disk", "damage-disk",
 }
 
@@ -199,7 +207,7 @@ func (p Plan) stayWithinGuarantees() {
 }
 
 func preventsHandover(name string) bool {
-	return slices.Contains(Faults, name) && !slices.Contains([]string{"remove", "join", "backup", "cut-client", "reset"}, name)
+	return slices.Contains(Faults, name) && !slices.Contains([]string{"remove", "join", "backup", "cut-client", "reset", "reset-at-call"}, name)
 }
 
 // MayPreventHandover reports whether the plan has a fault or a pause that may keep a silo which scales down from handing over.

@@ -9,17 +9,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
 func TestEachDrawHasItsCode(t *testing.T) {
 	require.ElementsMatch(t, slices.Compact(slices.Clone(plan.Workloads)), slices.Collect(maps.Keys(workloads)))
 	require.ElementsMatch(t, slices.Compact(slices.Clone(plan.Faults)), slices.Collect(maps.Keys(faultKinds)))
+
+	for _, name := range slices.Concat(plan.Workloads, plan.Faults) {
+		require.NotContains(t, plan.Settings, name, "a plan has one value per name")
+	}
 }
 
 func TestTheTableOfGuaranteesNamesTheCheckers(t *testing.T) {
@@ -115,6 +121,44 @@ func TestACollectionIsComparedWithItsWrites(t *testing.T) {
 
 	w.diskLostAt.Store(20)
 	require.NoError(t, c.compare(nil, all), "a write at One may go with a disk")
+
+	c.elements.all()[0].added.survived.Store(true)
+	require.Error(t, c.compare(nil, all), "another silo has shown it since")
+	c.elements.all()[0].added.survived.Store(false)
+
 	c.elements.all()[0].level = variable.Majority
 	require.Error(t, c.compare(nil, all))
+}
+
+func TestEachTickMustBeDeliveredOrCountedAsMissed(t *testing.T) {
+	r := &recurring{set: ended(1, 2, succeeded)}
+	tick := func(number, missed int64) app.Delivery {
+		due := r.set.answer.Load().at.Add(time.Duration(number) * tickPeriod)
+		return app.Delivery{Tick: grains.Tick{Due: due, Missed: missed}, Began: due}
+	}
+
+	require.NoError(t, r.checkNoneIsLost([]app.Delivery{tick(1, 0), tick(2, 0), tick(5, 2)}))
+	require.NoError(t, r.checkNoneIsLost([]app.Delivery{tick(1, 0), tick(3, 0), tick(4, 2)}), "a successor may count a delivered tick")
+	require.Error(t, r.checkNoneIsLost([]app.Delivery{tick(2, 0)}))
+	require.Error(t, r.checkNoneIsLost([]app.Delivery{tick(1, 0), tick(4, 1)}))
+
+	require.NoError(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(2, 0)}))
+	require.Error(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(1, 0)}))
+}
+
+func TestEventsMustFirstArriveInOrder(t *testing.T) {
+	published := []*operation{ended(1, 2, succeeded), ended(3, 4, unknown), ended(5, 6, succeeded)}
+
+	require.NoError(t, checkOrder(published, []int64{1, 99, 5, 3}))
+	require.Error(t, checkOrder(published, []int64{5, 1}))
+}
+
+func TestAStalledDiskDelaysOnlyTheCallsAtItsSilo(t *testing.T) {
+	now := time.Now()
+	stalls := []stall{{addr: "a0:7000", from: now, until: now.Add(8 * time.Second)}}
+
+	require.Equal(t, 6*time.Second, stalledWithin(stalls, "a0:7000", now.Add(2*time.Second)))
+	require.Zero(t, stalledWithin(stalls, "a0:7000", now.Add(9*time.Second)))
+	require.Zero(t, stalledWithin(stalls, "a1:7000", now))
+	require.Zero(t, stalledWithin(stalls, "a-client", now))
 }

@@ -159,7 +159,9 @@ type visible func(e *element, write *operation) bool
 // acknowledgedBefore demands all writes that were acknowledged before a tick, unless a lost disk may have taken them along.
 func (w *world) acknowledgedBefore(tick int64) visible {
 	return func(e *element, write *operation) bool {
-		return write.succeededBefore(tick) && (e.level != variable.One || !w.mayBeLost(e.added))
+		excused := e.level == variable.One && (w.mayBeLost(e.added) || w.mayBeLost(write))
+
+		return write.succeededBefore(tick) && !excused
 	}
 }
 

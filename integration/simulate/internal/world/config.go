@@ -45,6 +45,12 @@ func (n *node) config(p *process) silo.Config {
 		IdleAfter:    w.millis("idle-ms"),
 		BalanceEvery: w.millis("balance-ms"),
 	}
+	if w.plan.On("crash-at-call") || w.plan.On("reset-at-call") {
+		c.Incoming = []grains.Interceptor{n.interceptor(p)}
+	}
+	if w.plan.On("erratic-calls") {
+		c.Outgoing = []grains.Interceptor{repeatSomeCalls, delaySomeCalls}
+	}
 	if c.Ledgers > 0 {
 		c.LedgerReplicas = w.plan.Value("ledger-replicas")
 	}
@@ -79,6 +85,8 @@ func authorizeRead(ctx context.Context, r grains.Reading) error {
 func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) []grains.Kind {
 	all := slices.DeleteFunc(app.Grains(), func(k grains.Kind) bool {
 		switch {
+		case k.Name() == app.AlarmTrigger:
+			return !w.plan.On("triggers")
 		case k.Process() != nil:
 			return !w.hasProcesses()
 		case k.Name() == "app.Subscriber":

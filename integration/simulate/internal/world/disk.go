@@ -66,7 +66,7 @@ func (n *node) damageDisk() {
 	n.w.note("* %s has a flipped bit in %s", n.addr, where)
 	// The manual says that the silo may discard the last writes before a power failure if they are corrupted.
 	if path.Ext(where) == ".log" && strings.Contains(where, path.Join(dataDir, "variables")) {
-		n.w.diskLostAt.Store(n.w.tick())
+		noteDiskLoss(n.w)
 	}
 	n.damaged = true
 	n.mount(d)
@@ -74,7 +74,7 @@ func (n *node) damageDisk() {
 
 // replaceDisk follows the manual for a lost DataDir: the administrator removes the silo, and starts it with an empty one.
 func (n *node) replaceDisk(delay time.Duration) {
-	n.w.diskLostAt.Store(n.w.tick())
+	noteDiskLoss(n.w)
 	n.w.count("a disk is replaced")
 	n.damaged = false
 	n.mount(silo.NewDisk())
@@ -104,10 +104,30 @@ func (n *node) tryRemove(ctx context.Context) error {
 	return err
 }
 
+// stall is a time in which the disk of a silo does not answer.
+type stall struct {
+	addr        string
+	from, until time.Time
+}
+
+// stalledWithin returns for how long the disk of a place has stalled since a time. A client has no disk.
+func stalledWithin(stalls []stall, place string, since time.Time) (total time.Duration) {
+	for _, s := range stalls {
+		if s.addr == place && s.until.After(since) {
+			total += min(s.until.Sub(s.from), s.until.Sub(since))
+		}
+	}
+
+	return total
+}
+
 func (f fault) stallDisk() {
+	duration := min(f.duration, 10*time.Second) // After Config.DiskTimeout the silo would end, which fail-disk covers.
+	f.stalls.add(stall{f.a.addr, time.Now(), time.Now().Add(duration)})
+
 	resume := f.a.disk.Load().Stall(dataDir, pick(disk.Syncs, disk.Writes, disk.Everything))
 	defer resume()
-	f.hold(min(f.duration, 10*time.Second)) // After Config.DiskTimeout the silo would end, which fail-disk covers.
+	f.hold(duration)
 }
 
 func (f fault) fillDisk() {

@@ -26,6 +26,7 @@ var faultKinds = map[string]func(fault){
 	"crash":         func(f fault) { f.a.tell(order{how: byCrash, downtime: f.duration}) },
 	"crash-leader":  fault.crashLeader,
 	"crash-at-file": nil, // The disks cause it: see mayCrashAt.
+	"crash-at-call": crashAtCall,
 	"power-cut":     fault.powerCut,
 	"stop":          fault.stop,
 	"drain":         fault.drain,
@@ -43,6 +44,7 @@ var faultKinds = map[string]func(fault){
 	"pause":         fault.pause,
 	"slow-link":     fault.slowLink,
 	"reset":         fault.reset,
+	"reset-at-call": resetAtCall,
 	"stall-disk":    fault.stallDisk,
 	"fail-disk":     func(f fault) { f.a.tell(order{how: byDiskError, timeout: shutdownTimeout, downtime: f.duration}) },
 	"fill-disk":     fault.fillDisk,
@@ -50,7 +52,7 @@ var faultKinds = map[string]func(fault){
 	"damage-disk":   func(f fault) { f.endangerDisk(withDamage) },
 }
 
-// causeFaults starts faults at random times, without waiting for earlier ones to heal.
+// causeFaults starts faults at random times, without waiting for earlier ones to heal, unless the plan has lone-faults.
 func (w *world) causeFaults() {
 	chosen := slices.DeleteFunc(w.plan.Chosen(plan.Faults), func(kind string) bool { return faultKinds[kind] == nil })
 	if w.plan.On("scale-down") {
@@ -62,10 +64,25 @@ func (w *world) causeFaults() {
 			continue
 		}
 		duration := upTo(pick(100*time.Millisecond, time.Second, 4*time.Second, 10*time.Second))
+		if w.plan.On("lone-faults") { // There would be time for hardly any other.
+			duration = min(duration, 4*time.Second)
+		}
 		if w.plan.Value("stretch") > 1 && oneIn(2) {
 			duration += 30 * time.Second
 		}
-		w.work.Go(func() { w.newFault(w.faulty, pick(w.main, pick(w.sites...)), duration).cause(pick(chosen...)) })
+
+		healed := make(chan struct{})
+		w.work.Go(func() {
+			defer close(healed)
+			w.newFault(w.faulty, pick(w.main, pick(w.sites...)), duration).cause(pick(chosen...))
+		})
+
+		if w.plan.On("lone-faults") && w.hold(duration) {
+			select {
+			case <-healed:
+			case <-w.faulty.Done():
+			}
+		}
 	}
 	<-w.faulty.Done()
 }

@@ -2,9 +2,12 @@ package world
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/actor"
+	services "github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo"
 )
 
@@ -13,10 +16,11 @@ type network struct {
 	*silo.Network
 	latency time.Duration
 
-	mu        sync.Mutex
-	extra     map[link]time.Duration
-	heldUntil map[link]time.Time
-	lasting   map[string]int // how many overlapping faults have cut a link or paused a node
+	mu         sync.Mutex
+	extra      map[link]time.Duration
+	heldUntil  map[link]time.Time
+	ledgerLost map[string]time.Time // until when the requests of an address to the ledgers are lost
+	lasting    map[string]int       // how many overlapping faults have cut a link or paused a node
 
 	disturbedAt map[string]time.Time // see disturb
 }
@@ -29,8 +33,27 @@ func (l link) name() string { return l.from + " to " + l.to }
 
 func newNetwork(latency time.Duration) *network {
 	n := &network{Network: silo.NewNetwork(), latency: latency, extra: map[link]time.Duration{}, heldUntil: map[link]time.Time{}, lasting: map[string]int{}}
+	n.ledgerLost = map[string]time.Time{}
 	n.Delay(n.delayOf)
+	n.Messages.Tamper(n.tamper) // in place of what Delay has set for messages
 	return n
+}
+
+func (n *network) tamper(from, to string, service actor.Service) (drop bool, delay time.Duration) {
+	delay = n.delayOf(from, to)
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	return service == services.ServicePropose && time.Now().Before(n.ledgerLost[from]), delay
+}
+
+// loseLedger makes the ledgers seem to have no leader to one address, for the next d. Its calls of grains still arrive.
+func (n *network) loseLedger(addr string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	n.ledgerLost[addr] = time.Now().Add(d)
 }
 
 func (n *network) delayOf(from, to string) time.Duration {
@@ -115,8 +138,14 @@ func (f fault) cutClient() {
 	f.hold(f.duration)
 }
 
-// partition separates one node or two from the others.
+// partition separates one node or two from the others. Half of the partitions begin as congestion at one node, and outlast a lease.
 func (f fault) partition() {
+	if oneIn(2) {
+		f.b = f.a
+		congest(f)
+		f.duration = max(f.duration, 3*time.Second)
+	}
+
 	for _, n := range f.site.nodes() {
 		if n != f.a && n != f.b {
 			defer f.site.network.cut(f.a.addr, n.addr)()
@@ -124,6 +153,31 @@ func (f fault) partition() {
 		}
 	}
 	f.hold(f.duration)
+}
+
+// congest delays the messages to the fault's first node, in steps that are too small to look like a failure. It then holds back those
+// from that node, and returns when the delayed ones have arrived. So the node gets old news after the others have last heard from it.
+func congest(f fault) {
+	const steps = 4
+	step := 150*time.Millisecond + upTo(250*time.Millisecond)
+	delay := steps * step
+	f.note("* messages to %s are delayed by up to %v", f.a.addr, delay)
+
+	others := slices.DeleteFunc(f.site.nodes(), func(n *node) bool { return n == f.a })
+	for range steps {
+		for _, n := range others {
+			f.site.network.slow(link{n.addr, f.a.addr}, step)
+			defer f.site.network.slow(link{n.addr, f.a.addr}, -step)
+		}
+		if !f.hold(2 * step) {
+			return
+		}
+	}
+
+	for _, n := range others {
+		f.site.network.holdBack(link{f.a.addr, n.addr}, delay)
+	}
+	time.Sleep(delay)
 }
 
 func (f fault) oneWay() {
@@ -204,6 +258,22 @@ func (f fault) pause() {
 	f.hold(f.duration)
 	if n.track(f.a.addr, -1) == 0 {
 		n.Resume(f.a.addr)
+	}
+}
+
+// resetBoth breaks the connections between two addresses.
+func (n *network) resetBoth(a, b string) {
+	n.noteBreak(pairName(a, b))
+	n.Messages.Reset(a, b)
+	n.Messages.Reset(b, a)
+}
+
+// resetAll breaks the connections between an address and some nodes.
+func (n *network) resetAll(addr string, nodes []*node) {
+	for _, other := range nodes {
+		if other.addr != addr {
+			n.resetBoth(addr, other.addr)
+		}
 	}
 }
 

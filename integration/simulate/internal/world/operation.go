@@ -33,6 +33,8 @@ type operation struct {
 	what   string
 	answer atomic.Pointer[answer] // nil until it returns
 
+	survived atomic.Bool // other silos have shown its write after the loss of a disk
+
 	// needsTurn says that the method gives up its turn, and cannot return without it. A caller at a silo may then wait beyond
 	// its deadline for the turn that is running.
 	needsTurn bool
@@ -43,6 +45,7 @@ type operation struct {
 type answer struct {
 	outcome outcome
 	tick    int64
+	at      time.Time
 	place   string
 	err     error
 }
@@ -147,7 +150,7 @@ func (w *world) attempt(at *place, o *operation, r request) error {
 	}
 	deadline := time.Now().Add(timeout)
 	err := w.within(o.String(), timeout, func(ctx context.Context) error { return r(ctx, at.Caller) })
-	allowed := lateBy
+	allowed := lateBy + stalledWithin(w.stalls.all(), at.name, deadline) // A call at a silo may wait for that silo's disk.
 	if o.needsTurn && at.Caller != grains.Caller(w.main.client) {
 		allowed += max(longestTimeout, o.longestTurn)
 	}
@@ -156,7 +159,7 @@ func (w *world) attempt(at *place, o *operation, r request) error {
 		return errCallerCrashed
 	case errors.Is(err, grains.ErrPanic):
 		w.fail("panics", "%v: %v", o, err)
-	case late > allowed && !w.plan.On("stall-disk"): // A call at a silo may wait for that silo's disk.
+	case late > allowed:
 		w.fail("deadlines", "%v at %s returned %v after its deadline: %v", o, at.name, late, err)
 	}
 	return err
@@ -166,7 +169,7 @@ var errCallerCrashed = errors.New("the caller's process has crashed")
 
 // finish records the answer of an operation, and reports whether it succeeded.
 func (w *world) finish(o *operation, place string, err error) bool {
-	o.answer.Store(&answer{outcomeOf(err), w.tick(), place, err})
+	o.answer.Store(&answer{outcomeOf(err), w.tick(), time.Now(), place, err})
 	kind, _, _ := strings.Cut(o.what, " ")
 	w.count(fmt.Sprint(kind, plan.OutcomeSeparator, o.outcome()))
 	w.note("%v", o)
@@ -174,4 +177,4 @@ func (w *world) finish(o *operation, place string, err error) bool {
 }
 
 // mayBeLost reports whether a write at the level One may have been only on the disk that was lost.
-func (w *world) mayBeLost(o *operation) bool { return o.id < w.diskLostAt.Load() }
+func (w *world) mayBeLost(o *operation) bool { return o.id < w.diskLostAt.Load() && !o.survived.Load() }

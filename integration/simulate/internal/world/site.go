@@ -30,6 +30,7 @@ type site struct {
 	scalesDown  atomic.Bool
 	started     atomic.Int64
 	machines    list[*node]
+	callFaults  callFaults
 
 	build      atomic.Pointer[build] // that of the next process; nil unless the plan has region-builds
 	everSecond atomic.Bool           // it has been the second build

@@ -11,43 +11,25 @@ import (
 	"github.com/martinelli-go/martinelli/txn"
 )
 
-// startBackground makes durable calls, and sets reminders.
+// startBackground makes durable calls, and sets reminders that tick once.
 func startBackground(w *world) workload {
-	const period = 2 * time.Second
-	var mails, reminders, recurring list[*operation]
+	var mails, reminders list[*operation]
 	w.repeat(1, 500*time.Millisecond, func() {
 		o := w.begin("mail")
 		mails.add(o)
-		w.do(o, func(ctx context.Context, c grains.Caller) error { return app.GetPost(c, o.id%5).Send(ctx, o.id) })
+		w.do(o, func(ctx context.Context, c grains.Caller) error { return app.GetPost(c, o.id%3).Send(ctx, o.id) })
 	})
 	w.repeat(1, 500*time.Millisecond, func() {
-		o, when := w.begin("remind"), grains.In(time.Second+upTo(4*time.Second))
+		o := w.begin("remind")
 		reminders.add(o)
-		if oneIn(15) {
-			when = grains.Each(period)
-			recurring.add(o)
-		}
 		w.do(o, func(ctx context.Context, c grains.Caller) error {
-			return app.SetPostRing(ctx, app.GetPost(c, o.id), when)
+			return app.SetPostRing(ctx, app.GetPost(c, o.id), grains.In(time.Second+upTo(4*time.Second)))
 		})
 	})
-	keepTicking := func(_ context.Context, _ grains.Caller, readAt int64) error {
-		ticks := map[int64]int{}
-		for _, o := range recurring.all() {
-			ticks[o.id] = app.Rang.Times(o.id)
-		}
-		time.Sleep(period)
-		for _, o := range recurring.all() {
-			if o.succeededBefore(readAt) && app.Rang.Times(o.id) == ticks[o.id] {
-				return fmt.Errorf("a recurring reminder has stopped: %v", o)
-			}
-		}
-		return nil
-	}
-	return workload{checkRestored: keepTicking, check: func() {
+
+	return workload{check: func() {
 		w.awaitEffects("background", &mails, &app.MailSent)
 		w.awaitEffects("background", &reminders, &app.Rang)
-		w.eventually("background", func(ctx context.Context) error { return keepTicking(ctx, w.main.client, never) })
 	}}
 }
 

@@ -69,6 +69,10 @@ func startTexts(w *world) workload {
 
 // useCollections writes and reads at all levels, and with a session token.
 func (w *world) useCollections(all []*collection) {
+	for _, c := range all {
+		w.survivorChecks.add(c.noteSurvivors)
+	}
+
 	w.repeat(3, 400*time.Millisecond, func() { pick(all...).writeAtLevel() })
 	w.repeat(2, 300*time.Millisecond, func() { pick(all...).readAtLevel() })
 	token, err := variable.ResumeSession("")

@@ -41,6 +41,14 @@ func (w *world) doOnce(o *operation, change func(ctx context.Context, c grains.C
 // startCounters counts with AddOnce. With processes, it also takes counters across the threshold of an invariant.
 func startCounters(w *world) workload {
 	hits := w.writesByKey()
+	for _, key := range w.keys() {
+		w.survivorChecks.add(func(ctx context.Context) {
+			if shown, err := app.Hits.At(w.main.client, key).Value(ctx); err == nil {
+				noteSurvivingCounts(hits[key].all(), shown)
+			}
+		})
+	}
+
 	w.repeat(2, 200*time.Millisecond, func() {
 		key := pick(w.keys()...)
 		o := w.begin("count %s", key)

@@ -213,15 +213,28 @@ func (d *device) increment() {
 	}
 }
 
-// writeGroup adds an id to two sets at once.
+// writeGroup adds one id or two to both sets at once.
 func (d *device) writeGroup() {
-	e := d.left.beginAdd("in a group", variable.Majority)
-	d.right.elements.add(e)
-	d.write(e.added, func(ctx context.Context) error {
-		return d.node.Group(ctx, func(ctx context.Context) error {
-			return errors.Join(d.left.add(ctx, d.node, e.added.id), d.right.add(ctx, d.node, e.added.id))
+	var additions []*operation
+	for range pick(1, 2) {
+		e := d.left.beginAdd("in a group", variable.Majority)
+		d.right.elements.add(e)
+		additions = append(additions, e.added)
+	}
+
+	err := d.within("a group", 3*time.Second, func(ctx context.Context) error {
+		return d.node.Group(ctx, func(ctx context.Context) (err error) {
+			for _, o := range additions {
+				err = errors.Join(err, d.left.add(ctx, d.node, o.id), d.right.add(ctx, d.node, o.id))
+			}
+
+			return err
 		})
 	})
+
+	for _, o := range additions {
+		d.finish(o, d.name, err)
+	}
 }
 
 // group writes a group, and reads both sets. Whichever is read second must have all that the first had.

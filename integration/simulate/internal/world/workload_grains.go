@@ -146,6 +146,7 @@ func startJournals(w *world) workload {
 			return err
 		})
 	})
+	w.repeat(1, time.Second, func() { auditJournal(w, pick(keys...)) })
 	return w.checkedBy("journals", func(ctx context.Context, c grains.Caller, readAt int64) error {
 		for _, key := range keys {
 			want, err := read(ctx, c, key, readAt)
@@ -158,6 +159,21 @@ func startJournals(w *world) workload {
 		}
 		return app.GetDiary(c, pick(keys...)).Append(ctx, 0, 1)
 	})
+}
+
+// auditJournal compares a journal's state with its events during the faults, because the next activation would repair a difference.
+func auditJournal(w *world, key string) {
+	o := w.begin("audit-journal %s", key)
+
+	var audit app.Audit
+	answered := w.do(o, func(ctx context.Context, c grains.Caller) (err error) {
+		audit, err = app.GetDiary(c, key).Audit(ctx)
+		return err
+	})
+
+	if answered && audit.State != audit.Folded {
+		w.fail("journals", "the state is %v, and the events give %v, in %v", audit.State, audit.Folded, o)
+	}
 }
 
 // startExpiry renews states at about the time at which they expire. None may go early, and all must go in the end.

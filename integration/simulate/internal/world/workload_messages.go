@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 // startMessages makes one-way calls, notifies an observer, and publishes events in transactions.
 func startMessages(w *world) workload {
 	var told, published list[*operation]
+	publishedByKey := w.writesByKey()
 	heard := &listener{w: w, last: map[int64]int64{}}
 	observer, stop, err := app.ObserveListener(w.main.client, heard)
 	w.verify("messages", err)
@@ -31,10 +34,12 @@ func startMessages(w *world) workload {
 		})
 	})
 	w.repeat(1, 400*time.Millisecond, func() {
-		o := w.begin("publish")
+		key := pick(w.keys()...)
+		o := w.begin("publish to %s", key)
 		published.add(o)
+		publishedByKey[key].add(o)
 		w.do(o, func(ctx context.Context, c grains.Caller) error {
-			return app.GetSubscriber(c, pick(w.keys()...)).Publish(ctx, o.id, oneIn(8))
+			return app.GetSubscriber(c, key).Publish(ctx, o.id, oneIn(8))
 		})
 	})
 	return workload{check: func() {
@@ -54,7 +59,28 @@ func startMessages(w *world) workload {
 			return nil
 		})
 		w.awaitEffects("streams", &published, &app.Received)
+		for _, key := range w.keys() {
+			w.verify("streams", checkOrder(publishedByKey[key].all(), app.Received.Order()))
+		}
 	}}
+}
+
+// checkOrder demands that events have first arrived in the order in which they were published. order may have other events too.
+func checkOrder(published []*operation, order []int64) error {
+	for _, later := range published {
+		arrival := slices.Index(order, later.id)
+		if arrival < 0 {
+			continue
+		}
+
+		for _, earlier := range published {
+			if earlier.succeededBefore(later.id) && !slices.Contains(order[:arrival], earlier.id) {
+				return fmt.Errorf("%v has arrived before %v", later, earlier)
+			}
+		}
+	}
+
+	return nil
 }
 
 // listener checks that notifications arrive at most once, and in order.

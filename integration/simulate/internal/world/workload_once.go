@@ -74,6 +74,10 @@ func (l *writeOnce) writeVariable() {
 	level := pick(variable.One, variable.One, variable.Majority, variable.All)
 	write, key := l.start(l.begin("add-once to %s with level %v", family.Name, level), level)
 	set := l.addSet(write, family, key)
+	if level == variable.One {
+		set.elements.add(&element{added: write.operation})
+		l.survivorChecks.add(set.noteSurvivors)
+	}
 
 	l.do(write.operation, func(ctx context.Context, c grains.Caller) error {
 		return set.add(variable.WithLevel(ctx, level), c, write.id)

@@ -17,7 +17,7 @@ import (
 func startWorkflows(w *world) workload {
 	var subscriptions, batches, deliveries list[workflow]
 	w.repeat(1, time.Second, func() { w.subscribe(&subscriptions) })
-	w.repeat(1, 4*time.Second, func() { w.runBatch(&batches) })
+	w.repeat(1, 3*time.Second, func() { w.runBatch(&batches) })
 	w.repeat(1, 4*time.Second, func() {
 		for range 1 + rand.IntN(6) {
 			w.work.Go(func() { w.deliver(&deliveries, pick(deliveryHosts[0], pick(deliveryHosts...))) })

@@ -36,6 +36,8 @@ type world struct {
 	alive  context.Context // ends before the silos shut down
 	work   sync.WaitGroup  // the goroutines that end with faulty
 
+	recoveredAt atomic.Int64 // the tick at which the cluster had recovered from the faults
+
 	failures  failures
 	rooms     rooms
 	inflation *inflation
@@ -44,12 +46,14 @@ type world struct {
 	attempts  list[*callAttempt] // of the Calls of the workload workflows
 	backups   list[backup]       // the complete ones
 	// diskLostAt is the tick at which a disk was lost for good, or 0. At most one is lost.
-	diskLostAt  atomic.Int64
-	diskAtRisk  atomic.Bool // a fault has chosen that disk
-	regionLinks regionLinks
-	regions     []*site             // all that the settings of a region name, with the late one
-	provider    *logintest.Provider // nil unless the plan has logins
-	builds      sync.Map            // the *build of each silo, by its grains.Caller
+	diskLostAt     atomic.Int64
+	diskAtRisk     atomic.Bool // a fault has chosen that disk
+	survivorChecks list[survivorCheck]
+	stalls         list[stall]
+	regionLinks    regionLinks
+	regions        []*site             // all that the settings of a region name, with the late one
+	provider       *logintest.Provider // nil unless the plan has logins
+	builds         sync.Map            // the *build of each silo, by its grains.Caller
 }
 
 // Simulate runs one seed, prints its history and its result, and exits. It leaves backups in the temporary directory.
@@ -136,6 +140,7 @@ func (w *world) run(favouredPoint string) {
 		w.eventually("recovery", s.healthy)
 	}
 	w.everywhere("recovery", w.probe)
+	w.recoveredAt.Store(w.tick())
 	for _, load := range running {
 		load.check()
 	}
