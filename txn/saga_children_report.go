@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -69,6 +70,7 @@ func (g *sagaGrain) serveReports(ctx context.Context, reports []*batchedCall) ([
 		}
 	}
 
+	faults.Probe("sagas/reports-left-to-driver")
 	return AtomicValue(ctx, g, func(ctx context.Context) ([]sagaReply, error) {
 		r, err := g.run.Read(ctx)
 		if err != nil {

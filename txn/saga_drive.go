@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/backoff"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -103,6 +104,7 @@ func (g *sagaGrain) checkRunningCall(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	if !r.isAt(f.seen) {
+		faults.Probe("sagas/running-call-cancelled")
 		f.cancel()
 	}
 	return true, nil
@@ -424,11 +426,13 @@ func (d *sagaDriver) call(ctx context.Context, plan *sagaPlan, s *sagaStep, perm
 		// During a move, the Call may have waited for a grain that moves too. That is not its own failure.
 		return d.failed(ctx, plan, s, got.err, !leaving || isFinal(got.err) || !unreached(got.err) && !errors.As(got.err, new(*grains.CallError)))
 	}
+	faults.Pause("sagas/call-succeeded")
 	err := d.change(ctx, nil, func(r *sagaRecord, now time.Time) error { return got.record(r, plan, s, now) })
 	if err == nil {
 		return nil
 	}
 	// The Call has succeeded, and only its record has failed. So the try does not count, and the Call is made again.
+	faults.Probe("sagas/call-not-recorded")
 	return d.failed(ctx, plan, s, err, false)
 }
 

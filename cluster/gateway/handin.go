@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/device"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/crdt/meter"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -194,6 +195,7 @@ func (d *holder) weigh(id wire.ID, op []byte) error {
 func (d *holder) admitAndAppend(ctx context.Context, h commit.HandIn) (handed commit.Handed, later []commit.Answered, err error) {
 	h.Now = time.Now().UnixNano()
 	later = d.admit(ctx, &h)
+	faults.Pause("devices/push-admitted")
 	handed, err = d.append(ctx, h)
 	return handed, later, err
 }
@@ -212,6 +214,7 @@ func (d *holder) append(ctx context.Context, h commit.HandIn) (handed commit.Han
 		// them. Reveal puts the names back into the answer.
 		hidden := entry.Hide(config.Variables.IsDeleted)
 		if handed, err = decodeHanded(config.Propose(ctx, commit.EncodeEntry(entry))); err != nil {
+			faults.Probe("devices/push-fails")
 			d.noteChanges(h.Changes, commit.Handed{}, err)
 			return commit.Handed{}, err
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -148,6 +149,7 @@ func (l *link) stop(why *commit.LinkError) {
 
 func (l *link) closed(err error) {
 	if l.states && l.brought {
+		faults.Probe("regions/transfer-interrupted")
 		l.breaks++
 	}
 	if refusal, ok := errors.AsType[*commit.LinkError](err); ok {
@@ -323,6 +325,7 @@ func (l *link) applied(refusal *commit.LinkError) {
 	}
 	switch {
 	case refusal != nil:
+		faults.Probe("regions/import-refused")
 		l.queue, l.queued = nil, 0
 		l.stop(refusal)
 	case l.states && l.links.region.Stage.Whole:

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/dataflow/record"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -174,6 +175,7 @@ func (t *turn) waiting(read func() error) error {
 	}()
 
 	if gone {
+		faults.Probe("processes/moved-before-catching-up")
 		return errMoved
 	}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains/files/seam"
 	"github.com/martinelli-go/martinelli/grains/state"
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -57,6 +58,8 @@ func (t *turn) Save(ctx context.Context, record []byte) (err error) {
 
 // Finish implements wire.Fenced.
 func (t *turn) Finish(_ context.Context, record []byte) error {
+	faults.Pause("processes/action-succeeded")
+
 	ctx, cancel := context.WithTimeout(t.s.host.life, sealTime) // also if the key is about to move
 	defer cancel()
 	t.job.unsaved = record

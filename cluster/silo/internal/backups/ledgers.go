@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -84,6 +85,7 @@ func (s *Backups) captureLedgers(ctx context.Context, c *captured, leaders []str
 		if err := reach(ctx, h.FSM, c.id, h.pos); err != nil {
 			return err
 		}
+		faults.Pause("backups/ledger-held")
 		snapshot := h.Ledger.Snapshot()
 		c.parts[link.BackupLedgerPart(h.Number)] = c.writing(func(w io.Writer) error {
 			defer snapshot.Release()
@@ -108,6 +110,7 @@ func (s *Backups) releaseLedgers(ctx context.Context, backup uint64) error {
 			// Barrier succeeds only at the leader, so it confirms what Leadership says.
 			err := h.Group.Barrier(ctx)
 			if lead, _ := h.Group.Leadership(); err != nil || !lead.Self || lead.Term != h.term {
+				faults.Probe("backups/leader-changed")
 				return fmt.Errorf("ledger %d has changed its leader during the backup", h.Number)
 			}
 			return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/idempotency"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/address"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
@@ -112,11 +113,13 @@ func (e *erasing) purge(ctx context.Context) error {
 	e.Stamp = e.stamp()
 	// The stamp holds only for the replicas that are purged. So none may have been opened or closed since Visit.
 	if now := e.Ledgers.All(); !slices.EqualFunc(all, now, func(a, b *ledgers.Replica) bool { return a.Group == b.Group }) {
+		faults.Probe("erasure/ledgers-moved")
 		return errors.New("its ledgers are moving")
 	}
 	if err := e.Hosts.Pages.Settle(ctx); err != nil {
 		return err
 	}
+	faults.Pause("erasure/variables-purged")
 	if err := e.purgeTables(ctx, all); err != nil {
 		return err
 	}
