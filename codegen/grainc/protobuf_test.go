@@ -104,3 +104,49 @@ func TestMessagesAreBase64UnlessThePackageAsks(t *testing.T) {
 	require.Contains(t, openAPI, `"$ref": "#/components/schemas/OrderStage"`)
 	require.Equal(t, plainLock, lock)
 }
+
+// embedsUnaryService has what protoc-gen-go-grpc writes with require_unimplemented_servers=false.
+const embedsUnaryService = `package x
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/martinelli-go/martinelli/grains"
+)
+
+type PingServer interface {
+	Ping(context.Context, *emptypb.Empty) (*emptypb.Empty, error)
+}
+
+func RegisterPingServer(grpc.ServiceRegistrar, PingServer) {}
+
+// DIRECTIVE
+type Pinger interface {
+	grains.Keyed[string]
+	PingServer
+}
+`
+
+// Earlier releases accepted this interface, so its errors and its names in JSON must stay as they were.
+func TestAServiceThatWasAcceptedBeforeChangesOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+
+	generate := func(comment string) (code, lock string) {
+		write(t, strings.Replace(embedsUnaryService, "// DIRECTIVE", comment, 1), dir, "x.go")
+		status, _, errs := command(t, dir)
+		require.Zero(t, status, errs)
+		return read(t, dir, "grain_gen.go"), read(t, dir, "grain_gen.lock")
+	}
+
+	code, lock := generate("")
+	require.NotContains(t, code, "grpcgrain")
+	require.Contains(t, lock, "json arg1")
+
+	code, lock = generate("//grain:grpc")
+	require.Contains(t, code, "grpcgrain.ErrorTable")
+	require.Contains(t, lock, "json arg1")
+}

@@ -33,16 +33,18 @@
 //
 // If an interface embeds a service or has //grain:grpc, the errors of its methods keep their gRPC status on every silo and
 // client: status.FromError returns the same code, message and details as inside the method. A grain that passes such an error
-// on needs the directive too. Sagas store only the text.
+// on needs the directive too. So does a service that has only unary methods and was generated with
+// require_unimplemented_servers=false, because it looks like any other interface. Sagas store only the text.
 //
 // A message is cut to 4 KiB. A status of more than 32 KiB loses its details. For untrusted callers, the message is redacted
-// like the text of any error, and the details are not.
+// like the text of any error, and the details are not. During an upgrade, a silo of a release without this package does not
+// redact the message either.
 //
 // A failure of the call itself, such as grains.ErrUnknown, has no status. Return it as it is, or wrapped with %w, so that
 // gRPC clients learn whether the call may have run.
 //
 // # Metadata
 //
-// A method neither receives nor sends gRPC metadata. grains.OriginOf tells who calls. SetHeader and SendHeader return an error
-// unless their metadata is empty, and SetTrailer does nothing.
+// A method neither receives nor sends gRPC metadata. grains.OriginOf tells who calls. Put a request id or a tenant into the
+// request. SetHeader and SendHeader return an error unless their metadata is empty, and SetTrailer does nothing.
 package grpcgrain

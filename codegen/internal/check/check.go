@@ -229,7 +229,7 @@ func (c *checker) iface(t *types.TypeName) {
 			i.Methods = append(i.Methods, m)
 		}
 	}
-	i.GRPC = isGRPC(c, named) || slices.ContainsFunc(i.Methods, func(m *Method) bool { return m.ServerStream != nil })
+	i.GRPC = isGRPC(c, i)
 	if i.GRPC {
 		nameRequests(i)
 	}

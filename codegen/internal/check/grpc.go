@@ -3,6 +3,7 @@ package check
 import (
 	"go/token"
 	"go/types"
+	"slices"
 	"strings"
 )
 
@@ -10,14 +11,17 @@ import (
 // methods already have the form of a grain's. A server-streaming method becomes an iterator. The unexported method that the
 // generator adds is no method of the grain: the stub gets it from the Unimplemented struct, as the implementation does.
 
-// isGRPC reports whether a grain interface embeds a service or has //grain:grpc, itself or through another interface.
-func isGRPC(c *checker, t types.Type) bool {
-	if named, ok := types.Unalias(t).(*types.Named); ok && named.Obj().Pkg() != nil {
-		name := named.Obj()
-		isService := strings.HasSuffix(name.Name(), "Server") && name.Pkg().Scope().Lookup("Register"+name.Name()) != nil && importsGRPC(name.Pkg())
-		if isService || c.directives.has(name.Pos(), "//grain:", "grpc") {
-			return true
-		}
+// isGRPC reports whether the errors of a grain interface keep their gRPC status. Earlier releases refused the unexported method
+// and the streams of a service, so those imply it. A service with neither was accepted, and changes only with the directive.
+func isGRPC(c *checker, i *Interface) bool {
+	streams := slices.ContainsFunc(i.Methods, func(m *Method) bool { return m.ServerStream != nil })
+	return hasGRPCDirective(c, i.Type) || streams || len(i.Unimplemented()) > 0
+}
+
+// hasGRPCDirective reports whether an interface has //grain:grpc, itself or through one that it embeds.
+func hasGRPCDirective(c *checker, t types.Type) bool {
+	if named, ok := types.Unalias(t).(*types.Named); ok && c.directives.has(named.Obj().Pos(), "//grain:", "grpc") {
+		return true
 	}
 
 	iface, ok := t.Underlying().(*types.Interface)
@@ -25,16 +29,7 @@ func isGRPC(c *checker, t types.Type) bool {
 		return false
 	}
 	for embedded := range iface.EmbeddedTypes() {
-		if isGRPC(c, embedded) {
-			return true
-		}
-	}
-	return false
-}
-
-func importsGRPC(p *types.Package) bool {
-	for _, imported := range p.Imports() {
-		if imported.Path() == "google.golang.org/grpc" {
+		if hasGRPCDirective(c, embedded) {
 			return true
 		}
 	}
