@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -81,7 +82,8 @@ func fieldPath(message protoreflect.MessageDescriptor, name string) (path []prot
 	return path
 }
 
-// text returns the text of the key in a request. All calls that forget the field would otherwise share one grain.
+// text returns the text of the key in a request. It refuses a zero value, because all calls that lack a key would otherwise
+// share one grain. An optional field may be set to that value.
 func (k keyField) text(request protoreflect.Message) (string, error) {
 	value := protoreflect.ValueOfMessage(request)
 	for _, field := range k.path {
@@ -91,8 +93,13 @@ func (k keyField) text(request protoreflect.Message) (string, error) {
 		value = value.Message().Get(field)
 	}
 
+	text := value.String()
 	if bytes, ok := value.Interface().([]byte); ok {
-		return hex.EncodeToString(bytes), nil
+		text = hex.EncodeToString(bytes)
 	}
-	return value.String(), nil
+
+	if text == "" || reflect.ValueOf(value.Interface()).IsZero() {
+		return "", front.Wrong(k.name, "this field names the grain, and is empty or 0")
+	}
+	return text, nil
 }

@@ -189,6 +189,27 @@ func TestServicesFindTheirGrains(t *testing.T) {
 	})
 }
 
+// A field of a oneof, like an optional one, can be present and empty.
+func TestAnEmptyKeyFieldIsRefused(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := graintest.Start(t, 1, orders.Grains())
+		api := dialOrders(t, c.Silo(0)).api
+
+		for _, field := range []string{"card", "voucher"} {
+			service := grpcapi.Service{Name: "orders.v1.Feed", Kind: "orders.Feed", KeyFields: []string{field}}
+			rpc, err := grpcapi.NewWithServices(api, grpcapi.Config{Grains: orders.Grains()}, service)
+			require.NoError(t, err)
+
+			enqueue := func(key string) string {
+				return postJSON(rpc, "/orders.v1.Feed/Enqueue", fmt.Sprintf(`{"orderId": "7", %q: %q}`, field, key))
+			}
+			require.JSONEq(t, "{}", enqueue("visa"))
+			require.Contains(t, enqueue(""), "this field names the grain")
+		}
+	})
+}
+
 func TestServicesKeepRulesAndLimits(t *testing.T) {
 	t.Parallel()
 	own := func(_ context.Context, r rules.Request[int64]) (bool, error) {
