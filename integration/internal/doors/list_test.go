@@ -174,7 +174,8 @@ func TestEachRequestIsListed(t *testing.T) {
 	assert.ElementsMatch(t, slices.Collect(maps.Keys(requests)), found)
 }
 
-// The kinds of sagas, streams and rooms are the only ones that the framework makes. Add a new one to methods.
+// The kinds of sagas, streams and rooms are the only ones that the framework hosts. Add a new one to methods. The kind that
+// graintest.Fake makes has no methods, and no silo gets it.
 func TestEachKindIsListed(t *testing.T) {
 	var found []string
 	makes := regexp.MustCompile(`wire\.NewKind\(`)
@@ -192,7 +193,7 @@ func TestEachKindIsListed(t *testing.T) {
 			return nil
 		}))
 	}
-	assert.ElementsMatch(t, []string{"grains/presence/kind.go", "grains/stream/kind.go", "txn/saga_grain.go"}, found)
+	assert.ElementsMatch(t, []string{"grains/graintest/fake.go", "grains/presence/kind.go", "grains/stream/kind.go", "txn/saga_grain.go"}, found)
 }
 
 // refusing starts a cluster whose hooks refuse everything. The function returns what they were asked since its last call: the
