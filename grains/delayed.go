@@ -25,8 +25,8 @@ import (
 func Delayed(c Caller, name string, due time.Time) Caller { return wire.Delayed(c, name, due) }
 
 // CancelDelayed cancels the call that a grain stores under a name: see [Delayed]. It is not an error if there is none. Once the
-// cancellation has committed, no attempt of the call begins. An attempt that is already running goes on, and a dead letter stays.
-// A client needs permission for "ClearReminder".
+// cancellation has committed, no attempt of the call begins. One that already has its turn goes on, even if it has not reached the
+// method yet, but its later transactions do not find the call in [Reminders]. A dead letter stays. A client needs permission for "ClearReminder".
 func CancelDelayed(ctx context.Context, g wire.Referrer, name string) error {
 	return wire.CancelDelayed(ctx, g, name)
 }

@@ -149,6 +149,46 @@ func TestACallThatWaitsForItsTurnCanBeCancelled(t *testing.T) {
 	})
 }
 
+// The cancellation does not wait for an attempt that has its turn, but that attempt's transaction sees it.
+func TestATransactionOfACancelledCallDoesNotFindIt(t *testing.T) {
+	withAnyLedgers(t, func(t *testing.T, f *fixture) {
+		var found [][]grains.Reminder
+		list := func(ctx context.Context, self Self) error {
+			listed, err := txn.AtomicValue(ctx, self, func(ctx context.Context) ([]grains.Reminder, error) {
+				if err := self.Count(ctx); err != nil {
+					return nil, err
+				}
+				return grains.Reminders(ctx, self)
+			})
+
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			found = append(found, listed)
+
+			return err
+		}
+
+		id := f.action(func(ctx context.Context, self Self) error {
+			assert.NoError(t, list(ctx, self))
+			time.Sleep(5 * time.Second)
+			return list(ctx, self)
+		})
+		require.NoError(t, GetRoom(grains.Delayed(f, "ring", in(0)), "room").Ring(f.ctx, id))
+		time.Sleep(2 * time.Second)
+
+		began := time.Now()
+		require.NoError(t, grains.CancelDelayed(f.ctx, GetRoom(f, "room"), "ring"))
+		require.Less(t, time.Since(began), time.Second)
+		time.Sleep(5 * time.Second)
+
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		require.Len(t, found, 2)
+		require.Len(t, found[0], 1)
+		require.Empty(t, found[1])
+	})
+}
+
 // In microsoft/service-fabric-issues#178, a reminder that had fired came back after a restart.
 func TestDelayedCallsSurviveARestartUntilTheyHaveRun(t *testing.T) {
 	withAnyLedgers(t, func(t *testing.T, f *fixture) {

@@ -27,6 +27,8 @@ type ring struct {
 	began time.Time
 	// counts says that the attempt has committed a transaction. An activation that its silo has lost cannot.
 	counts bool
+	// found has the calls that this transaction has listed. Only some attempts list them.
+	found []grains.Reminder
 }
 
 func (r *rooms) ringsOf(id int64) []ring {
@@ -49,7 +51,18 @@ func roomKinds(w *world) []grains.Kind {
 		},
 		OnCall: func(ctx context.Context, self scheduling.Self, id int64) error {
 			attempt := ring{id: id, tick: w.tick(), began: time.Now()}
-			err := self.Count(ctx)
+			lists := oneIn(3)
+
+			err := txn.Atomic(ctx, self, func(ctx context.Context) (err error) {
+				if lists {
+					attempt.found, err = grains.Reminders(ctx, self)
+				}
+				if err != nil {
+					return err
+				}
+
+				return self.Count(ctx)
+			})
 			attempt.counts = err == nil
 			w.rooms.rings.add(attempt)
 
@@ -87,6 +100,8 @@ type delayedCall struct {
 	due       time.Time
 	// withdrawn cancels or replaces the call, and began after it was stored. It may be nil.
 	withdrawn *operation
+	// withdrawnAt is when withdrawn returned.
+	withdrawnAt time.Time
 }
 
 // distantFuture is the delay of calls that no run lives to see.
@@ -103,6 +118,10 @@ func (d delayedCall) store(ctx context.Context, c grains.Caller) error {
 
 func (d delayedCall) cancel(ctx context.Context, c grains.Caller) error {
 	return grains.CancelDelayed(ctx, scheduling.GetRoom(c, d.key), d.name)
+}
+
+func (d delayedCall) isIn(listed []grains.Reminder) bool {
+	return slices.ContainsFunc(listed, func(r grains.Reminder) bool { return r.Name == "Ring/"+d.name && r.Schedule.At.Equal(d.due) })
 }
 
 func (d delayedCall) isDistant() bool { return time.Until(d.due) > distantFuture/2 }
@@ -135,6 +154,7 @@ func startDelayedCalls(w *world) workload {
 			w.do(replacement.stored, atRandomInTransaction(replacement.store))
 			calls.add(replacement)
 		}
+		call.withdrawnAt = time.Now()
 		calls.add(call)
 	})
 
@@ -147,7 +167,7 @@ func startDelayedCalls(w *world) workload {
 		w.eventually("delayed-calls", func(ctx context.Context) error { return checkStored(ctx, w.main.client, never) })
 
 		for _, call := range calls.all() {
-			w.verify("delayed-calls", call.checkAttempts(w.rooms.ringsOf(call.stored.id)))
+			w.verify("delayed-calls", call.checkAttempts(w.rooms.ringsOf(call.stored.id), 2*w.millis("preempt-ms")))
 		}
 	}}
 }
@@ -176,7 +196,7 @@ func checkDistantCalls(ctx context.Context, c grains.Caller, calls []delayedCall
 			return err
 		}
 
-		isListed := slices.ContainsFunc(listed, func(r grains.Reminder) bool { return r.Name == "Ring/"+call.name && r.Schedule.At.Equal(call.due) })
+		isListed := call.isIn(listed)
 		mustBeGone := call.stored.outcome() == failed || call.withdrawn != nil && call.withdrawn.succeededBefore(readAt)
 		if isListed && mustBeGone || !isListed && call.isOwed(readAt) {
 			return fmt.Errorf("listed is %v after %v (withdrawal: %v)", isListed, call.stored, call.withdrawn)
@@ -186,14 +206,20 @@ func checkDistantCalls(ctx context.Context, c grains.Caller, calls []delayedCall
 	return nil
 }
 
-func (d delayedCall) checkAttempts(attempts []ring) error {
+// checkAttempts allows for a goroutine that is paused between the silo's check and the first statement of the method. No silo can
+// prevent that. The attempt's transaction gets no such allowance.
+func (d delayedCall) checkAttempts(attempts []ring, longestPause time.Duration) error {
 	for _, attempt := range attempts {
+		isLate := attempt.counts && d.withdrawn != nil && d.withdrawn.succeededBefore(attempt.tick)
+
 		switch {
 		case attempt.began.Before(d.due):
 			return fmt.Errorf("the call ran %v early: %v", d.due.Sub(attempt.began), d.stored)
 		case d.stored.outcome() == failed:
 			return fmt.Errorf("the call ran after %v", d.stored)
-		case attempt.counts && d.withdrawn != nil && d.withdrawn.succeededBefore(attempt.tick):
+		case isLate && d.isIn(attempt.found):
+			return fmt.Errorf("a transaction that began after #%d has found %v, after %v", attempt.tick, d.stored, d.withdrawn)
+		case isLate && (longestPause == 0 || attempt.began.Sub(d.withdrawnAt) > longestPause):
 			return fmt.Errorf("an attempt of %v began at #%d, after %v", d.stored, attempt.tick, d.withdrawn)
 		}
 	}
