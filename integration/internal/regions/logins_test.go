@@ -319,6 +319,27 @@ func TestAnErasureBeforeTheFirstContactSaysThatItIsLocal(t *testing.T) {
 	})
 }
 
+// The principal is random, so nothing leads from it to the person once it is erased.
+func TestAnErasureBeforeTheFirstContactRefusesOldTokensInAllRegions(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		eu := w.start("eu", 1, withLogins, unlinked)
+		token := w.signIn("Ada")
+		erased := w.principal(token, eu)
+
+		w.link(eu)
+		w.settle()
+		_, err := eu.eraseLogins(erased)
+		require.ErrorContains(t, err, "erased only in this region")
+
+		us := w.start("us", 1, withLogins)
+		w.settle()
+		must(eu.eraseLogins(erased))
+
+		require.Equal(t, "erased", w.principal(token, eu, us))
+		require.NotContains(t, []string{erased, "erased"}, w.principal(w.signIn("Ada"), us))
+	})
+}
+
 func TestARestoredRegionGetsLaterLoginsAndErasuresBack(t *testing.T) {
 	withPeople(t, "eu us", func(t *testing.T, w *people) {
 		eu, us := w.start("eu", 1, withLogins), w.start("us", 1, withLogins)

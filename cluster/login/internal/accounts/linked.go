@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/cluster/machine/faults"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/txn"
@@ -120,10 +121,27 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 	if o.Principal == "" {
 		return s.SignIn(ctx, t)
 	}
+
+	err = checkSignIn(ctx, shared, key, t)
+	if err != nil {
+		return "", err
+	}
+
+	faults.Pause("logins/principal-offered")
 	if principal, err = s.Adopt(ctx, t, o); err == nil && principal != o.Principal {
 		_, _ = shared.Publish(ctx, key, principal) // If this fails, the ledger's leader does it later.
 	}
 	return principal, err
+}
+
+// checkSignIn returns ErrErased if any region has erased the person since a token's sign-in.
+func checkSignIn(ctx context.Context, shared logins.Shared, key string, t Token) error {
+	erased, err := shared.LastErasure(ctx, key)
+	if err == nil && erased != 0 && t.SignedIn <= erased {
+		return ErrErased
+	}
+
+	return err
 }
 
 // LastErasure is Subject.LastErasure with the erasures of linked regions, so that all regions report the same time. d may be nil.

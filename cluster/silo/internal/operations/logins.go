@@ -100,6 +100,9 @@ func (s *loginSharing) tend(ctx context.Context) error {
 		}
 		pass, err := s.publish(ctx, shared, r.Number)
 		if err == nil {
+			err = s.publishErasures(ctx, shared, r.Number)
+		}
+		if err == nil {
 			err = shared.NotePublished(ctx, region.ID.Name, r.Number, s.Ledgers.Layout.Count)
 		}
 		if err != nil {
