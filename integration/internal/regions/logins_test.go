@@ -17,6 +17,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/login"
 	"github.com/martinelli-go/martinelli/cluster/login/logintest"
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/rules"
 )
 
@@ -337,6 +338,32 @@ func TestAnErasureBeforeTheFirstContactRefusesOldTokensInAllRegions(t *testing.T
 
 		require.Equal(t, "erased", w.principal(token, eu, us))
 		require.NotContains(t, []string{erased, "erased"}, w.principal(w.signIn("Ada"), us))
+	})
+}
+
+func TestAnAccountWithASecondPrincipalHoldsUpNoOther(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		accounts := func(c *silo.Config) { c.Accounts = silo.Accounts{Kinds: []string{"comments"}, Every: time.Second} }
+		eu := w.start("eu", 1, withLogins, accounts)
+		w.settle()
+
+		ada := w.principal(w.signIn("Ada"), eu)
+		bob := w.principal(w.signIn("Bob"), eu)
+		require.NoError(t, grains.DeleteAccount(w.ctx, eu.silos[0], ada))
+		require.NoError(t, grains.DeleteAccount(w.ctx, eu.silos[0], bob))
+		again := w.principal(w.signIn("Ada"), eu)
+
+		w.start("us", 1, withLogins, accounts)
+		w.settle()
+
+		data := must(eu.operator.Data(w.ctx))
+		waiting := must(data.DeletedAccounts(w.ctx))
+		require.Len(t, waiting.Accounts, 1)
+		require.Contains(t, waiting.Accounts[0].Obstacle, "also has the principal "+again)
+
+		require.NoError(t, grains.DeleteAccount(w.ctx, eu.silos[0], again))
+		w.settle()
+		require.Zero(t, must(data.DeletedAccounts(w.ctx)).Count)
 	})
 }
 

@@ -145,6 +145,10 @@ func (e *erasure) erase(ctx context.Context, due []account) error {
 	if err != nil {
 		return err
 	}
+
+	batch := slices.Clone(due)
+	due = slices.DeleteFunc(due, func(a account) bool { return !e.passes(ctx, a, e.checkAliases(ctx, a, batch)) })
+
 	// All silos get the keys of one round in a single message.
 	perRound := max(1, min(records.MostOfAccounts, e.hosts.MaxMessage/(4*longestPrincipal))/(1+len(e.plan.Keyed)))
 	for round := range slices.Chunk(due, perRound) {
@@ -180,6 +184,23 @@ func (e *erasure) check(ctx context.Context, a account) error {
 			return fmt.Errorf("%s: %w", key.Kind, err)
 		}
 	}
+	return nil
+}
+
+// checkAliases refuses an account whose person has a principal outside of the batch. The search for the keys would refuse the
+// whole batch. Such a principal is from a later sign-in, if the other regions could not be told when the login ended.
+func (e *erasure) checkAliases(ctx context.Context, a account, batch []account) error {
+	found, err := e.steps.StepAtAny(ctx, records.Erase{Step: records.StepAliases, Principal: a.Principal})
+	if err != nil {
+		return err
+	}
+
+	for _, alias := range found.Aliases {
+		if !slices.ContainsFunc(batch, func(other account) bool { return other.Principal == alias }) {
+			return fmt.Errorf("the person also has the principal %s. Delete that account too", alias)
+		}
+	}
+
 	return nil
 }
 
