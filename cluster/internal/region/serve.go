@@ -101,7 +101,7 @@ func (a *answer) serve(b []byte) (err error) {
 		return err
 	}
 	a.record, _ = ReadRecord(a.Ledger)
-	batch, has, err := a.Ledger.Export(a.from, a.has, a.FrameBytes)
+	batch, has, err := a.export(a.has)
 	if a.stream != 0 && (isTrimmed(err) || err == nil && isRepair(a.has)) {
 		return a.sendStates()
 	}
@@ -112,7 +112,7 @@ func (a *answer) serve(b []byte) (err error) {
 	}
 	// has is the vector that the receiver will have once it has taken all that was sent. Export returns the next batch after
 	// it.
-	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.Ledger.Export(a.from, has, a.FrameBytes) {
+	for due := a.Host.Now(); err == nil || isTrimmed(err); batch, has, err = a.export(has) {
 		if err != nil { // the receiver may have those entries from another region by now, and its ledger checks that
 			region := a.Ledger.Region()
 			has = has.With(region.Trimmed()...)
@@ -121,6 +121,26 @@ func (a *answer) serve(b []byte) (err error) {
 		}
 	}
 	return err
+}
+
+// export is Ledger.Export, but holds entries back while the ledger joins the states of a transfer. The join logs their deletions
+// before the ledger's vector covers the states. A receiver would get such a deletion without learning that it lacks the writes
+// before it, such as the time of a login's erasure.
+func (a *answer) export(has commit.Vector) (_ commit.Import, next commit.Vector, _ error) {
+	batch, next, err := a.Ledger.Export(a.from, has, a.FrameBytes)
+	if err != nil || len(batch.Entries) == 0 {
+		return batch, next, err
+	}
+
+	region := a.Ledger.Region()
+	if region.Stage.Whole {
+		batch.Entries = nil
+		return batch, has, nil
+	}
+
+	batch.Has = region.Has() // A join may have ended since the export.
+
+	return batch, next, nil
 }
 
 // catchUpForNewCaller keeps a replica that lags from answering a new or restored region, which serves once it has the writes that
