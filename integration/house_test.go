@@ -418,6 +418,10 @@ var house = []struct {
 	{path: "integration/simulate/internal/regions"},
 	{path: "integration/simulate/internal/ledgers/bank"},
 	{path: "integration/simulate/internal/ledgers"},
+	{path: "integration/simulate/internal/erasure/profiles"},
+	{path: "integration/simulate/internal/erasure/silos"},
+	{path: "integration/simulate/internal/erasure/protocol"},
+	{path: "integration/simulate/internal/erasure"},
 	{path: "integration/simulate"},
 }
 

@@ -83,6 +83,7 @@ type Silo struct {
 	Blocks    *blocks.Coordinator
 	Regions   *regions.Regions
 	Engine    *engine.Engine
+	Logins    *Directory
 
 	fsm     *ledgers.FSM
 	leader  leader
@@ -138,6 +139,7 @@ func Open(c Config) (*Silo, error) {
 
 	s.Engine = &engine.Engine{Variables: s.Variables, Blocks: s.Blocks, Kinds: c.Kinds, Deleter: deleter{s}, MaxMessage: maxMessage}
 	s.AtCaller = wire.NewCaller(s.Engine)
+	s.Logins = s.newDirectory()
 
 	return s, nil
 }

@@ -26,6 +26,7 @@ var Engines = []Engine{
 	variableEngine,
 	regionEngine,
 	ledgerEngine,
+	erasureEngine,
 }
 
 // EngineNames returns the names of all [Engines].

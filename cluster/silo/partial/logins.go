@@ -1,0 +1,30 @@
+package partial
+
+import (
+	"context"
+
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
+	"github.com/martinelli-go/martinelli/cluster/internal/logins"
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// LoginsKind is the global family in which Silo.Logins is stored.
+const LoginsKind = builtin.Logins
+
+// Directory gives a person the same principal in all regions.
+type Directory = logins.Directory
+
+// newDirectory stands for hosts.Hosts.Directory.
+func (s *Silo) newDirectory() *Directory {
+	return &Directory{
+		Region: s.Regions, Place: wire.NewPlace(s.Engine), Secrets: s.Regions.Settings.Secrets,
+		IsDeleted: s.Variables.IsDeleted, Delete: deleter{s}.DeleteVariable, IsCurrent: s.isCurrent,
+	}
+}
+
+func (s *Silo) isCurrent(ctx context.Context, variable wire.ID) bool {
+	pos := s.Ledger.Pos()
+	at, err := s.Variables.ReadAt(ctx, variable, pos, func(wire.Object) {})
+
+	return err == nil && at >= pos
+}

@@ -1,0 +1,217 @@
+package silos
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
+)
+
+// erasedText is a text that a command has reported as gone from the disks of a region.
+type erasedText struct {
+	text      string
+	kind      string
+	principal *principal
+	erasure   *erasure
+}
+
+func (t erasedText) String() string {
+	return fmt.Sprintf("%s of %s/%s after %v", t.text, t.kind, t.principal.name, t.erasure)
+}
+
+// erasedTexts returns what an erasure has reported as gone from a region.
+//
+// A write that was not acknowledged may arrive at any later time, and so does not count. Nor does what a grain has stored while
+// the silos replaced their files. An acknowledged write of a variable always counts, because a deletion wins.
+func (e *erasure) erasedTexts(r *region) (all []erasedText) {
+	e.w.mu.Lock()
+	defer e.w.mu.Unlock()
+
+	for _, p := range e.principals {
+		for _, s := range p.secrets {
+			if !e.includes(s.kind) || s.acknowledgedAt == never || !isGlobal(s.kind) && s.region.name != r.name {
+				continue
+			}
+
+			c := e.cleaning(p, r, isGlobal(s.kind))
+			if c != nil && (s.kind != profileKind || s.acknowledgedAt < c.purgingAt) {
+				all = append(all, erasedText{s.text, s.kind, p, e})
+			}
+		}
+	}
+
+	// Any of the person's principals may have the claims.
+	mayHaveClaims := func(p *principal) bool { return e.cleaning(p, r, true) == nil }
+	if !e.includes(loginKind) || slices.ContainsFunc(e.principals, mayHaveClaims) {
+		return all
+	}
+
+	for _, s := range e.person.signIns {
+		if s.at < e.beganAt {
+			all = append(all, erasedText{s.name, loginKind, e.principals[0], e})
+		}
+	}
+
+	return all
+}
+
+// checkDisks searches the disks of all regions for erased data.
+func (w *world) checkDisks() {
+	for _, r := range w.allRegions() {
+		w.checkDisksOf(r)
+	}
+}
+
+func (w *world) checkDisksOf(r *region) {
+	for _, e := range w.allErasures() {
+		for _, erased := range e.erasedTexts(r) {
+			if found := r.search(erased.text); len(found) > 0 {
+				w.Fail("disks", "%v is in %v", erased, found)
+			}
+		}
+	}
+}
+
+// search returns the files of the region's silos that contain a text. It returns none if the region is destroyed.
+func (r *region) search(text string) (found []string) {
+	for _, n := range r.members() {
+		names, err := n.search(text)
+		for attempt := 0; err != nil && attempt < 10; attempt++ { // The silo has removed a file meanwhile, or is only starting.
+			time.Sleep(time.Millisecond)
+			names, err = n.search(text)
+		}
+
+		for _, name := range names {
+			found = append(found, n.addr+" "+name)
+		}
+	}
+
+	if r.life.Err() != nil {
+		return nil
+	}
+
+	return found
+}
+
+// countVisibleSecrets counts whether a search can find a secret at all, before its erasure.
+func (e *erasure) countVisibleSecrets() {
+	w := e.w
+
+	w.mu.Lock()
+	secrets := slices.Clone(e.principals[0].secrets)
+	w.mu.Unlock()
+
+	if len(secrets) == 0 {
+		return
+	}
+
+	if s := model.Pick(secrets...); len(s.region.search(s.text)) > 0 {
+		w.Count("a secret is found before its erasure")
+	}
+}
+
+// checkKeysAreGone searches for the principals themselves, if the erasure has named all kinds, and nobody has called since.
+// The deletion of an account leaves them on the disks.
+func (e *erasure) checkKeysAreGone() {
+	w := e.w
+
+	w.mu.Lock()
+	mayArriveLate := func(s *secret) bool { return s.acknowledgedAt == never }
+	principals := slices.DeleteFunc(slices.Clone(e.principals), func(p *principal) bool { return slices.ContainsFunc(p.secrets, mayArriveLate) })
+	w.mu.Unlock()
+
+	if e.byAccount || len(e.kinds) <= len(dataKinds) {
+		return
+	}
+
+	for _, r := range w.allRegions() {
+		for _, p := range principals {
+			w.mu.Lock()
+			isReported := r.backup == nil && e.cleaning(p, r, true) != nil
+			w.mu.Unlock()
+
+			if found := r.search(p.name); isReported && len(found) > 0 {
+				w.Fail("disks", "after %v, the key %s is in %v", e, p.name, found)
+			}
+		}
+	}
+}
+
+// checkReads requires that no silo shows erased data, which it could still have in memory.
+func (e *erasure) checkReads() {
+	for _, r := range e.w.openRegions() {
+		for _, erased := range e.erasedTexts(r) {
+			at, err := r.anySilo()
+			if err != nil || erased.kind == loginKind {
+				continue
+			}
+
+			var texts []string
+			err = at.do(func(ctx context.Context) (err error) {
+				texts, err = readTexts(ctx, at.silo, erased.kind, erased.principal.name)
+				return err
+			})
+			if err == nil && slices.Contains(texts, erased.text) {
+				e.w.Fail("reads", "%s shows %v", at.node.addr, erased)
+			}
+		}
+	}
+}
+
+// checkStoredData requires that each region has the acknowledged writes that no erasure has named.
+func (w *world) checkStoredData() {
+	for _, r := range w.allRegions() {
+		for _, person := range w.allPeople() {
+			for _, p := range person.principals { // Nobody logs in any more.
+				for _, kind := range dataKinds {
+					w.checkTextsStay(r, p, kind)
+				}
+			}
+		}
+	}
+}
+
+func (w *world) checkTextsStay(r *region, p *principal, kind string) {
+	names := func(e *erasure) bool { return e.includes(kind) && slices.Contains(e.principals, p) }
+	if slices.ContainsFunc(w.allErasures(), names) {
+		return
+	}
+
+	wanted := slices.DeleteFunc(slices.Clone(p.secrets), func(s *secret) bool { return s.kind != kind || !w.mustBeIn(r, s) })
+	if len(wanted) == 0 {
+		return
+	}
+
+	w.eventually("other-data", func(ctx context.Context) error {
+		at, err := r.anySilo()
+		if err != nil {
+			return err
+		}
+
+		texts, err := readTexts(ctx, at.silo, kind, p.name)
+		if err != nil {
+			return err
+		}
+
+		for _, s := range wanted {
+			if !slices.Contains(texts, s.text) {
+				return fmt.Errorf("%s lacks %s of %s/%s", at.node.addr, s.text, kind, p.name)
+			}
+		}
+		return nil
+	})
+}
+
+// mustBeIn reports whether a region must show a secret. A restore may lose what its region has written since the backup.
+func (w *world) mustBeIn(r *region, s *secret) bool {
+	for _, other := range w.allRegions() {
+		isReplacement := other.name == s.region.name && other != s.region
+		if isReplacement && s.acknowledgedAt > other.backup.beganAt {
+			return false
+		}
+	}
+
+	return s.acknowledgedAt != never && (isGlobal(s.kind) || s.region.name == r.name)
+}
