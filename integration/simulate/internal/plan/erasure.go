@@ -69,4 +69,7 @@ var erasureEngine = Engine{
 }
 
 // erasureFaults are the kinds of fault. The protocol alone has only the first five.
-var erasureFaults = []string{"cut-regions", "crash", "partition", "elect", "break-streams", "crash-at-file", "power-cut", "stop", "join", "join", "remove", "backup"}
+var erasureFaults = []string{
+	"cut-regions", "crash", "partition", "elect", "break-streams",
+	"crash-at-file", "power-cut", "stop", "join", "join", "remove", "backup",
+}
