@@ -26,7 +26,7 @@ type Command interface {
 // An entry of a ledger's log is one byte, its format from 1 to 8, and then this message. The commands are applied in the order of
 // their bytes. Format 2 adds late decisions, 3 owners and calls, 4 hand-ins, and 5 checks, patches and the commands from 10 on.
 // Format 6 adds groups of changes, deletions and erasures. It also refuses an amount that a counter cannot hold.
-// Format 7 adds the commands from 17 to 21, and format 8 the marks of views.
+// Format 7 adds the commands from 17 to 21, and format 8 the marks of views and the hashes of tallies.
 // An entry with a field that its format lacks is Invalid.
 //
 //pb:message Entry - 1=register,type=[]Register 2=decision,type=[]Decision 3=inquire,type=[]Inquire 4=confirm,type=[]Confirm
@@ -99,7 +99,7 @@ const (
 	formatV5 = 5 // decisions have checks and patches, and span ledgers
 	formatV6 = 6 // changes of devices have groups, and writes may delete
 	formatV7 = 7 // ledgers count the blocks that span them, an erasure drops reasons, and regions are linked
-	formatV8 = 8 // ledger 0 has marks of views, and may keep its outbox in its store
+	formatV8 = 8 // ledger 0 has marks of views, and may keep its outbox in its store; tallies have hashes
 
 	newestFormat = formatV8
 
@@ -151,11 +151,17 @@ func formatOf(c Command) byte {
 	case Prepare:
 		return max(formatV5, c.Share.format())
 	case Conclude:
+		if c.Hashed {
+			return TallyHashFormat
+		}
 		if c.Counted {
 			return formatV7
 		}
 		return max(formatV5, c.Share.format())
 	case Finish:
+		if c.Hashed {
+			return TallyHashFormat
+		}
 		if c.Counted {
 			return formatV7
 		}

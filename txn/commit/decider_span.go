@@ -66,9 +66,11 @@ func (b *decider) conclude(c Conclude) Result {
 		b.spans.decide(c)
 		b.watchers.stageStep(StageConcluded, c.Sum)
 		b.progress.raiseFormat(formatV5)
-		if r.Counted = c.Counted; c.Counted {
+		r.Counted = c.Counted
+		r.Hashed = c.Hashed
+		if c.Counted {
 			for _, participant := range c.Participants {
-				b.count(participant, 1, 0)
+				b.count(Tally{Other: participant, Committed: 1, CommittedHash: c.Sum.hashIf(c.Hashed)})
 			}
 		}
 	}
@@ -84,7 +86,7 @@ func (b *decider) finish(c Finish) Result {
 			b.watchers.stageStep(StageFinished, c.Sum)
 		}
 		if c.Commit && c.Counted {
-			b.count(p.Home, 0, 1)
+			b.count(Tally{Other: p.Home, Finished: 1, FinishedHash: c.Sum.hashIf(c.Hashed)})
 		}
 	}
 	// No Prepare of this name is taken from now on. A late one would hold states until it is recovered, and that of another
@@ -108,6 +110,7 @@ func (b *decider) abort(c Abort) Result {
 	if r.Code != Done { // peek answers Done if nothing has committed, and nothing is forgotten
 		r.Decided = commits(b.spans.decided, c.Attempt, c.Sum)
 		r.Counted = r.Decided && b.spans.decided[c.Attempt].counted
+		r.Hashed = r.Decided && b.spans.decided[c.Attempt].hashed
 		return r
 	}
 	return b.outcomes.abort(c.Attempt)
@@ -121,8 +124,8 @@ func (b *decider) settle(c Settled) Result {
 
 // count adds to the [Tally] for another ledger: blocks that this ledger has committed as the home, and finished as a
 // participant.
-func (b *decider) count(other int, committed, finished uint64) {
-	b.spans.count(other, committed, finished)
+func (b *decider) count(more Tally) {
+	b.spans.count(more)
 	b.progress.raiseFormat(TallyFormat)
 }
 
@@ -157,7 +160,12 @@ func (b *decider) readPrepared(record []byte) error {
 
 // readDecided reads a record of a snapshot.
 func (b *decider) readDecided(record []byte) error {
-	c, err := decodeSpanCommand(tagConclude, record, max(b.progress.format, formatV5))
+	format := byte(formatV5)
+	if b.progress.format >= TallyFormat { // snapshots with hashes have no magic of their own
+		format = TallyHashFormat
+	}
+
+	c, err := decodeSpanCommand(tagConclude, record, format)
 	if err == nil {
 		b.spans.decide(c.(Conclude))
 	}

@@ -217,7 +217,7 @@
 //
 // Reads in several ledgers are validated in two rounds ([Router.Validate]). A question about an outcome goes to all ledgers, because
 // each attempt may have another home ([Router.Inquire]). Each ledger counts the blocks that it shares with each other ledger, which
-// shows when ledgers start from copies of different ages ([Tally]).
+// shows when ledgers start from copies of different ages ([Tally]). From format 8 on it also hashes them ([Ahead]).
 //
 // Ledger 0 also ends the client numbers. Every 10 seconds the other ledgers compare their clients with it.
 //

@@ -2195,6 +2195,7 @@ func putResult(b []byte, v *Result) []byte {
 	b = wire.AppendUint(b, 7, uint64(v.After))
 	b = wire.AppendBool(b, 8, v.Decided)
 	b = wire.AppendBool(b, 9, v.Counted)
+	b = wire.AppendBool(b, 10, v.Hashed)
 	return b
 }
 
@@ -2240,6 +2241,9 @@ func takeResult(b []byte, v *Result) (err error) {
 		case 9:
 			raw, _ := f.Raw()
 			v.Counted = raw != 0
+		case 10:
+			raw, _ := f.Raw()
+			v.Hashed = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -2609,6 +2613,7 @@ func putConclude(b []byte, v *Conclude) []byte {
 		b = protowire.AppendBytes(append(b, 0x1a), v.Sum[:])
 	}
 	b = wire.AppendBool(b, 4, v.Counted)
+	b = wire.AppendBool(b, 5, v.Hashed)
 	return b
 }
 
@@ -2639,6 +2644,13 @@ func takeConclude(b []byte, v *Conclude, c decoding) (err error) {
 			}
 			raw, _ := f.Raw()
 			v.Counted = raw != 0
+		case 5:
+			if !(c.format >= formatV8 && isOne(f)) {
+				err = unknownField(f)
+				continue
+			}
+			raw, _ := f.Raw()
+			v.Hashed = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -2648,6 +2660,15 @@ func takeConclude(b []byte, v *Conclude, c decoding) (err error) {
 
 // body appends the encoding to b.
 func (v Finish) body(b []byte) []byte { return putFinish(b, &v) }
+
+// decodeFinish decodes the message Finish. Bytes alias b, unless their field is copied.
+func decodeFinish(b []byte) (none Finish, _ error) {
+	var v Finish
+	if err := takeFinish(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
 
 func putFinish(b []byte, v *Finish) []byte {
 	if v.Attempt != (Attempt{}) {
@@ -2659,6 +2680,7 @@ func putFinish(b []byte, v *Finish) []byte {
 		b = protowire.AppendBytes(append(b, 0x1a), v.Sum[:])
 	}
 	b = wire.AppendBool(b, 4, v.Counted)
+	b = wire.AppendBool(b, 5, v.Hashed)
 	return b
 }
 
@@ -2688,6 +2710,9 @@ func takeFinish(b []byte, v *Finish) (err error) {
 		case 4:
 			raw, _ := f.Raw()
 			v.Counted = raw != 0
+		case 5:
+			raw, _ := f.Raw()
+			v.Hashed = raw != 0
 		default:
 			err = unknownField(f)
 		}
@@ -2841,6 +2866,11 @@ func putTally(b []byte, v *Tally) []byte {
 	for i := range v.Prepared {
 		b = protowire.AppendVarint(append(b, 0x28), uint64(v.Prepared[i]))
 	}
+	b = wire.AppendUint(b, 6, uint64(v.CommittedHash))
+	b = wire.AppendUint(b, 7, uint64(v.FinishedHash))
+	for i := range v.DecidedHashed {
+		b = protowire.AppendVarint(append(b, 0x40), uint64(v.DecidedHashed[i]))
+	}
 	return b
 }
 
@@ -2871,6 +2901,15 @@ func takeTally(b []byte, v *Tally) (err error) {
 		case 5:
 			raw, _ := f.Raw()
 			v.Prepared = append(v.Prepared, uint64(raw))
+		case 6:
+			raw, _ := f.Raw()
+			v.CommittedHash = uint64(raw)
+		case 7:
+			raw, _ := f.Raw()
+			v.FinishedHash = uint64(raw)
+		case 8:
+			raw, _ := f.Raw()
+			v.DecidedHashed = append(v.DecidedHashed, uint64(raw))
 		default:
 			err = unknownField(f)
 		}

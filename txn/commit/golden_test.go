@@ -28,10 +28,17 @@ func TestGoldenBytes(t *testing.T) {
 	}
 	for _, encode := range []any{
 		func(a Register, b Inquire, c Confirm, d End, e Logged, f Left) []byte { return entry(a, b, c, d, e, f) },
-		func(a Finish, b Abort, c Peek, d Settled) []byte { a.Counted = false; return entry(a, b, c, d) },
+		func(a Finish, b Abort, c Peek, d Settled) []byte {
+			a.Counted, a.Hashed = false, false
+			return entry(a, b, c, d)
+		},
 		func(d Decision) []byte { return entry(d) },
 		func(p Prepare) []byte { return entry(p) },
-		func(c Conclude) []byte { slices.Sort(c.Participants); c.Counted = false; return entry(c) },
+		func(c Conclude) []byte {
+			slices.Sort(c.Participants)
+			c.Counted, c.Hashed = false, false
+			return entry(c)
+		},
 		func(h HandIn) []byte {
 			for i := range h.Changes {
 				h.Changes[i].Opening.Name += crdt.FirstOpening
@@ -49,8 +56,11 @@ func TestGoldenBytes(t *testing.T) {
 	decodetest.Golden(t, "Entry/erasure", func(c Erase) []byte { return EncodeEntry(c)[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
 	decodetest.Golden(t, "Entry/counted", func() []byte {
-		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true}, Finish{attempt(1, 5, 1), true, Sum{2}, true})[1:]
+		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true, false}, Finish{attempt(1, 5, 1), true, Sum{2}, true, false})[1:]
 	}, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
+	decodetest.Golden(t, "Entry/hashed", func() []byte {
+		return EncodeEntry(Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1}, Sum{2}, true, true}, Finish{attempt(1, 5, 1), true, Sum{2}, true, true})[1:]
+	}, func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV8}, b...)) })
 	decodetest.Golden(t, "Entry/regions", func(a SetRegion, b SetOther, c Import, d Purge) []byte { return EncodeEntry(a, b, c, d, Tidy{})[1:] },
 		func(b []byte) ([]Command, error) { return DecodeEntry(append([]byte{formatV7}, b...)) })
 	decodetest.Golden(t, "Entry/mark", func(c MarkView) []byte { return EncodeEntry(c)[1:] },
@@ -110,7 +120,7 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 	d.Reply, d.HasReply, d.Late, d.Call = []byte("reply"), true, true, attempt(1, 3, 1)
 	c.Apply(1, EncodeEntry(Register{c.owner}, Logged{Silo: "a"}))
 	c.Apply(2, EncodeEntry(d, Confirm{1, 1}, Logged{"a", 1}, Prepare{write(attempt(1, 4, 1), key("b"), Attempt{}, "w"), 2, Sum{1}},
-		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}, false}))
+		Conclude{Decision{Attempt: attempt(1, 5, 1)}, []int{1, 2}, Sum{2}, false, false}))
 	c.devices.times.horizon, c.devices.times.skipped = 5, 6
 	c.handIn(HandIn{Device: 7, Shared: true, Changes: []Change{c.open(7).add("x")}})
 	retag := func(b []byte, to func(uint64) uint64) (out []byte) {
@@ -132,11 +142,13 @@ func TestGoldenBytesOfASnapshot(t *testing.T) {
 		})
 	}
 	golden("Snapshot", snapshotMagicSpans)
-	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 6, 1)}, []int{2}, Sum{3}, true}))
+	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 6, 1)}, []int{2}, Sum{3}, true, false}))
 	golden("Snapshot/tallies", snapshotMagicTally)
 	c.Apply(c.Pos()+1, EncodeEntry(SetRegion{Name: "eu", Cluster: "c", Families: []string{"g"}, Others: []string{"us", "asia"}}, Import{
 		From:    RegionID{"us", "d", "d", 1},
 		Entries: []GlobalEntry{{Serial: Serial{9, 1, 2}, Changes: []GlobalChange{{Variable: wire.NewID("g", "k"), Delta: []byte("delta")}}}},
 	}))
 	golden("Snapshot/region", snapshotMagicRegion)
+	c.Apply(c.Pos()+1, EncodeEntry(Conclude{Decision{Attempt: attempt(1, 7, 1)}, []int{2}, Sum{4}, true, true}))
+	golden("Snapshot/hashes", snapshotMagicRegion)
 }

@@ -78,7 +78,8 @@ func (c *Recovery) Recover(logs Logs, overdue map[int][]Command) {
 	for i, reply := range logs.Ask(questions...) {
 		for j, r := range reply.Results {
 			q := questions[i].Commands[j].(Abort)
-			finish = append(finish, Finish{Attempt: q.Attempt, Sum: q.Sum, Commit: r.Decided && !c.Router.faults.presumeAbort.On(), Counted: r.Counted})
+			isCommitted := r.Decided && !c.Router.faults.presumeAbort.On()
+			finish = append(finish, Finish{Attempt: q.Attempt, Sum: q.Sum, Commit: isCommitted, Counted: r.Counted, Hashed: r.Hashed})
 		}
 	}
 	logs.Ask(batches(map[int][]Command{c.Replica.config.Number: finish})...)
@@ -91,7 +92,7 @@ func (c *Recovery) Settle(logs Logs) {
 	finish := map[int][]Command{}
 	for _, a := range attempts {
 		for _, n := range decided[a].participants {
-			finish[n] = append(finish[n], Finish{Attempt: a, Commit: true, Sum: decided[a].sum, Counted: decided[a].counted})
+			finish[n] = append(finish[n], Finish{Attempt: a, Commit: true, Sum: decided[a].sum, Counted: decided[a].counted, Hashed: decided[a].hashed})
 		}
 	}
 	requests := batches(finish)

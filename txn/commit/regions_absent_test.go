@@ -29,7 +29,7 @@ func TestALedgerWithoutRegionsKeepsItsBytes(t *testing.T) {
 	for i, entry := range [][]byte{
 		EncodeEntry(Register{}), EncodeEntry(block(1, false, x)), Exactly(EncodeEntry(block(2, true, x, y, x))),
 		EncodeEntry(Erase{Grain: x, Variable: true}), EncodeEntry(block(3, true, x)), EncodeEntry(Logged{"a", 3}, block(4, true, y)),
-		{formatV6, 0x8a, 1, 0}, EncodeEntry(Erase{Reasons: true}), EncodeEntry(Conclude{block(5, true, y), []int{1}, Sum{1}, true}),
+		{formatV6, 0x8a, 1, 0}, EncodeEntry(Erase{Reasons: true}), EncodeEntry(Conclude{block(5, true, y), []int{1}, Sum{1}, true, false}),
 	} {
 		fmt.Fprint(&sum, l.Apply(uint64(i+1), entry), l.Hash())
 		l.Drain(func(d Delta) { fmt.Fprint(&sum, d) })

@@ -65,6 +65,8 @@ type Result struct {
 	Decided bool `pb:"8"`
 	// Counted, beside Decided, says that the home has counted the commit in its [Tally].
 	Counted bool `pb:"9"`
+	// Hashed, beside Counted, says that the commit is in the hash of that tally too.
+	Hashed bool `pb:"10"`
 }
 
 func invalid(reason string) Result { return Result{Code: Invalid, Reason: reason} }

@@ -60,6 +60,8 @@ type Router struct {
 	Zero *Ledger
 	// Counts says that all silos know [TallyFormat].
 	Counts bool
+	// Hashes says that all silos know [TallyHashFormat].
+	Hashes bool
 
 	faults routeFaults
 }
@@ -143,7 +145,7 @@ func (r Router) divide(d Decision, home int, sum Sum, beside []Command) (Command
 		s.Writes = append(s.Writes, x)
 	}
 	delete(shares, home)
-	c := Conclude{Share: own, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts}
+	c := Conclude{Share: own, Sum: sum, Participants: slices.Sorted(maps.Keys(shares)), Counted: r.Counts, Hashed: r.Hashes}
 	prepares := make([]Request, len(c.Participants))
 	for i, n := range c.Participants {
 		prepares[i] = request(n, append([]Command{Prepare{Share: *shares[n], Home: home, Sum: sum}}, beside...)...)
@@ -190,8 +192,9 @@ func (r Router) Decide(logs Logs, d Decision, beside ...Command) (_ Result, fini
 // aborted the block at its home, it asks all ledgers whether another attempt has committed.
 func (r Router) ended(x *decideCall, prepares []Request, result Result, err error) (_ Result, finish []Request, _ error) {
 	if x.decided {
+		outcome := Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided, Counted: result.Counted, Hashed: result.Hashed}
 		for _, p := range prepares {
-			finish = append(finish, request(p.Ledger, Finish{Attempt: x.attempt, Sum: x.sum, Commit: result.Decided, Counted: result.Counted}))
+			finish = append(finish, request(p.Ledger, outcome))
 		}
 	}
 	if err == nil && result.Code == Refused && result.Attempt == (Attempt{ID: x.attempt.ID, N: AllAttempts}) {
@@ -209,7 +212,7 @@ func (r Router) ended(x *decideCall, prepares []Request, result Result, err erro
 	if err == nil && result.Code == Forgotten && x.unsure {
 		err = unknown(ErrClientGone)
 	}
-	result.Decided, result.Counted = false, false
+	result.Decided, result.Counted, result.Hashed = false, false, false
 	return result, finish, err
 }
 

@@ -113,6 +113,7 @@ func (s *Snapshot) Release() {
 // From the first entry of format 2 on, the magic is another one, and the ledger's past stands before the end. From the
 // first of format 3 on, it is another one again, and clients have owners. Format 4 adds devices, format 5 spans, and format 7 tallies. Builds that know no
 // such entries are never given such a snapshot. The ledger of a region has a magic of its own within format 7, and ends with record 23.
+// Format 8 adds hashes to tallies and decisions. It has no magic, because older builds refuse those fields as unknown.
 //
 //pb:message Snapshot - 1=head,type=Head 2=clients,type=[]ClientRecord 3=kept,type=[]KeptRecord 4=states,type=[]StateRecord
 //pb:fields 5=own,type=[]Delta 6=logged,type=[]Logged 7=owed,type=[]Delta 9=eras,type=[]Era 10=past,type=[]Delta 12=times,type=Times

@@ -16,7 +16,7 @@ type spans struct {
 	prepared map[Attempt]*prepared
 	holds    map[StateKey]hold
 	decided  map[Attempt]decided // committed here, with the participants that may still ask
-	tallies  map[int]Tally       // by the other ledger, without Decided and Prepared
+	tallies  map[int]Tally       // by the other ledger, with the counts and the hashes alone
 }
 
 // prepared is a vote to commit. Its Prepare never changes.
@@ -30,6 +30,7 @@ type decided struct {
 	sum          Sum
 	participants []int
 	counted      bool
+	hashed       bool
 }
 
 // commits says whether a home has decided to commit what a prepare is a share of.
@@ -76,7 +77,7 @@ func (s *spans) decide(c Conclude) {
 	if s.decided == nil {
 		s.decided = map[Attempt]decided{}
 	}
-	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants, c.Counted}
+	s.decided[c.Share.Attempt] = decided{c.Sum, c.Participants, c.Counted, c.Hashed}
 }
 
 func (s *spans) settle(a Attempt) { delete(s.decided, a) }
@@ -172,7 +173,7 @@ func (s capturedSpans) write(e *recordWriter) {
 	}
 	for _, a := range sortedAttempts(s.decided) {
 		d := s.decided[a]
-		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: d.participants, Sum: d.sum, Counted: d.counted}.body)
+		e.record(recDecided, Conclude{Share: Decision{Attempt: a}, Participants: d.participants, Sum: d.sum, Counted: d.counted, Hashed: d.hashed}.body)
 	}
 	for _, other := range slices.Sorted(maps.Keys(s.tallies)) {
 		e.record(recTally, s.tallies[other].body)

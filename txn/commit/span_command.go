@@ -44,16 +44,18 @@ type Conclude struct {
 	Participants []int    `pb:"2,add=addLedger"`
 	Sum          Sum      `pb:"3,omitzero,get=decodeSum"`
 	Counted      bool     `pb:"4,known=c.format>=formatV7&&isOne(f)"` // a commit counts in the [Tally] of each participant
+	Hashed       bool     `pb:"5,known=c.format>=formatV8&&isOne(f)"` // beside Counted: it is in the hashes of those tallies too
 }
 
 // Finish tells a participant what the home has answered. It changes nothing if no such attempt is prepared with that sum.
 //
-//pb:options append=body
+//pb:options append=body decode=decodeFinish
 type Finish struct {
 	Attempt Attempt `pb:"1,omitzero"`
 	Commit  bool    `pb:"2"`
 	Sum     Sum     `pb:"3,omitzero"`
 	Counted bool    `pb:"4"` // as the home has said
+	Hashed  bool    `pb:"5"` // likewise
 }
 
 // Abort records that no attempt up to this one will commit in this ledger, unless one has. It is answered Committed, Aborted
@@ -115,8 +117,12 @@ func ShareOf(c Command) Decision {
 }
 
 // decodeSpanCommand reads one of the commands above. They share field numbers, so each is decoded as a Conclude or an Abort,
-// and then converted. It may therefore have any field of that type.
+// and then converted. It may therefore have any field of that type. From format 8 on, a Finish has a field that an Abort lacks.
 func decodeSpanCommand(tag protowire.Number, b []byte, format byte) (Command, error) {
+	if tag == tagFinish && format >= TallyHashFormat {
+		return decodeFinish(b)
+	}
+
 	if tag == tagPrepare || tag == tagConclude {
 		var c Conclude
 		err := takeConclude(b, &c, decoding{format: format})

@@ -440,11 +440,15 @@ func runSpans(s *sim.Sim[letter], mutate func(*spanWorld)) (*spanWorld, error) {
 	var backup []spanValue
 	s.After(time.Duration(s.Rand().Int64N(int64(time.Second))), func() { backup = w.backUp() })
 	s.After(300*time.Millisecond, func() { w.router.Counts = true }) // an upgrade ends
+	s.After(600*time.Millisecond, func() { w.router.Hashes = true }) // and another
 	for w.working > 0 || backup == nil {
 		before := talliesOf(w.ledgers)
 		s.RunFor(time.Duration(s.Rand().Int64N(int64(160 * time.Millisecond))))
 		if gap, found := FindGap(before, talliesOf(w.ledgers)); found {
 			w.gap = fmt.Errorf("the tallies show %+v", gap)
+		}
+		if err := checkNoneIsAhead(before); err != nil {
+			w.gap = err
 		}
 		id, lasting := frail[s.Rand().IntN(len(frail))], time.Duration(s.Rand().Int64N(int64(250*time.Millisecond)))
 		switch fault := s.Rand().IntN(4); {

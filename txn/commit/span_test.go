@@ -288,7 +288,8 @@ func TestCommandsOfSeveralLedgersHaveFormat5(t *testing.T) {
 	t.Parallel()
 	d := newShelf(t).change(1, 1)
 	for _, c := range []Command{
-		Prepare{Share: d}, Prepare{Share: d, Home: 3, Sum: Sum{1}}, Conclude{Share: d, Participants: []int{1, 64}, Sum: Sum{2}}, Finish{d.Attempt, true, Sum{3}, false},
+		Prepare{Share: d}, Prepare{Share: d, Home: 3, Sum: Sum{1}}, Conclude{Share: d, Participants: []int{1, 64}, Sum: Sum{2}},
+		Finish{Attempt: d.Attempt, Commit: true, Sum: Sum{3}},
 		Finish{Attempt: d.Attempt}, Abort{d.Attempt, true, Sum{4}, true}, Peek{d.Attempt.ID, true}, Settled{d.Attempt},
 	} {
 		entry := EncodeEntry(c)

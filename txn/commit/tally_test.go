@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +13,68 @@ func talliesOf(ledgers []*Ledger) map[int]Tallies {
 		all[n] = l.Tallies()
 	}
 	return all
+}
+
+// checkNoneIsAhead compares the tallies of one moment.
+func checkNoneIsAhead(all map[int]Tallies) error {
+	for home := range all {
+		for participant := range all {
+			first, second := Ahead(all[home].With(participant), all[participant].With(home))
+			if first || second {
+				return fmt.Errorf("ledgers %d and %d seem to have different transactions", home, participant)
+			}
+		}
+	}
+
+	return nil
+}
+
+// Two clusters begin with the same transaction from before format 8, and then commit a different one each.
+func TestHashesShowDifferentTransactionsBehindEqualCounts(t *testing.T) {
+	t.Parallel()
+
+	restored := func(seq uint64) (home, participant Tally) {
+		s := newShelf(t)
+		s.Counts = true
+		require.Equal(t, Committed, s.decide(s.change(1, 1, 2)).Code)
+		s.Hashes = true
+		require.Equal(t, Committed, s.decide(s.change(seq, 1, 2)).Code)
+
+		home = copyOf(s.ledgers[1], NewLedger(Config{Number: 1})).Tallies().With(2)
+		participant = copyOf(s.ledgers[2], NewLedger(Config{Number: 2})).Tallies().With(1)
+
+		return home, participant
+	}
+	home, participant := restored(2)
+	_, stranger := restored(3)
+	require.Equal(t, home.Committed, stranger.Finished)
+
+	homeIsAhead, participantIsAhead := Ahead(home, participant)
+	require.False(t, homeIsAhead || participantIsAhead)
+
+	homeIsAhead, participantIsAhead = Ahead(home, stranger)
+	require.True(t, homeIsAhead && participantIsAhead)
+}
+
+func TestHashedCommandsRequireFormat8(t *testing.T) {
+	t.Parallel()
+
+	a := attempt(1, 1, 1)
+	for _, c := range []Command{
+		Conclude{Share: Decision{Attempt: a}, Participants: []int{1}, Sum: Sum{1}, Counted: true, Hashed: true},
+		Finish{Attempt: a, Commit: true, Sum: Sum{1}, Counted: true, Hashed: true},
+	} {
+		entry := EncodeEntry(c)
+		require.Equal(t, formatV8, Form(entry))
+
+		decoded, err := DecodeEntry(entry)
+		require.NoError(t, err)
+		require.Equal(t, []Command{c}, decoded)
+
+		entry[0] = formatV7
+		_, err = DecodeEntry(entry)
+		require.ErrorContains(t, err, "unknown field 5")
+	}
 }
 
 // A block has its home in ledger 1. That and ledger 2 each go back to every step of it.

@@ -26,12 +26,19 @@ func (c *Coordinator) router() commit.Router { return c.routerBy(c.table()) }
 
 // routerBy returns a router. For a kind that this build lacks, the router takes the slot of a grain from the membership t.
 func (c *Coordinator) routerBy(t *view.Table) commit.Router {
-	return commit.Router{Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Counts: c.Format() >= commit.TallyFormat, Of: func(grain wire.ID) int {
+	ledgerOf := func(grain wire.ID) int {
 		if k, own := c.Kinds[grain.Kind()]; own {
 			return c.Leader.Ledgers.OfSlot(view.SlotIn(grain, k.Grouping()))
 		}
 		return c.Leader.Ledgers.OfSlot(t.Slot(grain))
-	}}
+	}
+
+	format := c.Format()
+
+	return commit.Router{
+		Ledgers: c.Leader.Ledgers.Count, Whole: c.Leader.Ledgers.Whole, Zero: c.Replica, Of: ledgerOf,
+		Counts: format >= commit.TallyFormat, Hashes: format >= commit.TallyHashFormat,
+	}
 }
 
 // routerOf returns a router that knows the ledger of each state that was read. It fails for a kind that neither this build

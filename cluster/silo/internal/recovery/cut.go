@@ -15,7 +15,7 @@ import (
 // is repeated. The result is the latest consistent cut, as in rollback recovery (Elnozahy et al., ACM Computing Surveys 2002).
 //
 // A ledger is also ahead if it has committed a transaction that a participant has aborted, or that another ledger has never heard
-// of. The tallies may not show that: see parts.go.
+// of. The hashes in the tallies show that from format 8 on. For earlier transactions, see parts.go.
 
 // cut takes ledgers back until none is ahead.
 func (r *recovery) cut(ctx context.Context) error {
@@ -112,28 +112,13 @@ func (r *recovery) isAhead(number int, own commit.Tallies, others map[int]commit
 			continue
 		}
 
-		var theirs commit.Tally
-		if i := slices.IndexFunc(other.All, func(t commit.Tally) bool { return t.Other == number }); i >= 0 {
-			theirs = other.All[i]
-		}
-
-		if ours.Committed > kept(ours, theirs) || kept(theirs, ours) > theirs.Committed {
+		theirs := other.With(number)
+		asHome, _ := commit.Ahead(ours, theirs)
+		_, asParticipant := commit.Ahead(theirs, ours)
+		if asHome || asParticipant {
 			return true
 		}
 	}
 
 	return false
-}
-
-// kept counts the transactions of a coordinating ledger that take effect at a participant: those that it has finished, and those
-// that it has prepared and finds committed. In a consistent cut, that is exactly what the coordinating ledger has committed.
-func kept(coordinator, participant commit.Tally) uint64 {
-	count := participant.Finished
-	for _, sum := range coordinator.Decided {
-		if slices.Contains(participant.Prepared, sum) {
-			count++
-		}
-	}
-
-	return count
 }

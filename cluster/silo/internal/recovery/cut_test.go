@@ -2,6 +2,8 @@ package recovery
 
 import (
 	"log/slog"
+	"math"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -130,6 +132,59 @@ func TestEqualTalliesDoNotHideDifferentTransactions(t *testing.T) {
 			ahead, found := r.firstAhead(tallies)
 			require.Equal(t, test.ahead != neither, found)
 			require.Equal(t, test.ahead, ahead)
+		})
+	}
+}
+
+// hashed returns the commands as a cluster of format 8 logs them.
+func hashed(commands ...commit.Command) []commit.Command {
+	for i, command := range commands {
+		switch c := command.(type) {
+		case commit.Conclude:
+			c.Hashed = true
+			commands[i] = c
+		case commit.Finish:
+			c.Hashed = c.Commit
+			commands[i] = c
+		}
+	}
+
+	return commands
+}
+
+// In all cases the counts agree, and no log names a transaction that the other ledger surely lacks.
+func TestHashesShowDifferentTransactionsThatNoLogNames(t *testing.T) {
+	const first, second transaction = 1, 2
+
+	committed := func(n transaction) []commit.Command { return hashed(n.prepare(), n.finish(true)) }
+	aborted := []commit.Command{first.prepare(), first.finish(false)}
+	decided := hashed(first.conclude())
+	forgotten := []commit.Command{commit.Confirm{Client: 1, UpTo: 2}}
+
+	for name, test := range map[string]struct {
+		home, participant survivor
+		differ            bool
+	}{
+		"a deposed home decides what was aborted, and the participant has only a snapshot": {
+			survivor{log: decided}, survivor{snapshot: slices.Concat(aborted, committed(second))}, true,
+		},
+		"both have forgotten the outcomes": {
+			survivor{log: slices.Concat(decided, forgotten)}, survivor{log: slices.Concat(committed(second), forgotten)}, true,
+		},
+		"the commits are in another order": {
+			survivor{log: hashed(first.conclude(), second.conclude())}, survivor{snapshot: slices.Concat(committed(second), committed(first))}, false,
+		},
+		"one commit from before format 8 and one after it are not finished": {
+			survivor{log: append(hashed(second.conclude()), first.conclude())}, survivor{snapshot: []commit.Command{first.prepare(), second.prepare()}}, false,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := replayed(t, test.home, test.participant)
+			require.Equal(t, uint64(math.MaxUint64), min(r.firstUnmatched(home), r.firstUnmatched(participant)))
+
+			tallies := r.tallies()
+			require.Equal(t, test.differ, r.isAhead(home, tallies[home], tallies))
+			require.Equal(t, test.differ, r.isAhead(participant, tallies[participant], tallies))
 		})
 	}
 }

@@ -9,10 +9,11 @@ import (
 )
 
 // A log may end with entries of a deposed leader, which the old cluster has discarded. Then each of two ledgers may have its part
-// of a transaction that the other lacks. The tallies only count, so they would take one transaction for the other. So recovery also
-// compares the transactions that the logs name.
+// of a transaction that the other lacks. Before format 8 the tallies only count, so they would take one transaction for the other.
+// So recovery also compares the transactions that the logs name.
 //
-// It cannot compare those that are only in a snapshot, or whose outcomes the other ledger has forgotten.
+// It cannot compare those that are only in a snapshot, or whose outcomes the other ledger has forgotten. Only the hashes of
+// format 8 cover those.
 
 // part is what one ledger has committed of a transaction that it shares with another.
 type part struct {

@@ -20,6 +20,7 @@ const replicasPerLedger = 2
 // cluster is the silos, the client and the logs between a bootstrap and a restore.
 type cluster struct {
 	w          *world
+	started    time.Time
 	layout     view.Ledgers
 	network    *actor.Network
 	membership *membership
@@ -47,7 +48,7 @@ type machine struct {
 
 // bootstrap starts a cluster whose logs begin with the given ledgers, and waits until it serves.
 func (w *world) bootstrap(layout view.Ledgers, ledgers []*commit.Ledger) {
-	c := &cluster{w: w, layout: layout, network: &actor.Network{}}
+	c := &cluster{w: w, started: time.Now(), layout: layout, network: &actor.Network{}}
 	c.life, c.end = context.WithCancel(context.Background())
 	c.network.Tamper(c.tamper)
 

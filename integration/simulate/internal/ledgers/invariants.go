@@ -1,6 +1,7 @@
 package ledgers
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,10 +18,19 @@ type protocol struct {
 	committed map[commit.ID]commit.Attempt
 	concluded map[commit.Sum]bool
 	prepared  map[vote][]commit.Read // the votes that are not finished, with the states that they hold
+	hashes    map[pair]uint64        // of the hashed commits
 }
 
 func newProtocol() *protocol {
-	return &protocol{committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote][]commit.Read{}}
+	return &protocol{
+		committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote][]commit.Read{}, hashes: map[pair]uint64{},
+	}
+}
+
+// pair is a home and one of its participants.
+type pair struct {
+	home        *group
+	participant int
 }
 
 // vote is the prepare of a transaction in one ledger of one cluster.
@@ -50,6 +60,27 @@ func (g *group) checkEntry(e *entry) {
 
 	for i, command := range commands {
 		p.checkCommand(g, command, results[i])
+	}
+
+	p.checkHashes(g)
+}
+
+// checkHashes checks that a ledger has hashed what its log says, and that a recovery at this moment would take no ledger back.
+func (p *protocol) checkHashes(g *group) {
+	own := g.reference.Tallies()
+
+	for _, other := range g.c.groups {
+		ours := own.With(other.number)
+		theirs := other.reference.Tallies().With(g.number)
+		if want := p.hashes[pair{g, other.number}]; ours.CommittedHash != want {
+			g.c.w.Fail("tallies", "ledger %d has the hash %x for its commits with ledger %d, want %x", g.number, ours.CommittedHash, other.number, want)
+		}
+
+		for _, both := range [][2]commit.Tally{{ours, theirs}, {theirs, ours}} {
+			if home, participant := commit.Ahead(both[0], both[1]); home || participant {
+				g.c.w.Fail("tallies", "ledgers %d and %d seem to have different transactions: %+v and %+v", g.number, other.number, ours, theirs)
+			}
+		}
 	}
 }
 
@@ -96,6 +127,13 @@ func (p *protocol) checkHolds(g *group, d commit.Decision) {
 func (p *protocol) checkConclude(home *group, c commit.Conclude) {
 	home.c.w.Count("a transaction commits in two phases")
 	p.concluded[c.Sum] = true
+
+	if c.Hashed {
+		home.c.w.Count("a commit in two phases is hashed")
+		for _, number := range c.Participants {
+			p.hashes[pair{home, number}] += binary.BigEndian.Uint64(c.Sum[:])
+		}
+	}
 
 	for _, number := range c.Participants {
 		if p.prepared[vote{home.c.groups[number], c.Sum}] == nil {

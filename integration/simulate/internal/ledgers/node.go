@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/engine"
@@ -31,6 +32,8 @@ type node struct {
 	door   engine.Door
 	caller grains.Caller
 
+	upgraded time.Time // when it begins to use format 8
+
 	life   context.Context // ends when the process is gone, and its address is free
 	end    context.CancelFunc
 	ending sync.Once
@@ -44,6 +47,7 @@ type node struct {
 func (c *cluster) startNode(name, addr string, isSilo bool) *node {
 	n := &node{c: c, name: name, addr: addr, views: &view.Holder{}}
 	n.life, n.end = context.WithCancel(c.life)
+	n.upgraded = c.started.Add(model.UpTo(time.Duration(c.w.plan.Value("upgrade-ms")) * time.Millisecond))
 	n.door.Node = name
 	n.caller = wire.NewCaller(&n.door)
 	n.views.Set(c.membership.newest())
@@ -106,7 +110,14 @@ func (n *node) awaitView(ctx context.Context, number uint64) {
 	n.progress.Await(ctx, func() bool { return n.views.Current().Number >= number })
 }
 
-func (n *node) format() int { return n.views.Current().Format() }
+// format is 7 until the node hears that a rolling upgrade has ended.
+func (n *node) format() int {
+	if time.Now().Before(n.upgraded) {
+		return commit.TallyFormat
+	}
+
+	return n.views.Current().Format()
+}
 
 // notify sends a notice to another node. One that misses it asks for the status of the attempt.
 func (n *node) notify(addr string, notice link.Notice) {

@@ -14,6 +14,8 @@ var ledgerEngine = Engine{
 		"events":  {1, 2, 3, 4, 6}, // how many faults begin
 		"gap-ms":  {1000, 50, 200, 200, 500},
 
+		"upgrade-ms": {0, 0, 3000, 10_000}, // how long a node takes the cluster's format for 7
+
 		"view-lag-ms":   {0, 100, 1000},          // how late a node applies the membership
 		"ledger-lag-ms": {0, 200, 1000, 3000},    // how late a replica applies its ledger
 		"late-ms":       {0, 50, 300, 300, 5000}, // how late a few entries reach the log of their leader
