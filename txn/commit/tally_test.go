@@ -56,6 +56,30 @@ func TestHashesShowDifferentTransactionsBehindEqualCounts(t *testing.T) {
 	require.True(t, homeIsAhead && participantIsAhead)
 }
 
+// The router dies after the commit, and the home restores a snapshot. Either ledger may then finish the transaction.
+func TestARecoveredCommitIsHashedInBothLedgers(t *testing.T) {
+	t.Parallel()
+
+	for _, recovering := range []int{1, 2} {
+		s := newShelf(t)
+		s.Counts = true
+		s.Hashes = true
+		_, _, err := s.Decide(s, s.change(1, 1, 2))
+		require.NoError(t, err)
+
+		s.Hashes = false // the silo that recovers has not heard of format 8 yet
+		s.ledgers[1] = copyOf(s.ledgers[1], NewLedger(Config{Number: 1}))
+		recovery := Recovery{Router: s.Router, Replica: s.ledgers[recovering]}
+		for range overdueRounds + 1 {
+			recovery.Round(s)
+		}
+
+		hash := s.ledgers[1].Tallies().With(2).CommittedHash
+		require.NotZero(t, hash)
+		require.Equal(t, hash, s.ledgers[2].Tallies().With(1).FinishedHash, "recovered by ledger %d", recovering)
+	}
+}
+
 func TestHashedCommandsRequireFormat8(t *testing.T) {
 	t.Parallel()
 
