@@ -13,11 +13,10 @@ import (
 // Whoever makes one try of such a call wraps its engine with InBackground. The wrapper marks the call as a BackgroundCall,
 // which tells the grain's host the method's timeout, and stops waiting if the method ignores the end of its context.
 
-// Limits are what the directives timeout, tries and ordered say of a method that runs after its caller has gone on. Zero is the default.
+// Limits are what the directives timeout and tries say of a method that silos call by themselves. Zero is the default.
 type Limits struct {
 	Timeout time.Duration // of one try, from the start of its turn
 	Tries   int
-	Ordered bool // one call at a time, in the order of their arrival: see IsOrdered
 }
 
 const (
@@ -30,13 +29,20 @@ const (
 
 // LimitsOf returns the limits of a method.
 func LimitsOf(h Handler) Limits {
-	if m, ok := h.(interface{ limits() Limits }); ok {
-		return m.limits()
-	}
-	return Limits{}
+	limits, _ := directivesOf(h)
+	return limits
 }
 
-func (m *Method[A, R]) limits() Limits { return m.Limits }
+// directivesOf returns what the directives of a method say beyond its Traits.
+func directivesOf(h Handler) (limits Limits, ordered bool) {
+	if m, ok := h.(interface{ directives() (Limits, bool) }); ok {
+		return m.directives()
+	}
+
+	return Limits{}, false
+}
+
+func (m *Method[A, R]) directives() (Limits, bool) { return m.Limits, m.Ordered }
 
 // Background is what travels with one try of a tick, a durable call or an event.
 type Background struct {

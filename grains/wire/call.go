@@ -137,6 +137,8 @@ type Method[A, R any] struct {
 	ResultSize func(r R) int
 	// Limits are for a method that silos call by themselves.
 	Limits Limits
+	// Ordered is set, together with Traits.OneWay, for //grain:ordered. See IsOrdered.
+	Ordered bool
 	// Admit may refuse the call of a durable method. The silo that is to store the call asks it.
 	Admit func(e Engine, to ID, a A) error
 }

@@ -7,7 +7,9 @@ func IsOrdered(h Handler) bool {
 		h = embedded.Handler
 	}
 
-	return LimitsOf(h).Ordered
+	_, ordered := directivesOf(h)
+
+	return ordered
 }
 
 // HasOrdered reports whether any method of the kind has //grain:ordered.

@@ -59,9 +59,9 @@ func (r scoreRef) AskForBonus(ctx context.Context, a1 *actor.PID) error {
 
 var methodScoreAdd = wire.Method[int64, struct{}]{
 	Number: 1, Name: "Add", Of: &interfaceScore,
-	Traits: wire.Traits{OneWay: true},
-	Limits: wire.Limits{Ordered: true},
-	Args:   codecInt64, Result: wire.EmptyCodec,
+	Traits:  wire.Traits{OneWay: true},
+	Ordered: true,
+	Args:    codecInt64, Result: wire.EmptyCodec,
 	Errors: methodErrorTable,
 	Do: func(ctx context.Context, impl any, args int64) (struct{}, error) {
 		return struct{}{}, impl.(Score).Add(ctx, args)

@@ -267,8 +267,8 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	before := len(c.problems)
 	traits, was := c.traits(i, f), c.directives.was(f.Pos())
 	limits := c.limits(f.Pos(), traits.Durable || traits.Reminder)
-	limits.Ordered = isOrdered(c, f)
-	traits.OneWay = traits.OneWay || limits.Ordered
+	ordered := isOrdered(c, f)
+	traits.OneWay = traits.OneWay || ordered
 	if !f.Exported() {
 		c.report(pos, "method %s is not exported, so no other package could implement it: rename it to %s", full, load.Upper(f.Name()))
 	}
@@ -276,7 +276,7 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 		c.report(pos, "method %s has the name of the method Key, which grainc writes for implementations and which returns the key of the grain: rename it, say to %sKey", full, i.Name)
 	}
 	if grpcStream(sig) != nil {
-		return streamingMethod(c, pos, full, &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Was: was}, sig)
+		return streamingMethod(c, pos, full, &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: was}, sig)
 	}
 	params, results := sig.Params(), sig.Results()
 	if params.Len() == 0 || !isContext(params.At(0).Type()) {
@@ -297,7 +297,7 @@ func (c *checker) method(i *Interface, f *types.Func) *Method {
 	if len(c.problems) > before {
 		return nil
 	}
-	m := &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Was: was}
+	m := &Method{Name: f.Name(), Pos: pos, Traits: traits, Limits: limits, Ordered: ordered, Was: was}
 	for n := 1; n < params.Len(); n++ {
 		v := params.At(n)
 		m.Params = append(m.Params, Param{v.Name(), c.typeOf(pos, fmt.Sprintf("argument %s of %s", argName(v, n), full), v.Type())})

@@ -101,7 +101,7 @@ func (m *Model) fingerprint(i *Interface) uint64 {
 	fmt.Fprintf(&b, "key %s\n", keyForm(i.Key))
 	for _, method := range methods {
 		fmt.Fprintf(&b, "%d %s %v", method.Number, method.Name, method.Traits.Names())
-		if method.Limits.Ordered {
+		if method.Ordered {
 			b.WriteString(" ordered")
 		}
 		for _, p := range method.Params {

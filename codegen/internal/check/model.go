@@ -92,10 +92,12 @@ type Method struct {
 	Pos  token.Pos
 	Traits
 	Limits Limits
-	Params []Param // without the context
-	Result *Type   // nil if it returns only an error; for an iterator, the type of its elements
-	Number uint32
-	JSON   []string // the names of the parameters in JSON
+	// Ordered reports whether it has //grain:ordered. It then has the trait OneWay too.
+	Ordered bool
+	Params  []Param // without the context
+	Result  *Type   // nil if it returns only an error; for an iterator, the type of its elements
+	Number  uint32
+	JSON    []string // the names of the parameters in JSON
 	// ServerStream is the type of the gRPC stream that a server-streaming method takes. It is nil for other methods.
 	ServerStream types.Type
 	// wasStored says that the method was durable or a reminder once, so that calls of it may still wait.

@@ -180,7 +180,7 @@ func (n *numberer) iface(i *Interface) {
 			method.wasStored = !method.Durable && !method.Reminder && isStoredCall(e)
 			e.Stored = method.wasStored
 			e.Traits = strings.Join(method.directives(), " ")
-			if method.Limits.Ordered {
+			if method.Ordered {
 				e.Traits = "ordered"
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"go/types"
 )
 
-// This file checks //grain:ordered. Such a method gets the trait OneWay, and Limits.Ordered.
+// This file checks //grain:ordered. Such a method gets the trait OneWay, and Method.Ordered.
 
 func isOrdered(c *checker, method *types.Func) bool {
 	return c.directives.has(method.Pos(), "//grain:", "ordered")

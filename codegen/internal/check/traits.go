@@ -55,11 +55,10 @@ func (c *checker) traits(i *Interface, f *types.Func) Traits {
 	}
 }
 
-// Limits are what the directives timeout, tries and ordered say. Zero is the default.
+// Limits are what the directives timeout and tries say. Zero is the default.
 type Limits struct {
 	Timeout time.Duration
 	Tries   int
-	Ordered bool
 }
 
 // limits reads //grain:timeout and //grain:tries above a method. handler says that silos call the method by themselves: it
@@ -97,7 +96,7 @@ func isReminder(m *Method) bool {
 
 // conflicts reports directives of a method that cannot both be meant.
 func (c *checker) conflicts(pos token.Pos, full string, m *Method) {
-	if m.Limits.Ordered {
+	if m.Ordered {
 		orderedConflicts(c, pos, full, m)
 		return
 	}

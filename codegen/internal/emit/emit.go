@@ -380,6 +380,9 @@ func (e *emitter) method(i *check.Interface, m *check.Method) {
 	if traits := e.traits(m.Traits); traits != "" {
 		e.p("%s,", traits)
 	}
+	if m.Ordered {
+		e.p("Ordered: true,")
+	}
 	if m.Limits != (check.Limits{}) {
 		e.p("Limits: %s,", e.limits(m.Limits))
 	}

@@ -60,9 +60,6 @@ func (e *emitter) limits(l check.Limits) string {
 	if l.Tries != 0 {
 		fields = append(fields, fmt.Sprintf("Tries: %d", l.Tries))
 	}
-	if l.Ordered {
-		fields = append(fields, "Ordered: true")
-	}
 	return e.wire() + ".Limits{" + strings.Join(fields, ", ") + "}"
 }
 

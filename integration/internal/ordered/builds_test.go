@@ -17,7 +17,7 @@ func TestCallerWithoutTheDirectiveWaitsForTheMethod(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
 		ordinary := methodInboxPut
 		ordinary.OneWay = false
-		ordinary.Limits.Ordered = false
+		ordinary.Ordered = false
 
 		f.send(f.cluster, "a", 10)
 		args := argsInboxPut{A1: 10}
@@ -32,7 +32,7 @@ func TestSiloWithoutTheDirectiveAnswersAfterTheMethod(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
 		ordered := methodInboxAsk
 		ordered.OneWay = true
-		ordered.Limits.Ordered = true
+		ordered.Ordered = true
 
 		f.Ask = func(_ context.Context, self Self, n int64) error {
 			time.Sleep(time.Second)

@@ -109,9 +109,9 @@ func decodeArgsInboxPut(b []byte) (v argsInboxPut, err error) {
 
 var methodInboxPut = wire.Method[argsInboxPut, struct{}]{
 	Number: 1, Name: "Put", Of: &interfaceInbox,
-	Traits: wire.Traits{OneWay: true},
-	Limits: wire.Limits{Ordered: true},
-	Args:   wire.Codec[argsInboxPut]{Append: encodeArgsInboxPut, Decode: decodeArgsInboxPut, Clone: cloneArgsInboxPut}, Result: wire.EmptyCodec,
+	Traits:  wire.Traits{OneWay: true},
+	Ordered: true,
+	Args:    wire.Codec[argsInboxPut]{Append: encodeArgsInboxPut, Decode: decodeArgsInboxPut, Clone: cloneArgsInboxPut}, Result: wire.EmptyCodec,
 	Errors: methodErrorTable,
 	ArgsSize: func(v argsInboxPut) (s int) {
 		return 25 + len(v.A2)

@@ -418,9 +418,9 @@ var methodWorkerInspect = wire.Method[struct{}, Stored]{
 
 var methodWorkerOrdered = wire.Method[Request, struct{}]{
 	Number: 11, Name: "Ordered", Of: &interfaceWorker,
-	Traits: wire.Traits{OneWay: true},
-	Limits: wire.Limits{Ordered: true},
-	Args:   codecRequest, Result: wire.EmptyCodec,
+	Traits:  wire.Traits{OneWay: true},
+	Ordered: true,
+	Args:    codecRequest, Result: wire.EmptyCodec,
 	Errors: methodErrorTable,
 	ArgsSize: func(v Request) (s int) {
 		return 10 + sizeBoundRequest(v)
