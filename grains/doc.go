@@ -120,7 +120,8 @@
 //
 // A sender is any code that makes one call after its previous call has returned, on whichever node. A call that has
 // returned nil runs at most once, and never after a later call of its sender. One that fails with [ErrUnknown], because a
-// connection was lost or its context has ended, may be queued at any time or never. Making it again may run it twice.
+// connection was lost or its context has ended, may have been queued or not. It can still arrive after later calls if they
+// take another route, as after a lost connection or a move. Making it again may run it twice.
 //
 // A later ordinary call waits for the queued calls, and so sees their effects. These do not wait: calls inside a
 // transaction, timers, background work, and calls that the grain itself waits for. So an ordered method must not wait for
@@ -137,15 +138,16 @@
 // calls that are already queued, for up to 30 seconds, and hands the rest to the grain's next silo. Queued calls are lost:
 //
 //   - if the silo crashes, is cut off until its grains move, or runs out of time for its shutdown;
-//   - if there is no next silo, if that is of release 0.5, or if a silo that joins, leaves or fails during the handover
-//     changes which silo is next;
+//   - if there is no next silo, or if a silo that joins, leaves or fails during the handover changes which silo is next;
 //   - if the grain's activation keeps failing for 30 seconds, or the grain is erased.
 //
 // Later calls still run, so a receiver may see a gap. A silo that survives counts lost calls as undelivered, and logs
 // them unless they were erased. Use a durable call for what must not be lost.
 //
 // During an upgrade, a silo whose build lacks the directive answers when the method has returned, which keeps the order.
-// Calls of sessions and HTTP clients are plain one-way calls there.
+// Calls of sessions and HTTP clients are plain one-way calls there. Until the last silo of release 0.5 is replaced, all
+// silos answer that late, and the caller gets the method's error. They queue only the calls that the grain itself waits
+// for, which are lost if the grain moves to such a silo.
 //
 // # Iterators
 //

@@ -235,7 +235,7 @@ func (h *Host) try(ctx context.Context, to wire.ID, kind *wire.GrainKind, r *req
 			return nil, notRun, refused
 		}
 	}
-	if kind.HasOrdered() && r.isOrdered() {
+	if kind.HasOrdered() && h.isQueued(to, r) {
 		v, err = h.acceptOrdered(ctx, to, r)
 		return nil, v, err
 	}

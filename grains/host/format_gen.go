@@ -14,6 +14,10 @@ func putHandover(b []byte, v *handover) []byte {
 	b = append(b, 0x12, 0)
 	b = wire.Sealed(link.AppendGrant(b, v.grant), len(b))
 	b = protowire.AppendBytes(append(b, 0x1a), v.memory)
+	if v.seal.membership != 0 {
+		b = append(b, 0x32, 0)
+		b = wire.Sealed(putSealID(b, &v.seal), len(b))
+	}
 	return b
 }
 
@@ -45,6 +49,14 @@ func takeHandover(b []byte, v *handover) (err error) {
 				return bad
 			}
 			v.memory = append([]byte{}, raw...)
+		case 6:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x sealID
+			err = takeSealID(raw, &x)
+			v.seal = x
 		}
 	}
 	return err
@@ -59,7 +71,7 @@ func putQueuePart(b []byte, v *queuePart) []byte {
 		b = protowire.AppendBytes(append(b, 0x2a), v.calls[i])
 	}
 	b = append(b, 0x32, 0)
-	b = wire.Sealed(putQueueSeal(b, &v.seal), len(b))
+	b = wire.Sealed(putSealID(b, &v.seal), len(b))
 	return b
 }
 
@@ -105,21 +117,21 @@ func takeQueuePart(b []byte, v *queuePart) (err error) {
 			if bad != nil {
 				return bad
 			}
-			var x queueSeal
-			err = takeQueueSeal(raw, &x)
+			var x sealID
+			err = takeSealID(raw, &x)
 			v.seal = x
 		}
 	}
 	return err
 }
 
-func putQueueSeal(b []byte, v *queueSeal) []byte {
+func putSealID(b []byte, v *sealID) []byte {
 	b = wire.AppendUint(b, 1, uint64(v.pool))
 	b = wire.AppendUint(b, 2, uint64(v.membership))
 	return b
 }
 
-func takeQueueSeal(b []byte, v *queueSeal) (err error) {
+func takeSealID(b []byte, v *sealID) (err error) {
 	var f wire.Field
 	for off := 0; off < len(b) && err == nil; {
 		off, err = f.Read(b, off)

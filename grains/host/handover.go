@@ -39,7 +39,7 @@ func (a *activation) handOver(e ending) {
 	if err == nil && len(memory) > h.Limit {
 		err = fmt.Errorf("%d bytes, of %d at most (Config.MaxMessage): %w", len(memory), h.Limit, wire.ErrTooLarge)
 	}
-	m := handover{a.id(), a.grant(), memory}
+	m := handover{a.id(), a.grant(), memory, e.seal}
 	m.grant.Token = e.token // the slot's present token, which a merge of pools raises without a new holder
 	if err == nil && e.to == h.Self {
 		err = h.handovers.put(m)
@@ -59,6 +59,7 @@ type handover struct {
 	id     wire.ID    `pb:"1=Key"`
 	grant  view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // under which the grain was active
 	memory []byte     `pb:"3,copy"`
+	seal   sealID     `pb:"6,if=v.seal.membership!=0"` // silos of release 0.5 send none
 }
 
 func appendHandover(b []byte, m handover) []byte { return putHandover(b, &m) }
@@ -118,6 +119,7 @@ type keptMemory struct {
 	slot  int
 	from  uint64 // the token of the activation that has handed it over
 	under uint64 // the slot's next token; 0: not seen yet
+	seal  sealID
 	b     []byte
 	timer *time.Timer // forgets it
 }
@@ -128,20 +130,27 @@ func (s *handovers) put(m handover) error {
 	s.observe(t)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if row, ok := t.OfSlot(m.grant.Kind, m.grant.Slot); !ok || row.Token > m.grant.Token {
+	row, ok := t.OfSlot(m.grant.Kind, m.grant.Slot)
+	if !ok || row.Token > m.grant.Token {
 		return fmt.Errorf("the memory of %s comes too late: its slot has been acquired since", m.id)
+	}
+	if m.seal == (sealID{}) {
+		m.seal = sealID{pool: row.Pool, membership: t.Number}
+	}
+	if !m.seal.holdsIn(t, row) {
+		return fmt.Errorf("the memory of %s comes too late: its slot may have been served since", m.id)
 	}
 	if s.draining.Load() {
 		return fmt.Errorf("the memory of %s: silo %s is stopping", m.id, s.config.Addr)
 	}
-	if had := s.all[m.id]; had != nil && had.from >= m.grant.Token {
-		return nil // it came twice
+	if had := s.all[m.id]; had != nil && (had.from > m.grant.Token || had.from == m.grant.Token && had.seal.membership > m.seal.membership) {
+		return nil // newer memory has overtaken it
 	}
 	s.drop(m.id)
 	if s.bytes+len(m.memory) > s.config.HandoverRoom {
 		return fmt.Errorf("the memory of %s: %d bytes, and there is room for %d more", m.id, len(m.memory), s.config.HandoverRoom-s.bytes)
 	}
-	kept := &keptMemory{slot: m.grant.Slot, from: m.grant.Token, b: m.memory}
+	kept := &keptMemory{slot: m.grant.Slot, from: m.grant.Token, seal: m.seal, b: m.memory}
 	kept.timer = time.AfterFunc(handoverKept, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -155,7 +164,7 @@ func (s *handovers) put(m handover) error {
 }
 
 // observe takes a membership. If that is newer than the last, it looks at the slot of each kept memory. The memory stays
-// while the slot has not moved, and while this silo holds the slot under the very next token. Otherwise it is dropped.
+// while the slot is sealed, and while this silo holds the slot under the very next token. Otherwise it is dropped.
 func (s *handovers) observe(t *view.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,6 +179,8 @@ func (s *handovers) observe(t *view.Table) {
 	for id, m := range s.all {
 		row, ok := t.OfSlot(id.Kind(), m.slot)
 		switch {
+		case ok && row.Token <= m.from && !m.seal.holdsIn(t, row): // its holder may serve it again
+			s.drop(id)
 		case ok && row.Token <= m.from: // it has not moved yet
 		// A token is the number of the membership in which the slot was acquired. The next case keeps the memory under the
 		// token that is known to follow m.from. The one after it learns that token: either this silo has missed no

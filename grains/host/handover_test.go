@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -112,6 +114,48 @@ func TestOldMemoryIsNotTakenOver(t *testing.T) {
 	for _, bad := range [][]byte{nil, {1}, host.Handover(wire.NewID("test.Other", a), 9, nil), host.Handover(wire.ID{}, 9, nil)} {
 		_, err := n.host.ServeHandover(t.Context(), bad)
 		require.Error(t, err)
+	}
+}
+
+// When its pool is split, a silo serves a sealed slot again under the same token. What it has handed over before is then old.
+func TestMemoryFromBeforeAPoolWasSplitIsNotTakenOver(t *testing.T) {
+	t.Parallel()
+
+	for steps, want := range map[string]int{
+		"old split":     1,
+		"split old":     1,
+		"old split new": 201,
+		"split new old": 201,
+		"old new split": 201,
+		"new old split": 201,
+	} {
+		w := start(t, 2)
+		w.remembering()
+		next := w.silos[0]
+		key := w.key(0, 0)
+		id := wire.NewID(kindName, key)
+
+		w.up(2, w.silos[1])
+		before := next.views.Current()
+
+		// A silo with another kind gives this one a new pool. The slots keep their holder and their token.
+		other := view.Member{Run: view.Run{ID: "other", Incarnation: 1}, Kinds: []string{"a.Other"}}
+		split := view.Frozen(2, []string{kindName}, append(slices.Clone(before.Members), other)...)
+		split.Number = 3
+
+		for step := range strings.FieldsSeq(steps) {
+			switch step {
+			case "old":
+				_, _ = next.host.ServeHandover(t.Context(), host.SealedHandover(id, before, []byte("100")))
+			case "new":
+				_, _ = next.host.ServeHandover(t.Context(), host.SealedHandover(id, split, []byte("200")))
+			case "split":
+				next.see(split)
+			}
+		}
+
+		w.up(4, w.silos...)
+		require.Equal(t, want, w.turns(next, key), steps)
 	}
 }
 

@@ -63,6 +63,7 @@ type ending struct {
 	moves bool            // the grain leaves this silo, and nothing is wrong with its activation
 	to    view.SiloID     // the silo that the grain hands its memory to; "" for none
 	token uint64          // the fencing token under which the slot is sealed
+	seal  sealID          // tells that seal from others under the same token
 	in    context.Context // bounds the handover
 }
 

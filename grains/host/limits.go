@@ -37,10 +37,15 @@ func (r *request) limitFactor() int64 {
 	return 1
 }
 
+// ignoresCallLimit reports whether a call is never refused for Config.Calls. The first call of an ordered queue has its room there. It
+// must run even if the callers that wait for it have taken all other room.
+func (r *request) ignoresCallLimit() bool { return r.internal || r.queue != nil }
+
 // checkRoom refuses a call that admit would refuse, before an activation is made for it.
 func (l *limits) checkRoom(t *table, to wire.ID, r *request) error {
-	// The host's own calls are never refused for Config.Calls, and background work has limits of its own (background.go).
-	if calls := l.calls.Load(); calls < int64(l.config.Calls) || calls < r.limitFactor()*int64(l.config.Calls) || r.internal || r.background != nil || l.faults.unbounded.On() {
+	// Background work has limits of its own (background.go).
+	calls := l.calls.Load()
+	if calls < int64(l.config.Calls) || calls < r.limitFactor()*int64(l.config.Calls) || r.ignoresCallLimit() || r.background != nil || l.faults.unbounded.On() {
 		return nil
 	}
 	if s, _ := t.locate(to); s.room.Load() > 0 {
@@ -108,7 +113,7 @@ func (l *limits) takeRoom(s *shard, r *request) bool {
 		}
 		l.calls.Add(-batch)
 	}
-	if l.calls.Add(1) > most && !r.internal && !l.faults.unbounded.On() {
+	if l.calls.Add(1) > most && !r.ignoresCallLimit() && !l.faults.unbounded.On() {
 		l.calls.Add(-1)
 		return false
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
@@ -44,9 +45,16 @@ func (h *Host) sendOrdered(ctx context.Context, by *activation, to wire.ID, inv 
 	return err
 }
 
-// isOrdered reports whether a call is to be put into its grain's queue.
-func (r *request) isOrdered() bool {
-	return r.queue == nil && !r.awaited && r.background == nil && wire.IsOrdered(r.method)
+// isQueued reports whether a call is to be put into its grain's queue.
+//
+// A silo of release 0.5 cannot take a queue over. While the cluster may have one, an ordered call runs like an ordinary one, so that a
+// move loses nothing that was acknowledged. That is impossible only for a call that its grain waits for.
+func (h *Host) isQueued(to wire.ID, r *request) bool {
+	if r.queue != nil || r.awaited || r.background != nil || !wire.IsOrdered(r.method) {
+		return false
+	}
+
+	return h.Format == nil || h.Format() >= view.CausalFormat || h.waitsFor(to, r)
 }
 
 // afterQueue makes an ordinary call wait for the ordered calls of its grain. It returns the activation at which the call goes on. With an
@@ -93,7 +101,7 @@ func (h *Host) acceptOrdered(ctx context.Context, to wire.ID, r *request) (verdi
 	giveUp := roomDeadline(ctx)
 
 	for {
-		waiter, err := h.ordered.add(to, slot, r, call, inside)
+		waiter, err := h.ordered.add(ctx, to, slot, r, call, inside)
 		if err != nil {
 			return notRun, err
 		}

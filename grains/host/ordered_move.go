@@ -22,7 +22,7 @@ import (
 // its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
 //
 // When pools are split or merged, the holder forgets its seals, and may serve the slot again under the same token. So a copy is also
-// dropped if the slot gets another pool before it has moved.
+// dropped if the slot gets another pool before it has moved (sealID).
 
 const (
 	// copyAttempts is how often a queue is sent to a slot's target, which may fail or change.
@@ -40,18 +40,7 @@ type queuePart struct {
 	grant view.Grant `pb:"2,enc=link.AppendGrant,dec=link.DecodeGrant,type=link.Grant"` // under which the slot is sealed
 	first uint64     `pb:"4"`                                                           // the index of calls[0] in the queue
 	calls [][]byte   `pb:"5,limit=maxPartCalls"`                                        // each is a link.CallRequest
-	seal  queueSeal  `pb:"6"`
-}
-
-// queueSeal names the seal for which a queue was copied.
-type queueSeal struct {
-	pool       uint64 `pb:"1"` // of the slot
-	membership uint64 `pb:"2"` // the number of one in which the slot was sealed in that pool
-}
-
-// holdsIn reports whether the seal still holds in a membership, as far as that can tell. row is that of the slot.
-func (s queueSeal) holdsIn(t *view.Table, row view.Row) bool {
-	return t.Number <= s.membership || row.Pool == s.pool
+	seal  sealID     `pb:"6"`
 }
 
 const maxPartCalls = 1024
@@ -211,7 +200,7 @@ func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 		}
 
 		q.state = queueLeaving
-		q.seal = queueSeal{pool: rows[i].Pool, membership: s.membership.Number}
+		q.seal = sealID{pool: rows[i].Pool, membership: s.membership.Number}
 		q.interrupt()
 
 		if len(q.calls) > 0 {

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -45,11 +46,13 @@ type orderedQueue struct {
 	running bool          // a call has begun, and has not returned
 	ended   uint64        // how many calls have returned or were dropped
 
+	runningBytes int // of the call that has begun
+
 	senders   []*queueWaiter // ordered calls that wait for room, oldest first
 	followers []*queueWaiter // ordinary calls that wait for earlier ordered ones, oldest first
 
 	hasWorker bool        // Host.runQueue is under way
-	seal      queueSeal   // of a queue that is leaving or arriving
+	seal      sealID      // of a queue that is leaving or arriving
 	copiedTo  view.SiloID // the silo that has confirmed a whole copy
 }
 
@@ -97,7 +100,7 @@ type orderedQueues struct {
 
 	mu           sync.Mutex
 	all          map[wire.ID]*orderedQueue
-	calls, bytes int                   // of all queues
+	calls, bytes int                   // of all queues, with the calls that run
 	membership   *view.Table           // the newest that observeLocked has seen
 	handedOver   map[view.Place]uint64 // the sealed slots whose queues have stopped, with their tokens
 	closed       bool                  // the host has stopped
@@ -114,12 +117,18 @@ func (s *orderedQueues) has(id wire.ID) bool {
 
 // add queues a call for a grain, or returns a waiter that passes when the call is queued. inside says that a turn of the grain waits for
 // the call. The error is a *view.Refusal, a *view.StaleToken or a *wire.CallError.
-func (s *orderedQueues) add(to wire.ID, slot int, r *request, call orderedCall, inside bool) (*queueWaiter, error) {
+func (s *orderedQueues) add(ctx context.Context, to wire.ID, slot int, r *request, call orderedCall, inside bool) (*queueWaiter, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.closed {
 		return nil, &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: "this silo is stopping"}
+	}
+
+	// The caller has given up, and its next call may be in the queue already. A cancellation arrives before that call, so under the
+	// lock this one is either queued first or refused.
+	if ctx.Err() != nil {
+		return nil, wire.Ended(ctx, to, r.name)
 	}
 
 	q, refusal := s.open(to, slot)
@@ -303,8 +312,13 @@ func (s *orderedQueues) begin(q *orderedQueue, token uint64) bool {
 		return false
 	}
 
-	s.pop(q)
 	q.running = true
+	q.runningBytes = q.calls[0].size()
+	s.pop(q)
+
+	// It keeps its share of the silo's room, since nothing else bounds the ordered calls that run.
+	s.calls++
+	s.bytes += q.runningBytes
 	s.advance(q)
 
 	return true
@@ -329,6 +343,8 @@ func (s *orderedQueues) finish(q *orderedQueue, err error) bool {
 		s.counts.Failed++
 	}
 
+	s.calls--
+	s.bytes -= q.runningBytes
 	q.running = false
 	q.ended++
 	s.advance(q)

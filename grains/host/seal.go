@@ -24,6 +24,18 @@ const (
 	returnTime = 250 * time.Millisecond
 )
 
+// sealID names the seal under which a grain's memory or queue was sent. A token is not enough: when pools are split or merged, the holder
+// forgets its seals, and may serve the slot again under the same token.
+type sealID struct {
+	pool       uint64 `pb:"1"` // of the slot
+	membership uint64 `pb:"2"` // the number of one in which the slot was sealed in that pool
+}
+
+// holdsIn reports whether the seal still holds in a membership, as far as that can tell. row is that of the slot.
+func (s sealID) holdsIn(t *view.Table, row view.Row) bool {
+	return t.Number <= s.membership || row.Pool == s.pool
+}
+
 // Seal ends the activations in these rows of the slot table. Waiting calls are refused, and their callers try again.
 // Running turns go on to their end, or are lost after Config.FinishWithin. Each grain hands its memory to the row's
 // target, and is deactivated.
@@ -46,7 +58,8 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	mutations.Pause("slots/sealed")
-	index := h.Standing().Table().IndexRows(rows)
+	membership := h.Standing().Table()
+	index := membership.IndexRows(rows)
 	h.ordered.interrupt(index)
 	in, cancel := context.WithTimeout(h.life, handoverTime)
 	defer cancel()
@@ -67,7 +80,8 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 		left[i]++
 		ends++
 		stopping.Go(func() {
-			h.finishOrDrop(&stopping, a, graceOver, ending{why: why, moves: true, to: rows[i].Target.ID, token: rows[i].Token, in: in})
+			seal := sealID{pool: rows[i].Pool, membership: membership.Number}
+			h.finishOrDrop(&stopping, a, graceOver, ending{why: why, moves: true, to: rows[i].Target.ID, token: rows[i].Token, seal: seal, in: in})
 			ended <- i
 		})
 	}

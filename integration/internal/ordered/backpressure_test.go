@@ -3,6 +3,7 @@ package ordered
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,6 +65,46 @@ func TestSlowGrainsLeaveRoomForOthers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestQueueRunsAlthoughItsCallersFillTheSilo(t *testing.T) {
+	onCluster(t, graintest.Config{Calls: 16}, func(t *testing.T, f *fixture) {
+		f.Put = f.recordAfter(10 * time.Millisecond)
+		key := f.keyOn(0)
+		inbox := GetInbox(f.cluster.Silo(0), key)
+
+		// Senders keep coming, so those that wait for room take all of Config.Calls.
+		ctx := f.within(2 * time.Second)
+		var senders sync.WaitGroup
+		for range 40 {
+			senders.Go(func() {
+				for ctx.Err() == nil {
+					_ = inbox.Put(ctx, 0, nil)
+					time.Sleep(time.Millisecond)
+				}
+			})
+		}
+
+		time.Sleep(time.Second)
+		require.Greater(t, len(f.recorded(key)), 90)
+		senders.Wait()
+	})
+}
+
+func TestCallsThatRunCountAgainstTheSilosRoom(t *testing.T) {
+	onCluster(t, graintest.Config{Calls: 16}, func(t *testing.T, f *fixture) {
+		f.Put = f.recordAfter(time.Second)
+
+		for range 2 {
+			for range 16 {
+				f.send(f.cluster, f.keyOn(0), 1)
+				time.Sleep(time.Millisecond)
+			}
+			require.ErrorIs(t, GetInbox(f.cluster, f.keyOn(0)).Put(t.Context(), 0, nil), grains.ErrOverloaded)
+
+			time.Sleep(2 * time.Second)
+		}
+	})
 }
 
 func TestCallThatItsGrainWaitsForDoesNotWaitForRoom(t *testing.T) {

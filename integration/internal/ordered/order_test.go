@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster"
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/txn"
@@ -163,6 +168,76 @@ func TestDeniedCallIsNotQueued(t *testing.T) {
 	})
 }
 
+func TestCallThatWasGivenUpIsNotQueuedAfterTheNext(t *testing.T) {
+	var isSlow atomic.Bool
+	authorize := func(context.Context, grains.Call) error {
+		if isSlow.Swap(false) {
+			time.Sleep(2 * time.Second)
+		}
+		return nil
+	}
+
+	onCluster(t, graintest.Config{Authorize: authorize}, func(t *testing.T, f *fixture) {
+		inbox := GetInbox(f.cluster, "a")
+		require.NoError(t, inbox.Put(t.Context(), 0, nil))
+
+		isSlow.Store(true)
+		require.ErrorIs(t, inbox.Put(f.within(time.Second), -1, nil), grains.ErrUnknown)
+		require.NoError(t, inbox.Put(t.Context(), 1, nil))
+
+		time.Sleep(5 * time.Second)
+		require.Equal(t, upTo(2), f.await(f.cluster, "a"))
+	})
+}
+
+func TestRequestsOverHTTPKeepTheirOrder(t *testing.T) {
+	onCluster(t, graintest.Config{Authorize: allowAll, Queue: 20}, func(t *testing.T, f *fixture) {
+		f.Put = f.recordAfter(100 * time.Millisecond)
+		key := f.keyOn(0)
+		who := func(*http.Request) (string, error) { return "ann", nil }
+
+		var handlers []http.Handler
+		for i := range 3 {
+			handlers = append(handlers, f.cluster.Silo(i).API(who, silo.APIConfig{Serve: []string{"ordered.Inbox"}}))
+		}
+
+		for _, n := range upTo(60) {
+			request := httptest.NewRequest(http.MethodPost, "/grains/ordered.Inbox/"+key+"/Put", strings.NewReader(fmt.Sprintf(`{"n": %d, "padding": ""}`, n)))
+			request.Header.Set("Content-Type", "application/json")
+			response := httptest.NewRecorder()
+
+			handlers[n%3].ServeHTTP(response, request)
+			require.Equal(t, http.StatusAccepted, response.Code, response.Body.String())
+		}
+
+		require.InDelta(t, 20, f.cluster.Silo(0).Stats().OneWay.Pending, 1)
+		require.Equal(t, upTo(60), f.await(f.cluster, key))
+	})
+}
+
+func TestErasureDiscardsTheQueue(t *testing.T) {
+	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
+		f.Put = func(ctx context.Context, self Self, n int64) error {
+			time.Sleep(time.Second)
+			return self.Store(ctx, n)
+		}
+		key := f.keyOn(0)
+		f.send(f.cluster, key, 100)
+
+		data, err := f.cluster.Operator().Data(t.Context())
+		require.NoError(t, err)
+		_, err = data.Erase(t.Context(), []cluster.EraseKey{{Kind: "ordered.Inbox", Key: key}}, cluster.EraseOptions{})
+		require.NoError(t, err)
+
+		inbox := GetInbox(f.cluster, key)
+		require.NoError(t, inbox.Put(t.Context(), 100, nil))
+		stored, err := inbox.Stored(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []int64{100}, stored)
+		require.Greater(t, f.cluster.Silo(0).Stats().OneWay.Undelivered, uint64(90))
+	})
+}
+
 func TestTransactionDoesNotWaitForTheQueue(t *testing.T) {
 	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
 		f.Put = func(ctx context.Context, self Self, n int64) error { return self.Store(ctx, n) }
@@ -171,6 +246,8 @@ func TestTransactionDoesNotWaitForTheQueue(t *testing.T) {
 
 		err := txn.Atomic(f.within(time.Second), f.cluster, func(ctx context.Context) error {
 			first := inbox.Ask(ctx, 0)
+			time.Sleep(10 * time.Millisecond) // The younger transaction waits. One of the same age could abort this one.
+
 			queued := inbox.Put(t.Context(), 2, nil) // Its transaction waits for this one's lock.
 			time.Sleep(10 * time.Millisecond)
 			return errors.Join(first, queued, inbox.Ask(ctx, 1))
