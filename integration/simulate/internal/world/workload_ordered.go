@@ -112,6 +112,9 @@ func (l *orderedCalls) noteStart(w *world, id int64) {
 }
 
 func (l *orderedCalls) check(w *world) {
+	// A queue is also lost if its grain's next silo leaves during the move, so only plans in which no silo does are checked for that.
+	mayLose := slices.ContainsFunc(w.plan.Chosen(plan.Faults), func(fault string) bool { return fault != "join" && fault != "cut-client" })
+
 	for _, key := range w.keys() {
 		var stored []int64
 
@@ -130,30 +133,32 @@ func (l *orderedCalls) check(w *world) {
 			return err
 		})
 
-		w.verify("ordered", l.checkStarts(w, key))
+		lost, err := l.checkStarts(key, mayLose)
+		for range lost {
+			w.count("ordered calls lost")
+		}
+
+		w.verify("ordered", err)
 		w.verify("ordered", l.checkOrder(key, stored))
 	}
 }
 
 // checkStarts returns an error if a call has run twice, has run although it was refused, or was lost although no fault allows that.
-func (l *orderedCalls) checkStarts(w *world, key string) error {
+func (l *orderedCalls) checkStarts(key string, mayLose bool) (lost int, _ error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	// A queue is also lost if its grain's next silo leaves during the move, so only plans in which no silo does are checked for that.
-	mayLose := slices.ContainsFunc(w.plan.Chosen(plan.Faults), func(fault string) bool { return fault != "join" && fault != "cut-client" })
-
 	for _, call := range l.byKey[key] {
 		if len(call.starts) == 0 && call.outcome() == succeeded && mayLose {
-			w.count("ordered calls lost")
+			lost++
 			continue
 		}
 		if err := call.tookEffect(len(call.starts), never); err != nil {
-			return err
+			return lost, err
 		}
 	}
 
-	return nil
+	return lost, nil
 }
 
 // checkOrder returns an error if a call has overtaken an ordered one that was acknowledged before it was made.
