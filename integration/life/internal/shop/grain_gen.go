@@ -36,6 +36,7 @@ var (
 	_ GiftCard = giftCardRef{}
 	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
+	_ Belt     = beltRef{}
 	_ Notebook = notebookRef{}
 	_ Profile  = profileRef{}
 	_ Porter   = porterRef{}
@@ -59,6 +60,7 @@ var (
 	_ GiftCard = (*giftCard)(nil)
 	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
+	_ Belt     = (*belt)(nil)
 	_ Notebook = (*notebook)(nil)
 	_ Profile  = (*profile)(nil)
 	_ Porter   = (*porter)(nil)
@@ -1038,6 +1040,113 @@ func WorkerMethods() []wire.Handler {
 	return []wire.Handler{&methodWorkerPlan, &methodWorkerCall, &methodWorkerTick}
 }
 
+// GetBelt returns the Belt of that key; it makes no call.
+func GetBelt(c grains.Caller, key string) Belt {
+	return beltRef{wire.NewRef(c, "shop.Belt", key)}
+}
+
+type beltRef struct{ wire.Ref }
+
+var interfaceBelt = wire.Interface{Kind: "shop.Belt", Fingerprint: 0x874967290adc32d3, Lineage: 0x874967290adc32d3}
+
+var refBelt = wire.RefType[Belt]{
+	Kind: "shop.Belt",
+	Make: func(r wire.Ref) Belt { return beltRef{r} },
+}
+
+// ParseBelt is the opposite of what a reference prints as: "shop.Belt/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseBelt(c grains.Caller, text string) (Belt, error) { return refBelt.Parse(c, text) }
+
+// BeltRefType is for the generated code of packages that pass references to Belt on.
+func BeltRefType() *wire.RefType[Belt] { return &refBelt }
+
+func (r beltRef) Advance(ctx context.Context, a1 int64, a2 int64) error {
+	return wire.Send(ctx, r.Ref, &methodBeltAdvance, argsBeltAdvance{a1, a2})
+}
+
+func (r beltRef) Rounds(ctx context.Context) ([]int64, error) {
+	return wire.Call(ctx, r.Ref, &methodBeltRounds, struct{}{})
+}
+
+type argsBeltAdvance struct {
+	A1 int64
+	A2 int64
+}
+
+func appendArgsBeltAdvance(b []byte, v *argsBeltAdvance) []byte {
+	if v.A1 != 0 {
+		b = wire.AppendVarint(append(b, 0x08), wire.ZigZag(v.A1))
+	}
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	return b
+}
+
+var fieldsOfArgsBeltAdvance = wire.Fields{
+	{0x08, "round"},
+	{0x10, "step"},
+}
+
+func readArgsBeltAdvance(b []byte, v *argsBeltAdvance) error {
+	r := wire.NewReader(b, fieldsOfArgsBeltAdvance)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x08: // round
+			v.A1 = wire.ReadInt[int64](&r)
+		case 0x10: // step
+			v.A2 = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsBeltAdvance(b []byte, v argsBeltAdvance) []byte {
+	if b != nil {
+		return appendArgsBeltAdvance(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsBeltAdvance(s.Bytes(), &v))
+}
+
+func decodeArgsBeltAdvance(b []byte) (v argsBeltAdvance, err error) {
+	if err := readArgsBeltAdvance(b, &v); err != nil {
+		var none argsBeltAdvance // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+var methodBeltAdvance = wire.Method[argsBeltAdvance, struct{}]{
+	Number: 1, Name: "Advance", Of: &interfaceBelt,
+	Traits:  wire.Traits{OneWay: true},
+	Ordered: true,
+	Args:    wire.Codec[argsBeltAdvance]{Append: encodeArgsBeltAdvance, Decode: decodeArgsBeltAdvance}, Result: wire.EmptyCodec,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args argsBeltAdvance) (struct{}, error) {
+		return struct{}{}, impl.(Belt).Advance(ctx, args.A1, args.A2)
+	},
+}
+
+var methodBeltRounds = wire.Method[struct{}, []int64]{
+	Number: 2, Name: "Rounds", Of: &interfaceBelt,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecSliceOfInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]int64, error) {
+		return impl.(Belt).Rounds(ctx)
+	},
+}
+
+// BeltMethods is for the generated code of packages that implement Belt.
+func BeltMethods() []wire.Handler {
+	return []wire.Handler{&methodBeltAdvance, &methodBeltRounds}
+}
+
 // GetNotebook returns the Notebook of that key; it makes no call.
 func GetNotebook(c grains.Caller, key string) Notebook {
 	return notebookRef{wire.NewRef(c, "shop.Notebook", key)}
@@ -1957,6 +2066,11 @@ func (g *worker) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *belt) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *notebook) Key() string {
 	return g.GrainID().Key()
 }
@@ -2247,6 +2361,12 @@ func Grains() []grains.Kind {
 			}, &methodWorkerPlan, &methodWorkerCall, &methodWorkerTick),
 			stream.HandleBy(Parcels, "OnParcel", (*worker).OnParcel).Limited(wire.Limits{Timeout: 3000000000 /* 3s */, Tries: 2}),
 		),
+		wire.NewKind("shop.Belt", wire.KindOptions{}, func(at *wire.Grain) *belt {
+			impl := new(belt)
+			wire.Bind(at, 1, "step", &impl.step, codecInt64)
+			wire.Bind(at, 2, "rounds", &impl.rounds, codecSliceOfInt64)
+			return impl
+		}, &methodBeltAdvance, &methodBeltRounds),
 		wire.NewKind("shop.Notebook", wire.KindOptions{Pipelined: "Lines Note"}, func(at *wire.Grain) *notebook {
 			impl := new(notebook)
 			wire.Bind(at, 1, "lines", &impl.lines, codecSliceOfLine)
@@ -2467,6 +2587,12 @@ func GrainSchema() *wire.Schema {
 				{Is: "stored call", Number: 2, Name: "Call", Types: []string{"(int64)"}},
 				{Is: "stored call", Number: 3, Name: "Tick", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
 			}},
+			{Name: "shop.Belt", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "step", Types: []string{"int64"}},
+				{Is: "txn.State", Number: 2, Name: "rounds", Types: []string{"[]int64"}},
+				{Is: "method", Number: 1, Name: "Advance"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Notebook", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "lines", Types: []string{"[]Line"}},
 				{Is: "method", Number: 1, Name: "Note"},
@@ -2679,6 +2805,13 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Plan", Args: []wire.FieldSchema{{Number: 1, Name: "j", Type: "Job"}}},
 				{Number: 2, Name: "Call", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "int64"}}},
 				{Number: 3, Name: "Tick", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+			}},
+			{Name: "shop.Belt", Is: "grain", Ref: "Belt", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Advance", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{
+					{Number: 1, Name: "round", Type: "int64"},
+					{Number: 2, Name: "step", Type: "int64"},
+				}},
+				{Number: 2, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
 			}},
 			{Name: "shop.Notebook", Is: "grain", Ref: "Notebook", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Note", Args: []wire.FieldSchema{
