@@ -428,7 +428,7 @@ var house = []struct {
 // soleImporters names the packages that alone may import a library, tests and benchmarks apart.
 var soleImporters = map[string][]string{
 	"github.com/asynkron/protoactor-go": {"actor", "integration/bench", "samples/protoactor"},
-	"google.golang.org/grpc":            {"integration/bench", "grains/grpcgrain", "integration/internal/orders", "integration/internal/orders/pb"},
+	"google.golang.org/grpc":            {"integration/bench", "grains/grpcgrain", "integration/internal/orders", "integration/internal/orders/pb", "integration/life/internal/shop"},
 	"github.com/hashicorp/raft":         {"cluster/consensus", "integration/bench/internal/grains"},
 	"github.com/hashicorp/raft-wal":     {"cluster/consensus", "integration/bench/internal/grains"},
 	"github.com/cockroachdb/pebble/v2":  {"cluster/disk", "cluster/disk/pebblefs", "grains/variable/host", "cluster/silo", "cluster/silo/internal/disks", "cluster/silo/internal/ledgerdb", "grains/state/local", "integration/bench/internal/grains", "integration/life", "cluster/silo/partial", "integration/simulate/internal/engine", "integration/simulate/internal/linked"},

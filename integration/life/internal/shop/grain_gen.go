@@ -13,10 +13,14 @@ import (
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/crdt/flow"
 	"github.com/martinelli-go/martinelli/grains"
+	"github.com/martinelli-go/martinelli/grains/grpcgrain"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/grains/wire/messagejson"
 	"github.com/martinelli-go/martinelli/txn"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
@@ -37,6 +41,7 @@ var (
 	_ Usher    = usherRef{}
 	_ Worker   = workerRef{}
 	_ Belt     = beltRef{}
+	_ Registry = registryRef{}
 	_ Notebook = notebookRef{}
 	_ Profile  = profileRef{}
 	_ Porter   = porterRef{}
@@ -61,6 +66,7 @@ var (
 	_ Usher    = (*usher)(nil)
 	_ Worker   = (*worker)(nil)
 	_ Belt     = (*belt)(nil)
+	_ Registry = (*registry)(nil)
 	_ Notebook = (*notebook)(nil)
 	_ Profile  = (*profile)(nil)
 	_ Porter   = (*porter)(nil)
@@ -1147,6 +1153,60 @@ func BeltMethods() []wire.Handler {
 	return []wire.Handler{&methodBeltAdvance, &methodBeltRounds}
 }
 
+// GetRegistry returns the Registry of that key; it makes no call.
+func GetRegistry(c grains.Caller, key string) Registry {
+	return registryRef{wire.NewRef(c, "shop.Registry", key)}
+}
+
+type registryRef struct{ wire.Ref }
+
+var interfaceRegistry = wire.Interface{Kind: "shop.Registry", Fingerprint: 0xcaf4bfc48b31f598, Lineage: 0xcaf4bfc48b31f598}
+
+var refRegistry = wire.RefType[Registry]{
+	Kind: "shop.Registry",
+	Make: func(r wire.Ref) Registry { return registryRef{r} },
+}
+
+// ParseRegistry is the opposite of what a reference prints as: "shop.Registry/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseRegistry(c grains.Caller, text string) (Registry, error) { return refRegistry.Parse(c, text) }
+
+// RegistryRefType is for the generated code of packages that pass references to Registry on.
+func RegistryRefType() *wire.RefType[Registry] { return &refRegistry }
+
+func (r registryRef) Register(ctx context.Context, a1 *wrapperspb.Int64Value) error {
+	_, err := wire.Call(ctx, r.Ref, &methodRegistryRegister, a1)
+	return err
+}
+
+func (r registryRef) Rounds(ctx context.Context) ([]*wrapperspb.Int64Value, error) {
+	return wire.Call(ctx, r.Ref, &methodRegistryRounds, struct{}{})
+}
+
+var methodRegistryRegister = wire.Method[*wrapperspb.Int64Value, struct{}]{
+	Number: 1, Name: "Register", Of: &interfaceRegistry,
+	Args: codecPointerToWrapperspbInt64Value, Result: wire.EmptyCodec,
+	Errors: grpcErrorTable,
+	Do: func(ctx context.Context, impl any, args *wrapperspb.Int64Value) (struct{}, error) {
+		return struct{}{}, impl.(Registry).Register(ctx, args)
+	},
+}
+
+var methodRegistryRounds = wire.Method[struct{}, []*wrapperspb.Int64Value]{
+	Number: 2, Name: "Rounds", Of: &interfaceRegistry,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecSliceOfPointerToWrapperspbInt64Value,
+	Errors: grpcErrorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) ([]*wrapperspb.Int64Value, error) {
+		return impl.(Registry).Rounds(ctx)
+	},
+}
+
+// RegistryMethods is for the generated code of packages that implement Registry.
+func RegistryMethods() []wire.Handler {
+	return []wire.Handler{&methodRegistryRegister, &methodRegistryRounds}
+}
+
 // GetNotebook returns the Notebook of that key; it makes no call.
 func GetNotebook(c grains.Caller, key string) Notebook {
 	return notebookRef{wire.NewRef(c, "shop.Notebook", key)}
@@ -2071,6 +2131,11 @@ func (g *belt) Key() string {
 }
 
 // Key is the key of the grain.
+func (g *registry) Key() string {
+	return g.GrainID().Key()
+}
+
+// Key is the key of the grain.
 func (g *notebook) Key() string {
 	return g.GrainID().Key()
 }
@@ -2367,6 +2432,11 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 2, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodBeltAdvance, &methodBeltRounds),
+		wire.NewKind("shop.Registry", wire.KindOptions{}, func(at *wire.Grain) *registry {
+			impl := new(registry)
+			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfPointerToWrapperspbInt64Value)
+			return impl
+		}, &methodRegistryRegister, &methodRegistryRounds),
 		wire.NewKind("shop.Notebook", wire.KindOptions{Pipelined: "Lines Note"}, func(at *wire.Grain) *notebook {
 			impl := new(notebook)
 			wire.Bind(at, 1, "lines", &impl.lines, codecSliceOfLine)
@@ -2593,6 +2663,11 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Advance"},
 				{Is: "method", Number: 2, Name: "Rounds"},
 			}},
+			{Name: "shop.Registry", Is: "grain", Key: "string", Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "rounds", Types: []string{"[]proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value"}},
+				{Is: "method", Number: 1, Name: "Register"},
+				{Is: "method", Number: 2, Name: "Rounds"},
+			}},
 			{Name: "shop.Notebook", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "lines", Types: []string{"[]Line"}},
 				{Is: "method", Number: 1, Name: "Note"},
@@ -2813,6 +2888,10 @@ func GrainSchema() *wire.Schema {
 				}},
 				{Number: 2, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]int64"},
 			}},
+			{Name: "shop.Registry", Is: "grain", Ref: "Registry", Key: "string", Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Register", Args: []wire.FieldSchema{{Number: 1, Name: "round", Type: "proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value"}}},
+				{Number: 2, Name: "Rounds", Traits: wire.Traits{ReadOnly: true}, Result: "[]proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value"},
+			}},
 			{Name: "shop.Notebook", Is: "grain", Ref: "Notebook", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Note", Args: []wire.FieldSchema{
 					{Number: 1, Name: "round", Type: "int64"},
@@ -2883,6 +2962,9 @@ func GrainSchema() *wire.Schema {
 			}},
 		},
 		Errors: []wire.FieldSchema{{Number: 1, Name: "shop.ErrShut"}},
+		Messages: map[string]wire.MessageJSON{
+			"proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value": messagejson.Of((*wrapperspb.Int64Value)(nil)),
+		},
 		Types: map[string]wire.TypeSchema{
 			"&Notebook": {Class: "reference"},
 			"()":        {Class: "arguments"},
@@ -2962,8 +3044,9 @@ func GrainSchema() *wire.Schema {
 			"Visit":  {Class: "struct", Fields: []wire.FieldSchema{{Number: 1, Name: "Waits", Type: "bool"}}},
 			"[]Line": {Class: "slice", Of: []string{"Line"}},
 			"[]github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]": {Class: "slice", Of: []string{"github.com/martinelli-go/martinelli/grains.Subscription[ListenerRef]"}},
-			"[]int64":                            {Class: "slice", Of: []string{"int64"}},
-			"[]presence.Peer[Shopper]":           {Class: "slice", Of: []string{"presence.Peer[Shopper]"}},
+			"[]int64":                  {Class: "slice", Of: []string{"int64"}},
+			"[]presence.Peer[Shopper]": {Class: "slice", Of: []string{"presence.Peer[Shopper]"}},
+			"[]proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value": {Class: "slice", Of: []string{"proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value"}},
 			"[]string":                           {Class: "slice", Of: []string{"string"}},
 			"[]time":                             {Class: "slice", Of: []string{"time"}},
 			"crdt.BoundedCounter":                {Class: "BoundedCounter"},
@@ -3056,6 +3139,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Principal", Type: "string"},
 				{Number: 3, Name: "Value", Type: "Shopper"},
 			}},
+			"proto:google.golang.org/protobuf/types/known/wrapperspb.Int64Value": {Class: "proto"},
 		},
 	}
 }
@@ -3063,6 +3147,8 @@ func GrainSchema() *wire.Schema {
 var errorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/integration/life/internal/shop", Errors: []wire.ErrorEntry{
 	wire.Sentinel(1, ErrShut),
 }}
+
+var grpcErrorTable = grpcgrain.ErrorTable(errorTable)
 
 func appendSliceOfInt64(b []byte, v []int64) []byte {
 	if len(v) > 0 {
@@ -3198,6 +3284,84 @@ func readWireTick(b []byte, v *wire.Tick) error {
 			r.Skip()
 		}
 	}
+}
+
+// marshalPointerToWrapperspbInt64Value panics if the message cannot be encoded: a string in it is no UTF-8.
+func marshalPointerToWrapperspbInt64Value(b []byte, v *wrapperspb.Int64Value) []byte {
+	b, err := (proto.MarshalOptions{Deterministic: true, AllowPartial: true}).MarshalAppend(b, v)
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+func unmarshalPointerToWrapperspbInt64Value(b []byte, v **wrapperspb.Int64Value) error {
+	if *v == nil {
+		*v = new(wrapperspb.Int64Value)
+	}
+	return (proto.UnmarshalOptions{Merge: true, AllowPartial: true, RecursionLimit: 1000}).Unmarshal(b, *v)
+}
+
+func appendPointerToWrapperspbInt64Value(b []byte, v *wrapperspb.Int64Value) []byte {
+	if v != nil {
+		b = wire.Sealed(marshalPointerToWrapperspbInt64Value(append(b, 0x0a, 0), v), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfPointerToWrapperspbInt64Value = wire.Fields{
+	{0x0a, "PointerToWrapperspbInt64Value"},
+}
+
+func readPointerToWrapperspbInt64Value(b []byte, v **wrapperspb.Int64Value) error {
+	r := wire.NewReader(b, fieldsOfPointerToWrapperspbInt64Value)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // PointerToWrapperspbInt64Value
+			r.Fail(unmarshalPointerToWrapperspbInt64Value(r.Message(), v))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func clonePointerToWrapperspbInt64Value(v *wrapperspb.Int64Value) *wrapperspb.Int64Value {
+	if v == nil {
+		return nil
+	}
+	return proto.CloneOf(v)
+}
+
+func appendSliceOfPointerToWrapperspbInt64Value(b []byte, v []*wrapperspb.Int64Value) []byte {
+	for i := range v {
+		b = wire.Sealed(appendPointerToWrapperspbInt64Value(append(b, 0x0a, 0), v[i]), len(b)+2)
+	}
+	return b
+}
+
+var fieldsOfSliceOfPointerToWrapperspbInt64Value = wire.Fields{
+	{0x0a, "SliceOfPointerToWrapperspbInt64Value"},
+}
+
+func readSliceOfPointerToWrapperspbInt64Value(b []byte, v *[]*wrapperspb.Int64Value) error {
+	r := wire.NewReader(b, fieldsOfSliceOfPointerToWrapperspbInt64Value)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // SliceOfPointerToWrapperspbInt64Value
+			*v = wire.More(&r, *v)
+			r.Fail(readPointerToWrapperspbInt64Value(r.Message(), &(*v)[len(*v)-1]))
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneSliceOfPointerToWrapperspbInt64Value(v []*wrapperspb.Int64Value) []*wrapperspb.Int64Value {
+	return wire.CloneSlice(v, clonePointerToWrapperspbInt64Value)
 }
 
 func appendSliceOfLine(b []byte, v []Line) []byte {
@@ -4109,6 +4273,38 @@ func decodeWireTick(b []byte) (v wire.Tick, err error) {
 	return v, nil
 }
 
+func encodePointerToWrapperspbInt64Value(b []byte, v *wrapperspb.Int64Value) []byte {
+	if b != nil {
+		return appendPointerToWrapperspbInt64Value(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendPointerToWrapperspbInt64Value(s.Bytes(), v))
+}
+
+func decodePointerToWrapperspbInt64Value(b []byte) (v *wrapperspb.Int64Value, err error) {
+	if err := readPointerToWrapperspbInt64Value(b, &v); err != nil {
+		var none *wrapperspb.Int64Value // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeSliceOfPointerToWrapperspbInt64Value(b []byte, v []*wrapperspb.Int64Value) []byte {
+	if b != nil {
+		return appendSliceOfPointerToWrapperspbInt64Value(b, v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendSliceOfPointerToWrapperspbInt64Value(s.Bytes(), v))
+}
+
+func decodeSliceOfPointerToWrapperspbInt64Value(b []byte) (v []*wrapperspb.Int64Value, err error) {
+	if err := readSliceOfPointerToWrapperspbInt64Value(b, &v); err != nil {
+		var none []*wrapperspb.Int64Value // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeSliceOfLine(b []byte, v []Line) []byte {
 	if b != nil {
 		return appendSliceOfLine(b, v)
@@ -4448,12 +4644,14 @@ var (
 	codecOrderBookedRow                            = wire.Codec[OrderBookedRow]{Append: encodeOrderBookedRow, Decode: decodeOrderBookedRow}
 	codecOrderSavedRow                             = wire.Codec[OrderSavedRow]{Append: encodeOrderSavedRow, Decode: decodeOrderSavedRow}
 	codecPlaced                                    = wire.Codec[Placed]{Append: encodePlaced, Decode: decodePlaced}
+	codecPointerToWrapperspbInt64Value             = wire.Codec[*wrapperspb.Int64Value]{Append: encodePointerToWrapperspbInt64Value, Decode: decodePointerToWrapperspbInt64Value, Clone: clonePointerToWrapperspbInt64Value}
 	codecPurchase                                  = wire.Codec[Purchase]{Append: encodePurchase, Decode: decodePurchase, Clone: clonePurchase}
 	codecRedemption                                = wire.Codec[Redemption]{Append: encodeRedemption, Decode: decodeRedemption, Clone: cloneRedemption}
 	codecSale                                      = wire.Codec[Sale]{Append: encodeSale, Decode: decodeSale, Clone: cloneSale}
 	codecShopper                                   = wire.Codec[Shopper]{Append: encodeShopper, Decode: decodeShopper}
 	codecSliceOfInt64                              = wire.Codec[[]int64]{Append: encodeSliceOfInt64, Decode: decodeSliceOfInt64, Clone: cloneSliceOfInt64}
 	codecSliceOfLine                               = wire.Codec[[]Line]{Append: encodeSliceOfLine, Decode: decodeSliceOfLine, Clone: cloneSliceOfLine}
+	codecSliceOfPointerToWrapperspbInt64Value      = wire.Codec[[]*wrapperspb.Int64Value]{Append: encodeSliceOfPointerToWrapperspbInt64Value, Decode: decodeSliceOfPointerToWrapperspbInt64Value, Clone: cloneSliceOfPointerToWrapperspbInt64Value}
 	codecSliceOfString                             = wire.Codec[[]string]{Append: encodeSliceOfString, Decode: decodeSliceOfString, Clone: cloneSliceOfString}
 	codecSliceOfTimeTime                           = wire.Codec[[]time.Time]{Append: encodeSliceOfTimeTime, Decode: decodeSliceOfTimeTime, Clone: cloneSliceOfTimeTime}
 	codecString                                    = wire.StringCodec[string]()
