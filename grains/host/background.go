@@ -185,7 +185,7 @@ func (a *activation) isWanted(t *turn, impl any, b wire.Background) (bool, error
 	ctx, cancel := context.WithTimeout(t, checkTime)
 	defer cancel()
 	if !known {
-		return a.isKept(ctx, b)
+		return isWorkKept(ctx, a, b)
 	}
 	all, err := wire.RemindersOf(ctx, impl.(wire.Implementation))
 	return slices.ContainsFunc(all, func(r wire.Reminder) bool { return r.ID == b.ID }), err

@@ -89,7 +89,7 @@ func (h *Host) afterQueue(ctx context.Context, a *activation, r *request) (*acti
 // has the verdict ran, so that no router repeats the call.
 func (h *Host) acceptOrdered(ctx context.Context, to wire.ID, r *request) (verdict, error) {
 	call := orderedCall{method: r.method.Info().Number, args: r.copyArgs(), values: wire.ValuesOf(ctx)}
-	if refusal := h.checkOrdered(to, r, len(call.args)); refusal != nil {
+	if refusal := h.ordered.check(to, r, len(call.args)); refusal != nil {
 		return ran, refusal
 	}
 	if err := h.refuseIfStopping(to, r); err != nil {
@@ -109,12 +109,12 @@ func (h *Host) acceptOrdered(ctx context.Context, to wire.ID, r *request) (verdi
 			break
 		}
 
-		queued, err := h.awaitQueue(ctx, r, waiter, giveUp)
+		queued, err := h.ordered.await(ctx, r, waiter, giveUp)
 		if queued {
 			break
 		}
 		if err == errTooLong {
-			return notRun, h.refuseAfterWait(to, r)
+			return notRun, h.ordered.refuseAfterWait(to, r)
 		}
 		if err != nil {
 			return notRun, err
@@ -134,15 +134,15 @@ func (r *request) copyArgs() []byte {
 	return bytes.Clone(r.what.(*encodedCall).args)
 }
 
-// checkOrdered returns why an ordered call can never be queued, or nil.
-func (h *Host) checkOrdered(to wire.ID, r *request, size int) error {
+// check returns why an ordered call can never be queued, or nil.
+func (s *orderedQueues) check(to wire.ID, r *request, size int) error {
 	refusal := &wire.CallError{To: to, Method: r.name}
 	switch {
 	case r.in != nil:
 		refusal.Cause = wire.ErrOneWayInBlock
-	case h.Limit > 0 && size > h.Limit:
+	case s.host.Limit > 0 && size > s.host.Limit:
 		refusal.Cause = fmt.Errorf("%w: %w", wire.ErrTooLarge, wire.ErrNotExecuted)
-		refusal.Detail = fmt.Sprintf("arguments of %d bytes, of %d at most", size, h.Limit)
+		refusal.Detail = fmt.Sprintf("arguments of %d bytes, of %d at most", size, s.host.Limit)
 	default:
 		return nil
 	}
@@ -163,15 +163,15 @@ func roomDeadline(ctx context.Context) time.Time {
 
 // refuseAfterWait returns the error of an ordered call that has waited for room in vain. If a grain has made it, two full queues may
 // wait for each other. Nobody gets the error of an ordered method, so that is also logged.
-func (h *Host) refuseAfterWait(to wire.ID, r *request) error {
+func (s *orderedQueues) refuseAfterWait(to wire.ID, r *request) error {
 	const detail = "the grain's queue of ordered calls has stayed full until the deadline. The grain is too slow, or waits for its caller"
 
 	if waiting := r.waitingTurns(); len(waiting) > 0 {
 		caller := waiting[len(waiting)-1].Grain
-		h.Logger.Warn("ordered call refused: "+detail, "grain", to.String(), "method", r.name, "caller", caller.String())
+		s.host.Logger.Warn("ordered call refused: "+detail, "grain", to.String(), "method", r.name, "caller", caller.String())
 	}
 
-	h.ordered.countRefusal()
+	s.countRefusal()
 	return overloaded(to, r, detail)
 }
 
@@ -195,7 +195,7 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 		}
 
 		waited = true
-		passed, err := h.awaitQueue(ctx, r, waiter, giveUp)
+		passed, err := h.ordered.await(ctx, r, waiter, giveUp)
 		if err == errTooLong {
 			err = a.expired(ctx, r, err)
 		}
@@ -205,18 +205,18 @@ func (h *Host) awaitOrdered(ctx context.Context, a *activation, r *request) (wai
 	}
 }
 
-// awaitQueue waits until a queue lets a waiter pass. If it returns false and no error, the queue has changed, and the call must ask
+// await waits until a queue lets a waiter pass. If it returns false and no error, the queue has changed, and the call must ask
 // again. The error is errTooLong at giveUp.
-func (h *Host) awaitQueue(ctx context.Context, r *request, w *queueWaiter, giveUp time.Time) (passed bool, err error) {
+func (s *orderedQueues) await(ctx context.Context, r *request, w *queueWaiter, giveUp time.Time) (passed bool, err error) {
 	to := w.queue.id
-	shard, _ := h.table.locate(to)
-	if err = h.limits.admit(shard, to, r); err != nil {
-		return h.ordered.leave(w), err
+	shard, _ := s.host.table.locate(to)
+	if err = s.host.limits.admit(shard, to, r); err != nil {
+		return s.leave(w), err
 	}
-	defer h.limits.release(shard, r)
+	defer s.host.limits.release(shard, r)
 
-	h.counts.waiting.Add(1)
-	defer h.counts.waiting.Add(-1)
+	s.host.counts.waiting.Add(1)
+	defer s.host.counts.waiting.Add(-1)
 
 	timer := time.NewTimer(time.Until(giveUp))
 	defer timer.Stop()
@@ -226,11 +226,11 @@ func (h *Host) awaitQueue(ctx context.Context, r *request, w *queueWaiter, giveU
 	case <-timer.C:
 		err = errTooLong
 	case <-ctx.Done():
-		h.counts.expired.Add(1)
+		s.host.counts.expired.Add(1)
 		err = &wire.CallError{To: to, Method: r.name, Cause: wire.ErrNotExecuted, Detail: wire.NoTurn + ctx.Err().Error(), Ended: wire.EndOf(ctx)}
 	}
 
-	return h.ordered.leave(w), err
+	return s.leave(w), err
 }
 
 // waitingTurns returns the turns that wait for a call, outermost first.
@@ -266,23 +266,23 @@ const (
 	activationPatience = link.DefaultTimeout
 )
 
-// runQueue runs the calls of a queue until none is left, or the queue stops.
-func (h *Host) runQueue(q *orderedQueue) {
+// run runs the calls of a queue until none is left, or the queue stops.
+func (s *orderedQueues) run(q *orderedQueue) {
 	actor.DeepStack()
 
 	returned := false
 	defer func() {
 		if !returned { // a method has called runtime.Goexit
-			h.ordered.finish(q, errors.New("the method has ended its goroutine"))
-			go h.runQueue(q)
+			s.finish(q, errors.New("the method has ended its goroutine"))
+			go s.run(q)
 		}
 	}()
 
 	pause := firstQueuePause
 	var failingSince time.Time
-	for call, ok := h.ordered.first(q); ok; call, ok = h.ordered.first(q) {
-		v, err := h.runOrdered(q, call)
-		if h.ordered.finish(q, err) {
+	for call, ok := s.first(q); ok; call, ok = s.first(q) {
+		v, err := s.runFirst(q, call)
+		if s.finish(q, err) {
 			pause = firstQueuePause
 			failingSince = time.Time{}
 			continue
@@ -292,11 +292,11 @@ func (h *Host) runQueue(q *orderedQueue) {
 			failingSince = time.Now()
 		}
 		if errors.Is(err, errMethodRemoved) || v == ran && time.Since(failingSince) > activationPatience {
-			h.ordered.dropFirst(q, err)
+			s.dropFirst(q, err)
 			continue
 		}
 
-		backoff.Sleep(h.life, pause)
+		backoff.Sleep(s.host.life, pause)
 		pause = backoff.Next(pause, lastQueuePause)
 	}
 
@@ -305,9 +305,9 @@ func (h *Host) runQueue(q *orderedQueue) {
 
 var errMethodRemoved = errors.New("this silo's build does not have the method")
 
-// runOrdered tries the first call of a queue once. If the call has not begun although the verdict is ran, the activation has failed.
-func (h *Host) runOrdered(q *orderedQueue, call orderedCall) (verdict, error) {
-	kind := h.Kinds[q.id.Kind()].Grain()
+// runFirst tries the first call of a queue once. If the call has not begun although the verdict is ran, the activation has failed.
+func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (verdict, error) {
+	kind := s.host.Kinds[q.id.Kind()].Grain()
 	method := kind.Method(call.method)
 	if method == nil {
 		return notRun, errMethodRemoved
@@ -317,9 +317,9 @@ func (h *Host) runOrdered(q *orderedQueue, call orderedCall) (verdict, error) {
 	r := request{method: method, name: info.Name, traits: info.Traits, what: &encodedCall{method: method, args: call.args}, queue: q}
 	r.traits.OneWay = true // The calls may come from a silo whose build has other directives.
 
-	_, v, err := h.try(wire.WithValues(h.life, call.values), q.id, kind, &r)
+	_, v, err := s.host.try(wire.WithValues(s.host.life, call.values), q.id, kind, &r)
 	if v == ran && err != nil {
-		h.Logger.Debug("an ordered call has failed", "grain", q.id.String(), "method", info.Name, "error", err)
+		s.host.Logger.Debug("an ordered call has failed", "grain", q.id.String(), "method", info.Name, "error", err)
 	}
 
 	return v, err

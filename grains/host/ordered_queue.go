@@ -51,7 +51,7 @@ type orderedQueue struct {
 	senders   []*queueWaiter // ordered calls that wait for room, oldest first
 	followers []*queueWaiter // ordinary calls that wait for earlier ordered ones, oldest first
 
-	hasWorker bool        // Host.runQueue is under way
+	hasWorker bool        // orderedQueues.run is under way
 	seal      sealID      // of a queue that is leaving or arriving
 	copiedTo  view.SiloID // the silo that has confirmed a whole copy
 }
@@ -241,7 +241,7 @@ func (s *orderedQueues) pop(q *orderedQueue) {
 func (s *orderedQueues) startWorker(q *orderedQueue) {
 	if !q.hasWorker {
 		q.hasWorker = true
-		go s.host.runQueue(q)
+		go s.run(q)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 
 var errBeingWithdrawn = errors.New("a transaction is withdrawing it")
 
-// isKept is Work.Kept, except that it also sees what the secondary activation has done until it returns.
-func (a *activation) isKept(ctx context.Context, b wire.Background) (bool, error) {
+// isWorkKept is Work.Kept, except that it also sees what the secondary activation has done until it returns.
+func isWorkKept(ctx context.Context, a *activation, b wire.Background) (bool, error) {
 	kept, err := a.host.Work.Kept(ctx, b)
 	if !kept || err != nil || b.Keeper != a.id() {
 		return kept, err
@@ -24,7 +24,7 @@ func (a *activation) isKept(ctx context.Context, b wire.Background) (bool, error
 	a.gate.unlock()
 
 	switch {
-	case second == nil || !second.lacks(b.ID):
+	case second == nil || !lacksReminder(second, b.ID):
 		return true, nil
 	case !second.isIdle():
 		return false, errBeingWithdrawn
@@ -34,8 +34,8 @@ func (a *activation) isKept(ctx context.Context, b wire.Background) (bool, error
 	return a.host.Work.Kept(ctx, b)
 }
 
-// lacks reports whether the secondary activation has a copy of the reminders, or a draft, without the one with that ID.
-func (s *secondary) lacks(id uint64) bool {
+// lacksReminder reports whether the secondary activation has a copy of the reminders, or a draft, without the one with that ID.
+func lacksReminder(s *secondary, id uint64) bool {
 	s.gate.lock()
 	defer s.gate.unlock()
 
