@@ -121,8 +121,8 @@ func checkDelay(name string, due time.Time) error {
 	return &Invalid{What: "the time of a delayed call", Value: due.Format(time.RFC3339), Reason: reason, Example: "time.Now().Add(time.Hour)"}
 }
 
-// carrier returns the method that takes the change to its grain.
-func (c *reminderChange) carrier() *Method[reminderChange, Reminders] {
+// carrierOf returns the method that takes the change to its grain.
+func carrierOf(c reminderChange) *Method[reminderChange, Reminders] {
 	if c.clear || !c.IsDelayed() {
 		return &remind
 	}

@@ -210,9 +210,9 @@ func (s Store) WithExpiry(all Reminders, end time.Time, replace bool) (_ Reminde
 // not removed, because a missing one would look lost, and be made again.
 const never = 7258118400 // the year 2200, in seconds since 1970
 
-// kept returns r as the reminder of a value that no longer expires. Its Args say when the value would have expired, in
+// withoutExpiry returns r as the reminder of a value that no longer expires. Its Args say when the value would have expired, in
 // milliseconds since 1970.
-func (r Reminder) kept(id uint64) Reminder {
+func withoutExpiry(r Reminder, id uint64) Reminder {
 	r.Args, r.Schedule.At, r.ID = binary.AppendVarint(nil, r.Schedule.At.UnixMilli()), time.Unix(never, 0), id
 	return r
 }
@@ -220,15 +220,15 @@ func (r Reminder) kept(id uint64) Reminder {
 // fits says whether a reminder may be that of a value whose stored time of expiry is end. One that is early is put off by
 // its tick.
 func (s Store) fits(r Reminder, end time.Time) bool {
-	if r.isKept() { // a write since the withdrawal makes the value expire again
+	if neverExpires(r) { // a write since the withdrawal makes the value expire again
 		due, _ := binary.Varint(r.Args)
 		return end.UnixMilli() <= due
 	}
 	return s.keepsUnknown || r.Schedule.At.Before(end.Add(time.Second))
 }
 
-// isKept says that r only notes that a value does not expire.
-func (r Reminder) isKept() bool { return isExpiry(r.Method) && r.Schedule.At.Unix() == never }
+// neverExpires reports whether r only notes that a value does not expire.
+func neverExpires(r Reminder) bool { return isExpiry(r.Method) && r.Schedule.At.Unix() == never }
 
 // The stored value of a grains.State that expires ends with a field that no type has. It has 8 bytes, little-endian: when the
 // value expires, in milliseconds since 1970. Builds that do not know it treat it as any unknown field.

@@ -49,7 +49,10 @@ const (
 	alwaysActiveMethod = reservedMethods + 33
 )
 
-// applicationMethod is the part of Method for the numbers that only the kinds of the application have.
+// applicationMethod is the part of Method for the numbers that only the kinds of the application have. If it were inlined,
+// each package that uses a kind would compile the method remind again.
+//
+//go:noinline
 func (k *GrainKind) applicationMethod(number uint32) Handler {
 	switch {
 	case k.Sealed:

@@ -321,7 +321,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 		if c.clear && c.ID != 0 {
 			same = c.ID == r.ID && isExpiry(c.Method) == isExpiry(r.Method) // Closed looks only at c.Method, so the ID alone must not reach an expiry
 			if same && isExpiry(r.Method) {
-				r, same = r.kept(set.ID), false
+				r, same = withoutExpiry(r, set.ID), false
 			}
 		}
 		if !same {
@@ -339,7 +339,7 @@ func (all Reminders) with(c reminderChange, now time.Time) (after Reminders) {
 
 // listed returns the reminders as callers may see them: without arguments and values, and without withdrawn expiries.
 func (all Reminders) listed() Reminders {
-	told := slices.DeleteFunc(slices.Clone(all), Reminder.isKept)
+	told := slices.DeleteFunc(slices.Clone(all), neverExpires)
 	for i := range told {
 		told[i].Args, told[i].Values = nil, nil
 		switch { // silos note in the schedule that they have postponed a call
@@ -378,7 +378,7 @@ func change(ctx context.Context, to Referrer, c reminderChange) (Reminders, erro
 		}
 	}
 
-	return Call(ctx, Ref{r.at(), to.GrainID()}, c.carrier(), c)
+	return Call(ctx, Ref{r.at(), to.GrainID()}, carrierOf(c), c)
 }
 
 // writeChecker is a Block that knows whether its transaction is read-only.
@@ -394,7 +394,7 @@ func changeOwn(ctx context.Context, id ID, at Activation, c reminderChange) (Rem
 		}
 	}
 
-	return Call(ctx, Ref{engine: at, id: id}, c.carrier(), c)
+	return Call(ctx, Ref{engine: at, id: id}, carrierOf(c), c)
 }
 
 // SetReminder has a method of a grain called by a schedule, which takes the place of the one before.

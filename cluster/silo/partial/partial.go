@@ -1,5 +1,5 @@
 // Package partial, which is internal, assembles the parts of a silo that serve global variables, for simulations. Go keeps those
-// parts from importers outside of cluster/silo. It is not for applications: see docs/stability.md.
+// parts from importers outside of cluster/silo. It is an engine, and not for applications: see docs/stability.md.
 //
 // A [Silo] has the real replica of ledger 0, host of variables, coordinator of transactions, and links between regions. It has
 // no Raft, membership, port or grains. Its user models those: it sets the views, applies the entries of the log, and carries

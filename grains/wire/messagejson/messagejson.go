@@ -1,5 +1,5 @@
 // Package messagejson, which is internal, converts protobuf messages to their standard JSON and back.
-// Only the generated code of a package with //grain:protojson imports it.
+// Only the generated code of a package with //grain:protojson imports it. It is an engine, and not for applications: see docs/stability.md.
 package messagejson
 
 import (
