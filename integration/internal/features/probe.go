@@ -110,7 +110,11 @@ func (p *probe) Silo(ctx context.Context) ([2]string, error) {
 
 func (p *probe) Silos(ctx context.Context) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		_ = yield(grains.SiloOf(ctx), nil) && yield(grains.SiloOf(ctx), nil)
+		for range 2 {
+			if !yield(grains.SiloOf(ctx), nil) {
+				return
+			}
+		}
 	}
 }
 
