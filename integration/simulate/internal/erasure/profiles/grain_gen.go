@@ -194,7 +194,7 @@ func Shared() []grains.Kind {
 // GrainSchema describes what the package stores and sends. Shared does not call it, so pages do not link it.
 func GrainSchema() *wire.Schema {
 	return &wire.Schema{
-		Package: "github.com/martinelli-go/martinelli/integration/simulate/internal/profiles",
+		Package: "github.com/martinelli-go/martinelli/integration/simulate/internal/erasure/profiles",
 		Kinds: []wire.KindSchema{
 			{Name: "profiles.Profile", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "committed", Types: []string{"[]string"}},
@@ -224,7 +224,7 @@ func GrainSchema() *wire.Schema {
 	}
 }
 
-var methodErrorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/integration/simulate/internal/profiles", Transparent: true}
+var methodErrorTable = &wire.ErrorTable{Package: "github.com/martinelli-go/martinelli/integration/simulate/internal/erasure/profiles", Transparent: true}
 
 func sizeBoundSliceOfString(v []string) (s int) {
 	for _, x := range v {
