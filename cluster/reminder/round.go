@@ -167,6 +167,7 @@ func (s *Service) needsFetch(c *cursor, id wire.ID, listed commit.Listed) bool {
 		return true
 	}
 	// In the first round, the progress of the slot says up to when the ticks were delivered. e has only what that needs.
+	s.awaitProgress(grant)
 	p, brief := r.planOf(listed)
 	s.mu.Lock()
 	defer s.mu.Unlock()

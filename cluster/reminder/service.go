@@ -80,6 +80,7 @@ type Service struct {
 	news          news
 	view          uint64 // in which the loop last began to read all lists
 	horizon       horizon
+	takeover      takeover
 	sleepingCalls sleepingCalls
 	warnings      warnings
 	finished      finished
@@ -397,6 +398,9 @@ func (s *Service) refresh(id wire.ID, by *cursor) {
 		}
 		set, err = wire.ReminderCodec.Decode(value)
 		set = slices.DeleteFunc(set, func(r wire.Reminder) bool { return err == nil && s.sleeps(id, r) })
+	}
+	if len(set) > 0 {
+		s.awaitProgress(grant)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

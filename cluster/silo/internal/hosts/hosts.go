@@ -130,7 +130,7 @@ func Open(c Config) (*Hosts, error) {
 	s.openLetters()
 	events.Deliver(s.Engine.Log, untrackedCaller{&s.Engine})
 	s.startReminders()
-	s.settler = newSettler(s.Reminders)
+	s.settler = newSettler(s.finishing, s.Reminders)
 	s.Life.Opened(s.stopReminders)
 	s.openBackfill()
 	return s, nil

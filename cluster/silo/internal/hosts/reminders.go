@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
+	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/engine"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/reminder"
@@ -80,21 +81,26 @@ func (s *Hosts) lostSilo(ctx context.Context, id wire.ID, before *view.Table) bo
 	}) != nil
 }
 
-// settleWithin bounds how long a slot that moves waits until the ledger knows which of its reminders were delivered. If the
-// last wait timed out, there is probably no majority, and the bound is settleAgain.
-const settleWithin, settleAgain = time.Second, 20 * time.Millisecond
+const (
+	// settleBriefly is how long a moving slot waits for the ledger while that probably has no majority.
+	settleBriefly = 20 * time.Millisecond
+	// settleAfterCutOff is how long it still waits once the silo has to leave the cluster.
+	settleAfterCutOff = time.Second
+)
 
 // settler records the delivered reminders of rows that are drained, before another silo gets these.
 type settler struct {
 	reminders *reminder.Service
+	finishing context.Context
 
-	// within holds the next bound, and is a lock too. Simulated time would stand still while somebody waits for a mutex.
-	within chan time.Duration
+	// failedAt holds when a wait last timed out, and is a lock too. Simulated time would stand still while somebody waits for a mutex.
+	failedAt chan time.Time
 }
 
-func newSettler(reminders *reminder.Service) *settler {
-	s := &settler{reminders: reminders, within: make(chan time.Duration, 1)}
-	s.within <- settleWithin
+func newSettler(finishing context.Context, reminders *reminder.Service) *settler {
+	s := &settler{reminders: reminders, finishing: finishing, failedAt: make(chan time.Time, 1)}
+	s.failedAt <- time.Time{}
+
 	return s
 }
 
@@ -105,14 +111,27 @@ func (s *settler) settle(table *view.Table, rows []view.Row) {
 			slots[kind] = append(slots[kind], r.Slot)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), <-s.within)
+
+	failedAt := <-s.failedAt
+	timeout := reminder.HandoverTimeout
+	if time.Since(failedAt) < reminder.HandoverBackoff {
+		timeout = settleBriefly
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	stop := context.AfterFunc(s.finishing, func() {
+		backoff.Sleep(ctx, settleAfterCutOff)
+		cancel()
+	})
+	defer stop()
+
 	for kind, of := range slots {
 		s.reminders.Settle(ctx, kind, of)
 	}
-	next := settleWithin
-	if ctx.Err() != nil {
-		next = settleAgain
+
+	if ctx.Err() != nil && timeout != settleBriefly {
+		failedAt = time.Now()
 	}
-	s.within <- next
+	s.failedAt <- failedAt
 }
