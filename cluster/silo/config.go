@@ -98,8 +98,12 @@ type Config struct {
 	Region *Region
 	// BalanceEvery lets slots move from busy silos to others, and is how often their calls are compared: 10 seconds suit most
 	// clusters, and 100 ms is the least. Any grain may then move at any time, and loses what it neither saves nor hands over.
-	// Set it on all silos. See docs/ledgers.md. Default: grains move only when silos come and go.
+	// Set it on all silos. See docs/ledgers.md. Default: no slots move by the number of their calls.
 	BalanceEvery time.Duration
+	// FixedPlacement keeps placement from following transactions. Without it, the kinds of grains that have only txn.State
+	// fields move to their ledger's leader while their transactions run faster there, and spread again when they no longer do.
+	// It applies to the whole cluster while any silo has it. See docs/ledgers.md. Default: placement follows transactions.
+	FixedPlacement bool
 
 	// TLS names the files of certificates by which silos and clients authenticate each other, at both ports. They
 	// are read again when they change; open connections stay open. A node whose certificate has the DNS name

@@ -100,6 +100,7 @@ type Config struct {
 	Authorize                           func(ctx context.Context, c grains.Call) error
 	AuthorizeRead                       func(ctx context.Context, r grains.Reading) error
 	AuthorizeEvents, AuthorizeRanges    bool
+	FixedPlacement                      bool
 	Rules                               []rules.Rule
 	Friends                             *silo.Friends
 	Streams                             grains.EventProvider
@@ -170,7 +171,7 @@ func (c *Cluster) configure(i int, config Config) {
 		Rules: config.Rules, Friends: config.Friends,
 		States: config.States, Files: config.Files, Services: config.Services, Accounts: config.Accounts,
 		Ledgers: config.Ledgers, LedgerReplicas: config.LedgerReplicas, Forget: config.Forget,
-		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery,
+		Quota: config.Quota, QuotaOf: config.QuotaOf, BalanceEvery: config.BalanceEvery, FixedPlacement: config.FixedPlacement,
 	}
 	if c.disks != nil {
 		c.disks.attach(&m.config, disk)
