@@ -138,7 +138,7 @@
 // calls that are already queued, for up to 30 seconds, and hands the rest to the grain's next silo. Queued calls are lost:
 //
 //   - if the silo crashes, is cut off until its grains move, or runs out of time for its shutdown;
-//   - if there is no next silo, or if a silo that joins, leaves or fails during the handover changes which silo is next;
+//   - if there is no next silo, or if that silo fails, cannot be reached or has no room for them;
 //   - if the grain's activation keeps failing for 30 seconds, or the grain is erased.
 //
 // Later calls still run, so a receiver may see a gap. A silo that survives counts lost calls as undelivered, and logs

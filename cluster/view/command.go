@@ -46,14 +46,17 @@ type (
 	//
 	//pb:options append=append decode=decodeRenew 1=Renewals,limit=maxMembers
 	Renew struct{ Renewals []Renewal }
-	// Release gives slots up. It skips those that the incarnation does not hold under the given token.
-	// The outcome is Outdated if it skips all.
+	// Release gives slots up. It skips those that the incarnation does not hold under the given token. A keeper's
+	// Release also skips those whose targets have changed since their Seal. The outcome is Outdated if it skips all.
 	//
 	//pb:options append=append decode=decodeRelease
 	Release struct {
 		Run  Run    `pb:"inline"`
 		Pool uint64 `pb:"3"`
 		Held []Held `pb:"4,type=bytes,put=appendHeld,add=addHeld"` // by slot; encoded as two varints each: the step from the slot before, or from -1, and the token
+
+		// targets has the target that each of Held must still have. Without it, the slots go to any target.
+		targets []seat `pb:"5,limit=Slots"`
 	}
 	// Remove ends an incarnation that no longer renews: it becomes Dead and what it held goes to the targets.
 	// The outcome is Renewed if its last mark is not Mark: it has renewed since the leader decided this.

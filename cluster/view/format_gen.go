@@ -401,6 +401,9 @@ func putRelease(b []byte, v *Release) []byte {
 	b = protowire.AppendVarint(append(b, 0x10), uint64(v.Run.Incarnation))
 	b = protowire.AppendVarint(append(b, 0x18), uint64(v.Pool))
 	b = appendHeld(b, 4, v.Held)
+	for i := range v.targets {
+		b = protowire.AppendVarint(append(b, 0x28), uint64(v.targets[i]))
+	}
 	return b
 }
 
@@ -435,6 +438,18 @@ func takeRelease(b []byte, v *Release) (err error) {
 			v.Pool = uint64(raw)
 		case 4:
 			v.Held, err = addHeld(v.Held, f)
+		case 5:
+			if len(v.targets) >= Slots {
+				return f.Errorf("more than %d targets", Slots)
+			}
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(seat(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.targets = append(v.targets, seat(raw))
 		default:
 			err = unknownField(f)
 		}

@@ -48,7 +48,8 @@ type (
 	Gained struct{ Rows []Row }
 	// Seal says that these rows are to move to their targets. No turn starts any more; those that run
 	// may finish. The host answers what is queued (try again), saves each grain's state or hands it to
-	// the target, and then says Drained, for many rows or few at a time.
+	// the target, and then says Drained, for many rows or few at a time. A drained row comes in another
+	// Seal if its target changes before its release is logged.
 	Seal struct{ Rows []Row }
 	// Serving says that the silo is active.
 	Serving struct{}
@@ -86,7 +87,8 @@ type KeeperConfig struct {
 //
 // A slot moves in three steps: the holder seals it, releases it when it is drained, and its target
 // serves it from the view on in which the release was logged. Once sealed under a token, a slot is not
-// served under that token again: its release may be in the log already.
+// served under that token again: its release may be in the log already. The release names the target to which the host
+// has handed the slot's contents, so it has no effect if the slot has another target by then.
 type Keeper struct {
 	cfg   KeeperConfig
 	join  Join
@@ -146,7 +148,11 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 	resealed := false
 	switch in := in.(type) {
 	case Applied:
+		before := k.table
 		out, resealed = k.applied(now, in, out)
+		if k.table != before {
+			out = k.sealRedirected(out)
+		}
 	case Heard:
 		k.heard = max(k.heard, in.Number)
 	case Started:
@@ -161,10 +167,11 @@ func (k *Keeper) Step(now time.Duration, in Input, out []Effect) []Effect {
 		out, resealed = k.woundDown(in.Rows, out)
 	case Drained:
 		for _, r := range in.Rows {
-			if s := k.sealed[r.Place]; s != nil && s.row.Token == r.Token {
+			if s := k.sealed[r.Place]; s != nil && s.row.Token == r.Token && s.row.Target == r.Target {
 				s.drained = true
 			}
 		}
+		out = k.sealRedirected(out)
 	case Tick:
 		out = k.tick(now, out)
 	}
@@ -234,6 +241,25 @@ func (k *Keeper) sealRaised() (rows []Row) {
 		}
 	}
 	return rows
+}
+
+// sealRedirected repeats the Seal of the drained slots whose targets have changed, so that the host hands their contents to the
+// new targets.
+func (k *Keeper) sealRedirected(out []Effect) []Effect {
+	var rows []Row
+	for place, s := range k.sealed {
+		if row, _ := k.table.Row(place); s.drained && row.Target != s.row.Target {
+			*s = sealing{row: row, asked: -1}
+			rows = append(rows, row)
+		}
+	}
+	if len(rows) == 0 {
+		return out
+	}
+
+	slices.SortFunc(rows, func(a, b Row) int { return a.Place.compare(b.Place) })
+
+	return append(out, Seal{rows})
 }
 
 func (k *Keeper) sealRow(p *pool, slot int) Row {
@@ -357,6 +383,7 @@ func (k *Keeper) release(now time.Duration, out []Effect) []Effect {
 			command = &Release{Run: k.member.Run, Pool: place.Pool}
 		}
 		command.Held = append(command.Held, Held{place.Slot, s.row.Token})
+		command.targets = append(command.targets, k.table.pool(place.Pool).rows[place.Slot].target) // that of s.row, since it is drained
 	}
 	if command != nil {
 		out = append(out, Ask{*command})

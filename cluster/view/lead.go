@@ -206,8 +206,14 @@ func (l *Lead) asked(c Command, out []Effect) []Effect {
 			return append(out, Propose{[]Command{Remove{m.Run, l.records[m.Run].mark}, c}})
 		}
 	}
-	switch c.(type) {
-	case Join, Ready, Leave, Left, Release:
+	switch c := c.(type) {
+	case Join, Ready, Leave, Left:
+		out = append(out, Propose{[]Command{c}})
+	case Release:
+		if l.cfg.Format(l.table) < CausalFormat { // Older replicas would ignore the condition, and make other tables.
+			c.targets = nil
+		}
+		// The entry has no other command, which could change the targets after they were compared.
 		out = append(out, Propose{[]Command{c}})
 	}
 	return out

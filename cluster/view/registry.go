@@ -248,8 +248,10 @@ func (c *change) release(x Release) Outcome {
 	p := *c.table.pools[i]
 	rows := *p.rows
 	counts := 0
-	for _, h := range x.Held {
-		if r := &rows[h.Slot]; r.holder == m.seat && r.token == h.Token {
+	for n, h := range x.Held {
+		r := &rows[h.Slot]
+		isRedirected := n < len(x.targets) && r.target != x.targets[n]
+		if r.holder == m.seat && r.token == h.Token && !isRedirected {
 			r.holder = 0 // arrange gives the slot to its target, in this same view
 			counts++
 		}

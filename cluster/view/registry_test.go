@@ -26,7 +26,7 @@ func TestOutcomes(t *testing.T) {
 		{"comes twice", join(5), Already, 1},
 		{"an older run comes late", join(4), Outdated, 1},
 		{"the next run comes too early", join(6), Occupied, 1},
-		{"holds nothing before it is ready", Release{a, 1, []Held{{0, 1}}}, Outdated, 1},
+		{"holds nothing before it is ready", Release{Run: a, Pool: 1, Held: []Held{{0, 1}}}, Outdated, 1},
 		{"serves", Ready{a}, Done, 2},
 		{"serves twice", Ready{a}, Already, 2},
 		{"renews", Renew{[]Renewal{{a, 10}}}, Done, 2},
@@ -74,18 +74,18 @@ func TestReleaseIsGuarded(t *testing.T) {
 	require.Equal(t, a, moving.Holder)
 	held := func(token uint64) []Held { return []Held{{moving.Slot, token}} }
 	for name, refused := range map[string]Release{
-		"by who does not hold it":   {b, moving.Pool, held(moving.Token)},
-		"by an earlier run":         {Run{a.ID, 0}, moving.Pool, held(moving.Token)},
-		"of an earlier token":       {a, moving.Pool, held(moving.Token - 1)},
-		"of a pool that is no more": {a, moving.Pool + 1, held(moving.Token)},
+		"by who does not hold it":   {b, moving.Pool, held(moving.Token), nil},
+		"by an earlier run":         {Run{a.ID, 0}, moving.Pool, held(moving.Token), nil},
+		"of an earlier token":       {a, moving.Pool, held(moving.Token - 1), nil},
+		"of a pool that is no more": {a, moving.Pool + 1, held(moving.Token), nil},
 	} {
 		require.NotEqual(t, []Outcome{Done}, l.put(refused).Outcomes, name)
 	}
-	got := l.put(Release{a, moving.Pool, held(moving.Token)})
+	got := l.put(Release{Run: a, Pool: moving.Pool, Held: held(moving.Token)})
 	require.Equal(t, []Outcome{Done}, got.Outcomes)
 	now, _ := got.Table.Row(moving.Place)
 	require.Equal(t, Row{moving.Place, b, got.Table.Number, b}, now)
-	require.Equal(t, []Outcome{Outdated}, l.put(Release{a, moving.Pool, held(moving.Token)}).Outcomes, "it comes twice")
+	require.Equal(t, []Outcome{Outdated}, l.put(Release{Run: a, Pool: moving.Pool, Held: held(moving.Token)}).Outcomes, "it comes twice")
 }
 
 // drawCommand draws what some silo, or a leader, may put into the log, sensible or not.
@@ -313,7 +313,7 @@ func FuzzCommands(f *testing.F) {
 	a := Run{"a", 1}
 	f.Add(EncodeCommands(Join{member(0, 1, "x", "y")}, Ready{a}, Leave{a}, Left{a}))
 	f.Add(EncodeCommands(Renew{[]Renewal{{a, 7}, {Run{"b", 2}, 8}}}, Remove{a, 7}, Promote{"a"}, Demote{"b"}))
-	f.Add(EncodeCommands(Release{a, 3, []Held{{0, 1}, {1, 9}, {4095, 2}}}))
+	f.Add(EncodeCommands(Release{Run: a, Pool: 3, Held: []Held{{0, 1}, {1, 9}, {4095, 2}}}))
 	f.Add(EncodeCommands(Join{Member{Run: a, Labels: []Pair{{"zone", "x"}}, Versions: []Pair{{"module", "v1"}}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		commands, err := DecodeCommands(b)

@@ -24,7 +24,7 @@ var (
 	commandsShape = shape{
 		afterFormat: nil, nothingElse: nil,
 		tagJoin: memberShape, tagReady: runShape, tagLeave: runShape, tagLeft: runShape, tagRenew: {1: renewalShape},
-		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
+		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
 		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}}, tagGather: {}, tagAbsent: {1: absenceShape},
 	}
 	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil}

@@ -40,7 +40,7 @@ func TestFieldsOfLaterBuildsArePassedOver(t *testing.T) {
 	l.join(1, 1, "x", "y")
 	l.put(Renew{[]Renewal{{a, 7}}})
 
-	entry := EncodeCommands(Join{Member{Run: Run{"c", 1}, Labels: []Pair{{"zone", "x"}}}}, Renew{[]Renewal{{a, 8}}}, Release{a, 1, []Held{{0, 1}}}, Promote{"a"})
+	entry := EncodeCommands(Join{Member{Run: Run{"c", 1}, Labels: []Pair{{"zone", "x"}}}}, Renew{[]Renewal{{a, 8}}}, Release{Run: a, Pool: 1, Held: []Held{{0, 1}}}, Promote{"a"})
 	want, err := DecodeCommands(entry)
 	require.NoError(t, err)
 	got, err := DecodeCommands(grown(entry, commandsShape))

@@ -16,7 +16,8 @@ import (
 )
 
 // This file takes queues of ordered calls through moves and stops. A slot that winds down waits for the calls that were queued
-// before. What is left when the sealed slot has no activations is copied to the slot's target, before the slot is released.
+// before. What is left when the sealed slot has no activations is copied to the slot's target, before the slot is released. If the
+// target changes before the release is logged, the release has no effect, and the slot is sealed and copied again (view.Seal).
 //
 // The old holder keeps its copy, because it may get the slot back. Only the silo that holds the slot under the very next token runs
 // its copy, and all others drop theirs. So no call runs twice, or after a call that a later holder has queued.
@@ -25,7 +26,7 @@ import (
 // dropped if the slot gets another pool before it has moved (sealID).
 
 const (
-	// copyAttempts is how often a queue is sent to a slot's target, which may fail or change.
+	// copyAttempts is how often a queue is sent to a slot's target that does not confirm it.
 	copyAttempts = 4
 	// copyPause is the time between those attempts.
 	copyPause = 50 * time.Millisecond
@@ -94,7 +95,7 @@ func (s *orderedQueues) observeLocked(t *view.Table) {
 		case isHere:
 			s.reportLoss(q.id, len(q.calls), "this silo has missed changes of the membership, so the grain may have been elsewhere")
 			s.remove(q)
-		case q.state == queueArriving || q.copiedTo != "" && row.Holder.ID == q.copiedTo:
+		case q.state == queueArriving || slices.Contains(q.copiedTo, row.Holder):
 			s.remove(q)
 		default:
 			s.reportLoss(q.id, len(q.calls), "the grain has moved to a silo that has no copy of them")
@@ -107,7 +108,7 @@ func (s *orderedQueues) observeLocked(t *view.Table) {
 func (s *orderedQueues) reopen(q *orderedQueue, token uint64) {
 	q.token = token
 	q.state = queueOpen
-	q.copiedTo = ""
+	q.copiedTo = nil
 
 	s.advance(q)
 	if q.state == queueOpen {
@@ -176,12 +177,13 @@ func (s *orderedQueues) handOver(rows []view.Row) {
 
 // leavingQueue is what a queue had when it stopped.
 type leavingQueue struct {
-	queue *orderedQueue
-	empty queuePart // all that its parts have in common
-	calls []orderedCall
+	queue  *orderedQueue
+	target view.Run
+	empty  queuePart // all that its parts have in common
+	calls  []orderedCall
 }
 
-// markLeaving stops the queues of sealed rows, and returns those that have calls.
+// markLeaving stops the queues of sealed rows, and returns those with calls that their targets lack.
 func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -199,49 +201,43 @@ func (s *orderedQueues) markLeaving(rows []view.Row) []leavingQueue {
 			continue
 		}
 
-		q.state = queueLeaving
-		q.seal = sealID{pool: rows[i].Pool, membership: s.membership.Number}
-		q.interrupt()
+		// A repeated seal keeps its id, so that the copies at earlier targets stay whole. The slot may still go to one of those.
+		if q.state == queueOpen {
+			q.state = queueLeaving
+			q.seal = sealID{pool: rows[i].Pool, membership: s.membership.Number}
+			q.interrupt()
+		}
 
-		if len(q.calls) > 0 {
+		target := rows[i].Target
+		isElsewhere := target.ID != "" && target.ID != s.host.Self
+		if len(q.calls) > 0 && isElsewhere && !slices.Contains(q.copiedTo, target) {
 			empty := queuePart{key: q.id.Key(), grant: view.Grant{Kind: q.id.Kind(), Slot: q.slot, Token: q.token}, seal: q.seal}
-			leaving = append(leaving, leavingQueue{q, empty, slices.Clone(q.calls)})
+			leaving = append(leaving, leavingQueue{q, target, empty, slices.Clone(q.calls)})
 		}
 	}
 
 	return leaving
 }
 
-// copyToTarget sends a queue until the present target of its slot has it. If that fails, the move still goes on.
+// copyToTarget sends a queue to the target of its slot. If that fails, the move still goes on.
 func (s *orderedQueues) copyToTarget(ctx context.Context, leaving leavingQueue) {
 	q := leaving.queue
 	parts := leaving.encode(s.host.Kinds[q.id.Kind()].Grain().Of, s.host.Limit)
 
-	var copiedTo view.SiloID
-	var err error
-	for range copyAttempts {
-		row, _ := s.host.ownership.newest().OfSlot(q.id.Kind(), q.slot)
-		target := row.Target.ID
-		if target == copiedTo || target == s.host.Self || target == "" {
-			err = nil
-			break
-		}
-
-		if err = s.sendParts(ctx, target, parts); err == nil {
-			copiedTo = target
-		} else if !backoff.Sleep(ctx, copyPause) {
-			break
-		}
+	err := s.sendParts(ctx, leaving.target.ID, parts)
+	for attempts := 1; err != nil && attempts < copyAttempts && backoff.Sleep(ctx, copyPause); attempts++ {
+		err = s.sendParts(ctx, leaving.target.ID, parts)
 	}
 	if err != nil {
 		s.host.Logger.Warn("ordered calls cannot be sent to the grain's next silo", "grain", q.id.String(), "error", err)
+		return
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if q.state == queueLeaving && q.seal == leaving.empty.seal {
-		q.copiedTo = copiedTo
+		q.copiedTo = append(q.copiedTo, leaving.target)
 	}
 }
 
@@ -391,7 +387,7 @@ func (s *orderedQueues) closeIfDone(ctx context.Context) bool {
 
 	s.closed = true
 	for _, q := range s.all {
-		if q.copiedTo == "" && q.state != queueArriving {
+		if len(q.copiedTo) == 0 && q.state != queueArriving {
 			s.reportLoss(q.id, len(q.calls), "the silo has stopped")
 		}
 		s.remove(q)

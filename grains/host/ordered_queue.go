@@ -51,9 +51,9 @@ type orderedQueue struct {
 	senders   []*queueWaiter // ordered calls that wait for room, oldest first
 	followers []*queueWaiter // ordinary calls that wait for earlier ordered ones, oldest first
 
-	hasWorker bool        // orderedQueues.run is under way
-	seal      sealID      // of a queue that is leaving or arriving
-	copiedTo  view.SiloID // the silo that has confirmed a whole copy
+	hasWorker bool       // orderedQueues.run is under way
+	seal      sealID     // of a queue that is leaving or arriving
+	copiedTo  []view.Run // the silos that have confirmed a whole copy
 }
 
 // pending returns how many calls wait or run.

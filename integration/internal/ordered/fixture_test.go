@@ -15,7 +15,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/graintest"
 )
 
-// fixture is a cluster of three silos in simulated time. By default, Put takes a millisecond and records its number.
+// fixture is a cluster of at least three silos in simulated time. By default, Put takes a millisecond and records its number.
 type fixture struct {
 	*Script
 	t       *testing.T
@@ -33,7 +33,7 @@ func onCluster(t *testing.T, config graintest.Config, test func(t *testing.T, f 
 		f := &fixture{Script: &Script{}, t: t, ran: map[string][]int64{}}
 		f.Put = f.recordAfter(time.Millisecond)
 
-		config.Silos = 3
+		config.Silos = max(config.Silos, 3)
 		config.Grains = Grains(f.Script)
 		f.cluster = graintest.StartWith(t, config)
 		f.cluster.Settle()
