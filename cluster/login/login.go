@@ -112,7 +112,7 @@ func Grains() []grains.Kind {
 	kinds := accounts.Grains()
 	for i, k := range kinds {
 		if k.Name() == accounts.UserKind {
-			kinds[i] = k.WithLookup(wire.Lookup{Kind: accounts.SubjectKind, Unlink: accounts.Unlink, Drop: accounts.Drop})
+			kinds[i] = k.WithLookup(wire.Lookup{Kind: accounts.SubjectKind, Unlink: accounts.Unlink, Drop: accounts.Drop, Find: accounts.SubjectOf})
 		}
 	}
 	return kinds

@@ -11,6 +11,8 @@ type Lookup struct {
 	Unlink func(ctx context.Context, c Caller, key string) error
 	// Drop is Unlink in linked regions. It also deletes the states of the key itself, because another region may have erased it.
 	Drop func(ctx context.Context, c Caller, key string, how Dropping) error
+	// Find returns the key of the grain of Kind that names a key, or "". It is set if Drop is.
+	Find func(ctx context.Context, c Caller, key string) (string, error)
 }
 
 // Dropping describes an erasure for [Lookup.Drop].

@@ -62,8 +62,11 @@ type Directory struct {
 	Delete    func(context.Context, wire.ID) error
 	// IsCurrent waits a moment until a variable shows all that this silo's ledger has applied, and says whether it does.
 	IsCurrent func(context.Context, wire.ID) bool
+	// AskRegions makes an erasure due in all regions. Each confirms it only when it has the earlier writes of this one.
+	AskRegions func(context.Context) error
 
-	activity activity
+	activity  activity
+	adoptions adoptions
 }
 
 // Each element of a variable begins with one of these.
@@ -174,6 +177,8 @@ func (s Shared) current(ctx context.Context, subject string) (string, entry, err
 // aliases returns those of an entry that are not erased.
 func (s Shared) aliases(e entry) []string { return slices.DeleteFunc(e.all(aliasTag), s.IsErased) }
 
+var errErasureArriving = fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
+
 // Offer returns the principal for a subject that has none in this region, and the time of the person's last erasure or 0. The
 // principal is empty if the silo has no key.
 //
@@ -189,7 +194,7 @@ func (s Shared) Offer(ctx context.Context, subject string) (principal string, er
 	// changes of a deleted variable by the deletion. Even within one entry of the ledger, deletions take effect first.
 	if err == nil && principal != s.next(subject) && e.after() == 0 {
 		if !s.Region.IsCaughtUp() || !s.IsCurrent(ctx, idOf(principal)) {
-			return "", 0, fmt.Errorf("the erasure of this person's last principal is still arriving from another region. Try again: %w", wire.ErrNotExecuted)
+			return "", 0, errErasureArriving
 		}
 		principal, e, err = s.current(ctx, subject) // the transfer may have ended just now
 	}

@@ -113,7 +113,7 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 	shared, offered, erased, err := d.AwaitOffer(ctx, key)
 	o := Offer{offered, erased}
 	if err == nil && principal != "" {
-		err = s.Drop(ctx, principal, o.Erased, false)
+		err = dropErased(ctx, s, shared, key, principal)
 	}
 	if err != nil {
 		return "", err
@@ -127,11 +127,37 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 		return "", err
 	}
 
+	end := d.BeginAdoption()
+	defer end()
+
+	if d.IsErased(o.Principal) {
+		return LinkedPrincipal(ctx, c, d, key, t)
+	}
+
 	faults.Pause("logins/principal-offered")
-	if principal, err = s.Adopt(ctx, t, o); err == nil && principal != o.Principal {
+	principal, err = s.Adopt(ctx, t, o)
+	if err != nil {
+		return "", err
+	}
+
+	if d.IsErased(principal) { // The erasure may have found nothing to drop.
+		return LinkedPrincipal(ctx, c, d, key, t)
+	}
+	if principal != o.Principal {
 		_, _ = shared.Publish(ctx, key, principal) // If this fails, the ledger's leader does it later.
 	}
-	return principal, err
+
+	return principal, nil
+}
+
+// dropErased deletes the principal of a subject that any region has erased.
+func dropErased(ctx context.Context, s Subject, shared logins.Shared, key, principal string) error {
+	how, err := shared.PrepareDrop(ctx, key, principal, 0)
+	if err != nil {
+		return err
+	}
+
+	return s.Drop(ctx, principal, how.At, how.Unshared)
 }
 
 // checkSignIn returns ErrErased if any region has erased the person since a token's sign-in.
@@ -153,6 +179,13 @@ func LastErasure(ctx context.Context, c grains.Caller, d *logins.Directory, key 
 
 	_, _, anywhere, err := d.AwaitOffer(ctx, key)
 	return max(here, anywhere), err
+}
+
+// SubjectOf implements wire.Lookup.Find.
+func SubjectOf(ctx context.Context, c grains.Caller, principal string) (string, error) {
+	r, err := GetUser(c, principal).Record(ctx)
+
+	return r.Subject, err
 }
 
 // Drop implements wire.Lookup.Drop. It also ends the principal's sessions.

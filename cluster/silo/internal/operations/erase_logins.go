@@ -56,33 +56,82 @@ func (e *erasing) checkAliases(ctx context.Context) error {
 
 // eraseLogin ends a login in all regions. If that is not possible now, it ends the login here and reports the rest.
 func (e *erasing) eraseLogin(ctx context.Context, principal string) error {
-	regions, how := e.Hosts.Regions, wire.Dropping{At: time.Now().Unix()}
-	why := regions.MayShare(builtin.Logins)
-	if why == nil {
-		ctx := variable.WithLevel(ctx, variable.Majority)
-		shared, err := e.openLogins(ctx)
-		switch {
-		case err != nil:
-			return err
-		case !shared.HasPublished(e.Ledgers.Ledger.Region().ID.Name):
-			why = errors.New("this region has yet to share its principals")
-		default:
-			if how.At, err = shared.Erase(ctx, principal, how.At); err != nil {
-				return err
-			}
-			for _, name := range slices.DeleteFunc(regions.Linked(), shared.HasPublished) {
-				e.Remains = append(e.Remains, fmt.Sprintf("region %s has yet to share its principals, so the person may have another there: erase that too", name))
-			}
-		}
+	regions := e.Hosts.Regions
+	now := time.Now().Unix()
+
+	subject, err := e.subjectOf(ctx, principal)
+	if err != nil {
+		return err
 	}
-	if how.Unshared = why != nil; how.Unshared {
-		e.Remains = append(e.Remains, fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
+
+	if why := regions.MayShare(builtin.Logins); why != nil {
+		return e.eraseLoginHere(ctx, account{subject, principal}, now, why)
 	}
+
+	atMajority := variable.WithLevel(ctx, variable.Majority)
+	shared, err := e.openLogins(atMajority)
+	if err != nil {
+		return err
+	}
+	if !shared.HasPublished(e.Ledgers.Ledger.Region().ID.Name) {
+		return e.eraseLoginHere(ctx, account{subject, principal}, now, errors.New("this region has yet to share its principals"))
+	}
+
+	var how wire.Dropping
+	how.At, err = shared.Erase(atMajority, principal, now)
+	if err == nil && subject != "" {
+		how, err = shared.PrepareDrop(ctx, subject, principal, how.At)
+	}
+	if err != nil {
+		return err
+	}
+
+	for _, name := range slices.DeleteFunc(regions.Linked(), shared.HasPublished) {
+		e.Remains = append(e.Remains, fmt.Sprintf("region %s has yet to share its principals, so the person may have another there: erase that too", name))
+	}
+
+	e.Deleted += len(e.order.Found)
+
+	return e.dropLogin(ctx, principal, how)
+}
+
+// eraseLoginHere ends a login in this region only, and reports why.
+//
+// The leader of a ledger publishes the times of such erasures, but its pass may be under way, or begin before the login is dropped.
+// So this publishes the time too, both before the drop, after which a repetition would not find the subject, and after it.
+func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why error) error {
+	e.Remains = append(e.Remains, fmt.Sprintf("the login is erased only in this region, because %v: erase the person in the others too, and here again once that has passed", why))
 	if e.Hosts.Policy.Builds.Everywhere(builtin.Logins) != nil { // A build without that variable cannot drop a login. Unlink does the rest.
 		return nil
 	}
+
+	err := e.publishErasure(ctx, a.subject, now)
+	if err != nil {
+		return err
+	}
+
 	e.Deleted += len(e.order.Found)
-	return e.dropLogin(ctx, principal, how)
+	err = e.dropLogin(ctx, a.principal, wire.Dropping{At: now, Unshared: true})
+	if err != nil {
+		return err
+	}
+
+	return e.publishErasure(ctx, a.subject, now)
+}
+
+// publishErasure publishes the time of an unshared erasure, if there is a subject and the directory can be written now.
+func (e *erasing) publishErasure(ctx context.Context, subject string, at int64) error {
+	if subject == "" || !e.Hosts.Regions.ServesNow(builtin.Logins) {
+		return nil
+	}
+
+	ctx = variable.WithLevel(ctx, variable.Majority)
+	shared, err := e.openLogins(ctx)
+	if err != nil {
+		return err
+	}
+
+	return shared.PublishErasure(ctx, subject, at)
 }
 
 // dropErasedLogins drops the logins in this silo's ledgers that other regions have erased.

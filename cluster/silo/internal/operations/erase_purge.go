@@ -33,9 +33,12 @@ import (
 // The stamp is taken before step 5. siloctl compares it with that of a later survey, and has the purge repeated if they
 // differ.
 
-// survey names all stores of the cluster.
+// survey names all stores of the cluster. It precedes the purges, and so waits for the logins that may store an erased principal.
 func (e *erasing) survey(ctx context.Context) error {
 	if err := e.Hosts.Leaders.CatchUpWithMembers(ctx); err != nil {
+		return err
+	}
+	if err := e.Directory.AwaitAdoptions(ctx); err != nil {
 		return err
 	}
 	e.Store, e.Stamp, e.Stores = string(e.Self.ID), e.stamp(), e.stores()

@@ -46,7 +46,7 @@ func (e *erasing) askRegions(ctx context.Context) error {
 	if len(e.Regions.Linked) > 0 && !e.order.AwaitsRegions {
 		e.Remains = append(e.Remains, "other regions have not confirmed: use the siloctl of the silos' release")
 	}
-	return e.commandRegion(ctx, commit.Purge{Ask: true})
+	return e.Hosts.CommandRegion(ctx, commit.Purge{Ask: true})
 }
 
 // describeRegions says which other regions there are, and which have yet to confirm.
@@ -158,7 +158,7 @@ func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
 			return true, err
 		}
 	}
-	return began, s.commandRegion(ctx, commit.Purge{Done: due})
+	return began, s.Hosts.CommandRegion(ctx, commit.Purge{Done: due})
 }
 
 // purgeAll has all silos replace their files. A silo that has done so may get old files from one that has not. So it fails

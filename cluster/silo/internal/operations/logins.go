@@ -208,17 +208,32 @@ func (s *Admin) dropIfEnded(ctx context.Context, shared logins.Shared, a account
 	if !ended || err != nil {
 		return false, err
 	}
-	_, at, err := shared.Offer(ctx, a.subject)
+
+	how, err := shared.PrepareDrop(ctx, a.subject, a.principal, 0)
 	if err != nil {
 		return false, err
 	}
-	return true, s.dropLogin(ctx, a.principal, wire.Dropping{At: at})
+
+	return true, s.dropLogin(ctx, a.principal, how)
 }
+
+var errNoLogins = errors.New("the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
 
 func (s *Admin) dropLogin(ctx context.Context, principal string, how wire.Dropping) error {
 	k := s.Hosts.Kinds[logins.UserKind].Grain()
 	if k == nil || k.Lookup == nil {
-		return errors.New("the silo does not host the grains of logins. Add login.Grains() to its Config.Grains")
+		return errNoLogins
 	}
+
 	return k.Lookup.Drop(ctx, wire.NewCaller(&s.Hosts.Engine), principal, how)
+}
+
+// subjectOf returns the subject that has a principal in this region, or "".
+func (s *Admin) subjectOf(ctx context.Context, principal string) (string, error) {
+	k := s.Hosts.Kinds[logins.UserKind].Grain()
+	if k == nil || k.Lookup == nil {
+		return "", errNoLogins
+	}
+
+	return k.Lookup.Find(ctx, wire.NewCaller(&s.Hosts.Engine), principal)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/internal/records"
-	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/sparse"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
@@ -39,20 +38,5 @@ func (s *Admin) orderRegion(ctx context.Context, from actor.Peer, o records.Regi
 		c = commit.SetRegion{Cluster: r.ID.Cluster, Drop: []string{o.Name}}
 	}
 	s.Self.Log.InfoContext(sparse.Always(ctx), "an administrator changes the region", "order", string(o.Op), "name", o.Name, "from", from.Addr, "principal", from.Principal)
-	return s.commandRegion(ctx, c)
-}
-
-// commandRegion has ledger 0 apply a command for regions.
-func (s *Admin) commandRegion(ctx context.Context, c commit.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, link.DefaultTimeout)
-	defer cancel()
-	reply, err := s.Hosts.Leaders.Link.Do(ctx, &link.LeaderRequest{Op: link.OpPropose, Entry: commit.EncodeEntry(c)})
-	if err != nil {
-		return err
-	}
-	results, err := commit.DecodeResults(reply.Result)
-	if err == nil && results[0].Code != commit.Done {
-		err = errors.New(results[0].Reason)
-	}
-	return err
+	return s.Hosts.CommandRegion(ctx, c)
 }

@@ -1,0 +1,60 @@
+package logins
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// A first login may store its principal and its claims long after it has got the offer. If the principal is erased meanwhile,
+// they must not reach a file that the erasure has already replaced. So an erasure waits for those logins.
+
+// adoptions has a channel for each first login of this silo that has got its offer. It is closed when the login ends.
+type adoptions struct {
+	mu      sync.Mutex
+	running map[chan struct{}]bool
+}
+
+// BeginAdoption makes AwaitAdoptions wait until end is called. Check afterwards that the offered principal is not erased.
+func (d *Directory) BeginAdoption() (end func()) {
+	a := &d.adoptions
+	ended := make(chan struct{})
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	if a.running == nil {
+		a.running = map[chan struct{}]bool{}
+	}
+	a.running[ended] = true
+
+	return func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+
+		delete(a.running, ended)
+		close(ended)
+	}
+}
+
+// AwaitAdoptions waits for the first logins that have begun. Each has a timeout of a few seconds. d may be nil.
+func (d *Directory) AwaitAdoptions(ctx context.Context) error {
+	if d == nil {
+		return nil
+	}
+
+	d.adoptions.mu.Lock()
+	running := slices.Collect(maps.Keys(d.adoptions.running))
+	d.adoptions.mu.Unlock()
+
+	for _, ended := range running {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+
+	return nil
+}
