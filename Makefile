@@ -36,7 +36,8 @@ demo-regions: ## run comments on wines in three linked regions, cut one off, and
 # Fewer collections of garbage save a quarter of the time.
 # Without cgo no C is compiled, and no second linker runs. The race detector turns it on again.
 CHECKS := run demo-% test test-% lint lint-% cover race race-% check-% part-% release simulate search-programs
-$(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
+CHECK_FLAGS := $(shell $(GO) env GOFLAGS) -tags=faults -gcflags=all=-dwarf=false -ldflags=-w
+$(CHECKS): export GOFLAGS := $(CHECK_FLAGS)
 $(CHECKS): export GOGC ?= 400
 $(CHECKS): export CGO_ENABLED ?= 0
 
@@ -495,6 +496,13 @@ bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in 
 .PHONY: bench-placement
 bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and release 0.4, against their bars (four minutes)
 	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
+
+# It shares the build cache of the checks. GOGC stays as it is, because the silos would inherit it.
+.PHONY: bench-defaults
+bench-defaults: export GOFLAGS := $(CHECK_FLAGS)
+bench-defaults: export CGO_ENABLED ?= 0
+bench-defaults: ## measure an application without directives, beside release 0.5, PostgreSQL and FixedPlacement, against its bars (eight minutes after ARGS="--only build"; Linux)
+	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench defaults $(ARGS)
 
 .PHONY: bench-release
 bench-release: ## measure the CPU time of purchases, durable calls and sagas beside the last release, against their bars (four minutes; Linux)

@@ -33,5 +33,7 @@
 //   - A peer is another system that does the same work: PostgreSQL, etcd or DBOS. The program in the directory peers runs
 //     it.
 //   - A tuning is a field of tuning.Values. Only a build with the tag faults can change one.
-//   - "With the ledger" means that grains are placed as by //grain:place ledger. "Spread" is the default placement.
+//   - "With the ledger" means that grains are placed as by //grain:place ledger. "Spread" means that they stay on all
+//     silos, because silo.Config.FixedPlacement is set. Only bench defaults and the benchmarks of sagas let placement follow
+//     transactions.
 package main

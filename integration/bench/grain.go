@@ -60,7 +60,7 @@ func newGrainLocalRivals(ctx context.Context, callers int) (fromSilo, fromGrain 
 	return fromSilo, fromGrain, nil
 }
 
-// plainSilo launches a silo without TLS and tunings.
+// plainSilo launches a silo whose grains stay spread, without TLS and tunings.
 var plainSilo = rig.Role(roleSilo, "")
 
 // tunedSilo launches a silo that begins with a choice of tunings, and takes others: see store.tune.
@@ -69,14 +69,17 @@ func tunedSilo(role string, ledgers int, choice string) rig.Launch {
 }
 
 // serveSilo is a silo with some packages of grains. Its fourth argument is the directory of certificates, "" for none.
-// Ledgers and tunings may follow.
-func serveSilo(packages ...func() []grains.Kind) child.Role {
+// Ledgers and tunings may follow. base has its other settings.
+func serveSilo(base silo.Config, packages ...func() []grains.Kind) child.Role {
 	return func(ctx context.Context, p *child.Parent) error {
 		tuned := len(p.Args) == 6
 		if !tuned && len(p.Args) != 4 {
 			return errors.New("the role takes Listen, Join, DataDir, the directory of certificates, and perhaps Ledgers and tunings")
 		}
-		c := silo.Config{TLS: certificates(p.Args[3]).files(siloCert), Logger: p.Logger(slog.LevelError)}
+
+		c := base
+		c.TLS = certificates(p.Args[3]).files(siloCert)
+		c.Logger = p.Logger(slog.LevelError)
 		if tuned {
 			_, err := fmt.Sscan(p.Args[4], &c.Ledgers)
 			if err := errors.Join(err, tuning.Set(p.Args[5])); err != nil {

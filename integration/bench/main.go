@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/change"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/channels"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/churn"
@@ -39,6 +40,7 @@ var program = report.Program{
 	txnBenchmark,
 	peersBenchmark,
 	placementBenchmark,
+	defaultsBenchmark,
 	zonesBenchmark,
 	sagasBenchmark,
 	workflowsBenchmark,
@@ -89,9 +91,9 @@ var roles = child.Roles{
 	roleGRPC:    serveGRPC,
 	roleRemote:  serveRemote,
 	roleCluster: serveCluster,
-	roleSilo:    serveSilo(shop.Grains),
-	rolePlaced:  serveSilo(shop.WithLedger),
-	roleErrands: serveSilo(shop.Grains, errands.Grains),
+	roleSilo:    serveSilo(silo.Config{FixedPlacement: true}, shop.Grains),
+	rolePlaced:  serveSilo(silo.Config{FixedPlacement: true}, shop.WithLedger),
+	roleErrands: serveSilo(silo.Config{}, shop.Grains, errands.Grains),
 	roleIdle:    serveIdle,
 	roleZoned:   serveZoned,
 }

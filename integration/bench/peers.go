@@ -36,11 +36,17 @@ var peersBenchmark = report.Benchmark{
 	},
 }
 
+// buildPeers builds the program in the directory peers, and returns its path.
+func (b *bench) buildPeers(ctx context.Context) (string, error) {
+	b.Say("building the program for other systems")
+	program := filepath.Join(b.Root, "bin", "peers")
+	return program, child.Build(ctx, filepath.Join(b.Root, "integration", "bench", "peers"), ".", program)
+}
+
 // startPeer has the program in the directory peers run another system, on the disk of the silos.
 func (b *bench) startPeer(ctx context.Context, name string, args ...string) (_ *child.Process, stop func() error, _ error) {
-	b.Say("building the program for %s", name)
-	program := filepath.Join(b.Root, "bin", "peers")
-	if err := child.Build(ctx, filepath.Join(b.Root, "integration", "bench", "peers"), ".", program); err != nil {
+	program, err := b.buildPeers(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	dir, err := os.MkdirTemp(b.Results, name+"-")

@@ -28,7 +28,7 @@ const placementRelease = "2c29b50"
 type placement struct {
 	*bench
 	txnPlan
-	// Three silos with the default placement, three with the grains at the ledger, one silo, and three of placementRelease.
+	// Three silos with spread grains, three with the grains at the ledger, one silo, and three of placementRelease.
 	spread, placed, alone, released *store
 }
 

@@ -36,6 +36,9 @@ const (
 // The builds, as indexes.
 const releasedBuild, currentBuild = 0, 1
 
+// spreadSettings keep the grains of each build spread. A gain from placement would hide a cost that was added.
+var spreadSettings = [2]string{releasedBuild: defaultSettings, currentBuild: fixedSettings}
+
 // releaseLoads are what both builds do.
 var releaseLoads = []struct {
 	name string
@@ -119,7 +122,7 @@ func (b *releaseBench) measurePair(ctx context.Context, pair int) error {
 	var contenders [2]*contender
 	for build, program := range b.programs {
 		b.Say("pair %d of %d: %s starts", pair+1, b.pairs, filepath.Base(program))
-		s, err := openErrands(ctx, b.Results, silos, rig.Program([]string{program, child.Serve}, roleErrands))
+		s, err := openErrands(ctx, b.Results, silos, rig.Program([]string{program, child.Serve}, roleErrands, spreadSettings[build]))
 		if err != nil {
 			return err
 		}

@@ -28,6 +28,7 @@ type trade struct {
 	cpu     time.Duration // of the silos
 
 	allocations float64 // of the silos for each commit; 0 unless the load counts them
+	busiest     float64 // CPU time of the busiest silo for each commit, in nanoseconds; 0 unless the load measures it
 }
 
 func (t trade) aborts() float64 { return float64(t.tries)/float64(t.commits) - 1 }

@@ -141,23 +141,56 @@ func Sample(ctx context.Context, commit, pkg, dir string) (released, current str
 	return released, current, child.Build(ctx, root, pkg, current, raceFlags()...)
 }
 
-// build returns the path of a command in the cache, and builds it from a commit if it is missing. variant names the sources that
-// come from this checkout.
-func build(ctx context.Context, commit, pkg, name, variant string) (string, error) {
+// cacheFolder creates the folder martinelli in the user's cache, or this checkout's folder bin if the user has no cache.
+func cacheFolder() (string, error) {
 	root, err := Root()
 	if err != nil {
 		return "", err
 	}
+
 	folder := filepath.Join(root, "bin")
 	if cache, err := os.UserCacheDir(); err == nil {
 		folder = filepath.Join(cache, "martinelli")
 	}
+
+	return folder, os.MkdirAll(folder, 0o755)
+}
+
+// Source returns a folder with the files of a commit, which is cached like the command of [Build]. Its path stays the same, so
+// Go compiles its packages only once.
+func Source(ctx context.Context, commit string) (string, error) {
+	folder, err := cacheFolder()
+	if err != nil {
+		return "", err
+	}
+
+	source := filepath.Join(folder, "source-"+commit)
+	if _, err := os.Stat(source); err == nil {
+		return source, nil
+	}
+
+	partial, err := os.MkdirTemp(folder, "release")
+	if err != nil {
+		return "", err
+	}
+
+	if err := Checkout(ctx, commit, rolling, partial); err != nil {
+		return "", errors.Join(err, os.RemoveAll(partial))
+	}
+
+	return source, errors.Join(os.Rename(partial, source), os.RemoveAll(partial))
+}
+
+// build returns the path of a command in the cache, and builds it from a commit if it is missing. variant names the sources that
+// come from this checkout.
+func build(ctx context.Context, commit, pkg, name, variant string) (string, error) {
+	folder, err := cacheFolder()
+	if err != nil {
+		return "", err
+	}
 	exe := filepath.Join(folder, fmt.Sprintf("%s-%s-%s-%s%s", name, commit, runtime.GOOS, runtime.GOARCH, variant)) + strings.Join(raceFlags(), "")
 	if _, err := os.Stat(exe); err == nil {
 		return exe, nil
-	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
-		return "", err
 	}
 	source, err := os.MkdirTemp(folder, "release")
 	if err != nil {

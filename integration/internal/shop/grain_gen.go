@@ -398,7 +398,7 @@ func GetWallet(c grains.Caller, key WalletID) Wallet {
 
 type walletRef struct{ wire.Ref }
 
-var interfaceWallet = wire.Interface{Kind: "shop.Wallet", Fingerprint: 0xf483279d90ae666e, Lineage: 0xf483279d90ae666e}
+var interfaceWallet = wire.Interface{Kind: "shop.Wallet", Fingerprint: 0xd55712cb5821f036, Lineage: 0xf483279d90ae666e}
 
 var refWallet = wire.RefType[Wallet]{
 	Kind: "shop.Wallet",
@@ -429,6 +429,10 @@ func (r walletRef) Buy(ctx context.Context, a1 ItemID) (int64, error) {
 	return wire.Call(ctx, r.Ref, &methodWalletBuy, a1)
 }
 
+func (r walletRef) BuyHeavy(ctx context.Context, a1 ItemID) (int64, error) {
+	return wire.Call(ctx, r.Ref, &methodWalletBuyHeavy, a1)
+}
+
 var methodWalletDeposit = wire.Method[int64, struct{}]{
 	Number: 1, Name: "Deposit", Of: &interfaceWallet,
 	Args: codecInt64, Result: wire.EmptyCodec,
@@ -457,9 +461,18 @@ var methodWalletBuy = wire.Method[ItemID, int64]{
 	},
 }
 
+var methodWalletBuyHeavy = wire.Method[ItemID, int64]{
+	Number: 4, Name: "BuyHeavy", Of: &interfaceWallet,
+	Args: codecItemID, Result: codecInt64,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args ItemID) (int64, error) {
+		return impl.(Wallet).BuyHeavy(ctx, args)
+	},
+}
+
 // WalletMethods is for the generated code of packages that implement Wallet.
 func WalletMethods() []wire.Handler {
-	return []wire.Handler{&methodWalletDeposit, &methodWalletPurse, &methodWalletBuy}
+	return []wire.Handler{&methodWalletDeposit, &methodWalletPurse, &methodWalletBuy, &methodWalletBuyHeavy}
 }
 
 // GetItem returns the Item of that key; it makes no call.
@@ -862,11 +875,11 @@ func Grains() []grains.Kind {
 			impl := new(driver)
 			return impl
 		}, &methodDriverRun),
-		wire.NewKind("shop.Wallet", wire.KindOptions{Pipelined: "Buy Deposit Purse"}, func(at *wire.Grain) *wallet {
+		wire.NewKind("shop.Wallet", wire.KindOptions{Pipelined: "Buy BuyHeavy Deposit Purse"}, func(at *wire.Grain) *wallet {
 			impl := new(wallet)
 			wire.Bind(at, 1, "purse", &impl.purse, codecPurse)
 			return impl
-		}, &methodWalletDeposit, &methodWalletPurse, &methodWalletBuy),
+		}, &methodWalletDeposit, &methodWalletPurse, &methodWalletBuy, &methodWalletBuyHeavy),
 		wire.NewKind("shop.Item", wire.KindOptions{Pipelined: "Put Stock"}, func(at *wire.Grain) *item {
 			impl := new(item)
 			wire.Bind(at, 1, "stock", &impl.stock, codecStock)
@@ -917,6 +930,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 1, Name: "Deposit"},
 				{Is: "method", Number: 2, Name: "Purse"},
 				{Is: "method", Number: 3, Name: "Buy"},
+				{Is: "method", Number: 4, Name: "BuyHeavy"},
 			}},
 			{Name: "shop.Item", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "stock", Types: []string{"Stock"}},
@@ -958,6 +972,7 @@ func GrainSchema() *wire.Schema {
 				{Number: 1, Name: "Deposit", Args: []wire.FieldSchema{{Number: 1, Name: "amount", Type: "int64"}}},
 				{Number: 2, Name: "Purse", Traits: wire.Traits{ReadOnly: true}, Result: "Purse"},
 				{Number: 3, Name: "Buy", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "item", Type: "int64"}}},
+				{Number: 4, Name: "BuyHeavy", Result: "int64", Args: []wire.FieldSchema{{Number: 1, Name: "item", Type: "int64"}}},
 			}},
 			{Name: "shop.Item", Is: "grain", Ref: "Item", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Put", Args: []wire.FieldSchema{

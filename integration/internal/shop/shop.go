@@ -179,6 +179,8 @@ type Wallet interface {
 	// Buy takes one of the item, pays for it and writes the order, in one atomic block. It returns how
 	// many tries that took. Error: *[Missing].
 	Buy(ctx context.Context, item ItemID) (tries int64, err error)
+	// BuyHeavy is Buy with about 0.3 ms of computation in its atomic block.
+	BuyHeavy(ctx context.Context, item ItemID) (tries int64, err error)
 }
 
 // Item is on sale.
@@ -215,26 +217,58 @@ func (w *wallet) Buy(ctx context.Context, item ItemID) (int64, error) {
 	var tries int64
 	return txn.AtomicValue(ctx, w, func(ctx context.Context) (int64, error) {
 		tries++
-		price, err := GetItem(w, item).Take(ctx)
-		if err != nil {
-			return 0, err
-		}
-		order := Order{Item: item, Price: price}
-		err = w.purse.Update(ctx, func(p *Purse) error {
-			if p.Balance < price {
-				return &Missing{"money"}
-			}
-			p.Balance -= price
-			p.Spent += price
-			p.Orders++
-			order.Number = p.Orders
-			return nil
-		})
-		if err != nil {
-			return 0, err
-		}
-		return tries, Orders.At(w, w.Key()).Add(ctx, order)
+		return tries, w.buy(ctx, item)
 	})
+}
+
+//grain:pipelined
+func (w *wallet) BuyHeavy(ctx context.Context, item ItemID) (int64, error) {
+	var tries int64
+	return txn.AtomicValue(ctx, w, func(ctx context.Context) (int64, error) {
+		tries++
+		compute()
+		return tries, w.buy(ctx, item)
+	})
+}
+
+func (w *wallet) buy(ctx context.Context, item ItemID) error {
+	price, err := GetItem(w, item).Take(ctx)
+	if err != nil {
+		return err
+	}
+
+	order := Order{Item: item, Price: price}
+	err = w.purse.Update(ctx, func(p *Purse) error {
+		if p.Balance < price {
+			return &Missing{"money"}
+		}
+
+		p.Balance -= price
+		p.Spent += price
+		p.Orders++
+		order.Number = p.Orders
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	return Orders.At(w, w.Key()).Add(ctx, order)
+}
+
+// compute does a fixed amount of work: 150,000 steps of a xorshift generator. It returns the result, and is not inlined, so
+// that the compiler keeps the loop.
+//
+//go:noinline
+func compute() uint64 {
+	state := uint64(1)
+	for range 150_000 {
+		state ^= state << 13
+		state ^= state >> 7
+		state ^= state << 17
+	}
+
+	return state
 }
 
 type item struct {

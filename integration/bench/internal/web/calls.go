@@ -39,13 +39,7 @@ func (r *run) calls(ctx context.Context) error {
 	rival := func(path, method, body string, keyed bool) func() report.Cost {
 		call := func(n int) { failed = cmp.Or(failed, callAll(ctx, server.Ready+path, method, body, keyed, n)) }
 		call(20) // to warm up
-		return func() report.Cost {
-			before, _ := server.CPU()
-			cost := report.Timed(callers*each, func() { call(each) })
-			after, _ := server.CPU()
-			cost.CPU = float64(after-before) / float64(callers*each)
-			return cost
-		}
+		return func() report.Cost { return serverCost(server, each, call) }
 	}
 	compare := func(load string, names []string, rivals ...func() report.Cost) ([]report.Costs, error) {
 		costs, err := report.Alternate(ctx, rounds, rivals...)
