@@ -112,7 +112,7 @@ func (s *stream) handshake(raw net.Conn, addr, store string, timeout time.Durati
 	c := s.track(raw)
 	if s.guard != nil {
 		late := time.AfterFunc(timeout, func() { _ = raw.Close() }) // Guard.Dial takes no timeout
-		over, err := s.guard.Dial(c, addr, store)
+		over, err := s.guard.Dial(raw, addr, store)
 		if !late.Stop() && err == nil {
 			err = errors.Join(fmt.Errorf("no answer within %v", timeout), over.Close())
 		}
@@ -120,7 +120,7 @@ func (s *stream) handshake(raw net.Conn, addr, store string, timeout time.Durati
 			_ = c.Close()
 			return nil, err
 		}
-		c = &tracked{Conn: over, of: s} // over wraps the tracked connection, which stream.drop closes
+		c.Conn = over
 	}
 	if err := s.greet(c, timeout); err != nil {
 		_ = c.Close()

@@ -2,7 +2,9 @@ package consensus
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
@@ -120,4 +122,48 @@ func TestASilentAddressLeavesTimeForTheNext(t *testing.T) {
 			require.NoError(t, err, "attempt %d", attempt)
 		}
 	})
+}
+
+// tcpOnly is a Guard that refuses a connection whose system calls it could not make itself.
+type tcpOnly struct{}
+
+func (g tcpOnly) Dial(c net.Conn, _, _ string) (net.Conn, error) { return g.Accept(c) }
+
+func (tcpOnly) Accept(c net.Conn) (net.Conn, error) {
+	if _, ok := c.(*net.TCPConn); !ok {
+		return nil, fmt.Errorf("the guard has got a %T", c)
+	}
+
+	return struct{ net.Conn }{c}, nil
+}
+
+func TestTheGuardGetsConnectionsWithoutAWrapper(t *testing.T) {
+	t.Parallel()
+
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+
+	s := &stream{
+		guard: tcpOnly{}, listener: l, roster: new(roster), dialer: new(dial.Dialer), log: slog.Default(),
+		accepted: make(chan net.Conn), closed: make(chan struct{}),
+	}
+	s.life, s.end = context.WithCancel(t.Context())
+	s.dial = s.dialTCP
+	s.tasks.Add(1)
+	go s.listen()
+	defer s.Close()
+
+	dialled, err := s.connect(l.Addr().String(), "", patienceOfTests)
+	require.NoError(t, err)
+
+	accepted, err := s.Accept()
+	require.NoError(t, err)
+
+	require.NoError(t, dialled.Close())
+	_, tracked := s.conns.Load(dialled)
+	require.False(t, tracked)
+
+	s.drop()
+	_, err = accepted.Read(make([]byte, 1))
+	require.ErrorIs(t, err, net.ErrClosed)
 }

@@ -340,19 +340,23 @@ func (s *stream) Close() error {
 // drop closes every connection.
 func (s *stream) drop() {
 	s.conns.Range(func(c, _ any) bool {
-		_ = c.(*tracked).Close()
+		s.conns.Delete(c)
+		_ = c.(*tracked).raw.Close() // A handshake may be replacing its Conn.
 		return true
 	})
 }
 
 // tracked is a connection that drop finds.
 type tracked struct {
-	net.Conn
-	of *stream
+	net.Conn // raw, or what the guard has made of it
+	// raw is the connection as it was dialled or accepted. The guard gets it without a wrapper, because it can use cheaper
+	// system calls only on a *net.TCPConn.
+	raw net.Conn
+	of  *stream
 }
 
 func (s *stream) track(c net.Conn) *tracked {
-	t := &tracked{Conn: c, of: s}
+	t := &tracked{Conn: c, raw: c, of: s}
 	s.conns.Store(t, nil)
 	select {
 	case <-s.closed: // drop may have passed already
@@ -363,7 +367,8 @@ func (s *stream) track(c net.Conn) *tracked {
 }
 
 func (t *tracked) Close() error {
-	t.of.conns.Delete(t)
+	defer t.of.conns.Delete(t) // Closing TLS may block until drop closes the raw connection.
+
 	return t.Conn.Close()
 }
 
@@ -406,18 +411,17 @@ func (s *stream) listen() {
 // receive does the accepting side's handshake and hands the connection to raft.
 func (s *stream) receive(c *tracked) {
 	defer s.tasks.Done()
-	stranger := c
 	var err error
 	if s.guard != nil {
 		var over net.Conn
-		if over, err = s.guard.Accept(c); err == nil {
-			c = &tracked{Conn: over, of: s} // over wraps the tracked connection, which drop closes
+		if over, err = s.guard.Accept(c.raw); err == nil {
+			c.Conn = over
 		}
 	}
 	if err == nil {
 		err = s.admit(c)
 	}
-	s.handshakes.leave(stranger)
+	s.handshakes.leave(c.raw)
 	if err != nil {
 		level, remote := slog.LevelWarn, c.RemoteAddr().String()
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) {
