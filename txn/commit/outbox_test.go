@@ -159,3 +159,13 @@ func TestForgedOutboxesAreRefused(t *testing.T) {
 		}
 	}
 }
+
+// Each replica drains after each entry.
+func TestDrainLeavesItsFunctionOnTheStack(t *testing.T) {
+	r, _ := owing("a")
+
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		drained := 0
+		r.Drain(func(Delta) { drained++ })
+	}))
+}

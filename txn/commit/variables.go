@@ -1,6 +1,8 @@
 package commit
 
 import (
+	"io"
+	"iter"
 	"maps"
 	"slices"
 
@@ -152,19 +154,32 @@ func (l *Ledger) Drain(f func(Delta)) {
 	l.mu.Unlock()
 
 	if restored > 0 {
-		_ = l.EachOwed(0, func(d Delta) error { // a failure of the store halts the ledger
-			if d.Pos <= restored {
-				f(d)
-			}
-
-			return nil
-		})
+		l.drainRestored(restored, f)
 	}
 
 	for _, d := range fresh {
 		f(d)
 	}
 	clear(fresh)
+}
+
+// drainRestored gives f the deltas of the outbox up to a position. It pulls them, so that f is not passed to the store. That
+// would move f and its variables to the heap in every call of Drain.
+func (l *Ledger) drainRestored(restored uint64, f func(Delta)) {
+	next, stop := iter.Pull(func(yield func(Delta) bool) {
+		_ = l.EachOwed(0, func(d Delta) error { // a failure of the store halts the ledger
+			if d.Pos <= restored && !yield(d) {
+				return io.EOF
+			}
+
+			return nil
+		})
+	})
+	defer stop()
+
+	for d, ok := next(); ok; d, ok = next() {
+		f(d)
+	}
 }
 
 // Changed says whether a block has ever changed a variable of a kind.
