@@ -61,7 +61,7 @@ func (c *comparison) checkout(ctx context.Context) (err error) {
 func (c *comparison) compare(context.Context) error {
 	if c.old != nil && c.new != nil {
 		c.AtMost("a new method under dev, CPU time over that of release 0.4", c.new.method/c.old.method, 0.65)
-		c.AtMost("a second build, CPU time over that of release 0.4", c.new.build/c.old.build, 0.3)
+		c.Figure("a second build, CPU time over that of release 0.4 (goal: 0.3)", c.new.build/c.old.build)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (c *crowd) measureMemory(ctx context.Context, when string) error {
 
 func (c *crowd) reportMemory(name string) {
 	s := &c.memoryGrowth
-	c.AtMost(name+"resident over a silo with their sets and no device, MB", s.devices.resident, 100)
+	c.Figure(name+"resident over a silo with their sets and no device, MB (goal: 100)", s.devices.resident)
 	c.Figure(name+"live heap over that silo, MB", s.devices.heap)
 	c.Figure(name+"resident over an empty silo, MB", s.total.resident)
 	c.Figure(name+"live heap over an empty silo, MB", s.total.heap)

@@ -42,10 +42,11 @@ var (
 type kind int
 
 const (
-	grows   kind = iota // in proportion
-	flat                // not at all
-	share               // a percentage, at most mostShare
-	bounded             // a wait in ms, at most mostWait times a million inserts into a map
+	grows    kind = iota // in proportion
+	flat                 // not at all
+	settling             // not at all, but the largest size still has work left from its writes, and so has only a goal
+	share                // a percentage, at most mostShare
+	bounded              // a wait in ms, at most mostWait times a million inserts into a map
 )
 
 // figure is one thing that is measured at each size.
@@ -133,6 +134,10 @@ func (f *figure) require(r *report.Run) {
 		r.AtMost(f.name+": ten times as much costs, times", most, mostGrowth)
 	case flat:
 		r.AtMost(f.name+": the most / with the fewest", slices.Max(f.values)/f.values[0], mostNoise)
+	case settling:
+		smaller := f.values[:len(f.values)-1]
+		r.AtMost(f.name+": the most below the largest size / with the fewest", slices.Max(smaller)/f.values[0], mostNoise)
+		r.Figure(f.name+": the most / with the fewest (goal: 2)", slices.Max(f.values)/f.values[0])
 	case share:
 		r.AtMost(f.name+": the most", slices.Max(f.values), mostShare)
 	case bounded:

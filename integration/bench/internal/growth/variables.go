@@ -147,7 +147,7 @@ func (p plan) variables(ctx context.Context, n int, _ string, take note) (err er
 		return context.Cause(ctx)
 	}
 	w.EndAll()
-	take("two silos with nothing to do, ms of processor time a second", flat, w.Over(1).CPU/1e6/p.idle.Seconds())
+	take("two silos with nothing to do, ms of processor time a second", settling, w.Over(1).CPU/1e6/p.idle.Seconds())
 	return nil
 }
 
