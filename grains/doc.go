@@ -59,10 +59,11 @@
 //
 // A call on the same silo returns when its method does, even after the deadline. Other calls can add to that delay. A
 // method gives up its turn between the attempts of its transaction, and a reentrant method also while it waits for a
-// call that it has made. Another call may take the turn meanwhile, and the method cannot return until that turn has
-// ended. If its context has ended, the method then gets the next turn, ahead of queued calls. Only a method with
-// //grain:pipelined (see package txn) returns without waiting for the turn. The methods of a saga's run return when their
-// context ends, on any silo. For a call inside a transaction that outlasts its own context, see package txn.
+// call that it has made. Some methods lend it during their commit: see "Busy grains" in package txn. Another call may take the
+// turn meanwhile, and the method cannot return until that turn has ended. If its context has ended, the method then gets the
+// next turn, ahead of queued calls. Only a method with //grain:pipelined returns without waiting for the turn. The methods of a
+// saga's run return when their context ends, on any silo. For a call inside a transaction that outlasts its own context, see
+// package txn.
 //
 // A method with the directive //grain:idempotent or //grain:readonly may run more than once: if the outcome of a call
 // is unknown, the call is retried until its context ends. It is not retried inside a transaction. A transaction that an

@@ -266,6 +266,7 @@ var house = []struct {
 	{path: "integration/internal/features"},
 	{path: "integration/internal/chores"},
 	{path: "integration/internal/hooks"},
+	{path: "integration/internal/lending"},
 	{path: "integration/internal/ordered"},
 	{path: "integration/internal/lifecycle"},
 	{path: "integration/internal/scheduling"},

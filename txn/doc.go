@@ -92,19 +92,28 @@
 // A silo turns serial execution on only while transactions often abort each other. So martinelli_block_lane_total may
 // stay 0 while martinelli_block_retries_total is small.
 //
-// An [Atomic] keeps its grain's turn until it has committed, so a grain's transactions commit one by one. With
-// //grain:pipelined above the implementation of a method, the grain takes its next call while that method's transaction
-// waits for serial execution or for its commit. grainc refuses the directive unless:
+// An [Atomic] keeps its grain's turn until it has committed, so a grain's transactions commit one by one. But the grain
+// takes its next call while a transaction waits for serial execution or for its commit, if grainc has seen both of these:
 //
 //   - The grain has only [State] fields.
 //   - The method uses its context only in "return txn.Atomic(ctx, …)" or AtomicValue, and has no defer or go. Checks of
 //     arguments may come first. Wrap errors inside the atomic block.
 //
-// The method still keeps its turn if the silo has an incoming interceptor, or the call is one-way or background work. It
-// keeps it during the commit if the transaction changes more than States: a variable, reminder, event or durable call.
+// Such a method lends its turn, and takes it back before Atomic returns. For that it waits for the turn that is running,
+// even if its context has ended, but not for queued calls.
 //
-// Code that follows the transaction in a pipelined method would run concurrently with other calls. To add such code,
-// remove the directive and run grainc.
+// The method keeps its turn if the silo has an incoming interceptor, or the call is one-way, ordered or background work. It
+// keeps it during the commit if the transaction changes more than States: a variable, reminder, event or durable call. It
+// also keeps it if a method or hook of any grain waits for the call, because the next turn might call that grain, and
+// then both would wait.
+//
+// With //grain:pipelined above the implementation of such a method, it returns without taking the turn back. So its
+// commits also overlap when grains call it, and no later call delays its reply. grainc refuses the directive above
+// any other method.
+//
+// Run grainc after you add code to such a method. Until then, other calls may run in the middle of it. A silo that sees it
+// make a call or a second transaction logs an error, and lets it keep its turn from then on. In a pipelined method, code that
+// follows the transaction would run concurrently with other calls, so remove the directive first.
 //
 // A grain at which many transactions wait learns to release its lock early, when the call that changed it returns. The
 // next transaction builds on that change, and is retried if the first one fails. A transaction that is slow after such

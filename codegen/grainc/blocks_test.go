@@ -92,7 +92,7 @@ func TestPipelinedMethods(t *testing.T) {
 	write(t, withPipelined("Checks", "Value"), dir, "p.go")
 	code, _, errs := command(t, dir, ".")
 	require.Zero(t, code, errs)
-	require.Contains(t, read(t, dir, "grain_gen.go"), `KindOptions{WithLedger: true, Pipelined: "Checks Value",`, "Plain has no directive")
+	require.Contains(t, read(t, dir, "grain_gen.go"), `KindOptions{WithLedger: true, Pipelined: "Checks Value", OneTransaction: "Plain",`)
 
 	refused := []string{"After", "Before", "Defers", "Inner", "Makes", "Ranges"}
 	write(t, withPipelined(append(refused, "Plain")...), dir, "p.go")
@@ -102,4 +102,21 @@ func TestPipelinedMethods(t *testing.T) {
 	for _, name := range refused {
 		require.Contains(t, errs, "method x."+name+" is //grain:pipelined, so it must")
 	}
+}
+
+func TestMethodsThatAreOneTransactionGetAHint(t *testing.T) {
+	t.Parallel()
+	dir, _ := scratch(t)
+	generate := func(source string) string {
+		write(t, source, dir, "p.go")
+		code, _, errs := command(t, dir, ".")
+		require.Zero(t, code, errs)
+
+		return read(t, dir, "grain_gen.go")
+	}
+
+	require.Contains(t, generate(blockMethods), `KindOptions{WithLedger: true, OneTransaction: "Checks Plain Value",`)
+
+	withCache := strings.Replace(blockMethods, "n txn.State[int]", "n txn.State[int]\n\tcache int", 1)
+	require.NotContains(t, generate(withCache), "OneTransaction")
 }

@@ -225,8 +225,8 @@
 //	//grain:reminder     a method that silos call by a schedule
 //	//grain:subscribe V  a method of an implementation: silos call it with the events of the stream that the
 //	                     variable V declares
-//	//grain:pipelined    a method of an implementation that is one atomic block: other calls of its grain run
-//	                     while the transaction waits to begin or to commit
+//	//grain:pipelined    a method of an implementation that is one atomic block: it returns without taking back the
+//	                     turn that it gives up while the transaction waits; see "Busy grains" in package txn
 //	//grain:timeout 2h   a durable, reminder or subscribed method: its context ends so long after its turn began
 //	//grain:tries 5      such a method: after so many failed tries its work becomes a dead letter
 //	//grain:version 2    a grain interface, for people: errors about interfaces that cannot talk name it

@@ -254,7 +254,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 			oneWay.start()
 			defer oneWay.limit.Cancel()
 		}
-		if a.kind.HasPipelined() && a.runsOneBlock(impl, r) {
+		if (a.kind.HasPipelined() || a.kind.OneTransaction != "") && a.runsOneBlock(impl, r) {
 			t.marks.set(isOneBlock)
 		}
 		if r.background != nil {

@@ -147,7 +147,8 @@
 //
 // Four things make busy grains faster. None changes what the ledger validates.
 //
-//   - A pipelined method gives its turn up while it waits for serial execution or for its commit (oneblock.go).
+//   - A method that is one block gives its turn up while it waits for serial execution or for its commit (oneblock.go).
+//     Unless it is pipelined, it takes the turn back before the block returns (lend.go).
 //     A block that changes variables keeps the turn until the commit. The next turn could read them outside a block,
 //     and would miss the change.
 //   - After 32 blocks in a row have called a grain once and have not failed, the grain releases its lock when a block's

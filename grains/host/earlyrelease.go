@@ -116,11 +116,16 @@ func isOnlyStates(t reflect.Type) bool {
 		return false
 	}
 	for f := range t.Elem().Fields() {
-		if !sameGeneric[txn.State[int]](f.Type) && !sameGeneric[grains.Implements[int]](f.Type) {
+		if !sameGeneric[txn.State[int]](f.Type) && !sameGeneric[grains.Implements[int]](f.Type) && !isUnimplemented(f) {
 			return false
 		}
 	}
 	return true
+}
+
+// isUnimplemented reports whether a field is the Unimplemented struct of a gRPC service, which holds no data.
+func isUnimplemented(f reflect.StructField) bool {
+	return f.Anonymous && f.Type.Size() == 0 && strings.HasPrefix(f.Name, "Unimplemented")
 }
 
 // sameGeneric says whether t is an instance of the generic type that T is one of.

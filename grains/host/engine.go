@@ -70,7 +70,7 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 	if wire.BlockOf(ctx) != nil {
 		return runWork(ctx, c.Run)
 	}
-	if t != nil && t.isOneBlock() {
+	if t != nil && t.isOneBlock() && c.Reminders == 0 {
 		// Between these two marks, a use of the turn's context belongs to the block: see checkOneBlock.
 		t.marks.set(blockBegan)
 		defer t.marks.set(blockEnded)
@@ -111,7 +111,7 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 	}
 
 	// The turn is the block's Opener, through which the coordinator holds it and gives it up.
-	return a.afterWait(ctx, a.host.Blocks.Atomic(ctx, c, t))
+	return a.afterWait(ctx, t.transact(ctx, c))
 }
 
 // pin is [gate.pin] for a block that is about to be opened in t. The error says why it must not be.

@@ -120,13 +120,16 @@ func (g *gate) awaitReturn(t *turn, by commit.Holder) bool {
 }
 
 // awaitBack waits until the turnstile answers w, with which call asks for t's turn again. When the context of t's call ends,
-// it stops waiting for the lock and for the queue, and waits only for the turn that is running.
+// it stops waiting for the lock and for the queue, and waits only for the turn that is running. A turn that was lent does so at once.
 func (g *gate) awaitBack(t *turn, call commit.CallID, w *waiter) {
-	select {
-	case <-w.done:
-		return
-	case <-t.Context.Done():
+	if !t.marks.has(reclaims) {
+		select {
+		case <-w.done:
+			return
+		case <-t.Context.Done():
+		}
 	}
+
 	if !t.marks.set(expedited) {
 		g.lock()
 		g.unlockAndWound(g.signal(g.turnstile.Expedite(call)))
@@ -217,7 +220,7 @@ func (g *gate) awaitNested(call commit.CallID) {
 }
 
 // yield gives a turn up between two attempts of its block, and returns when it has come back. It comes back whatever
-// happens meanwhile, because its method is not over. Only the turn of a pipelined method may stay away, as after giveUpEarly.
+// happens meanwhile, because its method is not over. Only the turn of a method that is one block may stay away, as after giveUpEarly.
 // The result is that of mayRetry.
 func (g *gate) yield(t *turn, next commit.Holder) (retry bool) {
 	call := t.call

@@ -10,15 +10,17 @@ import (
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
-// With //grain:pipelined, an application declares that a method is one atomic block and nothing else, in a grain that has only
-// transactional state. Other calls may run while such a block waits for serial execution, or for its commit. So its turn is
-// given up early, and comes back only if the method needs it again. That changes nothing about what is locked or validated.
-// It requires a directive because a silo cannot tell whether a method's body is still the one that grainc has seen.
+// If a method is one atomic block and nothing else, in a grain that has only transactional state, other calls may run while
+// that block waits for serial execution, or for its commit. So its turn is given up early. That changes nothing about what is
+// locked or validated.
 //
-// GrainKind.IsPipelined names these methods, and activation.perform marks their turns as isOneBlock. The
-// coordinator calls Queue before an attempt that has to wait for serial execution, which means for the blocks that it would
-// collide with. It calls Submitted before it waits for the commit. Queue takes the turn back, because the attempt needs it.
-// After Submitted the method usually returns without the turn. Any other turn is kept during both waits, and is marked as
+// grainc finds these methods, but a silo cannot tell whether a method's body is still the one that grainc has seen. So a method
+// only lends its turn, and has it back before its transaction returns (lend.go). With //grain:pipelined the application
+// vouches for the body, and the turn comes back only if the method needs it again.
+//
+// activation.perform marks the turns of both kinds as isOneBlock. The coordinator calls Queue before an attempt that has to wait
+// for serial execution, which means for the blocks that it would collide with. It calls Submitted before it waits for the
+// commit. Queue takes the turn back, because the attempt needs it. Any other turn is kept during both waits, and is marked as
 // isWaiting.
 
 // runsOneBlock says whether nothing but one block runs in the turn of a call, and locks guard all that the grain has.
@@ -30,7 +32,8 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 		return false
 	}
 	number := r.method.Info().Number
-	if !a.kind.IsPipelined(number) || !onlyStates(impl) {
+	isNamed := a.kind.IsPipelined(number) || mayLendTurn(a.kind, r)
+	if !isNamed || !onlyStates(impl) {
 		return false
 	}
 	_, stale := h.staleMethods.Load(methodOf{a.id().Kind(), number})
@@ -41,7 +44,7 @@ func (a *activation) runsOneBlock(impl any, r *request) bool {
 func (t *turn) isOneBlock() bool { return t.marks.has(isOneBlock) && !t.marks.has(exceedsBlock) }
 
 // checkOneBlock comes before each call, transaction or other operation of a turn. One outside of the turn's one block shows
-// that a pipelined method was changed after grainc ran. The method then gets its turn back, and keeps it in all later calls.
+// that the method was changed after grainc ran. The method then gets its turn back, and keeps it in all later calls.
 func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	inBlock := t.marks.has(blockBegan) && !t.marks.has(blockEnded)
 	if !t.isOneBlock() || inBlock || wire.BlockOf(ctx) != nil {
@@ -50,8 +53,11 @@ func (a *activation) checkOneBlock(ctx context.Context, t *turn) {
 	t.marks.set(exceedsBlock)
 	info := t.method.Info()
 	if _, known := a.host.staleMethods.LoadOrStore(methodOf{a.id().Kind(), info.Number}, true); !known {
-		a.host.Logger.Error("a method with //grain:pipelined does more than one atomic block: remove the directive, and run go generate. Other calls may have run during its turn",
-			"kind", a.id().Kind(), "method", info.Name)
+		problem := "a method with //grain:pipelined does more than one atomic block: remove the directive, and run go generate"
+		if !t.isPipelined() {
+			problem = "a method does more than the one transaction that grainc has seen in it: run go generate"
+		}
+		a.host.Logger.Error(problem+". Other calls may have run during its turn", "kind", a.id().Kind(), "method", info.Name)
 	}
 	a.gate.takeBack(t)
 }

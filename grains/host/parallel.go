@@ -25,7 +25,7 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 		return nil
 	}
 
-	// A pipelined method may have given up its turn early, and gets it back here. The functions report a fenced turn themselves.
+	// A method that was taken for one block may have given up its turn early, and gets it back here. The functions report a fenced turn themselves.
 	a.checkOneBlock(ctx, t)
 
 	inTransaction := t.in != nil || t.opened.Load() != nil || wire.BlockOf(ctx) != nil

@@ -71,6 +71,7 @@ const (
 	replyDiffers             // the reply that the ledger keeps is not that of the whole method
 	awaited                  // its slot winds down, and waits for it; see winddown.go
 	keepsTurn                // its transaction is not wounded, and retries without giving the turn up; see keepTurnForReminders
+	reclaims                 // it was lent, and comes back ahead of the queue; see turn.reclaim
 )
 
 func (m *marks) has(mark uint32) bool { return m.bits.Load()&mark != 0 }

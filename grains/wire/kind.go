@@ -169,6 +169,9 @@ type KindOptions struct {
 	WithLedger bool
 	// Pipelined names the methods with //grain:pipelined, separated by spaces.
 	Pipelined string
+	// OneTransaction names the other methods that would be allowed to have that directive, separated by spaces. It is only a
+	// hint, because they may have been edited since: each gets its turn back before its transaction returns.
+	OneTransaction string
 	// NoReplies names the methods that do not simply return the result of their only writing transaction, separated by spaces.
 	// The ledger keeps no reply of theirs for txn.Retry.
 	NoReplies string

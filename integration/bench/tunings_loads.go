@@ -50,6 +50,7 @@ func mechanisms() []mechanism {
 		{name: "PassStreak", loads: []work{hot}},
 		{name: "LaneTime", loads: []work{skewed}, turn: time.Second / 2, placed: true},
 		{name: "EarlyTurn", loads: []work{skewed}, turn: time.Second / 2, placed: true},
+		{name: "LendTurn", loads: []work{skewed}, turn: time.Second / 2, placed: true},
 		{name: "PlannedTries", loads: []work{planned}},
 		{name: "PlanSlack", loads: []work{planned}},
 		{name: "AskReads", loads: []work{loneReader}},

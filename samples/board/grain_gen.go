@@ -652,7 +652,7 @@ func (g *board) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains(payments Payments) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("board.Account", wire.KindOptions{}, func(at *wire.Grain) *account {
+		wire.NewKind("board.Account", wire.KindOptions{OneTransaction: "Erase"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "erased", &impl.erased, codecBool)
 			return impl
@@ -666,7 +666,7 @@ func Grains(payments Payments) []grains.Kind {
 			wire.Bind(at, 1, "told", &impl.told, codecSliceOfDuty)
 			return impl
 		}, &methodAlarmRearm, &methodAlarmRing),
-		wire.NewKind("board.Board", wire.KindOptions{}, func(at *wire.Grain) *board {
+		wire.NewKind("board.Board", wire.KindOptions{OneTransaction: "Withdraw"}, func(at *wire.Grain) *board {
 			impl := new(board)
 			wire.Bind(at, 1, "team", &impl.team, migratedCodec1)
 			return impl

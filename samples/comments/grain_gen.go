@@ -139,7 +139,7 @@ func (g *wine) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("comments.Wine", wire.KindOptions{}, func(at *wire.Grain) *wine {
+		wire.NewKind("comments.Wine", wire.KindOptions{OneTransaction: "Comment"}, func(at *wire.Grain) *wine {
 			impl := new(wine)
 			return impl
 		}, &methodWineComment, &methodWinePage),

@@ -63,7 +63,7 @@ func (g *page) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("deploy.Page", wire.KindOptions{}, func(at *wire.Grain) *page {
+		wire.NewKind("deploy.Page", wire.KindOptions{OneTransaction: "Visit"}, func(at *wire.Grain) *page {
 			impl := new(page)
 			wire.Bind(at, 1, "visits", &impl.visits, codecInt64)
 			return impl

@@ -119,7 +119,7 @@ func (g *wallet) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("wallet.Wallet", wire.KindOptions{}, func(at *wire.Grain) *wallet {
+		wire.NewKind("wallet.Wallet", wire.KindOptions{OneTransaction: "Book"}, func(at *wire.Grain) *wallet {
 			impl := new(wallet)
 			wire.Bind(at, 1, "account", &impl.account, codecAccount)
 			return impl

@@ -35,8 +35,11 @@ const (
 	Permits       Fault = "permits"        // a saga's limiter never asks a run whether it still needs its permit
 )
 
-// Simulated lists the faults for which only the simulator has a checker.
-var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit, StepDown, Permits}
+// TakeBack lets a method continue without the turn that it has lent. It is in both Simulated and Rules.
+const TakeBack Fault = "take-back"
+
+// Simulated lists the faults for which the simulator has a checker, and the chaos tests have none.
+var Simulated = []Fault{ProcessInputs, ProcessViews, ProcessWrites, Cause, OwnCommit, StepDown, Permits, TakeBack}
 
 // The faults that break a rule of the programming model. The search over programs finds them.
 const (
@@ -49,7 +52,7 @@ const (
 )
 
 // Rules lists the faults that break a rule of the programming model.
-var Rules = []Fault{Location, Reference, Hook, Lifetime, Unfinished, Retry}
+var Rules = []Fault{Location, Reference, Hook, Lifetime, Unfinished, Retry, TakeBack}
 
 // The faults that lose or hide variables when silos join or leave. The simulator of the variable engine finds them.
 const (
@@ -62,7 +65,7 @@ const (
 // Moves lists the faults that lose or hide variables when silos join or leave.
 var Moves = []Fault{Marks, Handover, AskKeepers, Frozen}
 
-// All lists the faults that are neither in Rules nor in Moves.
+// All lists the faults that the simulator of whole clusters finds.
 var All = append([]Fault{Lease, Epoch, Ownership, Wait, Reads, Outcome, Versions, Order, Turn}, Simulated...)
 
 var on atomic.Value // Fault

@@ -213,13 +213,19 @@ type Values struct {
 	TrailTime time.Duration `try:"6s"`
 	// DeletionTime is how long the feed of an index keeps a deletion at least. A follower that comes later starts over.
 	DeletionTime time.Duration `try:"1s"`
+
+	// Turns. A new field comes last, so that a seed of "random" keeps the values of the others.
+
+	// LendTurn lets a method that is one transaction give up its turn while that waits, without a directive. The method has
+	// the turn back before it goes on.
+	LendTurn bool
 }
 
 var usual = Values{
 	PassStreak: 32, WorthStreak: 4096, MaxPassed: 1024, WaryVersions: 4, OutcomeTime: 400 * time.Millisecond,
 	PlannedTries: 3, EnterTries: 4, EnterTime: time.Second, WoundAfter: 5 * time.Millisecond, GiveWayAfter: 25 * time.Millisecond,
 	RetryPause: 250 * time.Microsecond, AskReads: true, LightReads: true, CutTries: 5, Patches: true,
-	LaneTime: 2 * time.Millisecond, LaneBlocks: 4096, EarlyTurn: true,
+	LaneTime: 2 * time.Millisecond, LaneBlocks: 4096, EarlyTurn: true, LendTurn: true,
 
 	RegisterTime: 2 * time.Second, GatherTime: 2 * time.Millisecond, OrderTime: 200 * time.Millisecond, RingTime: 10 * time.Millisecond,
 	LeaderTime: 2 * time.Second, ShunTime: time.Second, AskPause: 5 * time.Millisecond, VouchTime: time.Second,

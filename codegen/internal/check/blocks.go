@@ -8,29 +8,50 @@ import (
 	"github.com/martinelli-go/martinelli/codegen/internal/load"
 )
 
-// This file checks //grain:pipelined, which lets a silo end a method's turn while its transaction waits. The method's only work
-// with the cluster must be "return txn.Atomic(ctx, …)". The analysis is conservative: it refuses a method that it is not sure
-// of. checker.impl calls it for each implementation, and the names go into wire.KindOptions.Pipelined.
+// This file finds the methods whose turn a silo may give to other calls while their transaction waits. The grain must have only
+// transactional state, and the method's only work with the cluster must be "return txn.Atomic(ctx, …)". The analysis is
+// conservative: it leaves out a method that it is not sure of. checker.impl calls it for each implementation.
 
-// pipelined lists in m.Pipelined the methods that have the directive, and reports those that must keep their turn.
+// pipelined lists those methods in m.Pipelined if they have //grain:pipelined, and otherwise in m.OneTransaction. It reports the
+// directive above any other method.
 func (c *checker) pipelined(m *Impl, of *types.Named) {
+	if c.p.Info == nil {
+		return
+	}
+
+	field := unguardedField(m)
 	for _, declared := range c.methods(of) {
-		o, _, _ := types.LookupFieldOrMethod(types.NewPointer(m.Type), false, declared.Pkg(), declared.Name())
-		f, ok := o.(*types.Func)
-		if !ok || !c.directives.has(f.Pos(), "//grain:", "pipelined") || c.p.Info == nil {
+		object, _, _ := types.LookupFieldOrMethod(types.NewPointer(m.Type), false, declared.Pkg(), declared.Name())
+		method, ok := object.(*types.Func)
+		if !ok {
 			continue
 		}
-		decl, params := declarationOf(c.p, f), f.Signature().Params()
-		switch field := unguardedField(m); {
-		case field != nil:
-			c.report(f.Pos(), "method %s.%s is //grain:pipelined, but the field %s is not a txn.State, so no lock protects it from other calls: remove the directive or the field", m.Name, f.Name(), field.Name())
-		case decl == nil || decl.Body == nil || params.Len() == 0 || !c.isOneBlock(decl.Body, params.At(0)):
-			c.report(f.Pos(), "method %s.%s is //grain:pipelined, so it must use its context only in \"return txn.Atomic(ctx, …)\" or AtomicValue, without defer, go or a loop over an iterator: move its other work into the atomic block, or remove the directive", m.Name, f.Name())
-		default:
-			m.Pipelined = append(m.Pipelined, f.Name())
+
+		hasDirective := c.directives.has(method.Pos(), "//grain:", "pipelined")
+		qualifies := field == nil && isOneTransaction(c, method)
+
+		switch {
+		case qualifies && hasDirective:
+			m.Pipelined = append(m.Pipelined, method.Name())
+		case qualifies && m.Workers == 0: // no other call waits for an activation of a stateless worker
+			m.OneTransaction = append(m.OneTransaction, method.Name())
+		case hasDirective && field != nil:
+			c.report(method.Pos(), "method %s.%s is //grain:pipelined, but the field %s is not a txn.State, so no lock protects it from other calls: remove the directive or the field", m.Name, method.Name(), field.Name())
+		case hasDirective:
+			c.report(method.Pos(), "method %s.%s is //grain:pipelined, so it must use its context only in \"return txn.Atomic(ctx, …)\" or AtomicValue, without defer, go or a loop over an iterator: move its other work into the atomic block, or remove the directive", m.Name, method.Name())
 		}
 	}
+
 	slices.Sort(m.Pipelined)
+	slices.Sort(m.OneTransaction)
+}
+
+// isOneTransaction applies isOneBlock to a method, and returns false if its source is not in the package.
+func isOneTransaction(c *checker, method *types.Func) bool {
+	source := declarationOf(c.p, method)
+	params := method.Signature().Params()
+
+	return source != nil && source.Body != nil && params.Len() > 0 && c.isOneBlock(source.Body, params.At(0))
 }
 
 // unguardedField returns a field of an implementation that transactions do not lock, or nil if there is none.

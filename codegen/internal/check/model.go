@@ -112,27 +112,28 @@ type Param struct {
 
 // Impl is a struct that implements a grain interface.
 type Impl struct {
-	Name          string
-	Pos           token.Pos
-	Type          types.Type
-	Iface         types.Type
-	Local         *Interface // nil if the interface is another package's
-	Kind          string
-	ClusterKind   string // the kind in the cluster: an interface of another package may have a //grain:kind
-	Key           types.Type
-	Constructor   *types.Func
-	States        []*State
-	Receives      []*Receiver
-	IdleAfter     time.Duration
-	Workers       int    // see AsManyAsCPUs
-	Label         string // the label that a silo needs to host the grains; "" for none
-	PreferLocal   bool
-	LeastLoadedOf int
-	WithLedger    bool
-	Pipelined     []string // see wire.KindOptions
-	NoReplies     []string // likewise
-	MultiStep     []string // likewise
-	Group         wire.Grouping
+	Name           string
+	Pos            token.Pos
+	Type           types.Type
+	Iface          types.Type
+	Local          *Interface // nil if the interface is another package's
+	Kind           string
+	ClusterKind    string // the kind in the cluster: an interface of another package may have a //grain:kind
+	Key            types.Type
+	Constructor    *types.Func
+	States         []*State
+	Receives       []*Receiver
+	IdleAfter      time.Duration
+	Workers        int    // see AsManyAsCPUs
+	Label          string // the label that a silo needs to host the grains; "" for none
+	PreferLocal    bool
+	LeastLoadedOf  int
+	WithLedger     bool
+	Pipelined      []string // see wire.KindOptions
+	OneTransaction []string // see wire.KindOptions
+	NoReplies      []string // likewise
+	MultiStep      []string // likewise
+	Group          wire.Grouping
 }
 
 // State is a field of transactional state, of durable state, or a journal.

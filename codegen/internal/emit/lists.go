@@ -156,6 +156,9 @@ func (e *emitter) kind(i *check.Impl, names []string) {
 	if len(i.Pipelined) > 0 {
 		options = append(options, fmt.Sprintf("Pipelined: %q", strings.Join(i.Pipelined, " ")))
 	}
+	if len(i.OneTransaction) > 0 {
+		options = append(options, fmt.Sprintf("OneTransaction: %q", strings.Join(i.OneTransaction, " ")))
+	}
 	if len(i.NoReplies) > 0 {
 		options = append(options, fmt.Sprintf("NoReplies: %q", strings.Join(i.NoReplies, " ")))
 	}

@@ -76,7 +76,7 @@ func (g *darkroom) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("albums.Darkroom", wire.KindOptions{}, func(at *wire.Grain) *darkroom {
+		wire.NewKind("albums.Darkroom", wire.KindOptions{OneTransaction: "InBlock"}, func(at *wire.Grain) *darkroom {
 			impl := new(darkroom)
 			return impl
 		}, &methodDarkroomCopy, &methodDarkroomInBlock),

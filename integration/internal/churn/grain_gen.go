@@ -70,7 +70,7 @@ func (g *buyer) Key() int64 {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("churn.Buyer", wire.KindOptions{}, func(at *wire.Grain) *buyer {
+		wire.NewKind("churn.Buyer", wire.KindOptions{OneTransaction: "Buy"}, func(at *wire.Grain) *buyer {
 			impl := new(buyer)
 			return impl
 		}, &methodBuyerBuy),

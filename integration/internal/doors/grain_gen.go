@@ -285,7 +285,7 @@ func Grains() []grains.Kind {
 			}, &methodTillTotal, &methodTillReceipt),
 			stream.HandleBy(Sales, "OnSale", (*till).OnSale),
 		),
-		wire.NewKind("doors.Lock", wire.KindOptions{}, func(at *wire.Grain) *lock {
+		wire.NewKind("doors.Lock", wire.KindOptions{OneTransaction: "Wrong"}, func(at *wire.Grain) *lock {
 			impl := new(lock)
 			wire.Bind(at, 1, "wrong", &impl.wrong, codecInt64)
 			return impl

@@ -175,7 +175,7 @@ func Grains() []grains.Kind {
 			wire.Keep(at, 1, "details", &impl.details, &impl.details.Value, codecDetails)
 			return impl
 		}, &methodOrderSet, &methodOrderClear),
-		wire.NewKind("shop.Till", wire.KindOptions{}, func(at *wire.Grain) *till {
+		wire.NewKind("shop.Till", wire.KindOptions{OneTransaction: "Pay"}, func(at *wire.Grain) *till {
 			impl := new(till)
 			wire.Bind(at, 1, "payments", &impl.payments, codecInt64)
 			wire.Bind(at, 2, "sum", &impl.sum, codecInt64)

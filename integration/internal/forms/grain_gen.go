@@ -191,7 +191,7 @@ func (s *Sheet) Effect(m *crdt.Minter, own *Sheet) (*Sheet, error) {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("forms.Clerk", wire.KindOptions{}, func(at *wire.Grain) *clerk {
+		wire.NewKind("forms.Clerk", wire.KindOptions{OneTransaction: "Write"}, func(at *wire.Grain) *clerk {
 			impl := new(clerk)
 			wire.Bind(at, 1, "written", &impl.written, codecInt)
 			return impl

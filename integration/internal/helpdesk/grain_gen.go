@@ -300,7 +300,7 @@ func (g *customer) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("helpdesk.Subscription", wire.KindOptions{}, func(at *wire.Grain) *subscription {
+		wire.NewKind("helpdesk.Subscription", wire.KindOptions{OneTransaction: "Open"}, func(at *wire.Grain) *subscription {
 			impl := new(subscription)
 			wire.Bind(at, 1, "contact", &impl.contact, codecContact)
 			return impl

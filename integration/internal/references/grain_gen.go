@@ -870,11 +870,11 @@ func Grains() []grains.Kind {
 			[]wire.Handler{&methodPartyName},
 			[]wire.Handler{&methodAccountDeposit, &methodAccountDepositLater, &methodAccountTip, &methodAccountPayInterest, &methodAccountEcho, &methodAccountName},
 		),
-		wire.NewKind("references.Bank", wire.KindOptions{}, func(at *wire.Grain) *bank {
+		wire.NewKind("references.Bank", wire.KindOptions{OneTransaction: "Pay"}, func(at *wire.Grain) *bank {
 			impl := new(bank)
 			return impl
 		}, &methodBankPay, &methodBankPayLater, &methodBankAsk, &methodBankReturn, &methodBankOwner),
-		wire.NewKind("references.Runner", wire.KindOptions{}, func(at *wire.Grain) *runner {
+		wire.NewKind("references.Runner", wire.KindOptions{OneTransaction: "Add"}, func(at *wire.Grain) *runner {
 			impl := new(runner)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl

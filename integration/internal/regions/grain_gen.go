@@ -203,7 +203,7 @@ func (s *Card) Effect(m *crdt.Minter, own *Card) (*Card, error) { return layoutC
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("regions.Author", wire.KindOptions{}, func(at *wire.Grain) *author {
+		wire.NewKind("regions.Author", wire.KindOptions{OneTransaction: "Comment"}, func(at *wire.Grain) *author {
 			impl := new(author)
 			wire.Bind(at, 1, "written", &impl.written, codecInt)
 			return impl

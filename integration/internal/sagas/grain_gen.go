@@ -311,7 +311,7 @@ func (g *diary) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains(world World) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("sagas.Cell", wire.KindOptions{}, func(at *wire.Grain) *cell {
+		wire.NewKind("sagas.Cell", wire.KindOptions{OneTransaction: "Add AddAll Get"}, func(at *wire.Grain) *cell {
 			impl := new(cell)
 			wire.Bind(at, 1, "a", &impl.a, codecInt64)
 			wire.Bind(at, 2, "b", &impl.b, codecInt64)

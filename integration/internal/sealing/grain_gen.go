@@ -335,7 +335,7 @@ func Grains(job Job) []grains.Kind {
 			impl := newLoader(job)
 			return impl
 		}, &methodLoaderLoad),
-		wire.NewKind("sealing.Counter", wire.KindOptions{}, func(at *wire.Grain) *counter {
+		wire.NewKind("sealing.Counter", wire.KindOptions{OneTransaction: "Add"}, func(at *wire.Grain) *counter {
 			impl := new(counter)
 			wire.Bind(at, 1, "total", &impl.total, codecInt64)
 			return impl

@@ -858,7 +858,7 @@ func Grains() []grains.Kind {
 			impl := new(counter)
 			return impl
 		}, &methodCounterAdd, &methodCounterEcho),
-		wire.NewKind("shop.List", wire.KindOptions{Pipelined: "Append Read"}, func(at *wire.Grain) *list {
+		wire.NewKind("shop.List", wire.KindOptions{OneTransaction: "Append Read"}, func(at *wire.Grain) *list {
 			impl := new(list)
 			wire.Bind(at, 1, "all", &impl.all, codecSliceOfInt64)
 			return impl
@@ -875,17 +875,17 @@ func Grains() []grains.Kind {
 			impl := new(driver)
 			return impl
 		}, &methodDriverRun),
-		wire.NewKind("shop.Wallet", wire.KindOptions{Pipelined: "Buy BuyHeavy Deposit Purse"}, func(at *wire.Grain) *wallet {
+		wire.NewKind("shop.Wallet", wire.KindOptions{OneTransaction: "Buy BuyHeavy Deposit Purse"}, func(at *wire.Grain) *wallet {
 			impl := new(wallet)
 			wire.Bind(at, 1, "purse", &impl.purse, codecPurse)
 			return impl
 		}, &methodWalletDeposit, &methodWalletPurse, &methodWalletBuy, &methodWalletBuyHeavy),
-		wire.NewKind("shop.Item", wire.KindOptions{Pipelined: "Put Stock"}, func(at *wire.Grain) *item {
+		wire.NewKind("shop.Item", wire.KindOptions{OneTransaction: "Put Stock"}, func(at *wire.Grain) *item {
 			impl := new(item)
 			wire.Bind(at, 1, "stock", &impl.stock, codecStock)
 			return impl
 		}, &methodItemPut, &methodItemStock, &methodItemTake),
-		wire.NewKind("shop.Account", wire.KindOptions{Pipelined: "Balance Credit Transfer"}, func(at *wire.Grain) *account {
+		wire.NewKind("shop.Account", wire.KindOptions{OneTransaction: "Balance Credit Transfer"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "balance", &impl.balance, codecInt64)
 			return impl

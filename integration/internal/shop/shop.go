@@ -46,7 +46,6 @@ type list struct {
 	all txn.State[[]int64]
 }
 
-//grain:pipelined
 func (l *list) Read(ctx context.Context) (length int64, err error) {
 	return txn.AtomicValue(ctx, l, func(ctx context.Context) (int64, error) {
 		all, err := l.all.Read(ctx)
@@ -54,7 +53,6 @@ func (l *list) Read(ctx context.Context) (length int64, err error) {
 	})
 }
 
-//grain:pipelined
 func (l *list) Append(ctx context.Context, n int64) error {
 	return txn.Atomic(ctx, l, func(ctx context.Context) error {
 		return l.all.Update(ctx, func(all *[]int64) error {
@@ -200,19 +198,16 @@ type wallet struct {
 	purse txn.State[Purse]
 }
 
-//grain:pipelined
 func (w *wallet) Deposit(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, w, func(ctx context.Context) error {
 		return w.purse.Update(ctx, func(p *Purse) error { p.Balance += amount; return nil })
 	})
 }
 
-//grain:pipelined
 func (w *wallet) Purse(ctx context.Context) (Purse, error) {
 	return txn.AtomicValue(ctx, w, w.purse.Read)
 }
 
-//grain:pipelined
 func (w *wallet) Buy(ctx context.Context, item ItemID) (int64, error) {
 	var tries int64
 	return txn.AtomicValue(ctx, w, func(ctx context.Context) (int64, error) {
@@ -221,7 +216,6 @@ func (w *wallet) Buy(ctx context.Context, item ItemID) (int64, error) {
 	})
 }
 
-//grain:pipelined
 func (w *wallet) BuyHeavy(ctx context.Context, item ItemID) (int64, error) {
 	var tries int64
 	return txn.AtomicValue(ctx, w, func(ctx context.Context) (int64, error) {
@@ -276,14 +270,12 @@ type item struct {
 	stock txn.State[Stock]
 }
 
-//grain:pipelined
 func (i *item) Put(ctx context.Context, pieces, price int64) error {
 	return txn.Atomic(ctx, i, func(ctx context.Context) error {
 		return i.stock.Update(ctx, func(s *Stock) error { s.Left += pieces; s.Price = price; return nil })
 	})
 }
 
-//grain:pipelined
 func (i *item) Stock(ctx context.Context) (Stock, error) {
 	return txn.AtomicValue(ctx, i, i.stock.Read)
 }

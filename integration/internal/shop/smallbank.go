@@ -31,7 +31,6 @@ type account struct {
 	balance txn.State[int64]
 }
 
-//grain:pipelined
 func (a *account) Transfer(ctx context.Context, amount int64, to []AccountID) (int64, error) {
 	return txn.AtomicValue(ctx, a, a.transfer(amount, to))
 }
@@ -62,14 +61,12 @@ func (a *account) transfer(amount int64, to []AccountID) func(context.Context) (
 	}
 }
 
-//grain:pipelined
 func (a *account) Credit(ctx context.Context, amount int64) error {
 	return txn.Atomic(ctx, a, func(ctx context.Context) error {
 		return a.balance.Update(ctx, func(b *int64) error { *b += amount; return nil })
 	})
 }
 
-//grain:pipelined
 func (a *account) Balance(ctx context.Context) (int64, error) {
 	return txn.AtomicValue(ctx, a, a.balance.Read)
 }

@@ -126,7 +126,7 @@ func (g *vault) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("vault.Vault", wire.KindOptions{}, func(at *wire.Grain) *vault {
+		wire.NewKind("vault.Vault", wire.KindOptions{OneTransaction: "Store"}, func(at *wire.Grain) *vault {
 			impl := new(vault)
 			wire.Bind(at, 1, "lines", &impl.lines, codecInt64)
 			return impl

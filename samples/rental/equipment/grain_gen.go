@@ -282,7 +282,7 @@ func (g *desk) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains(mail org.Mail, payments Payments) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(txn.WithDependencies(Shared(), txn.Provide[org.Mail](mail), txn.Provide[Payments](payments)),
-		wire.NewKind("equipment.Desk", wire.KindOptions{}, func(at *wire.Grain) *desk {
+		wire.NewKind("equipment.Desk", wire.KindOptions{OneTransaction: "Cancel Save"}, func(at *wire.Grain) *desk {
 			impl := new(desk)
 			return impl
 		}, &methodDeskSave, &methodDeskBook, &methodDeskCancel),

@@ -160,7 +160,7 @@ func (g *tab) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("tab.Tab", wire.KindOptions{}, func(at *wire.Grain) *tab {
+		wire.NewKind("tab.Tab", wire.KindOptions{OneTransaction: "Last Order Total"}, func(at *wire.Grain) *tab {
 			impl := new(tab)
 			wire.Bind(at, 1, "bill", &impl.bill, codecBill)
 			wire.Bind(at, 2, "note", &impl.note, codecNote)

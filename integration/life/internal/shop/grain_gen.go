@@ -2426,13 +2426,13 @@ func Grains() []grains.Kind {
 			}, &methodWorkerPlan, &methodWorkerCall, &methodWorkerTick),
 			stream.HandleBy(Parcels, "OnParcel", (*worker).OnParcel).Limited(wire.Limits{Timeout: 3000000000 /* 3s */, Tries: 2}),
 		),
-		wire.NewKind("shop.Belt", wire.KindOptions{}, func(at *wire.Grain) *belt {
+		wire.NewKind("shop.Belt", wire.KindOptions{OneTransaction: "Advance Rounds"}, func(at *wire.Grain) *belt {
 			impl := new(belt)
 			wire.Bind(at, 1, "step", &impl.step, codecInt64)
 			wire.Bind(at, 2, "rounds", &impl.rounds, codecSliceOfInt64)
 			return impl
 		}, &methodBeltAdvance, &methodBeltRounds),
-		wire.NewKind("shop.Registry", wire.KindOptions{}, func(at *wire.Grain) *registry {
+		wire.NewKind("shop.Registry", wire.KindOptions{OneTransaction: "Register Rounds"}, func(at *wire.Grain) *registry {
 			impl := new(registry)
 			wire.Bind(at, 1, "rounds", &impl.rounds, codecSliceOfPointerToWrapperspbInt64Value)
 			return impl

@@ -85,7 +85,7 @@ func (g *board) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("board.Board", wire.KindOptions{}, func(at *wire.Grain) *board {
+		wire.NewKind("board.Board", wire.KindOptions{OneTransaction: "Found Invite"}, func(at *wire.Grain) *board {
 			impl := new(board)
 			wire.Bind(at, 1, "team", &impl.team, codecTeam)
 			return impl

@@ -495,7 +495,7 @@ func Grains(gate Gate) []grains.Kind {
 			impl := newPress(gate)
 			return impl
 		}, &methodPressSqueeze, &methodPressNest, &methodPressFill),
-		wire.NewKind("crowd.Jar", wire.KindOptions{}, func(at *wire.Grain) *jar {
+		wire.NewKind("crowd.Jar", wire.KindOptions{OneTransaction: "Add Level"}, func(at *wire.Grain) *jar {
 			impl := new(jar)
 			wire.Bind(at, 1, "level", &impl.level, codecInt64)
 			return impl

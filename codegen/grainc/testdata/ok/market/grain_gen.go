@@ -277,7 +277,7 @@ func (g *auditor) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("market.Shop", wire.KindOptions{}, func(at *wire.Grain) *shop {
+		wire.NewKind("market.Shop", wire.KindOptions{OneTransaction: "SellAll"}, func(at *wire.Grain) *shop {
 			impl := new(shop)
 			wire.Bind(at, 1, "sold", &impl.sold, codecInt64)
 			return impl

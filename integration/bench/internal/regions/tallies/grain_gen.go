@@ -135,7 +135,7 @@ func (g *writer) Key() string {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("tallies.Writer", wire.KindOptions{}, func(at *wire.Grain) *writer {
+		wire.NewKind("tallies.Writer", wire.KindOptions{OneTransaction: "Write"}, func(at *wire.Grain) *writer {
 			impl := new(writer)
 			return impl
 		}, &methodWriterWrite),
