@@ -52,6 +52,9 @@ func (s *statistics) noteExecution(steps map[int]*program.Step, execution *progr
 		for name := range strings.SplitSeq(record.Outcome.String(), " + ") {
 			increment(&s.outcomes, name)
 		}
+		if record.Interleaved {
+			increment(&s.outcomes, "another turn ran during a commit")
+		}
 		if len(record.Executions) > 1 {
 			increment(&s.outcomes, "repeated "+string(step.Op))
 		}

@@ -31,6 +31,7 @@ var steering = map[faults.Fault]struct{ draws, checkers string }{
 	faults.Versions:  {"transactions=1 bursts=1 keys=2 latency-us=2000", "atomicity serializability"},
 	faults.Order:     {"transactions=1 bursts=1 keys=2 sales=1 latency-us=2000", "variable-writes"},
 	faults.Turn:      {"activations=1 sync-us=20000", "turns"},
+	faults.TakeBack:  {"transactions=1 lent-turns=1 no-directive=1 bursts=1 keys=2 sales=0 latency-us=2000", "turns"},
 
 	faults.ProcessInputs: {"inflation=1 crash=1 partition=1 slow-link=1 seconds=15 gap-ms=2000 latency-us=10000", "inflation"},
 	faults.ProcessViews:  {"inflation=1 crash=1 partition=1 slow-link=1 seconds=15 gap-ms=2000 latency-us=10000", "inflation"},

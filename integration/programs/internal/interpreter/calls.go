@@ -29,7 +29,7 @@ type invocation struct {
 	holding chan struct{}
 }
 
-func (f *frame) target(step *program.Step) Worker { return GetWorker(f.caller, f.run.key(step.Grain)) }
+func (f *frame) target(step *program.Step) Worker { return f.run.reference(f.caller, step.Grain) }
 
 // request registers an invocation of a step's body.
 func (f *frame) request(record *program.Record, step *program.Step) Request {
@@ -55,7 +55,7 @@ func (f *frame) call(ctx context.Context, record *program.Record, step *program.
 	case step.Has(program.Delayed):
 		return "", f.delay(ctx, step, request)
 	case step.Has(program.IfActive):
-		target = GetWorker(grains.IfActive(f.caller), f.run.key(step.Grain))
+		target = f.run.reference(grains.IfActive(f.caller), step.Grain)
 	}
 
 	switch step.Form {
@@ -81,7 +81,7 @@ func (f *frame) call(ctx context.Context, record *program.Record, step *program.
 // delay stores a delayed call.
 func (f *frame) delay(ctx context.Context, step *program.Step, request Request) error {
 	later := grains.Delayed(f.caller, strconv.Itoa(request.Invocation), time.Now().Add(shortSleep))
-	return GetWorker(later, f.run.key(step.Grain)).Durable(ctx, request)
+	return f.run.reference(later, step.Grain).Durable(ctx, request)
 }
 
 func describe(reply Reply, err error) (string, error) {
@@ -93,7 +93,7 @@ func describe(reply Reply, err error) (string, error) {
 }
 
 // enter returns the frame of a method or a hook, which must end with exit. The worker is nil in the step of a saga.
-func (r *run) enter(c grains.Caller, w *worker, call *invocation) *frame {
+func (r *run) enter(c grains.Caller, w *instance, call *invocation) *frame {
 	f := &frame{run: r, caller: c, worker: w, hasTurn: w != nil, returned: make(chan struct{}), deadline: call.deadline, attempt: call.attempt}
 	f.readOnly = call.step != nil && call.step.Form == program.ReadOnly
 	f.noteActivity()
@@ -119,9 +119,9 @@ func (f *frame) arrive(ctx context.Context, execution *program.Execution, at tim
 }
 
 // serve runs the body of a call.
-func (w *worker) serve(ctx context.Context, request Request) (Reply, error) {
+func (w *instance) serve(ctx context.Context, request Request) (Reply, error) {
 	call := w.run().invocation(request.Invocation)
-	f := w.run().enter(w, w, call)
+	f := w.run().enter(w.grain, w, call)
 	defer f.exit()
 
 	execution := f.run.newExecution(call.record)
@@ -143,12 +143,12 @@ func (f *frame) epilogue(call *invocation) {
 		f.run.report("another turn ran while the method of #%d lingered", call.step.ID)
 	}
 	if call.step.Has(program.Deactivates) {
-		grains.Deactivate(f.worker)
+		grains.Deactivate(f.worker.grain)
 	}
 }
 
 // deliver runs the body of work that is delivered at least once. It ignores duplicates and hides errors, so the body runs once.
-func (l *Lab) deliver(ctx context.Context, c grains.Caller, w *worker, request Request) {
+func (l *Lab) deliver(ctx context.Context, c grains.Caller, w *instance, request Request) {
 	r := l.run(request.Run)
 	call := r.invocation(request.Invocation)
 

@@ -51,7 +51,7 @@ func (r *run) inspectWorker(ctx context.Context, grain int) error {
 		return nil
 	}
 
-	stored, err := GetWorker(r.lab.cluster, r.key(grain)).Inspect(ctx)
+	stored, err := r.reference(r.lab.cluster, grain).Inspect(ctx)
 
 	for _, step := range stored.Added {
 		r.noteEffect(step, program.InState(grain), 1)

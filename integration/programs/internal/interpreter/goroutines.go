@@ -112,9 +112,9 @@ func (f *frame) leave(ctx context.Context, record *program.Record, step *program
 }
 
 // hold writes once. Unless it races, it then outlasts its transaction, and writes again.
-func (w *worker) hold(ctx context.Context, request Request) error {
+func (w *instance) hold(ctx context.Context, request Request) error {
 	call := w.run().invocation(request.Invocation)
-	f := w.run().enter(w, w, call)
+	f := w.run().enter(w.grain, w, call)
 	defer f.exit()
 
 	err := w.add(ctx, call.step.ID)

@@ -16,15 +16,268 @@ import (
 const _ = wire.GeneratedCodeAndModuleDisagree_RunGoGenerate_4
 
 var (
-	_ Account  = accountRef{}
-	_ Business = businessRef{}
-	_ Teller   = tellerRef{}
-	_ Worker   = workerRef{}
-	_ Account  = (*account)(nil)
-	_ Business = (*business)(nil)
-	_ Teller   = (*teller)(nil)
-	_ Worker   = (*worker)(nil)
+	_ LeanWorker = leanWorkerRef{}
+	_ Account    = accountRef{}
+	_ Business   = businessRef{}
+	_ Teller     = tellerRef{}
+	_ Worker     = workerRef{}
+	_ LeanWorker = (*leanWorker)(nil)
+	_ Account    = (*account)(nil)
+	_ Business   = (*business)(nil)
+	_ Teller     = (*teller)(nil)
+	_ Worker     = (*worker)(nil)
 )
+
+// GetLeanWorker returns the LeanWorker of that key; it makes no call.
+func GetLeanWorker(c grains.Caller, key Key) LeanWorker {
+	return leanWorkerRef{wire.NewRef(c, "interpreter.LeanWorker", keyOfKey.Text(key))}
+}
+
+type leanWorkerRef struct{ wire.Ref }
+
+var interfaceLeanWorker = wire.Interface{Kind: "interpreter.LeanWorker", Fingerprint: 0x411c86838ca03909, Lineage: 0x7222424ff817fd53, Transparent: true}
+
+var refLeanWorker = wire.RefType[LeanWorker]{
+	Kind: "interpreter.LeanWorker",
+	Make: func(r wire.Ref) LeanWorker { return leanWorkerRef{r} },
+	Check: func(key string) error {
+		_, err := keyOfKey.Parse(key)
+		return err
+	},
+}
+
+// ParseLeanWorker is the opposite of what a reference prints as: "interpreter.LeanWorker/" and the text of the key.
+// It makes no call. The error is a *wire.RefError, which says what is wrong with the text.
+func ParseLeanWorker(c grains.Caller, text string) (LeanWorker, error) {
+	return refLeanWorker.Parse(c, text)
+}
+
+// LeanWorkerRefType is for the generated code of packages that pass references to LeanWorker on.
+func LeanWorkerRefType() *wire.RefType[LeanWorker] { return &refLeanWorker }
+
+func (r leanWorkerRef) Visit(ctx context.Context) error {
+	_, err := wire.Call(ctx, r.Ref, &methodLeanWorkerVisit, struct{}{})
+	return err
+}
+
+func (r leanWorkerRef) Durable(ctx context.Context, a1 Request) error {
+	return wire.Post(ctx, r.Ref, &methodLeanWorkerDurable, a1)
+}
+
+func (r leanWorkerRef) Hold(ctx context.Context, a1 Request) error {
+	_, err := wire.Call(ctx, r.Ref, &methodLeanWorkerHold, a1)
+	return err
+}
+
+func (r leanWorkerRef) Idempotent(ctx context.Context, a1 Request) (Reply, error) {
+	return wire.Call(ctx, r.Ref, &methodLeanWorkerIdempotent, a1)
+}
+
+func (r leanWorkerRef) Inspect(ctx context.Context) (Stored, error) {
+	return wire.Call(ctx, r.Ref, &methodLeanWorkerInspect, struct{}{})
+}
+
+func (r leanWorkerRef) OneWay(ctx context.Context, a1 Request) error {
+	return wire.Send(ctx, r.Ref, &methodLeanWorkerOneWay, a1)
+}
+
+func (r leanWorkerRef) Ordered(ctx context.Context, a1 Request) error {
+	return wire.Send(ctx, r.Ref, &methodLeanWorkerOrdered, a1)
+}
+
+func (r leanWorkerRef) Plain(ctx context.Context, a1 Request) (Reply, error) {
+	return wire.Call(ctx, r.Ref, &methodLeanWorkerPlain, a1)
+}
+
+func (r leanWorkerRef) ReadOnly(ctx context.Context, a1 Request) (Reply, error) {
+	return wire.Call(ctx, r.Ref, &methodLeanWorkerReadOnly, a1)
+}
+
+func (r leanWorkerRef) Reentrant(ctx context.Context, a1 Request) (Reply, error) {
+	return wire.Call(ctx, r.Ref, &methodLeanWorkerReentrant, a1)
+}
+
+func (r leanWorkerRef) Tick(ctx context.Context, a1 wire.Tick) error {
+	_, err := wire.Call(ctx, r.Ref, &methodLeanWorkerTick, a1)
+	return err
+}
+
+func (r leanWorkerRef) Transactional(ctx context.Context, a1 Request) (Reply, error) {
+	return wire.Call(ctx, r.Ref, &methodLeanWorkerTransactional, a1)
+}
+
+var methodLeanWorkerVisit = wire.Method[struct{}, struct{}]{
+	Number: 12, Name: "Visit", Of: &interfaceLeanWorker,
+	Args: wire.EmptyCodec, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (struct{}, error) {
+		return struct{}{}, impl.(LeanWorker).Visit(ctx)
+	},
+}
+
+var methodLeanWorkerDurable = wire.Method[Request, struct{}]{
+	Number: 1, Name: "Durable", Of: &interfaceLeanWorker,
+	Traits: wire.Traits{Durable: true},
+	Args:   codecRequest, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	Do: func(ctx context.Context, impl any, args Request) (struct{}, error) {
+		return struct{}{}, impl.(LeanWorker).Durable(ctx, args)
+	},
+}
+
+var methodLeanWorkerHold = wire.Method[Request, struct{}]{
+	Number: 2, Name: "Hold", Of: &interfaceLeanWorker,
+	Args: codecRequest, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (struct{}, error) {
+		return struct{}{}, impl.(LeanWorker).Hold(ctx, args)
+	},
+}
+
+var methodLeanWorkerIdempotent = wire.Method[Request, Reply]{
+	Number: 3, Name: "Idempotent", Of: &interfaceLeanWorker,
+	Traits: wire.Traits{Idempotent: true},
+	Args:   codecRequest, Result: codecReply,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	ResultSize: func(v Reply) (s int) {
+		return 10 + sizeBoundReply(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (Reply, error) {
+		return impl.(LeanWorker).Idempotent(ctx, args)
+	},
+}
+
+var methodLeanWorkerInspect = wire.Method[struct{}, Stored]{
+	Number: 4, Name: "Inspect", Of: &interfaceLeanWorker,
+	Args: wire.EmptyCodec, Result: codecStored,
+	Errors: methodErrorTable,
+	ResultSize: func(v Stored) (s int) {
+		return 10 + sizeBoundStored(v)
+	},
+	Do: func(ctx context.Context, impl any, _ struct{}) (Stored, error) {
+		return impl.(LeanWorker).Inspect(ctx)
+	},
+}
+
+var methodLeanWorkerOneWay = wire.Method[Request, struct{}]{
+	Number: 5, Name: "OneWay", Of: &interfaceLeanWorker,
+	Traits: wire.Traits{OneWay: true},
+	Args:   codecRequest, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (struct{}, error) {
+		return struct{}{}, impl.(LeanWorker).OneWay(ctx, args)
+	},
+}
+
+var methodLeanWorkerOrdered = wire.Method[Request, struct{}]{
+	Number: 6, Name: "Ordered", Of: &interfaceLeanWorker,
+	Traits:  wire.Traits{OneWay: true},
+	Ordered: true,
+	Args:    codecRequest, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (struct{}, error) {
+		return struct{}{}, impl.(LeanWorker).Ordered(ctx, args)
+	},
+}
+
+var methodLeanWorkerPlain = wire.Method[Request, Reply]{
+	Number: 7, Name: "Plain", Of: &interfaceLeanWorker,
+	Args: codecRequest, Result: codecReply,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	ResultSize: func(v Reply) (s int) {
+		return 10 + sizeBoundReply(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (Reply, error) {
+		return impl.(LeanWorker).Plain(ctx, args)
+	},
+}
+
+var methodLeanWorkerReadOnly = wire.Method[Request, Reply]{
+	Number: 8, Name: "ReadOnly", Of: &interfaceLeanWorker,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   codecRequest, Result: codecReply,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	ResultSize: func(v Reply) (s int) {
+		return 10 + sizeBoundReply(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (Reply, error) {
+		return impl.(LeanWorker).ReadOnly(ctx, args)
+	},
+}
+
+var methodLeanWorkerReentrant = wire.Method[Request, Reply]{
+	Number: 9, Name: "Reentrant", Of: &interfaceLeanWorker,
+	Traits: wire.Traits{Reentrant: true},
+	Args:   codecRequest, Result: codecReply,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	ResultSize: func(v Reply) (s int) {
+		return 10 + sizeBoundReply(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (Reply, error) {
+		return impl.(LeanWorker).Reentrant(ctx, args)
+	},
+}
+
+var methodLeanWorkerTick = wire.Method[wire.Tick, struct{}]{
+	Number: 10, Name: "Tick", Of: &interfaceLeanWorker,
+	Traits: wire.Traits{Reminder: true},
+	Args:   codecWireTick, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	Do: func(ctx context.Context, impl any, args wire.Tick) (struct{}, error) {
+		return struct{}{}, impl.(LeanWorker).Tick(ctx, args)
+	},
+}
+
+var methodLeanWorkerTransactional = wire.Method[Request, Reply]{
+	Number: 11, Name: "Transactional", Of: &interfaceLeanWorker,
+	Args: codecRequest, Result: codecReply,
+	Errors: methodErrorTable,
+	ArgsSize: func(v Request) (s int) {
+		return 10 + sizeBoundRequest(v)
+	},
+	ResultSize: func(v Reply) (s int) {
+		return 10 + sizeBoundReply(v)
+	},
+	Do: func(ctx context.Context, impl any, args Request) (Reply, error) {
+		return impl.(LeanWorker).Transactional(ctx, args)
+	},
+}
+
+// SetLeanWorkerTick has Tick called by a schedule, which takes the place of the one before.
+func SetLeanWorkerTick(ctx context.Context, to LeanWorker, s grains.Schedule) error {
+	return wire.SetReminder(ctx, to, &methodLeanWorkerTick, s)
+}
+
+// ClearLeanWorkerTick ends the schedule by which Tick is called.
+func ClearLeanWorkerTick(ctx context.Context, to LeanWorker) error {
+	return wire.ClearReminder(ctx, to, &methodLeanWorkerTick)
+}
+
+// LeanWorkerMethods is for the generated code of packages that implement LeanWorker.
+func LeanWorkerMethods() []wire.Handler {
+	return []wire.Handler{&methodLeanWorkerVisit, &methodLeanWorkerDurable, &methodLeanWorkerHold, &methodLeanWorkerIdempotent, &methodLeanWorkerInspect, &methodLeanWorkerOneWay, &methodLeanWorkerOrdered, &methodLeanWorkerPlain, &methodLeanWorkerReadOnly, &methodLeanWorkerReentrant, &methodLeanWorkerTick, &methodLeanWorkerTransactional}
+}
 
 // GetAccount returns the Account of that key; it makes no call.
 func GetAccount(c grains.Caller, key Key) Account {
@@ -225,6 +478,9 @@ var refWorker = wire.RefType[Worker]{
 	Check: func(key string) error {
 		_, err := keyOfKey.Parse(key)
 		return err
+	},
+	Others: []wire.Stub{
+		{Kind: "interpreter.LeanWorker", Make: func(r wire.Ref) wire.Referrer { return leanWorkerRef{r} }},
 	},
 }
 
@@ -446,6 +702,11 @@ func WorkerMethods() []wire.Handler {
 }
 
 // Key is the key of the grain.
+func (g *leanWorker) Key() Key {
+	return wire.MustKey(keyOfKey.Parse(g.GrainID().Key()))
+}
+
+// Key is the key of the grain.
 func (g *account) Key() Key {
 	return wire.MustKey(keyOfKey.Parse(g.GrainID().Key()))
 }
@@ -468,12 +729,20 @@ func (g *worker) Key() Key {
 // Grains returns everything in this package that a silo hosts.
 func Grains(lab *Lab) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(txn.WithDependencies(Shared(), txn.Provide[*Lab](lab)),
-		wire.NewKind("interpreter.Account", wire.KindOptions{Group: 1}, func(at *wire.Grain) *account {
+		wire.NewKind("interpreter.LeanWorker", wire.KindOptions{NoReplies: "Durable Idempotent OneWay Ordered Plain ReadOnly Reentrant Tick", MultiStep: "Idempotent", Group: 1}, func(at *wire.Grain) *leanWorker {
+			impl := new(leanWorker)
+			wire.Bind(at, 1, "added", &impl.added, codecSliceOfInt)
+			return impl
+		}, &methodLeanWorkerVisit, &methodLeanWorkerDurable, &methodLeanWorkerHold, &methodLeanWorkerIdempotent, &methodLeanWorkerInspect, &methodLeanWorkerOneWay, &methodLeanWorkerOrdered, &methodLeanWorkerPlain, &methodLeanWorkerReadOnly, &methodLeanWorkerReentrant, &methodLeanWorkerTick, &methodLeanWorkerTransactional).Embedding(
+			func(r wire.Ref) wire.Referrer { return leanWorkerRef{r} },
+			[]wire.Handler{&methodWorkerPlain, &methodWorkerReadOnly, &methodWorkerReentrant, &methodWorkerIdempotent, &methodWorkerTransactional, &methodWorkerOneWay, &methodWorkerDurable, &methodWorkerTick, &methodWorkerHold, &methodWorkerInspect, &methodWorkerOrdered},
+		),
+		wire.NewKind("interpreter.Account", wire.KindOptions{OneTransaction: "Deposit Deposits", Group: 1}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "deposits", &impl.deposits, codecInt)
 			return impl
 		}, &methodAccountDeposit, &methodAccountDeposits),
-		wire.NewKind("interpreter.Business", wire.KindOptions{Group: 1}, func(at *wire.Grain) *business {
+		wire.NewKind("interpreter.Business", wire.KindOptions{OneTransaction: "Deposit Deposits", Group: 1}, func(at *wire.Grain) *business {
 			impl := new(business)
 			wire.Bind(at, 1, "deposits", &impl.deposits, codecInt)
 			return impl
@@ -515,6 +784,21 @@ func GrainSchema() *wire.Schema {
 	return &wire.Schema{
 		Package: "github.com/martinelli-go/martinelli/integration/programs/internal/interpreter",
 		Kinds: []wire.KindSchema{
+			{Name: "interpreter.LeanWorker", Is: "grain", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{
+				{Is: "txn.State", Number: 1, Name: "added", Types: []string{"[]int64"}},
+				{Is: "method", Number: 12, Name: "Visit"},
+				{Is: "stored call", Number: 1, Name: "Durable", Types: []string{"(Request)"}},
+				{Is: "method", Number: 2, Name: "Hold"},
+				{Is: "method", Number: 3, Name: "Idempotent"},
+				{Is: "method", Number: 4, Name: "Inspect"},
+				{Is: "method", Number: 5, Name: "OneWay"},
+				{Is: "method", Number: 6, Name: "Ordered"},
+				{Is: "method", Number: 7, Name: "Plain"},
+				{Is: "method", Number: 8, Name: "ReadOnly"},
+				{Is: "method", Number: 9, Name: "Reentrant"},
+				{Is: "stored call", Number: 10, Name: "Tick", Types: []string{"(github.com/martinelli-go/martinelli/grains/wire.Tick)"}},
+				{Is: "method", Number: 11, Name: "Transactional"},
+			}},
 			{Name: "interpreter.Account", Is: "grain", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "deposits", Types: []string{"int64"}},
 				{Is: "method", Number: 1, Name: "Deposit"},
@@ -548,6 +832,20 @@ func GrainSchema() *wire.Schema {
 			{Name: "saga:program-errand", Is: "saga", Key: "string", Parts: []wire.PartSchema{{Is: "data", Types: []string{"Request"}}}},
 		},
 		Interfaces: []wire.InterfaceSchema{
+			{Name: "interpreter.LeanWorker", Is: "grain", Ref: "LeanWorker", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Methods: []wire.MethodSchema{
+				{Number: 12, Name: "Visit"},
+				{Number: 1, Name: "Durable", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 2, Name: "Hold", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 3, Name: "Idempotent", Traits: wire.Traits{Idempotent: true}, Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 4, Name: "Inspect", Result: "Stored"},
+				{Number: 5, Name: "OneWay", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 6, Name: "Ordered", Traits: wire.Traits{OneWay: true}, Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 7, Name: "Plain", Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 8, Name: "ReadOnly", Traits: wire.Traits{ReadOnly: true}, Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 9, Name: "Reentrant", Traits: wire.Traits{Reentrant: true}, Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+				{Number: 10, Name: "Tick", Traits: wire.Traits{Reminder: true}, Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "github.com/martinelli-go/martinelli/grains/wire.Tick"}}},
+				{Number: 11, Name: "Transactional", Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
+			}},
 			{Name: "interpreter.Account", Is: "grain", Ref: "Account", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Deposit"},
 				{Number: 2, Name: "Deposits", Result: "int64"},
@@ -742,50 +1040,6 @@ func cloneReply(v Reply) Reply {
 	return v
 }
 
-func _(v *wire.Tick) { type runGoGenerate wire.Tick; _ = runGoGenerate{v.Due, v.Missed, v.Try} } // fails if there is a new field
-
-func appendWireTick(b []byte, v *wire.Tick) []byte {
-	if !v.Due.IsZero() {
-		b = wire.AppendMoment(append(b, 0x0a), v.Due)
-	}
-	if v.Missed != 0 {
-		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Missed))
-	}
-	if v.Try != 0 {
-		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Try))
-	}
-	return b
-}
-
-var fieldsOfWireTick = wire.Fields{
-	{0x0a, "WireTick.Due"},
-	{0x10, "WireTick.Missed"},
-	{0x18, "WireTick.Try"},
-}
-
-func readWireTick(b []byte, v *wire.Tick) error {
-	r := wire.NewReader(b, fieldsOfWireTick)
-	for {
-		switch r.Next() {
-		case 0:
-			return r.Err()
-		case 0x0a: // WireTick.Due
-			v.Due = r.TimePart(v.Due)
-		case 0x10: // WireTick.Missed
-			v.Missed = wire.ReadInt[int64](&r)
-		case 0x18: // WireTick.Try
-			v.Try = wire.ReadInt[int64](&r)
-		default:
-			r.Skip()
-		}
-	}
-}
-
-func cloneWireTick(v wire.Tick) wire.Tick {
-	v.Due = wire.CloneTime(v.Due)
-	return v
-}
-
 func _(v *Stored) { type runGoGenerate Stored; _ = runGoGenerate{v.Added, v.Saved, v.History} } // fails if there is a new field
 
 func appendStored(b []byte, v *Stored) []byte {
@@ -831,6 +1085,50 @@ func cloneStored(v Stored) Stored {
 	v.Added = wire.CloneSlice(v.Added, nil)
 	v.Saved = wire.CloneSlice(v.Saved, nil)
 	v.History = cloneHistory(v.History)
+	return v
+}
+
+func _(v *wire.Tick) { type runGoGenerate wire.Tick; _ = runGoGenerate{v.Due, v.Missed, v.Try} } // fails if there is a new field
+
+func appendWireTick(b []byte, v *wire.Tick) []byte {
+	if !v.Due.IsZero() {
+		b = wire.AppendMoment(append(b, 0x0a), v.Due)
+	}
+	if v.Missed != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Missed))
+	}
+	if v.Try != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Try))
+	}
+	return b
+}
+
+var fieldsOfWireTick = wire.Fields{
+	{0x0a, "WireTick.Due"},
+	{0x10, "WireTick.Missed"},
+	{0x18, "WireTick.Try"},
+}
+
+func readWireTick(b []byte, v *wire.Tick) error {
+	r := wire.NewReader(b, fieldsOfWireTick)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // WireTick.Due
+			v.Due = r.TimePart(v.Due)
+		case 0x10: // WireTick.Missed
+			v.Missed = wire.ReadInt[int64](&r)
+		case 0x18: // WireTick.Try
+			v.Try = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneWireTick(v wire.Tick) wire.Tick {
+	v.Due = wire.CloneTime(v.Due)
 	return v
 }
 
@@ -1041,22 +1339,6 @@ func decodeReply(b []byte) (v Reply, err error) {
 	return v, nil
 }
 
-func encodeWireTick(b []byte, v wire.Tick) []byte {
-	if b != nil {
-		return appendWireTick(b, &v)
-	}
-	s := wire.NewScratch()
-	return s.Copy(appendWireTick(s.Bytes(), &v))
-}
-
-func decodeWireTick(b []byte) (v wire.Tick, err error) {
-	if err := readWireTick(b, &v); err != nil {
-		var none wire.Tick // a value that was decoded in part is not given away
-		return none, err
-	}
-	return v, nil
-}
-
 func encodeSliceOfInt(b []byte, v []int) []byte {
 	if b != nil {
 		return appendSliceOfInt(b, v)
@@ -1100,6 +1382,22 @@ func encodeStored(b []byte, v Stored) []byte {
 func decodeStored(b []byte) (v Stored, err error) {
 	if err := readStored(b, &v); err != nil {
 		var none Stored // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func encodeWireTick(b []byte, v wire.Tick) []byte {
+	if b != nil {
+		return appendWireTick(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendWireTick(s.Bytes(), &v))
+}
+
+func decodeWireTick(b []byte) (v wire.Tick, err error) {
+	if err := readWireTick(b, &v); err != nil {
+		var none wire.Tick // a value that was decoded in part is not given away
 		return none, err
 	}
 	return v, nil

@@ -9,7 +9,7 @@ import (
 
 // activate runs the steps of OnActivate once. Later activations end as the first one did, so the result of a call does not
 // depend on how many activations were attempted before it.
-func (w *worker) activate(ctx context.Context) error {
+func (w *instance) activate(ctx context.Context) error {
 	r := w.run()
 	index := w.index()
 	if r.isInspected.Load() {
@@ -43,7 +43,7 @@ type hookResult struct {
 	panicked any
 }
 
-func (w *worker) deactivate(ctx context.Context) {
+func (w *instance) deactivate(ctx context.Context) {
 	r := w.run()
 	index := w.index()
 	if r.isInspected.Load() {
@@ -56,8 +56,8 @@ func (w *worker) deactivate(ctx context.Context) {
 	}
 }
 
-func (w *worker) runHook(ctx context.Context, execution *program.Execution, steps []program.Step) (panicked any, err error) {
-	f := w.run().enter(w, w, &invocation{})
+func (w *instance) runHook(ctx context.Context, execution *program.Execution, steps []program.Step) (panicked any, err error) {
+	f := w.run().enter(w.grain, w, &invocation{})
 	defer f.exit()
 	defer func() { panicked = recover() }()
 

@@ -39,7 +39,7 @@ type Lab struct {
 // Call it inside synctest.Test.
 func Run(t *testing.T, ledgers int, programs []*program.Program) [][]*program.Trace {
 	lab := &Lab{errand: Errand}
-	lab.cluster = graintest.StartWith(t, graintest.Config{Silos: silos, Grains: Grains(lab), MaxMessage: maxMessage, Ledgers: ledgers})
+	lab.cluster = graintest.StartWith(t, graintest.Config{Silos: silos, Grains: lab.kinds(), MaxMessage: maxMessage, Ledgers: ledgers})
 	lab.cluster.Settle()
 	lab.findHomes(t)
 

@@ -36,7 +36,7 @@ type frame struct {
 	run    *run
 	caller grains.Caller
 	// worker is nil outside of workers.
-	worker *worker
+	worker *instance
 	// hasTurn is false for goroutines, and for the functions of grains.Parallel.
 	hasTurn  bool
 	readOnly bool
@@ -129,9 +129,9 @@ func (f *frame) perform(ctx context.Context, record *program.Record, step *progr
 	case program.Read:
 		return f.worker.read(ctx)
 	case program.Save:
-		return "", f.worker.save(ctx, step.ID)
+		return "", f.worker.full.save(ctx, step.ID)
 	case program.Append:
-		return "", f.worker.journal.Append(ctx, Entry{Step: step.ID, At: zonedTime})
+		return "", f.worker.full.journal.Append(ctx, Entry{Step: step.ID, At: zonedTime})
 	case program.Count:
 		return "", Counters.At(f.caller, f.run.key(step.ID)).Add(ctx, 1)
 	case program.Publish:
@@ -168,14 +168,14 @@ func (f *frame) perform(ctx context.Context, record *program.Record, step *progr
 	panic(fmt.Sprintf("unknown operation %q", step.Op))
 }
 
-func (w *worker) add(ctx context.Context, step int) error {
+func (w *instance) add(ctx context.Context, step int) error {
 	return w.added.Update(ctx, func(steps *[]int) error {
 		*steps = append(*steps, step)
 		return nil
 	})
 }
 
-func (w *worker) read(ctx context.Context) (string, error) {
+func (w *instance) read(ctx context.Context) (string, error) {
 	steps, err := w.added.Read(ctx)
 	if err != nil {
 		return "", err

@@ -27,23 +27,62 @@ type transaction struct {
 	// current stays nil if the step joins a surrounding transaction.
 	current  *attempt
 	attempts int
+	// activity is the result of frame.conflictingActivity when the last attempt's function returned.
+	activity int
 }
 
 func (f *frame) transaction(ctx context.Context, record *program.Record, step *program.Step) (string, error) {
 	t := &transaction{frame: f, record: record, step: step}
 	defer t.endAttempt()
 
-	switch step.Form {
+	err := t.run(ctx)
+	t.afterReturn(err)
+
+	return "", err
+}
+
+func (t *transaction) run(ctx context.Context) error {
+	caller := t.frame.caller
+
+	switch t.step.Form {
 	case program.AtomicValue:
-		return "", t.checkValue(txn.AtomicValue(ctx, f.caller, t.attempt))
+		return t.checkValue(txn.AtomicValue(ctx, caller, t.attempt))
 	case program.ReadAtomic:
-		return "", t.checkValue(txn.ReadAtomic(ctx, f.caller, t.attempt))
+		return t.checkValue(txn.ReadAtomic(ctx, caller, t.attempt))
 	}
 
-	return "", txn.Atomic(ctx, f.caller, func(ctx context.Context) error {
+	return txn.Atomic(ctx, caller, func(ctx context.Context) error {
 		_, err := t.attempt(ctx)
 		return err
 	})
+}
+
+// beforeCommit runs when the transaction's function ends.
+func (t *transaction) beforeCommit() {
+	if t.current == nil {
+		return
+	}
+
+	t.frame.invite() // a call that the function has abandoned may still be running
+	t.activity = t.frame.conflictingActivity()
+}
+
+// afterReturn records whether another turn of the grain has run during the commit of an outermost transaction. It also checks that
+// the method has its turn again.
+func (t *transaction) afterReturn(err error) {
+	if t.current == nil {
+		return
+	}
+
+	f := t.frame
+	if err == nil && f.conflictingActivity() != t.activity {
+		f.run.update(func() { t.record.Interleaved = true })
+	}
+
+	overlapped := f.invite()
+	if overlapped {
+		f.run.report("another turn ran after the transaction #%d had returned", t.step.ID)
+	}
 }
 
 func (t *transaction) checkValue(reply Reply, err error) error {
@@ -71,6 +110,7 @@ func (t *transaction) attempt(ctx context.Context) (Reply, error) {
 		inner.attempt = t.current
 	}
 
+	defer t.beforeCommit()
 	if t.step.Has(program.Joins) {
 		defer inner.joinGoroutines()
 	}
@@ -92,9 +132,9 @@ type transactionalMethod struct {
 	execution *program.Execution
 }
 
-func (w *worker) beginTransactional(ctx context.Context, request Request) *transactionalMethod {
+func (w *instance) beginTransactional(ctx context.Context, request Request) *transactionalMethod {
 	call := w.run().invocation(request.Invocation)
-	f := w.run().enter(w, w, call)
+	f := w.run().enter(w.grain, w, call)
 
 	execution := f.run.newExecution(call.record)
 	f.arrive(ctx, execution, request.At)
@@ -112,6 +152,10 @@ func (m *transactionalMethod) end(err *error) {
 	defer f.exit()
 	defer f.epilogue(m.call)
 	defer f.finish(&m.execution.Result, *err, panicked)
+
+	if panicked == nil {
+		m.afterReturn(*err)
+	}
 
 	m.endAttempt()
 	f.finish(&m.record.Result, *err, panicked)

@@ -103,41 +103,49 @@ type worker struct {
 
 func newWorker(lab *Lab) *worker { return &worker{lab: lab} }
 
-func (w *worker) Plain(ctx context.Context, r Request) (Reply, error) { return w.serve(ctx, r) }
+func (w *worker) Plain(ctx context.Context, r Request) (Reply, error) {
+	return w.instance().serve(ctx, r)
+}
 
-func (w *worker) ReadOnly(ctx context.Context, r Request) (Reply, error) { return w.serve(ctx, r) }
+func (w *worker) ReadOnly(ctx context.Context, r Request) (Reply, error) {
+	return w.instance().serve(ctx, r)
+}
 
-func (w *worker) Reentrant(ctx context.Context, r Request) (Reply, error) { return w.serve(ctx, r) }
+func (w *worker) Reentrant(ctx context.Context, r Request) (Reply, error) {
+	return w.instance().serve(ctx, r)
+}
 
-func (w *worker) Idempotent(ctx context.Context, r Request) (Reply, error) { return w.serve(ctx, r) }
+func (w *worker) Idempotent(ctx context.Context, r Request) (Reply, error) {
+	return w.instance().serve(ctx, r)
+}
 
 func (w *worker) Transactional(ctx context.Context, r Request) (_ Reply, err error) {
-	method := w.beginTransactional(ctx, r)
+	method := w.instance().beginTransactional(ctx, r)
 	defer method.end(&err)
 
 	return txn.AtomicValue(ctx, w, method.attempt)
 }
 
 func (w *worker) OneWay(ctx context.Context, r Request) error {
-	_, err := w.serve(ctx, r)
+	_, err := w.instance().serve(ctx, r)
 	return err
 }
 
 func (w *worker) Ordered(ctx context.Context, r Request) error { return w.OneWay(ctx, r) }
 
 func (w *worker) Durable(ctx context.Context, r Request) error {
-	w.lab.deliver(ctx, w, w, r)
+	w.lab.deliver(ctx, w, w.instance(), r)
 	return nil
 }
 
 func (w *worker) Tick(ctx context.Context, _ grains.Tick) error {
-	w.lab.deliver(ctx, w, w, w.run().reminderOf(w.index()))
+	w.instance().tick(ctx)
 	return nil
 }
 
 //grain:subscribe Events
 func (w *worker) OnEvent(ctx context.Context, r Request, _ stream.Position) error {
-	w.lab.deliver(ctx, w, w, r)
+	w.lab.deliver(ctx, w, w.instance(), r)
 	return nil
 }
 
@@ -146,12 +154,12 @@ func runErrand(ctx context.Context, c grains.Caller, r *Request) error {
 	return nil
 }
 
-func (w *worker) Hold(ctx context.Context, r Request) error { return w.hold(ctx, r) }
+func (w *worker) Hold(ctx context.Context, r Request) error { return w.instance().hold(ctx, r) }
 
-func (w *worker) OnActivate(ctx context.Context) error { return w.activate(ctx) }
+func (w *worker) OnActivate(ctx context.Context) error { return w.instance().activate(ctx) }
 
 func (w *worker) OnDeactivate(ctx context.Context) error {
-	w.deactivate(ctx)
+	w.instance().deactivate(ctx)
 	return nil
 }
 
@@ -165,9 +173,9 @@ func (w *worker) Inspect(ctx context.Context) (Stored, error) {
 	return Stored{Added: added, Saved: w.saved.Value, History: w.journal.State()}, err
 }
 
-func (w *worker) run() *run { return w.lab.run(int(w.Key().Run)) }
-
-func (w *worker) index() int { return int(w.Key().Index) }
+func (w *worker) instance() *instance {
+	return &instance{grain: w, lab: w.lab, added: &w.added, full: w}
+}
 
 // with returns a longer copy of a list.
 func with(list []int, n int) []int { return append(list[:len(list):len(list)], n) }

@@ -41,6 +41,10 @@ func (c *checker) transaction(f frame, step *program.Step, record *program.Recor
 		return
 	}
 
+	if record.Interleaved && !c.lendsTurn(f) {
+		c.violate(record, "a turn was not kept during a commit", "another turn of g%d ran while the transaction committed", f.grain)
+	}
+
 	var allowed []pattern
 	for i, execution := range record.Executions {
 		t := &transaction{turn: f.turn, isReadOnly: step.Form == program.ReadAtomic || f.turn.isReadOnly(), added: map[int][]int{}}
@@ -76,6 +80,11 @@ func (c *checker) transaction(f frame, step *program.Step, record *program.Recor
 	}
 
 	c.expect(step, record, allowed...)
+}
+
+// lendsTurn reports whether rule 2 lets other turns run while a transaction that begins in f commits.
+func (c *checker) lendsTurn(f frame) bool {
+	return f.turn != nil && f.turn.form == program.Transactional && c.program.Grains[f.grain].OnlyStates && len(f.waiting) == 0
 }
 
 // results returns what a transaction may return after its last attempt (rule 6).

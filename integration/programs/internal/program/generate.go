@@ -58,7 +58,22 @@ func Generate(seed uint64, omitted []Op) *Program {
 			p.Steps = append(p.Steps, g.step(scope{outside: true}, 0))
 		}
 		if p.IsValid() {
+			p.drawFields()
 			return p
+		}
+	}
+}
+
+// drawFields sets OnlyStates wherever it can, in half of the programs. It has its own random numbers, so it changes no step.
+func (p *Program) drawFields() {
+	if rand.New(rand.NewPCG(p.Seed, 2)).IntN(2) == 0 {
+		return
+	}
+
+	for i := range p.Grains {
+		p.Grains[i].OnlyStates = true
+		if !p.IsValid() {
+			p.Grains[i].OnlyStates = false
 		}
 	}
 }

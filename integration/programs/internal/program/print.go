@@ -36,6 +36,9 @@ func (p *Program) Annotate(trace *Trace, notes map[*Record][]string) string {
 		if grain.Shared {
 			out.line(0, "g%d is shared between threads", i)
 		}
+		if grain.OnlyStates {
+			out.line(0, "g%d has only a txn.State", i)
+		}
 
 		name := "OnActivate"
 		if grain.Fragile {

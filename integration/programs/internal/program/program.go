@@ -23,6 +23,8 @@ type Grain struct {
 	Shared bool
 	// Fragile makes OnActivate return the error of its steps, at every activation. Other hooks return nil.
 	Fragile bool
+	// OnlyStates leaves out all fields but the txn.State. Such a grain also has no subscription.
+	OnlyStates bool
 	// OnActivate and OnDeactivate run at the first activation and the first deactivation.
 	OnActivate, OnDeactivate []Step
 }

@@ -178,6 +178,9 @@ func (u *usage) admit(s scope, step *Step) bool {
 	if !s.allows(step) || u.longSleeps+step.longSleeps() > maxLongSleeps {
 		return false
 	}
+	if u.lacksFields(s, step) {
+		return false
+	}
 	if step.HasTarget() && !u.admitTarget(s, step) {
 		return false
 	}
@@ -185,6 +188,20 @@ func (u *usage) admit(s scope, step *Step) bool {
 	u.longSleeps += step.longSleeps()
 
 	return true
+}
+
+// lacksFields reports whether a step needs more of a grain than OnlyStates leaves.
+func (u *usage) lacksFields(s scope, step *Step) bool {
+	switch {
+	case step.Op == Publish:
+		return u.program.Grains[step.Grain].OnlyStates
+	case step.Op != Save && step.Op != Append:
+		return false
+	case len(s.waiting) == 0:
+		return u.program.Grains[s.hookOf].OnlyStates
+	}
+
+	return u.program.Grains[s.waiting[len(s.waiting)-1]].OnlyStates
 }
 
 func (u *usage) admitTarget(s scope, step *Step) bool {

@@ -51,6 +51,7 @@ func (p *Program) simplifications() []*Program {
 	for i := range p.Grains {
 		offer(func(c *Program) { c.Grains[i].Shared = false })
 		offer(func(c *Program) { c.Grains[i].Fragile = false })
+		offer(func(c *Program) { c.Grains[i].OnlyStates = false })
 	}
 
 	slices.SortStableFunc(all, func(a, b *Program) int { return cmp.Compare(a.size(), b.size()) })
@@ -119,6 +120,9 @@ func (p *Program) size() int {
 			size++
 		}
 		if grain.Fragile {
+			size++
+		}
+		if grain.OnlyStates {
 			size++
 		}
 	}

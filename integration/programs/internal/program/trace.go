@@ -55,6 +55,8 @@ type Record struct {
 	Result
 	// Value describes what the step returned besides its error.
 	Value string
+	// Interleaved is set for a transaction if another turn of its grain ran while it committed.
+	Interleaved bool
 	// Executions has the runs of the step's body.
 	Executions []*Execution
 }

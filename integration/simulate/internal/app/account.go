@@ -69,6 +69,7 @@ type Account interface {
 	//grain:readonly
 	Read(ctx context.Context) (Book, error)
 	Deactivate(ctx context.Context) error
+	RunEdited(ctx context.Context, t Transaction) (Receipt, error)
 }
 
 //grain:place ledger
@@ -87,7 +88,20 @@ func (a *account) RunIdempotent(ctx context.Context, t Transaction) (Receipt, er
 	return txn.AtomicValue(ctx, a, func(ctx context.Context) (Receipt, error) { return t.Perform(ctx, a) })
 }
 
+// RunEdited has no directive, and goes on after its transaction. See [WithStaleHint].
+func (a *account) RunEdited(ctx context.Context, t Transaction) (Receipt, error) {
+	noteTurn(a)
+	defer checkTurn(a, t.ID)
+
+	return txn.AtomicValue(ctx, a, func(ctx context.Context) (Receipt, error) {
+		noteTurn(a)
+		return t.Perform(ctx, a)
+	})
+}
+
 func (a *account) RunPlanned(ctx context.Context, t Transaction) (Receipt, error) {
+	noteTurn(a)
+
 	var plan txn.Plan
 	for _, s := range t.Steps {
 		if s.Key != a.Key() {

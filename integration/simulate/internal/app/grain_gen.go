@@ -45,7 +45,7 @@ func GetAccount(c grains.Caller, key string) Account {
 
 type accountRef struct{ wire.Ref }
 
-var interfaceAccount = wire.Interface{Kind: "app.Account", Fingerprint: 0x36a09f229a1af302, Lineage: 0xe8121049ac1255dc}
+var interfaceAccount = wire.Interface{Kind: "app.Account", Fingerprint: 0x64c9c973e4da1eef, Lineage: 0xe8121049ac1255dc}
 
 var refAccount = wire.RefType[Account]{
 	Kind: "app.Account",
@@ -82,6 +82,10 @@ func (r accountRef) Read(ctx context.Context) (Book, error) {
 func (r accountRef) Deactivate(ctx context.Context) error {
 	_, err := wire.Call(ctx, r.Ref, &methodAccountDeactivate, struct{}{})
 	return err
+}
+
+func (r accountRef) RunEdited(ctx context.Context, a1 Transaction) (Receipt, error) {
+	return wire.Call(ctx, r.Ref, &methodAccountRunEdited, a1)
 }
 
 var methodAccountRun = wire.Method[Transaction, Receipt]{
@@ -192,9 +196,18 @@ var methodAccountDeactivate = wire.Method[struct{}, struct{}]{
 	},
 }
 
+var methodAccountRunEdited = wire.Method[Transaction, Receipt]{
+	Number: 7, Name: "RunEdited", Of: &interfaceAccount,
+	Args: codecTransaction, Result: codecReceipt,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, args Transaction) (Receipt, error) {
+		return impl.(Account).RunEdited(ctx, args)
+	},
+}
+
 // AccountMethods is for the generated code of packages that implement Account.
 func AccountMethods() []wire.Handler {
-	return []wire.Handler{&methodAccountRun, &methodAccountRunIdempotent, &methodAccountRunPlanned, &methodAccountAppend, &methodAccountRead, &methodAccountDeactivate}
+	return []wire.Handler{&methodAccountRun, &methodAccountRunIdempotent, &methodAccountRunPlanned, &methodAccountAppend, &methodAccountRead, &methodAccountDeactivate, &methodAccountRunEdited}
 }
 
 // GetPost returns the Post of that key; it makes no call.
@@ -1033,11 +1046,11 @@ var AccountBookIndex = flow.Input[AccountBookRow]("app.Account.book")
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("app.Account", wire.KindOptions{WithLedger: true, Pipelined: "Append Run RunIdempotent"}, func(at *wire.Grain) *account {
+		wire.NewKind("app.Account", wire.KindOptions{WithLedger: true, Pipelined: "Append Run RunIdempotent", OneTransaction: "Read"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "book", &impl.book, codecBook)
 			return impl
-		}, &methodAccountRun, &methodAccountRunIdempotent, &methodAccountRunPlanned, &methodAccountAppend, &methodAccountRead, &methodAccountDeactivate),
+		}, &methodAccountRun, &methodAccountRunIdempotent, &methodAccountRunPlanned, &methodAccountAppend, &methodAccountRead, &methodAccountDeactivate, &methodAccountRunEdited),
 		wire.NewKind("app.Post", wire.KindOptions{}, func(at *wire.Grain) *post {
 			impl := new(post)
 			return impl
@@ -1047,7 +1060,7 @@ func Grains() []grains.Kind {
 			return impl
 		}, &methodClerkIssue, &methodClerkLists),
 		stream.Subscribed(
-			wire.NewKind("app.Subscriber", wire.KindOptions{}, func(at *wire.Grain) *subscriber {
+			wire.NewKind("app.Subscriber", wire.KindOptions{OneTransaction: "Publish"}, func(at *wire.Grain) *subscriber {
 				impl := new(subscriber)
 				return impl
 			}, &methodSubscriberTell, &methodSubscriberNotify, &methodSubscriberPublish),
@@ -1068,12 +1081,12 @@ func Grains() []grains.Kind {
 			wire.ExpireSlot(&impl.committed, 3000000000 /* 3s */)
 			return impl
 		}, &methodTicketSet, &methodTicketGet),
-		wire.NewKind("app.Person", wire.KindOptions{}, func(at *wire.Grain) *person {
+		wire.NewKind("app.Person", wire.KindOptions{OneTransaction: "Keep Secret"}, func(at *wire.Grain) *person {
 			impl := new(person)
 			wire.Bind(at, 1, "secret", &impl.secret, codecString)
 			return impl
 		}, &methodPersonKeep, &methodPersonSecret),
-		wire.NewKind("app.Teller", wire.KindOptions{}, func(at *wire.Grain) *teller {
+		wire.NewKind("app.Teller", wire.KindOptions{OneTransaction: "Payments"}, func(at *wire.Grain) *teller {
 			impl := new(teller)
 			wire.Bind(at, 1, "payments", &impl.payments, codecInt)
 			return impl
@@ -1149,6 +1162,7 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 4, Name: "Append"},
 				{Is: "method", Number: 5, Name: "Read"},
 				{Is: "method", Number: 6, Name: "Deactivate"},
+				{Is: "method", Number: 7, Name: "RunEdited"},
 			}},
 			{Name: "app.Post", Is: "grain", Key: "int64", Parts: []wire.PartSchema{
 				{Is: "stored call", Number: 1, Name: "Send", Types: []string{"(int64)"}},
@@ -1248,6 +1262,7 @@ func GrainSchema() *wire.Schema {
 				}},
 				{Number: 5, Name: "Read", Traits: wire.Traits{ReadOnly: true}, Result: "Book"},
 				{Number: 6, Name: "Deactivate"},
+				{Number: 7, Name: "RunEdited", Result: "Receipt", Args: []wire.FieldSchema{{Number: 1, Name: "t", Type: "Transaction"}}},
 			}},
 			{Name: "app.Post", Is: "grain", Ref: "Post", Key: "int64", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Send", Traits: wire.Traits{Durable: true}, Args: []wire.FieldSchema{{Number: 1, Name: "id", Type: "int64"}}},

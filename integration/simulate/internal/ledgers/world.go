@@ -63,6 +63,7 @@ func tuningsOf(seed uint64, p plan.Plan) (choice string) {
 	if p.On("tunings") {
 		choice = fmt.Sprint("random=", seed)
 	}
+	choice += fmt.Sprint(" LendTurn=", p.On("lent-turns"))
 	if p.On("short-timeouts") {
 		choice += " OverFor=1s FollowTime=1s QuietTime=3s TendTime=300ms"
 	}

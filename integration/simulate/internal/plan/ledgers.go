@@ -26,6 +26,7 @@ var ledgerEngine = Engine{
 		"point-ms":      {0, 0, 20, 300},
 
 		"tunings":         {0, 0, 0, 1},
+		"lent-turns":      {0, 1, 1},
 		"short-locks":     {0, 1}, // a commit across ledgers unlocks its grains at once, so that only the prepares guard them
 		"short-timeouts":  {0, 1},
 		"short-deadlines": {0, 1, 1},

@@ -35,6 +35,7 @@ var Settings = map[string][]int{
 	"balance-ms":      {0, 0, 0, 500},
 	"region-log":      {0, 0, 4000},         // a short log makes regions catch up by states
 	"placed-percent":  {0, 0, 100, 100, 66}, // the share of processes that obey //grain:place ledger
+	"lent-turns":      {0, 1, 1},            // methods that are one transaction lend their turn
 	"tunings":         {0, 0, 0, 1},         // random values of package tuning
 	"short-timeouts":  {0, 1},               // long timeouts of package tuning are short
 	"bulk-catch-up":   {0, 1},               // processes catch up with whole families, as they do with many keys
@@ -58,6 +59,7 @@ var Settings = map[string][]int{
 	"replica-counts":  {0, 1},    // sets with one replica, with two, and with one on each silo
 	"bursts":          {0, 0, 1}, // many transactions at once
 	"planned":         {0, 1},    // txn.Planned
+	"no-directive":    {0, 1, 1}, // most transactions begin in a method without //grain:pipelined
 	"caller-begins":   {0, 1},    // transactions that begin outside of grains
 	"sales":           {0, 1},    // transactions that change variables
 	"deferred":        {0, 1},    // transactions with durable calls and reminders

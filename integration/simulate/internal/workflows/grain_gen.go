@@ -137,7 +137,7 @@ func (g *log) Key() int64 {
 // Grains returns everything in this package that a silo hosts.
 func Grains(service Service) []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(txn.WithDependencies(Shared(), txn.Provide[Service](service)),
-		wire.NewKind("workflows.Log", wire.KindOptions{}, func(at *wire.Grain) *log {
+		wire.NewKind("workflows.Log", wire.KindOptions{OneTransaction: "Append Entries"}, func(at *wire.Grain) *log {
 			impl := new(log)
 			wire.Bind(at, 1, "entries", &impl.entries, codecSliceOfEntry)
 			return impl

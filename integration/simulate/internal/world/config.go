@@ -83,7 +83,7 @@ func authorizeRead(ctx context.Context, r grains.Reading) error {
 // kinds returns one build of the application. It leaves out the views, processes and subscribers that the plan does not use,
 // because they cost CPU time even when idle. The catalog may be nil.
 func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) []grains.Kind {
-	all := slices.DeleteFunc(app.Grains(), func(k grains.Kind) bool {
+	all := slices.DeleteFunc(app.WithStaleHint(app.Grains()), func(k grains.Kind) bool {
 		switch {
 		case k.Name() == app.AlarmTrigger:
 			return !w.plan.On("triggers")

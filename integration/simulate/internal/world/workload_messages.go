@@ -36,6 +36,7 @@ func startMessages(w *world) workload {
 	w.repeat(1, 400*time.Millisecond, func() {
 		key := pick(w.keys()...)
 		o := w.begin("publish to %s", key)
+		o.needsTurn = w.plan.On("lent-turns")
 		published.add(o)
 		publishedByKey[key].add(o)
 		w.do(o, func(ctx context.Context, c grains.Caller) error {

@@ -43,7 +43,14 @@ func startTransactions(w *world) workload {
 		})
 	}
 	w.keepReading(app.SaleCounts, app.BookSizes)
-	return workload{l.check, l.checkRestored}
+	return combined(workload{check: l.checkTurns}, workload{l.check, l.checkRestored})
+}
+
+// checkTurns checks that each method had its turn when its transaction returned.
+func (l *transactions) checkTurns() {
+	for _, id := range app.Overlapped.Order() {
+		l.fail("turns", "another turn ran beside the method of #%d, after its transaction had returned", id)
+	}
 }
 
 // draw returns a transaction that appends to each book at most once, and often reads first.
@@ -77,14 +84,18 @@ func (l *transactions) write() {
 			way = other
 		}
 	}
+	if way == "plain" && l.plan.On("no-directive") {
+		way = "edited"
+	}
 	t.operation = l.begin("transaction %s %+v", way, t.Transaction)
-	t.ID, t.needsTurn = t.id, way == "planned"
+	t.ID = t.id
+	t.needsTurn = way == "planned" || way == "edited"
 	at := l.main.anyPlace()
 	err := l.attempt(at, t.operation, func(ctx context.Context, c grains.Caller) error { return t.run(ctx, c, way) })
 	if id, inDoubt := txn.IDOf(err); inDoubt {
 		l.note("#%d is in doubt: %v", t.id, err)
-		if way == "plain" && oneIn(2) {
-			err = l.retry(at, t, id)
+		if (way == "plain" || way == "edited") && oneIn(2) {
+			err = l.retry(at, t, id, way)
 		} else {
 			err = l.askForOutcome(at, t, id, err)
 		}
@@ -104,6 +115,8 @@ func (t *transaction) run(ctx context.Context, c grains.Caller, way string) (err
 	switch first := app.GetAccount(c, t.Steps[0].Key); way {
 	case "plain":
 		receipt, err = first.Run(ctx, t.Transaction)
+	case "edited":
+		receipt, err = first.RunEdited(ctx, t.Transaction)
 	case "idempotent":
 		receipt, err = first.RunIdempotent(ctx, t.Transaction)
 	case "planned":
@@ -118,10 +131,10 @@ func (t *transaction) run(ctx context.Context, c grains.Caller, way string) (err
 }
 
 // retry repeats a call in doubt, perhaps after its silo has shut down.
-func (l *transactions) retry(at *place, t *transaction, id txn.ID) error {
+func (l *transactions) retry(at *place, t *transaction, id txn.ID, way string) error {
 	l.count("a transaction in doubt is retried")
 	time.Sleep(upTo(pick(0, 4*time.Second)))
-	err := l.attempt(at, t.operation, func(ctx context.Context, c grains.Caller) error { return t.run(txn.Retry(ctx, id), c, "plain") })
+	err := l.attempt(at, t.operation, func(ctx context.Context, c grains.Caller) error { return t.run(txn.Retry(ctx, id), c, way) })
 	if errors.Is(err, txn.ErrReplyLost) {
 		return nil
 	}

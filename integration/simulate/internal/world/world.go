@@ -87,6 +87,7 @@ func tuningsOf(seed uint64, p plan.Plan) string {
 	if p.On("tunings") {
 		words = append(words, randomTunings(seed, p))
 	}
+	words = append(words, fmt.Sprint("LendTurn=", p.On("lent-turns")))
 	if p.On("short-timeouts") {
 		words = append(words, shortTimeouts)
 	}

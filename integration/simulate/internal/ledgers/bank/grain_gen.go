@@ -341,7 +341,7 @@ func (g *purse) Key() int64 {
 // Grains returns everything in this package that a silo hosts.
 func Grains() []grains.Kind {
 	return wire.WithSchema(GrainSchema(), append(Shared(),
-		wire.NewKind("bank.Account", wire.KindOptions{Pipelined: "Run"}, func(at *wire.Grain) *account {
+		wire.NewKind("bank.Account", wire.KindOptions{Pipelined: "Run", OneTransaction: "Append Read RunIdempotent"}, func(at *wire.Grain) *account {
 			impl := new(account)
 			wire.Bind(at, 1, "book", &impl.book, codecBook)
 			return impl
@@ -350,7 +350,7 @@ func Grains() []grains.Kind {
 			impl := new(clerk)
 			return impl
 		}, &methodClerkForward, &methodClerkSend),
-		wire.NewKind("bank.Purse", wire.KindOptions{}, func(at *wire.Grain) *purse {
+		wire.NewKind("bank.Purse", wire.KindOptions{OneTransaction: "Coins Put TakeAll"}, func(at *wire.Grain) *purse {
 			impl := new(purse)
 			wire.Bind(at, 1, "coins", &impl.coins, codecInt64)
 			return impl
