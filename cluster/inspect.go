@@ -42,6 +42,8 @@ type Report struct {
 	UnreachedLedgerLeader string `json:"unreached_ledger_leader,omitempty"`
 	// Ledgers are those that hold transactional state, if the cluster has several. LedgerLeader then leads ledger 0.
 	Ledgers []LedgerReport `json:"ledgers,omitempty"`
+	// Relocations are the kinds of grains whose placement has followed their transactions, sorted by name.
+	Relocations []Relocation `json:"relocations,omitempty"`
 	// Region has the links from other regions, and is nil without any. Each link that does not work is one of the Warnings.
 	Region *RegionReport `json:"region,omitempty"`
 	// Silos are the members in the newest membership, and the stores that only the logs have, sorted by address.
@@ -444,6 +446,7 @@ func (in *inspection) report() *Report {
 	}
 	slices.SortFunc(out.Silos, func(a, b SiloReport) int { return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.ID, b.ID)) })
 	out.judge()
+	out.addRelocations(newest.Relocations)
 	in.ledgers(out, newest.Ledgers)
 	in.checkVoters(out, newest.Ledgers)
 	in.addSchema(out)

@@ -26,6 +26,7 @@ type smallBank struct {
 	skewed   bool // Zipf 1.5, and otherwise uniform
 	planned  bool
 	failover bool
+	follows  bool   // placement follows the transactions
 	advice   string // empty if there must be no warning
 }
 
@@ -71,25 +72,19 @@ func contentionWarnings(t *testing.T, c *graintest.Cluster) []string {
 
 func TestTheStatusSaysWhenADirectiveWouldHelp(t *testing.T) {
 	t.Parallel()
-	unpipelined := shop.Grains()
-	for _, k := range unpipelined {
-		if k.Name() == "shop.Account" {
-			k.Grain().Pipelined = ""
-		}
-	}
 	for name, b := range map[string]smallBank{
-		"skew":            {kinds: shop.Grains(), callers: 32, skewed: true, advice: `Put //grain:place ledger [^.]*\. If .* txn\.Planned`},
-		"no directive":    {kinds: unpipelined, callers: 32, skewed: true, advice: `Put //grain:place ledger .* //grain:pipelined .* txn\.Planned`},
+		"skew":            {kinds: shop.Grains(), callers: 32, skewed: true, advice: `.* has Config\.FixedPlacement\. .* //grain:place ledger [^.]*\. If .* txn\.Planned`},
 		"a low rate":      {kinds: shop.Grains(), callers: 4, skewed: true},
 		"uniform":         {kinds: shop.Grains(), callers: 32},
 		"a failover":      {kinds: shop.Grains(), callers: 32, failover: true},
 		"with the ledger": {kinds: shop.WithLedger(), callers: 32, skewed: true},
+		"by default":      {kinds: shop.Grains(), callers: 32, skewed: true, follows: true},
 		"with a plan":     {kinds: shop.Grains(), callers: 32, skewed: true, planned: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := graintest.Start(t, 3, b.kinds)
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: b.kinds, FixedPlacement: !b.follows})
 				c.Settle()
 				for i := range 3 {
 					c.Delay(i, (i+1)%3, time.Millisecond)

@@ -173,6 +173,7 @@ var house = []struct {
 	{path: "cluster/silo/internal/rights"},
 	{path: "cluster/silo/internal/recovery"},
 	{path: "cluster/silo/internal/balance"},
+	{path: "cluster/silo/internal/attract"},
 	{path: "cluster/silo/internal/bodies"},
 	{path: "cluster/silo/internal/undeclared"},
 	{path: "cluster/silo/internal/streams"},

@@ -56,6 +56,7 @@ var envVars = []struct{ name, example, field, about string }{
 	{"EXPECT", "3", "Expect", "how many silos bootstrap the cluster, if JOIN is not a list of addresses"},
 	{"ZONE", "eu-west-1a", "Zone", "the zone of this silo"},
 	{"DISTANT_ZONES", "true", "DistantZones", "declares that the zones are regions, with round trips of up to 150 ms"},
+	{"FIXED_PLACEMENT", "true", "FixedPlacement", "keeps grains from following their transactions to the ledger's leader"},
 	{"REGION", "eu", "Region.Name", "the name of this cluster among linked regions"},
 	{"REGIONS", "eu=https://eu.example.com,us=https://us.example.com", "Region.Addresses", "the HTTPS address of each region"},
 	{"REGION_SECRET", randomText, "Region.Secrets", "the secret that all regions share; during a rotation, the old and the new one, separated by a comma"},
@@ -219,6 +220,9 @@ func (e *environment) silo(c silo.Config) silo.Config {
 	c.Join, c.Expect, c.Zone = cmp.Or(e.get("JOIN"), c.Join), e.count("EXPECT", c.Expect), cmp.Or(e.get("ZONE"), c.Zone)
 	if e.get("DISTANT_ZONES") != "" {
 		c.DistantZones = e.flag("DISTANT_ZONES")
+	}
+	if e.get("FIXED_PLACEMENT") != "" {
+		c.FixedPlacement = e.flag("FIXED_PLACEMENT")
 	}
 	c.Secret = cmp.Or(e.secret("MARTINELLI_SECRET"), c.Secret)
 	if e.get("ERASE_EVERY") != "" {

@@ -2273,6 +2273,10 @@ func putReport(b []byte, v *Report) []byte {
 		b = protowire.AppendString(append(b, 0x9a, 0x02), string(v.LedgerVoters[i]))
 	}
 	b = wire.AppendUint(b, 36, uint64(v.Incarnation))
+	for i := range v.Relocations {
+		b = append(b, 0xaa, 0x02, 0)
+		b = wire.Sealed(putReportRelocation(b, &v.Relocations[i]), len(b))
+	}
 	return b
 }
 
@@ -2471,6 +2475,14 @@ func takeReport(b []byte, v *Report) (err error) {
 				return bad
 			}
 			v.Incarnation = uint64(raw)
+		case 37:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x ReportRelocation
+			err = takeReportRelocation(raw, &x)
+			v.Relocations = append(v.Relocations, x)
 		}
 	}
 	return err
@@ -2583,6 +2595,51 @@ func takeReportMember(b []byte, v *ReportMember) (err error) {
 				return bad
 			}
 			v.Ineligible = bool(raw)
+		}
+	}
+	return err
+}
+
+func putReportRelocation(b []byte, v *ReportRelocation) []byte {
+	b = wire.AppendString(b, 1, string(v.Kind))
+	b = wire.AppendBool(b, 2, v.WithLedger)
+	b = wire.AppendString(b, 3, string(v.Because))
+	b = wire.AppendUint(b, 4, uint64(v.Since))
+	return b
+}
+
+func takeReportRelocation(b []byte, v *ReportRelocation) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Kind = string(raw)
+		case 2:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.WithLedger = bool(raw)
+		case 3:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Because = string(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Since = uint64(raw)
 		}
 	}
 	return err

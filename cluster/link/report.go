@@ -55,6 +55,8 @@ type Report struct {
 
 	Incarnation uint64 `pb:"36"` // of the process that answers; older builds send none
 
+	Relocations []ReportRelocation `pb:"37"` // of its newest view; older builds send none
+
 	Kinds []KindCount `pb:"11"` // where they were asked for
 
 	// Suspects are the members from which the leader of the log hears too little. Only that leader reports any.
@@ -90,6 +92,14 @@ type ReportMember struct {
 	HandedOver  bool        `pb:"11"` // it is dead, and has given its variables to other silos
 	Stranded    bool        `pb:"12"` // its store has recorded that its last handover failed
 	Ineligible  bool        `pb:"13"` // it may not vote, because it has no disk and other silos have one
+}
+
+// ReportRelocation is a view.Relocation. The silo words the reason, because the asker's build may not know it.
+type ReportRelocation struct {
+	Kind       string `pb:"1"`
+	WithLedger bool   `pb:"2"`
+	Because    string `pb:"3"`
+	Since      uint64 `pb:"4"`
 }
 
 // LogStanding is what a silo's store is in the log, as far as the silo that tells has applied it.

@@ -40,6 +40,15 @@ type Figures struct {
 
 	Troubles []trouble.Trouble `json:"troubles,omitempty"`
 	Region   *trouble.Region   `json:"region,omitempty"` // only the leader of the ledger knows how the links stand
+
+	Relocations []Relocation `json:"relocations,omitempty"` // by kind
+}
+
+// Relocation is the last move of a kind whose placement has followed its transactions.
+type Relocation struct {
+	Kind       string `json:"kind"`
+	WithLedger bool   `json:"with_ledger"` // otherwise it is spread again
+	Because    string `json:"because"`
 }
 
 // Grain names a grain. Keys may be personal data.

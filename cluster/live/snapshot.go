@@ -30,6 +30,8 @@ type Snapshot struct {
 	Region *trouble.Region `json:"region,omitempty"`
 	// BackupAge is that of the newest scheduled backup, in seconds. It is nil if no silo that answers has taken one.
 	BackupAge *float64 `json:"backup_age_s,omitempty"`
+	// Relocations are those that the leader of the membership log knows, or another silo if that does not answer.
+	Relocations []Relocation `json:"relocations,omitempty"`
 }
 
 // Load is what silos do.
@@ -169,6 +171,9 @@ func snapshotOf(all []*watched, now time.Time) *Snapshot {
 		}
 		if age := one.figures.BackupAge; age != nil && (s.BackupAge == nil || *age < *s.BackupAge) {
 			s.BackupAge = age
+		}
+		if s.Relocations == nil || one.Leads {
+			s.Relocations = one.figures.Relocations
 		}
 		s.Total.add(*one.Load)
 		for _, h := range one.figures.Hot {

@@ -102,7 +102,7 @@ type Config struct {
 	BalanceEvery time.Duration
 	// FixedPlacement keeps placement from following transactions. Without it, the kinds of grains that have only txn.State
 	// fields move to their ledger's leader while their transactions run faster there, and spread again when they no longer do.
-	// It applies to the whole cluster while any silo has it. See docs/ledgers.md. Default: placement follows transactions.
+	// It applies to the whole cluster while any silo has it. See docs/transactions.md. Default: placement follows transactions.
 	FixedPlacement bool
 
 	// TLS names the files of certificates by which silos and clients authenticate each other, at both ports. They

@@ -9,6 +9,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/consensus"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/access"
+	"github.com/martinelli-go/martinelli/cluster/silo/internal/attract"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/backups"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/balance"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/edges"
@@ -57,21 +58,28 @@ func (s *run) host(context.Context) (err error) {
 		MaxMessage: s.config.MaxMessage, Lease: s.config.Lease, Zone: s.config.Zone, Listen: s.config.Listen,
 		Secret: s.config.Secret, TLS: s.config.TLS,
 	}
+	attractor := attract.New(attract.Config{
+		Self: s.self, Life: s.life, Membership: s.membership, MembershipLog: s.ledgers.MembershipLog, LedgerLog: s.ledgers.LedgerLog,
+		Ledgers: s.ledgers.Layout, Kinds: s.silo.kinds, MaxMessage: s.config.MaxMessage, Simulated: s.config.Network != nil,
+		Intercepts: len(s.config.Incoming) > 0,
+	})
 	limits := grainhost.Config{
 		Limit: s.config.MaxMessage + link.Overhead/2, IdleAfter: s.config.IdleAfter, ReaderPause: s.config.ReaderPause,
 		MaxKey: s.config.MaxKey, MemoryLimit: s.config.MemoryLimit, Queue: s.config.Queue, Calls: s.config.Calls, CallBytes: s.config.CallBytes,
 		Incoming: s.config.Incoming, Outgoing: s.config.Outgoing, CountSlots: s.config.BalanceEvery > 0, ActivationTimeout: s.config.ActivationTimeout,
+		Meter: attractor.Meter,
 	}
 	if s.hosts, err = hosts.Open(hosts.Config{
 		Self: s.self, Life: s.life, Health: s.health, Kinds: s.silo.kinds, Restore: s.restore, Membership: s.membership,
 		Ledgers: s.ledgers, Leaders: leaders, Variables: s.variables, Policy: policy, Invalid: invalid, Streams: events, Limits: limits,
 		Copies: s.silo.copies, Lag: s.config.Network.lagOf(s.self.Addr, s.self.Addr), MaxMessage: s.config.MaxMessage,
 		PeerCalls: s.config.PeerCalls, States: s.config.States, Revoker: s.silo, Region: (*regions.Settings)(s.config.Region),
-		Accounts: accountDeleter{s.silo},
+		Accounts: accountDeleter{s.silo}, Placement: attractor,
 	}); err != nil {
 		return err
 	}
 	s.hostFiles()
+	attractor.Start(s.hosts.Grains)
 
 	s.keeper = ledgers.NewKeeper(ledgers.KeeperConfig{
 		Self: s.self, Life: s.life, Health: s.health, Membership: s.membership, Ledgers: s.ledgers, Variables: s.variables,

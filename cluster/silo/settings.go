@@ -63,6 +63,9 @@ func (s *run) asMember() view.Member {
 	if s.config.DistantZones { // early, so that it is never cut off: safety rests on it
 		m.Versions = append(m.Versions, view.DistantVersion(s.config.Lease))
 	}
+	if s.config.FixedPlacement {
+		m.Versions = append(m.Versions, view.FixedVersion())
+	}
 	m.Versions = append(m.Versions, ledgersOf(s.self.Store).Versions()...)
 	m.Versions = append(m.Versions, reminder.CronVersion)
 	if files.StoreIn(s.silo.kinds) != nil {

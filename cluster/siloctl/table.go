@@ -68,6 +68,9 @@ func printStatus(w io.Writer, r *cluster.Report) {
 	if len(r.Ledgers) > 0 {
 		printLedgers(w, r.Ledgers)
 	}
+	if len(r.Relocations) > 0 {
+		printRelocations(w, r.Relocations)
+	}
 	if r.Region != nil {
 		printRegion(w, r.Region)
 	}
@@ -78,6 +81,20 @@ func counted(n int, noun string) string {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+func printRelocations(w io.Writer, all []cluster.Relocation) {
+	t := newTable("kind", "moved", "membership", "because")
+	for _, r := range all {
+		moved := "back to all silos"
+		if r.WithLedger {
+			moved = "to its ledger's leader"
+		}
+
+		t.AppendRow(table.Row{printable(r.Kind), moved, r.Since, printable(r.Because)})
+	}
+
+	render(w, t)
 }
 
 func printLedgers(w io.Writer, all []cluster.LedgerReport) {

@@ -15,7 +15,7 @@ import (
 // The code for single commands is generated from the pb directives, into format_gen.go.
 
 // Command is one thing that an entry of the membership log says: [Join], [Ready], [Leave], [Left],
-// [Renew], [Release], [Remove], [Promote], [Demote], [Steer], [Gather] or [Absent].
+// [Renew], [Release], [Remove], [Promote], [Demote], [Steer], [Gather], [Absent] or [Relocate].
 type Command interface {
 	tag() protowire.Number
 	append(b []byte) []byte
@@ -81,7 +81,7 @@ type (
 //
 //pb:message Entry - 1=join,type=[]Join 2=ready,type=[]Ready 3=leave,type=[]Leave 4=left,type=[]Left 5=renew,type=[]Renew
 //pb:fields 6=release,type=[]Release 7=remove,type=[]Remove 8=promote,type=[]Promote 9=demote,type=[]Demote 10=steer,type=[]Steer
-//pb:fields 11=gather,type=[]Gather 12=absent,type=[]Absent
+//pb:fields 11=gather,type=[]Gather 12=absent,type=[]Absent 13=relocate,type=[]Relocate
 //pb:package always unknown=unknownField
 
 // NewJoin returns the Join of a member, with its lists in order, or says what is wrong with it.
@@ -149,18 +149,19 @@ func DecodeResult(b []byte) ([]Outcome, error) {
 const (
 	formatV1 = 1 // the first byte of every entry and of every snapshot
 
-	tagJoin    = 1
-	tagReady   = 2
-	tagLeave   = 3
-	tagLeft    = 4
-	tagRenew   = 5
-	tagRelease = 6
-	tagRemove  = 7
-	tagPromote = 8
-	tagDemote  = 9
-	tagSteer   = 10
-	tagGather  = 11
-	tagAbsent  = 12
+	tagJoin     = 1
+	tagReady    = 2
+	tagLeave    = 3
+	tagLeft     = 4
+	tagRenew    = 5
+	tagRelease  = 6
+	tagRemove   = 7
+	tagPromote  = 8
+	tagDemote   = 9
+	tagSteer    = 10
+	tagGather   = 11
+	tagAbsent   = 12
+	tagRelocate = 13
 
 	maxCommands = 1 << 12
 )
@@ -240,6 +241,8 @@ func decodeCommand(f wire.Field, b []byte) (Command, error) {
 		return decodeGather(b)
 	case tagAbsent:
 		return decodeAbsent(b)
+	case tagRelocate:
+		return decodeRelocate(b)
 	}
 	return nil, f.Errorf("a command that this version does not know")
 }

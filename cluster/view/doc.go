@@ -194,6 +194,11 @@
 //     nothing to the table that clients read.
 //  5. The holders seal and release the slots, as for any other move.
 //
+// # Moves by transactions
+//
+// A [Relocate] places whole kinds with their ledgers, or spreads them again. Unlike a Steer, it is recorded in the table, and
+// outlasts changes of the members. Package cluster/silo/internal/attract decides it.
+//
 // # Older releases
 //
 // A silo of a release before 0.5 is refused in the handshake, and not by the leader: it could vote, and as the

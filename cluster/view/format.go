@@ -20,7 +20,7 @@ import (
 //	5: blocks validate reads of variables, and write large states by difference
 //	6: devices hand in groups of changes; grains are placed in groups; snapshots of ledgers have files; states are deleted; slots move by load
 //	7: ledgers count the blocks that they share; an erasure drops the reasons of denials; slots rest before they move by load; grains are placed with their ledgers
-//	8: silos refresh views for the processes of other silos; the membership log records how long stores are absent
+//	8: silos refresh views for the processes of other silos; the membership log records how long stores are absent; placement follows transactions
 const Format = 8
 
 // CausalFormat is the [Format] from which a silo can be asked to refresh a view for a process. The other new fields of that

@@ -1039,6 +1039,136 @@ func takeMember(b []byte, v *Member) (err error) {
 	return err
 }
 
+// append appends the encoding to b.
+func (v Relocate) append(b []byte) []byte { return putRelocate(b, &v) }
+
+// decodeRelocate decodes the message Relocate. Bytes alias b, unless their field is copied.
+func decodeRelocate(b []byte) (none Relocate, _ error) {
+	var v Relocate
+	if err := takeRelocate(b, &v); err != nil {
+		return none, err
+	}
+	return v, nil
+}
+
+func putRelocate(b []byte, v *Relocate) []byte {
+	b = protowire.AppendVarint(append(b, 0x08), uint64(v.View))
+	for i := range v.Kinds {
+		b = protowire.AppendString(append(b, 0x12), string(v.Kinds[i]))
+	}
+	b = protowire.AppendVarint(append(b, 0x18), protowire.EncodeBool(bool(v.WithLedger)))
+	b = protowire.AppendVarint(append(b, 0x20), uint64(v.Motive))
+	b = protowire.AppendString(append(b, 0x2a), string(v.Leader))
+	return b
+}
+
+func takeRelocate(b []byte, v *Relocate) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.View = uint64(raw)
+		case 2:
+			if len(v.Kinds) >= maxKinds {
+				return f.Errorf("more than %d kinds", maxKinds)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			v.Kinds = append(v.Kinds, string(raw))
+		case 3:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.WithLedger = bool(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(Motive(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Motive = Motive(raw)
+		case 5:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			if len(raw) > maxName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), maxName)
+			}
+			v.Leader = SiloID(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
+func putRelocation(b []byte, v *Relocation) []byte {
+	b = protowire.AppendString(append(b, 0x0a), string(v.Kind))
+	b = protowire.AppendVarint(append(b, 0x10), protowire.EncodeBool(bool(v.WithLedger)))
+	b = protowire.AppendVarint(append(b, 0x18), uint64(v.Motive))
+	b = protowire.AppendVarint(append(b, 0x20), uint64(v.Since))
+	return b
+}
+
+func takeRelocation(b []byte, v *Relocation) (err error) {
+	var f wire.Field
+	for off := 0; off < len(b) && err == nil; {
+		off, err = f.Read(b, off)
+		if err != nil {
+			return err
+		}
+		switch f.Number {
+		case 1:
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			if len(raw) > maxName {
+				return f.Errorf("%d bytes, of %d at most", len(raw), maxName)
+			}
+			v.Kind = string(raw)
+		case 2:
+			raw, bad := f.Bool()
+			if bad != nil {
+				return bad
+			}
+			v.WithLedger = bool(raw)
+		case 3:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			if uint64(Motive(raw)) != uint64(raw) {
+				return f.Errorf("%d does not fit into its type", raw)
+			}
+			v.Motive = Motive(raw)
+		case 4:
+			raw, bad := f.Uint()
+			if bad != nil {
+				return bad
+			}
+			v.Since = uint64(raw)
+		default:
+			err = unknownField(f)
+		}
+	}
+	return err
+}
+
 func putSnapshot(b []byte, v *snapshot) []byte {
 	b = protowire.AppendBytes(append(b, 0x0a), v.table)
 	b = protowire.AppendVarint(append(b, 0x10), uint64(v.seats))
@@ -1224,6 +1354,10 @@ func putTable(b []byte, v *Table) []byte {
 		}
 	}
 	b = wire.AppendBool(b, 4, v.gathering)
+	for i := range v.relocations {
+		b = append(b, 0x2a, 0)
+		b = wire.Sealed(putRelocation(b, &v.relocations[i]), len(b))
+	}
 	return b
 }
 
@@ -1266,6 +1400,17 @@ func takeTable(b []byte, v *Table) (err error) {
 				return bad
 			}
 			v.gathering = bool(raw)
+		case 5:
+			if len(v.relocations) >= maxKinds {
+				return f.Errorf("more than %d relocations", maxKinds)
+			}
+			raw, bad := f.Bytes()
+			if bad != nil {
+				return bad
+			}
+			var x Relocation
+			err = takeRelocation(raw, &x)
+			v.relocations = append(v.relocations, x)
 		default:
 			err = unknownField(f)
 		}

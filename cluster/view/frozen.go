@@ -25,7 +25,7 @@ func Frozen(number uint64, kinds []string, members ...Member) *Table {
 		t.Members = append(t.Members, m)
 	}
 	slices.SortFunc(t.Members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-	NewRegistry().arrange(t, true)
+	NewRegistry().arrange(t, true, 0)
 	t.index()
 	return t
 }

@@ -66,10 +66,10 @@ func (m *Member) gathers(kind string) bool {
 }
 
 // WithLedger says whether the grains of a kind are placed with their ledgers in this view: Gather is logged, and all living
-// hosts of the kind ask for it.
+// hosts of the kind ask for it. A [Relocate] has the same effect.
 func (t *Table) WithLedger(kind string) bool {
 	objects := func(m Member) bool { return m.Alive() && m.Hosts(kind) && !m.gathers(kind) }
-	return t.gathering && !slices.ContainsFunc(t.Members, objects)
+	return t.Relocation(kind).WithLedger || t.gathering && !slices.ContainsFunc(t.Members, objects)
 }
 
 // awaitsGather says that a member has such kinds, and that Gather is not logged yet.

@@ -49,6 +49,15 @@ func TestGoldenBytes(t *testing.T) {
 		return restored.Absences(), err
 	}))
 
+	relocate := EncodeCommands(Relocate{g.table.Number, g.table.pools[0].kinds[:1], true, MotiveContention, "a"})
+	decodetest.Golden(t, "Entry/relocate", func() []byte { return relocate[1:] }, behindFormat(DecodeCommands))
+	_, err = g.Apply(relocate)
+	require.NoError(t, err)
+	decodetest.Golden(t, "Table/relocated", func() []byte { return g.table.Append(nil)[1:] }, behindFormat(func(b []byte) ([]Relocation, error) {
+		table, err := DecodeTable(b)
+		return cmp.Or(table, &Table{}).relocations, err
+	}))
+
 	gather := EncodeCommands(Gather{})
 	decodetest.Golden(t, "Entry/gather", func() []byte { return gather[1:] }, behindFormat(DecodeCommands))
 	g = NewRegistry()

@@ -18,16 +18,18 @@ var drafts = sync.Pool{New: func() any { return new([Slots]row) }}
 // arrange brings the pools, targets and holders of t in line with its members. It is called once for each entry that changed
 // members or rows, while t is still being made. members says that the members have changed. Otherwise the targets stay, so
 // those of a Steer last until the next such change.
-func (g *Registry) arrange(t *Table, members bool) {
+//
+// With one ledger, the pools that are placed with it go to the silo leader if that suits them. If leader is 0, the first of them chooses.
+func (g *Registry) arrange(t *Table, members bool, leader seat) {
 	hosts := t.hostsByKind()
 	if members {
 		t.pools = g.repool(t.pools, hosts)
+		t.forgetRelocations(hosts)
 	} else {
 		t.pools = slices.Clone(t.pools)
 	}
 	rows := drafts.Get().(*[Slots]row)
 	defer drafts.Put(rows)
-	var leader seat // with one ledger: the silo that the earlier pools with //grain:place ledger have gone to
 	for i, p := range t.pools {
 		*rows = *p.rows
 		if members {
@@ -73,7 +75,7 @@ func (t *Table) acquire(rows *[Slots]row) {
 }
 
 // hostsByKind says of each kind which living members host it, as a string that is equal for equal sets. Kinds that are
-// placed with their ledgers have other strings, and so other pools.
+// placed with their ledgers have other strings, and so other pools. So have the kinds of each Relocate.
 func (t *Table) hostsByKind() map[string]string {
 	hosts := map[string][]byte{}
 	for _, m := range t.Members {
@@ -87,6 +89,9 @@ func (t *Table) hostsByKind() map[string]string {
 	for k, b := range hosts {
 		if t.WithLedger(k) {
 			b = append(b, 0)
+		}
+		if since := t.Relocation(k).Since; since != 0 {
+			b = binary.BigEndian.AppendUint64(append(b, 0, 0), since) // the padding keeps it from looking like seats
 		}
 		sets[k] = string(b)
 	}

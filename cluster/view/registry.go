@@ -69,13 +69,14 @@ func (g *Registry) Apply(entry []byte) (Applied, error) {
 		return Applied{Table: g.table}, err
 	}
 	next := &change{registry: g, table: &Table{Number: g.table.Number + 1, Members: g.table.Members, pools: g.table.pools, gathering: g.table.gathering}}
+	next.table.relocations = g.table.relocations
 	var a Applied
 	for _, c := range commands {
 		a.Outcomes = append(a.Outcomes, next.apply(c))
 	}
 	if next.members || next.rows {
 		next.forget()
-		g.arrange(next.table, next.members)
+		g.arrange(next.table, next.members, next.leader)
 		next.table.index()
 		g.table = next.table
 	}
@@ -90,6 +91,7 @@ type change struct {
 	members  bool // Members is a copy, and differs
 	rows     bool // pools is a copy, and differs
 	renewed  []Renewal
+	leader   seat // to which a Relocate sends its kinds, or 0
 }
 
 func (c *change) apply(command Command) Outcome {
@@ -121,6 +123,8 @@ func (c *change) apply(command Command) Outcome {
 		return c.gather()
 	case Absent:
 		return c.recordAbsences(x)
+	case Relocate:
+		return c.relocate(x)
 	}
 	return Unknown
 }

@@ -103,7 +103,7 @@ func (t *Table) check() error {
 			}
 		}
 	}
-	return nil
+	return t.checkRelocations()
 }
 
 // snapshot is the state of a registry.

@@ -25,6 +25,8 @@ type Table struct {
 
 	gathering bool `pb:"4,always=off"` // see Gather
 
+	relocations []Relocation `pb:"5,limit=maxKinds"` // by kind
+
 	pools []*pool `pb:"3"` // by id
 	kinds map[string]*pool
 	seats map[seat]int  // the index in Members of each living member

@@ -26,8 +26,9 @@ var (
 		tagJoin: memberShape, tagReady: runShape, tagLeave: runShape, tagLeft: runShape, tagRenew: {1: renewalShape},
 		tagRelease: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil}, tagRemove: renewalShape, tagPromote: {1: nil}, tagDemote: {1: nil},
 		tagSteer: {1: nil, 2: {1: nil, 2: nil, 3: nil}}, tagGather: {}, tagAbsent: {1: absenceShape},
+		tagRelocate: {1: nil, 2: nil, 3: nil, 4: nil, 5: nil},
 	}
-	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil}
+	tableShape    = shape{afterFormat: nil, 1: nil, 2: memberShape, 3: {1: nil, 2: nil, 3: nil}, 4: nil, 5: {1: nil, 2: nil, 3: nil, 4: nil}}
 	snapshotShape = shape{afterFormat: nil, 1: tableShape, 2: nil, 3: nil, 4: renewalShape, 5: absenceShape}
 	probeShape    = shape{afterFormat: nil, 1: nil, 2: nil, 3: runShape, 4: runShape, 5: runShape}
 	voteShape     = shape{afterFormat: nil, 1: runShape, 2: runShape, 3: nil}

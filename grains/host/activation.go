@@ -257,6 +257,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		if (a.kind.HasPipelined() || a.kind.OneTransaction != "") && a.runsOneBlock(impl, r) {
 			t.marks.set(isOneBlock)
 		}
+		watch := a.host.Meter.begin(t)
 		if r.background != nil {
 			err = a.runBackground(t, impl, r)
 		} else if len(a.host.Incoming) == 0 || r.internal {
@@ -264,6 +265,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		} else {
 			err = a.guard(r.name, func() error { return intercepted(t, t, impl, *r) })
 		}
+		watch.finish()
 	}
 	err = t.reportEffects(r, err)
 	if r.in != nil {

@@ -80,6 +80,9 @@ func (a *activation) Atomic(ctx context.Context, c wire.Closure) error {
 	}
 	run := c.Run
 	c.Run = func(ctx context.Context) error {
+		stopwatchOf(t).restart()
+		defer stopwatchOf(t).pause()
+
 		if err := run(ctx); err != nil {
 			return err
 		}
@@ -161,6 +164,7 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 	if err := a.afterWait(ctx, err); err != nil {
 		return err
 	}
+	stopwatchOf(t).discard()
 	// In a block the operation is only recorded. It takes effect with the commit.
 	err = a.host.attempts.join(in.Holder.Attempt, in.Coordinator, a)
 	if err == nil {
@@ -171,6 +175,7 @@ func (a *activation) Mutate(ctx context.Context, variable wire.ID, op []byte) (e
 		return fmt.Errorf("variable %s: %w", variable, err)
 	}
 	a.reportOwn(t, in)
+	stopwatchOf(t).restart()
 	return nil
 }
 
@@ -219,6 +224,7 @@ func (a *activation) mayAct(ctx context.Context) error {
 
 // Read implements wire.Engine.
 func (a *activation) Read(ctx context.Context, variable wire.ID, use func(wire.Object)) error {
+	stopwatchIn(ctx, a).pause()
 	return a.afterWait(ctx, a.host.Engine.Read(ctx, variable, use))
 }
 

@@ -134,6 +134,8 @@ type Config struct {
 	MaxKey int
 	// CountSlots counts the calls of each slot, for TakeSlotCalls.
 	CountSlots bool
+	// Meter measures the kinds whose placement may follow their transactions. It may be nil.
+	Meter *Meter
 	// IdleAfter is how long an activation is kept without calls, where its kind says nothing. Default 10
 	// minutes.
 	IdleAfter time.Duration

@@ -80,6 +80,7 @@ func (a *activation) Observe(hear wire.Hear) (ref wire.ObserverRef, stop func(),
 	if err != nil {
 		return ref, nil, err
 	}
+	a.host.Meter.pin(a)
 	a.host.observers.add(a, ref, end)
 	stop = func() { a.host.observers.remove(a, ref) }
 	if !a.gate.isHere() { // it may have ended before the observer was there to be ended with it

@@ -147,6 +147,7 @@ func (a *activation) mayContinue(ctx context.Context) error {
 	// own says that ctx is that of a turn of this activation. Only such a turn is marked as lost here.
 	own := t != nil && t.activation == a
 	if own {
+		stopwatchOf(t).pause()
 		a.checkOneBlock(ctx, t)
 	}
 	if !own && a.gate.isLosing() { // ctx may belong to a goroutine that a lost turn has started
@@ -164,9 +165,14 @@ func (a *activation) mayContinue(ctx context.Context) error {
 
 // afterWait returns the error of a wait in ctx's turn, or that of mayContinue if the turn must not go on.
 func (a *activation) afterWait(ctx context.Context, err error) error {
+	watch := stopwatchIn(ctx, a)
+	watch.discard() // drops the wait, if nothing has paused the stopwatch before it
+
 	if lost := a.mayContinue(ctx); lost != nil {
 		return lost
 	}
+
+	watch.restart()
 	return err
 }
 

@@ -25,6 +25,9 @@ func (a *activation) AwaitParallel(ctx context.Context, wait func()) error {
 		return nil
 	}
 
+	stopwatchOf(t).pause()
+	defer stopwatchOf(t).restart()
+
 	// A method that was taken for one block may have given up its turn early, and gets it back here. The functions report a fenced turn themselves.
 	a.checkOneBlock(ctx, t)
 

@@ -83,6 +83,7 @@ func (a *activation) readSnapshot(ctx context.Context, t *turn, in *link.Branch,
 	if err := a.mayContinue(ctx); err != nil {
 		return err
 	}
+	stopwatchOf(t).restart()
 	if err := p.read(attempt, a, commit.Read{Key: c.key, Version: v.Version}); err != nil {
 		return a.doom(in, field, err)
 	}

@@ -114,6 +114,7 @@ func (a *activation) Touch(ctx context.Context, field wire.Cell, update bool) (e
 	if !a.host.faults.forgetReads.On() {
 		a.reportOwn(t, in)
 	}
+	stopwatchOf(t).restart()
 	return nil
 }
 
@@ -158,12 +159,15 @@ func (a *activation) Change(ctx context.Context, d wire.Draft) (err error) {
 	}
 	write := commit.Write{Key: c.key, Delete: true}
 	if !deletes {
+		stopwatchOf(t).restart() // encoding a large state counts as work of the method
 		write = c.write(&a.gate, in, a.host.Limit)
+		stopwatchOf(t).pause()
 	}
 	if err := a.host.attempts.wrote(attempt, a, write); err != nil {
 		return a.doom(in, d, err)
 	}
 	a.reportOwn(t, in)
+	stopwatchOf(t).restart()
 	return nil
 }
 

@@ -18,6 +18,8 @@ import (
 
 // Streams implements wire.StreamHost.
 func (a *activation) Streams() *wire.Streams {
+	a.host.Meter.pin(a)
+
 	return a.gate.openStreams(func() *wire.Streams {
 		streams := wire.NewStreams(a.host.ReaderPause, a.endUnread)
 		streams.Room = &a.host.streams
@@ -107,6 +109,9 @@ func (a *activation) Await(ctx context.Context, wait func(leaving <-chan struct{
 	if t != nil && t.activation != a {
 		t = nil
 	}
+
+	stopwatchOf(t).pause()
+	defer stopwatchOf(t).restart()
 
 	leaves, done := a.gate.leaveSignal(t)
 	defer done()

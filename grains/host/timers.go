@@ -137,6 +137,7 @@ type timer struct {
 // Tick implements wire.Activation.
 func (a *activation) Tick(ticking wire.Ticking) *wire.Timer {
 	t := &timer{Ticking: ticking, at: a, method: namedMethod(ticking.Name)}
+	a.host.Meter.pin(a)
 	a.host.timers.add(t)
 	t.mu.Lock()
 	t.next = time.AfterFunc(ticking.After, t.tick)

@@ -65,6 +65,7 @@ const (
 	keptByIterator           // its method goes on after its call is answered; see Keep
 	waitsConcurrently        // several goroutines have given it up at the same time
 	sharesBranch             // it serves a local call in a transaction
+	isTimed                  // it has a stopwatch
 	hasChanged               // see wire.Changed
 	hasCommitted             // see wire.CommittedChanges
 	returnedNil              // its method has succeeded, whatever the interceptors make of that
@@ -198,6 +199,7 @@ type turnTransactions struct {
 	ending  atomic.Pointer[Ending]                  // of the last transaction that had the id of root; see turn_root.go
 	pending link.Pending                            // see turn_pending.go
 	within  commit.Attempt                          // request.within; set before the turn begins
+	watch   *stopwatch                              // set before the mark isTimed
 
 	// The first attempt needs no allocation of its own.
 	firstUsed atomic.Bool

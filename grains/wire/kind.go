@@ -78,6 +78,8 @@ type GrainKind struct {
 	KindOptions
 	// New makes an instance for g, its fields bound; what it returns implements the grain's interface.
 	New func(g *Grain) any
+	// Impl is the struct type of the implementation. It is nil unless NewKind has made the kind.
+	Impl reflect.Type
 	// Methods by number; a number that was retired is nil.
 	Methods []Handler
 	// Of is the interface as this build knows it, nil where generated code does not say.
@@ -230,6 +232,7 @@ func NewKind[G interface{ attach(*Grain) }](name string, o KindOptions, build fu
 	if impl.Kind() == reflect.Pointer {
 		impl = impl.Elem()
 	}
+	k.Impl = impl
 	return Kind{name: name, grain: k, pkg: impl.PkgPath()}
 }
 

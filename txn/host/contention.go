@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -86,35 +85,20 @@ func noteRetry(x *execution) {
 	}
 }
 
-// Examine reports the kinds whose transactions keep aborting each other, with the directives that they lack.
+// Examine reports the kinds whose transactions keep aborting each other, with what would help. It requires Config.Placement.
 func Examine(c *Coordinator, f *wire.Findings) {
 	counted := &c.counts.contention
 	counted.mu.Lock()
 	defer counted.mu.Unlock()
 	counted.roll()
 	for kind, w := range counted.kinds {
-		if counted.began.Sub(w.since) < contentionAfter {
+		if c.Placement == nil || counted.began.Sub(w.since) < contentionAfter {
 			continue
 		}
 		f.Trouble(wire.Trouble{
 			Area: wire.AreaTransaction, Name: kind, What: "its transactions keep aborting each other", Since: w.since,
-			Next:  remedy(c.Kinds[kind].Grain(), c.routes()),
+			Next:  c.Placement.Advice(kind),
 			Cause: fmt.Sprintf("one of the silos retries %.0f attempts per second; the live page shows the hot grains", w.rate),
 		})
 	}
-}
-
-// remedy says what helps a contended kind. With several ledgers, neither directive nor a plan helps transactions that span them.
-func remedy(k *wire.GrainKind, severalLedgers bool) string {
-	var steps []string
-	if !k.WithLedger {
-		steps = append(steps, "Put //grain:place ledger above its implementation, which moves its grains to their ledger's leader")
-	}
-	if k.Pipelined == "" {
-		steps = append(steps, "Put //grain:pipelined above its methods that are one transaction")
-	}
-	if severalLedgers {
-		return strings.Join(append([]string{"First keep the grains of each transaction in one ledger, with //grain:group: see docs/ledgers.md"}, steps...), ". ")
-	}
-	return strings.Join(append(steps, "If the warning remains, give each transaction a plan with txn.Planned"), ". ")
 }

@@ -57,6 +57,8 @@ type Config struct {
 	Committed func(variable wire.ID, pos uint64)
 	// Check says why a decision must not be submitted; nil: each may be.
 	Check func(commit.Decision) error
+	// Placement is nil on a client.
+	Placement Placement
 	// Now is this node's clock. Default time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -247,6 +249,7 @@ func (x *execution) execute(ctx context.Context) error {
 			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, wire.MarkEnded(ctx, err))
 		}
 		v := x.attempt(ctx, memory, ticket)
+		x.observe(ticket)
 		switch v.Action {
 		case commit.Answer:
 			became = &x.counts.committed

@@ -219,6 +219,11 @@ type Values struct {
 	// LendTurn lets a method that is one transaction give up its turn while that waits, without a directive. The method has
 	// the turn back before it goes on.
 	LendTurn bool
+
+	// Placement by transactions, which silo.Config.FixedPlacement turns off.
+
+	// AttractGain is how much time per second a move must save the busiest silo at least. Any placement is safe.
+	AttractGain time.Duration `try:"1us 1h"`
 }
 
 var usual = Values{
@@ -256,4 +261,6 @@ var usual = Values{
 
 	ZoneTime: 30 * time.Second, UnusedTime: 10 * time.Second, AntiEntropy: 10 * time.Second, TrailTime: time.Minute,
 	DeletionTime: time.Minute,
+
+	AttractGain: 20 * time.Millisecond,
 }

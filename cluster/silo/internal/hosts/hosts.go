@@ -49,6 +49,7 @@ type Config struct {
 	Policy     *access.Policy
 	Revoker    wire.Revoker
 	Accounts   wire.AccountDeleter
+	Placement  blocks.Placement
 	Invalid    func(field, reason string) error // makes a *silo.ConfigError
 	Streams    streams.Config
 	Limits     grainhost.Config // the limits and interceptors of grains; Open adds the rest
@@ -169,7 +170,7 @@ func (s *Hosts) openGrains() {
 	s.Blocks = blocks.New(blocks.Config{
 		Addr: s.Self.Addr, Silo: true, Tell: s.tell, Ask: s.ask, Views: s.Self.Views, Logger: s.Self.Log,
 		Format: s.Membership.Format, Committed: s.Variables.Committed, Check: s.Policy.CheckDecision,
-		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds,
+		Replica: s.Ledgers.Ledger, Leader: s.Leaders.Link, Kinds: s.Kinds, Placement: s.Placement,
 	})
 	s.Grains.Blocks, s.Grains.Schedulable = s.Blocks, func(when wire.Schedule) error { return reminder.CheckIn(s.Self.Views.Current(), when) }
 	s.Grains.CommitPosition = blocks.Positions{Blocks: s.Blocks}.OfCommits

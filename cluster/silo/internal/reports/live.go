@@ -66,6 +66,9 @@ func (s *Reporter) LiveFigures(keys bool) *live.Figures {
 	if at := slices.IndexFunc(figures, func(f wire.Figure) bool { return f.Name == "martinelli_backup_age_seconds" }); at >= 0 {
 		f.BackupAge = &figures[at].Value
 	}
+	for _, r := range s.Self.Views.Current().CurrentRelocations() {
+		f.Relocations = append(f.Relocations, live.Relocation{Kind: r.Kind, WithLedger: r.WithLedger, Because: r.Motive.String()})
+	}
 	f.Region = s.Hosts.Regions.Report()
 	f.Variables, _ = s.Variables.Kept()
 	for id, lag := range s.Variables.Lags() {

@@ -94,6 +94,9 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 	}
 	r.Incarnation, r.CallRate = s.Self.Run().Incarnation, s.CallRate()
 	r.ReportLedgers = link.ReportLedgers{Ledgers: s.Ledgers.Layout, Replicas: s.Ledgers.Report()}
+	for _, x := range v.CurrentRelocations() {
+		r.Relocations = append(r.Relocations, link.ReportRelocation{Kind: x.Kind, WithLedger: x.WithLedger, Because: x.Motive.String(), Since: x.Since})
+	}
 	// A store that has left the membership log is a member of the cluster until ledger 0 has removed it too.
 	stores, ledger := s.Ledgers.Members()
 	r.LogVoters, r.LedgerVoters = voterIDs(stores), voterIDs(ledger)

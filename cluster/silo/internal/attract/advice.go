@@ -1,0 +1,119 @@
+package attract
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+	grainhost "github.com/martinelli-go/martinelli/grains/host"
+)
+
+// This file writes the advice of the health warning about contention.
+
+// obstacle is a reason that only the leader of the membership log can see. Its numbers are sent to other silos.
+type obstacle int
+
+const (
+	noObstacle obstacle = iota
+	obstacleBuild
+	obstaclePinned
+	obstaclePools
+	obstacleHost
+	obstacleMemory
+	obstacleLoad
+)
+
+// adviceLife is how long a blocker or an obstacle is cited after it was last seen.
+const adviceLife = 10 * time.Second
+
+const (
+	placeIt  = "Put //grain:place ledger above its implementation"
+	planIt   = "If the warning remains, give each transaction a plan with txn.Planned"
+	groupIt  = "First keep the grains of each transaction in one ledger, with //grain:group: see docs/ledgers.md"
+	isPinned = "a move could end its timers, observers or streams"
+)
+
+// Advice implements the Placement of package txn/host.
+func (s *Attractor) Advice(kind string) string {
+	why, remedy := s.hindrance(kind)
+
+	sentences := []string{s.whyCommitsQueue(kind)}
+	if why != "" {
+		sentences[0] = "Its grains do not move to their ledger's leader, because " + why
+	}
+
+	// With several ledgers, neither a directive nor a plan helps transactions that span them.
+	if s.Ledgers.Count > 0 {
+		sentences = append(sentences, groupIt, remedy)
+	} else {
+		sentences = append(sentences, remedy, planIt)
+	}
+
+	return strings.Join(slices.DeleteFunc(sentences, func(sentence string) bool { return sentence == "" }), ". ")
+}
+
+// whyCommitsQueue returns what keeps the commits of a kind that is with its ledger from overlapping, or "".
+func (s *Attractor) whyCommitsQueue(kind string) string {
+	const queued = "Its grains are with their ledger, but each waits for one commit at a time, because "
+
+	switch grain := s.Kinds[kind].Grain(); {
+	case s.Intercepts:
+		return queued + "the silo has an interceptor in Config.Incoming"
+	case grain.Pipelined == "" && grain.OneTransaction == "":
+		return queued + "grainc has found no method that is only one transaction, in a grain with only txn.State fields"
+	}
+
+	return ""
+}
+
+// hindrance returns why a kind is not with its ledger, and what would put it there. Either may be empty.
+func (s *Attractor) hindrance(kind string) (why, remedy string) {
+	t := s.Self.Views.Current()
+	grain := s.Kinds[kind].Grain()
+	blocked := s.counter.blockerOf(kind)
+
+	switch {
+	case t.WithLedger(kind) || grain.WithLedger:
+		return "", ""
+	case grain.Sealed:
+		return "the framework places them", ""
+	case grainhost.HasPlacement(grain):
+		return "a directive places them", ""
+	case !grainhost.MayMove(grain):
+		return "they have fields other than txn.State, which a move would reset", placeIt
+	case t.FixesPlacement():
+		return "a silo has Config.FixedPlacement", "Remove that setting, or put //grain:place ledger above its implementation"
+	case s.Membership.Format() < view.RelocateFormat:
+		return "a silo has an older release", "Upgrade that silo, or remove it"
+	case s.Meter.IsPinned(grain):
+		return isPinned, placeIt
+	case blocked.kind != "":
+		return "its transactions also use " + blocked.kind + ", which cannot move", "Put //grain:place ledger above both implementations"
+	case blocked.outsideGrains:
+		return "its transactions begin outside of grains", "Begin them in a method of one of their grains"
+	case blocked.severalLedgers:
+		return "its transactions span ledgers", ""
+	}
+
+	return s.obstacleTo(kind).explain()
+}
+
+func (o obstacle) explain() (why, remedy string) {
+	switch o {
+	case obstacleBuild:
+		return "another silo's build has other fields or directives for a kind in its transactions", "Finish the deployment"
+	case obstaclePinned:
+		return "a move could end timers, observers or streams of a kind in its transactions", placeIt
+	case obstaclePools:
+		return "too many sets of kinds are placed separately already", placeIt
+	case obstacleHost:
+		return "the leader does not host all kinds in its transactions", "Give all silos the same kinds"
+	case obstacleMemory:
+		return "the leader's memory would not hold them", "Set or raise Config.MemoryLimit, or lower Config.IdleAfter"
+	case obstacleLoad:
+		return "their methods take too much time for one silo", "Move that work to other kinds"
+	}
+
+	return "no silo has measured a steady gain from that", placeIt
+}

@@ -1,0 +1,207 @@
+package attract
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// controller decides which kinds move. It has one rule: a set of kinds goes where the busiest silo spends less time on it
+// (cost.go). Three things keep it from moving back and forth:
+//
+//   - The other placement must be clearly better: see costs.prefers.
+//   - It must be so in several consecutive rounds.
+//   - A kind stays four times as long after each of its recent moves. Only contention cuts that short, because it costs
+//     far more than a busy leader does.
+//
+// Every silo shows the views to its controller, so a new leader of the membership log knows the recent moves.
+type controller struct {
+	minGain  time.Duration // per second
+	maxPools int
+
+	kinds     map[string]*history
+	view      uint64        // of the last round
+	lastRound time.Duration // its time
+}
+
+// history is what the controller remembers of one kind.
+type history struct {
+	since uint64          // view.Relocation.Since
+	moves []time.Duration // the times of its recent moves, the oldest first
+
+	prefers preference // in the last round
+	streak  int        // how many consecutive rounds have preferred that
+}
+
+const (
+	// minStreak is how many consecutive rounds must agree.
+	minStreak = 3
+	// maxGap is the longest time between rounds that count as consecutive.
+	maxGap = 2 * time.Second
+	// A kind moves at most maxMoves times within recent, unless memory or a deployment forces it to spread.
+	recent   = 10 * time.Minute
+	maxMoves = 6
+	// firstStay is how long a kind stays after its only recent move.
+	firstStay = 3 * time.Second
+)
+
+// decision is the result of a round.
+type decision struct {
+	// move has no kinds if nothing is to move.
+	move view.Relocate
+	// costs are those of the kinds that move. They are zero if the load was not the reason.
+	costs costs
+	// obstacles says of each contended kind why it stays spread.
+	obstacles map[string]obstacle
+}
+
+func newController(minGain time.Duration, maxPools int) *controller {
+	return &controller{minGain: minGain, maxPools: maxPools, kinds: map[string]*history{}}
+}
+
+func (c *controller) historyOf(kind string) *history {
+	if c.kinds[kind] == nil {
+		c.kinds[kind] = &history{}
+	}
+
+	return c.kinds[kind]
+}
+
+// see notes the moves that a view shows.
+func (c *controller) see(now time.Duration, t *view.Table) {
+	for _, r := range t.Relocations() {
+		h := c.historyOf(r.Kind)
+		if h.since != r.Since {
+			h.since = r.Since
+			h.moves = append(h.moves, now)
+		}
+	}
+
+	for _, h := range c.kinds {
+		for len(h.moves) > 0 && now-h.moves[0] > recent {
+			h.moves = h.moves[1:]
+		}
+	}
+}
+
+// step takes a round, and decides at most one move.
+func (c *controller) step(now time.Duration, r round) decision {
+	c.see(now, r.table)
+
+	isSteady := r.isSteady()
+	if !isSteady || r.table.Number != c.view || now-c.lastRound > maxGap {
+		for h := range maps.Values(c.kinds) {
+			h.streak = 0
+		}
+	}
+	c.view = r.table.Number
+	c.lastRound = now
+
+	d := decision{move: forcedMove(r), obstacles: map[string]obstacle{}}
+	if isSteady && !r.table.FixesPlacement() {
+		for _, set := range r.sets() {
+			c.judge(now, r, set, &d)
+		}
+	}
+
+	d.move.View = r.table.Number
+	d.move.Leader = r.leader
+
+	return d
+}
+
+// forcedMove spreads the attracted kinds that must not stay, whatever the load is.
+func forcedMove(r round) view.Relocate {
+	attracted := r.attracted()
+	excluded := slices.DeleteFunc(slices.Clone(attracted), func(kind string) bool { return !r.isExcluded(kind) })
+
+	switch {
+	case r.table.FixesPlacement():
+		return view.Relocate{Kinds: attracted, Motive: view.MotiveFixed}
+	case len(excluded) > 0:
+		return view.Relocate{Kinds: excluded, Motive: view.MotiveBuild}
+	case r.crowdsLeader(attracted):
+		return view.Relocate{Kinds: attracted, Motive: view.MotiveMemory}
+	}
+
+	return view.Relocate{}
+}
+
+// judge applies the rule to a set of kinds. It moves them unless d has a move already.
+func (c *controller) judge(now time.Duration, r round, set []string, d *decision) {
+	predicted := r.predict(set)
+	prefers := predicted.prefers(c.minGain)
+	streak := c.extendStreak(set, prefers)
+
+	move := view.Relocate{WithLedger: prefers == prefersAttracted, Motive: motiveFor(prefers, predicted)}
+	for _, kind := range set {
+		isAttracted := r.table.Relocation(kind).WithLedger
+		if move.WithLedger && !r.table.WithLedger(kind) || prefers == prefersSpread && isAttracted && !r.total(kind).Pinned {
+			move.Kinds = append(move.Kinds, kind)
+		}
+	}
+
+	hindrance := obstacleLoad
+	if move.WithLedger {
+		hindrance = r.obstacleTo(move.Kinds, c.maxPools)
+	}
+	if predicted.conflicts > 0 && hindrance != noObstacle {
+		for _, kind := range set {
+			d.obstacles[kind] = hindrance
+		}
+	}
+
+	mustStay := func(kind string) bool { return !c.kinds[kind].mayMove(now, move.Motive) }
+	isHindered := move.WithLedger && hindrance != noObstacle
+	if len(move.Kinds) == 0 || len(d.move.Kinds) > 0 || streak < minStreak || isHindered || slices.ContainsFunc(move.Kinds, mustStay) {
+		return
+	}
+
+	d.move = move
+	d.costs = predicted
+}
+
+// extendStreak counts a round for each kind of a set, and returns the longest streak. So a kind that only a few transactions
+// use moves with its partners.
+func (c *controller) extendStreak(set []string, prefers preference) (longest int) {
+	for _, kind := range set {
+		h := c.historyOf(kind)
+		if h.prefers != prefers {
+			h.prefers = prefers
+			h.streak = 0
+		}
+
+		h.streak++
+		longest = max(longest, h.streak)
+	}
+
+	return longest
+}
+
+func motiveFor(prefers preference, predicted costs) view.Motive {
+	switch {
+	case prefers != prefersAttracted:
+		return view.MotiveLeaderLoad
+	case predicted.isContended():
+		return view.MotiveContention
+	}
+
+	return view.MotiveLocality
+}
+
+// mayMove reports whether the kind has stayed for long enough. After maxMoves-1 moves, the stay outlasts the recent moves. So
+// the last move of the allowance is left for contention.
+func (h *history) mayMove(now time.Duration, motive view.Motive) bool {
+	moves := len(h.moves)
+
+	switch {
+	case moves >= maxMoves:
+		return false
+	case moves == 0 || motive == view.MotiveContention:
+		return true
+	}
+
+	return now-h.moves[moves-1] >= firstStay<<(2*(moves-1))
+}

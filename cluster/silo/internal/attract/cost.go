@@ -1,0 +1,96 @@
+package attract
+
+import "time"
+
+// This file predicts how much time per second the busiest silo spends on a set of kinds, spread and attracted. The busiest
+// silo is taken to be the one that leads the most ledgers. The time of methods is measured. The runtime's own work is spread
+// over many goroutines, so it is counted and multiplied by these costs. They are fitted to the CPU time of silo processes under
+// the purchases and transfers of integration/bench.
+const (
+	// requestCost is what the silo of a transaction's first grain spends on the request and its reply.
+	requestCost = 25 * time.Microsecond
+	// commitCost is what the leader spends on a commit, wherever the grains are.
+	commitCost = 20 * time.Microsecond
+	// forwardCost is what the leader spends in addition if the commit comes from another silo.
+	forwardCost = 5 * time.Microsecond
+	// remoteCost is what both silos together spend on a grain that is not on the transaction's silo, with its notices.
+	remoteCost = 170 * time.Microsecond
+	// conflictCost is how long a conflict across silos holds up the transactions behind it: a few round trips and a pause.
+	// More silos do not shorten that.
+	conflictCost = time.Millisecond
+	// conflictAttempts is how many attempts a conflict wastes.
+	conflictAttempts = 2
+)
+
+// costs is the predicted time of the busiest silo per second.
+type costs struct {
+	spread, attracted time.Duration
+	conflicts         time.Duration // the part of spread that contention causes
+	// concentration is by how many times attraction multiplies the busiest silo's share of the grains.
+	concentration float64
+}
+
+// predict returns the costs of a load that so many silos would share. The busiest silo leads that share of the ledgers.
+func predict(u usage, silos int, share float64) costs {
+	perSilo := 1 / float64(silos)
+	elsewhere := 1 - perSilo
+
+	// The time of retries is waste, which the conflicts account for.
+	work := float64(u.Work)
+	wasted := 0.0
+	if u.Transactions > 0 {
+		perAttempt := work / (u.Transactions + u.Retries)
+		work = perAttempt * u.Transactions
+		wasted = perAttempt * conflictAttempts * u.Conflicts
+	}
+
+	work += u.Transactions * float64(requestCost)
+	commits := u.Transactions * float64(commitCost)
+	forwards := u.Transactions * elsewhere * float64(forwardCost)
+	remote := u.Callees * elsewhere * float64(remoteCost)
+	conflicts := u.Conflicts*float64(conflictCost) + perSilo*wasted
+
+	return costs{
+		spread:    time.Duration(perSilo*(work+remote) + share*(commits+forwards) + conflicts),
+		attracted: time.Duration(share * (work + commits)),
+		conflicts: time.Duration(conflicts),
+
+		concentration: share * float64(silos),
+	}
+}
+
+// preference is the placement that a round speaks for.
+type preference int8
+
+const (
+	indifferent preference = iota
+	prefersAttracted
+	prefersSpread
+)
+
+// A move must save the busiest silo leastSaving of its time. Attraction must save savingPerSilo more for each silo beyond
+// three whose grains it takes, up to mostSaving: the larger a cluster is, the more of it a wrong prediction leaves idle.
+const (
+	leastSaving   = 0.1
+	savingPerSilo = 0.15
+	mostSaving    = 0.6
+)
+
+// prefers returns the placement that saves the busiest silo enough of its time, and at least minGain per second.
+func (c costs) prefers(minGain time.Duration) preference {
+	saves := func(from, to time.Duration, share float64) bool {
+		return from-to >= max(time.Duration(share*float64(from)), minGain)
+	}
+
+	switch {
+	case saves(c.spread, c.attracted, min(leastSaving+savingPerSilo*max(c.concentration-3, 0), mostSaving)):
+		return prefersAttracted
+	case saves(c.attracted, c.spread, leastSaving):
+		return prefersSpread
+	}
+
+	return indifferent
+}
+
+// isContended reports whether conflicts make up most of what attraction would save.
+func (c costs) isContended() bool { return c.conflicts > 0 && 2*c.conflicts > c.spread-c.attracted }

@@ -1,0 +1,22 @@
+// Package attract lets placement follow transactions. It moves kinds of grains to their ledgers' leaders while their
+// transactions are cheaper there, and spreads them again when they no longer are. Any placement is safe, so a wrong decision
+// costs only time.
+//
+// Package silo starts one [Attractor] for each incarnation. These are its parts:
+//
+//   - usage.go counts the attempts of transactions. The grain host's Meter measures methods and memory.
+//   - cost.go predicts the load of the busiest silo for both placements.
+//   - controller.go is the state machine that decides, without I/O or a clock.
+//   - attractor.go carries samples to the leader of the membership log, and proposes its decisions as a view.Relocate.
+//   - advice.go explains to people why contended kinds do not move.
+//
+// # Terms
+//
+// The [glossary] defines the common terms. This package also uses these:
+//   - A kind is attracted while a view.Relocate places it with its ledgers, and is spread otherwise.
+//   - A sample is what one silo has measured between two of its ticks. A round is the latest sample of each silo.
+//   - Two kinds are partners if one transaction has used both. Partners, and their partners, form a set that moves together.
+//   - An obstacle is a reason for which a kind cannot be attracted.
+//
+// [glossary]: https://github.com/martinelli-go/martinelli/blob/main/docs/glossary.md
+package attract

@@ -1,0 +1,180 @@
+package attract
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// round is the input of one decision.
+type round struct {
+	table *view.Table
+	// leader leads ledger 0. It is empty if that is not known.
+	leader view.SiloID
+	// samples lacks the silos that have not answered.
+	samples map[view.SiloID]sample
+}
+
+// isSteady reports whether the samples describe the whole cluster, in a placement that is not about to change.
+func (r round) isSteady() bool {
+	for _, m := range r.table.Living() {
+		if _, answered := r.samples[m.ID]; !answered || m.State != view.Active {
+			return false
+		}
+	}
+
+	return r.table.Settled() && len(r.leaders()) > 0
+}
+
+// leaders returns the silos to which attracted grains go, each with its share of them.
+func (r round) leaders() map[view.SiloID]float64 {
+	shares := map[view.SiloID]float64{}
+
+	ledgers := r.table.Ledgers()
+	if ledgers.Count == 0 {
+		if m, _ := r.table.Member(cmp.Or(r.table.WantedLeader(), r.leader)); m.State == view.Active {
+			shares[m.ID] = 1
+		}
+		return shares
+	}
+
+	for _, replicas := range ledgers.PlaceIn(r.table) {
+		if len(replicas) > 0 {
+			shares[replicas[0]] += 1 / float64(ledgers.Count)
+		}
+	}
+
+	return shares
+}
+
+// isExcluded reports whether the build of a silo that hosts the kind does not let it move.
+func (r round) isExcluded(kind string) bool {
+	for id, s := range r.samples {
+		m, _ := r.table.Member(id)
+		if _, mayMove := s.Kinds[kind]; m.Hosts(kind) && !mayMove {
+			return true
+		}
+	}
+
+	return false
+}
+
+// total adds up the usage of kinds on all silos.
+func (r round) total(kinds ...string) (sum usage) {
+	for _, id := range slices.Sorted(maps.Keys(r.samples)) { // sums of floats depend on their order
+		sum.add(r.on(id, kinds))
+	}
+
+	return sum
+}
+
+// on adds up the usage of kinds on one silo.
+func (r round) on(id view.SiloID, kinds []string) (sum usage) {
+	for _, kind := range kinds {
+		sum.add(r.samples[id].Kinds[kind])
+	}
+
+	return sum
+}
+
+// predict returns the costs of a set of kinds.
+func (r round) predict(kinds []string) costs {
+	hosts := 0
+	for _, m := range r.table.Living() {
+		if slices.ContainsFunc(kinds, m.Hosts) {
+			hosts++
+		}
+	}
+
+	return predict(r.total(kinds...), max(hosts, 1), slices.Max(slices.Collect(maps.Values(r.leaders()))))
+}
+
+// sets divides the kinds that may move into those that move together. All lists are sorted.
+func (r round) sets() (sets [][]string) {
+	partners := map[string][]string{}
+	for _, s := range r.samples {
+		for kind, u := range s.Kinds {
+			partners[kind] = append(partners[kind], u.Partners...)
+			for _, partner := range u.Partners {
+				partners[partner] = append(partners[partner], kind)
+			}
+		}
+	}
+
+	seen := map[string]bool{}
+	for _, first := range slices.Sorted(maps.Keys(partners)) {
+		if seen[first] {
+			continue
+		}
+
+		seen[first] = true
+		set := []string{first}
+		for i := 0; i < len(set); i++ {
+			for _, partner := range partners[set[i]] {
+				if !seen[partner] {
+					seen[partner] = true
+					set = append(set, partner)
+				}
+			}
+		}
+
+		slices.Sort(set)
+		sets = append(sets, set)
+	}
+
+	return sets
+}
+
+// attracted lists the kinds that are attracted, by name.
+func (r round) attracted() (kinds []string) {
+	for _, relocation := range r.table.Relocations() {
+		if relocation.WithLedger {
+			kinds = append(kinds, relocation.Kind)
+		}
+	}
+
+	return kinds
+}
+
+// crowdsLeader reports whether a leader's memory is nearly full, and the kinds take a tenth of its limit or more.
+func (r round) crowdsLeader(kinds []string) bool {
+	for id := range r.leaders() {
+		if s := r.samples[id]; s.isShort() && r.on(id, kinds).Bytes >= s.MemoryLimit/10 {
+			return true
+		}
+	}
+
+	return false
+}
+
+// obstacleTo returns what keeps spread kinds from being attracted, if the table may have so many pools.
+func (r round) obstacleTo(kinds []string, maxPools int) obstacle {
+	total := r.total(kinds...)
+	needsPool := slices.ContainsFunc(kinds, func(kind string) bool { return r.table.Relocation(kind).Since == 0 })
+
+	switch {
+	case slices.ContainsFunc(kinds, r.isExcluded):
+		return obstacleBuild
+	case total.Pinned:
+		return obstaclePinned
+	case needsPool && r.table.Pools() >= maxPools:
+		return obstaclePools
+	}
+
+	leaders := r.leaders()
+	for _, id := range slices.Sorted(maps.Keys(leaders)) {
+		m, _ := r.table.Member(id)
+		if slices.ContainsFunc(kinds, func(kind string) bool { return !m.Hosts(kind) }) {
+			return obstacleHost
+		}
+
+		more := int64(leaders[id]*float64(total.Bytes)) - r.on(id, kinds).Bytes
+		if !r.samples[id].holds(more) {
+			return obstacleMemory
+		}
+	}
+
+	return noObstacle
+}

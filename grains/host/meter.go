@@ -1,0 +1,217 @@
+package host
+
+import (
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/martinelli-go/martinelli/grains/wire"
+)
+
+// This file measures the kinds whose placement may follow their transactions: how much time their methods take, and how much
+// memory their activations need. Package cluster/silo/internal/attract reads the figures. A few calls are timed, each with a
+// stopwatch (stopwatch.go).
+
+// Meter measures the calls of the kinds that may move. It is off at first.
+type Meter struct {
+	on    atomic.Bool
+	kinds map[*wire.GrainKind]*kindMeter // never changes
+}
+
+type kindMeter struct {
+	name   string
+	calls  atomic.Uint64
+	begun  atomic.Uint64 // timings
+	pinned atomic.Bool
+
+	mu    sync.Mutex
+	times []time.Duration // of the timed calls
+}
+
+const (
+	// alwaysTimed is how many calls after each Take are all timed. Of later ones, one in eight is.
+	alwaysTimed = 8
+	// mostTimed bounds the timed calls between two Takes.
+	mostTimed = 64
+)
+
+// NewMeter returns a meter for those of the kinds that [MayMove] accepts.
+func NewMeter(kinds map[string]wire.Kind) *Meter {
+	m := &Meter{kinds: map[*wire.GrainKind]*kindMeter{}}
+	for name, k := range kinds {
+		if MayMove(k.Grain()) {
+			m.kinds[k.Grain()] = &kindMeter{name: name}
+		}
+	}
+
+	return m
+}
+
+// MayMove reports whether the grains of a kind have only transactional state, and no directive for their placement. The kind may be nil.
+func MayMove(k *wire.GrainKind) bool {
+	return k != nil && !HasPlacement(k) && !k.Sealed && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))
+}
+
+// HasPlacement reports whether a directive says where the grains of a kind are.
+func HasPlacement(k *wire.GrainKind) bool {
+	return k.WithLedger || k.Workers > 0 || k.Label != "" || k.ChoosesSlot() || k.Group != wire.Ungrouped
+}
+
+// Switch turns the measurement on or off.
+func (m *Meter) Switch(on bool) { m.on.Store(on) }
+
+// of returns the meter of a kind, or nil. m may be nil.
+func (m *Meter) of(kind *wire.GrainKind) *kindMeter {
+	if m == nil {
+		return nil
+	}
+
+	return m.kinds[kind]
+}
+
+// begin counts a call whose method is about to run. It returns a running stopwatch if the call is timed, and else nil. m may be nil.
+func (m *Meter) begin(t *turn) *stopwatch {
+	if m == nil || !m.on.Load() {
+		return nil
+	}
+
+	k := m.kinds[t.activation.kind]
+	if k == nil {
+		return nil
+	}
+
+	calls := k.calls.Add(1)
+	if calls > alwaysTimed && !sampled(t.call) {
+		return nil
+	}
+
+	begun := k.begun.Add(1)
+	if begun > mostTimed {
+		return nil
+	}
+
+	watch := &stopwatch{kind: k}
+	t.transactions().watch = watch
+	t.marks.set(isTimed)
+	watch.restart()
+
+	return watch
+}
+
+func (k *kindMeter) add(spent time.Duration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	k.times = append(k.times, spent)
+}
+
+// Take returns an estimate of the time that the methods of a kind have taken since the last Take.
+func (m *Meter) Take(kind *wire.GrainKind) time.Duration {
+	k := m.kinds[kind]
+	calls := k.calls.Swap(0)
+	k.begun.Store(0)
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	mean := robustMean(k.times)
+	k.times = k.times[:0]
+
+	return mean * time.Duration(calls)
+}
+
+// robustMean is the mean after the longest few times were cut to the next one. A goroutine that the scheduler has put aside
+// can seem a thousand times slower than it is. The function sorts its argument.
+func robustMean(times []time.Duration) time.Duration {
+	if len(times) == 0 {
+		return 0
+	}
+
+	slices.Sort(times)
+	outliers := (len(times) + 24) / 32 // one of 8 to 39 times, and two of more
+	limit := times[len(times)-1-outliers]
+
+	var sum time.Duration
+	for _, t := range times {
+		sum += min(t, limit)
+	}
+
+	return sum / time.Duration(len(times))
+}
+
+// pin notes that an activation has something that a move would end: a timer, an observer or an open stream. m may be nil.
+func (m *Meter) pin(a *activation) {
+	if k := m.of(a.kind); k != nil {
+		k.pinned.Store(true)
+	}
+}
+
+// IsPinned reports whether a grain of the kind has ever had a timer, an observer or an open stream on this host.
+func (m *Meter) IsPinned(kind *wire.GrainKind) bool {
+	k := m.of(kind)
+	return k != nil && k.pinned.Load()
+}
+
+// These estimate the memory of an activation. Only the encodings of large states are at hand. A decoded value is larger than
+// its encoding, and a transaction makes a copy of it.
+const (
+	activationBytes = 1 << 10
+	cellBytes       = 1 << 10
+	decodedFactor   = 4
+	// sampledActivations bounds the activations that MemoryByKind looks at. The table's order does not depend on the kinds.
+	sampledActivations = 1 << 10
+)
+
+// MemoryByKind estimates how many bytes the activations of each kind in Config.Meter take.
+func MemoryByKind(h *Host) map[string]int64 {
+	bytes := map[string]int64{}
+	looked := 0
+
+	h.table.each(func(a *activation) bool {
+		if k := h.Meter.of(a.kind); k != nil {
+			bytes[k.name] += estimateMemory(a)
+		}
+
+		looked++
+		return looked < sampledActivations
+	})
+
+	all := max(h.Len(), looked)
+	for kind := range bytes {
+		bytes[kind] = bytes[kind] * int64(all) / int64(looked)
+	}
+
+	return bytes
+}
+
+func estimateMemory(a *activation) int64 {
+	a.gate.mu.Lock()
+	defer a.gate.mu.Unlock()
+
+	bytes := activationBytes
+	for c := a.states.first; c != nil; c = c.next {
+		bytes += cellBytes + decodedFactor*len(c.base)
+	}
+
+	return int64(bytes)
+}
+
+// LiveHeap returns how many bytes the last garbage collection has left on the heap.
+func LiveHeap() int64 {
+	live, _ := liveHeap()
+	return int64(live)
+}
+
+// GrainOf returns the grain in whose turn a transaction was begun, or false if opener is nil.
+func GrainOf(opener Opener) (grain wire.ID, ok bool) {
+	switch o := opener.(type) {
+	case *turn:
+		return o.activation.id(), true
+	case parallelOpener:
+		return o.activation.id(), true
+	}
+
+	return grain, false
+}

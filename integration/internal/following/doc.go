@@ -1,0 +1,2 @@
+// Package following tests, in simulated time, that the placement of grains follows their transactions.
+package following

@@ -1,0 +1,46 @@
+package host
+
+import (
+	"errors"
+
+	"github.com/martinelli-go/martinelli/grains/host"
+	"github.com/martinelli-go/martinelli/grains/wire"
+	"github.com/martinelli-go/martinelli/txn/commit"
+)
+
+// Placement lets the placement of grains follow their transactions. Safety does not depend on it.
+type Placement interface {
+	// Observe is called after each attempt. It must return at once, and must not keep the records.
+	Observe(Attempt)
+	// Advice explains why the transactions of a kind still abort each other, and what the application can do about it.
+	Advice(kind string) string
+}
+
+// Attempt describes an attempt that has ended.
+type Attempt struct {
+	// InGrain reports whether the transaction was begun in a turn of Grain.
+	InGrain bool
+	Grain   wire.ID
+	Records []commit.Record
+
+	Retry   bool // it was not the transaction's first attempt
+	Wounded bool
+	Queued  bool // it has waited for serial execution
+}
+
+// observe shows the attempt that has just ended to Config.Placement. The ticket may be nil.
+func (x *execution) observe(ticket *serialTicket) {
+	if x.Placement == nil {
+		return
+	}
+
+	a := Attempt{Retry: x.tries > 0, Queued: ticket != nil && ticket.ready != nil}
+	a.Grain, a.InGrain = host.GrainOf(x.opener)
+
+	x.blockMu.Lock()
+	defer x.blockMu.Unlock()
+
+	a.Records = x.block.Records()
+	a.Wounded = errors.Is(x.block.Err(), commit.ErrWounded)
+	x.Placement.Observe(a)
+}
