@@ -122,10 +122,13 @@ func (r *Region) vector(number func(*Origin) uint64) Vector {
 	return v
 }
 
-// Unpurged names the other regions that have not confirmed all erasures that this one knows of.
+// Unpurged names the other regions that have not confirmed all erasures that this one knows of. A confirmation can overtake
+// the entries of its region. It counts only when this one has those that ask, because one erasure may have led to another.
 func (r *Region) Unpurged() []string {
 	erasures := r.Erasures()
-	return r.others(func(other LinkedRegion) bool { return !other.Purged.Covers(erasures) })
+	has := r.Has()
+
+	return r.others(func(other LinkedRegion) bool { return !other.Purged.Covers(erasures) || !has.Covers(other.Purged) })
 }
 
 // others names some of the regions that are not removed.

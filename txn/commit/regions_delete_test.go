@@ -129,3 +129,13 @@ func TestADroppedFamilyLeavesNothing(t *testing.T) {
 		require.Equal(t, Conflict, r.add("again", wordsID))
 	}
 }
+
+func TestAConfirmationCountsOnlyWithTheEntriesThatAsk(t *testing.T) {
+	t.Parallel()
+
+	r := Region{Others: []LinkedRegion{{ID: RegionID{Name: "eu"}, Purged: Vector{{Origin: 7, Number: 3}}}}}
+	require.Equal(t, []string{"eu"}, r.Unpurged())
+
+	r.Origins = []Origin{{ID: 7, Number: 3, Erasure: 3}}
+	require.Empty(t, r.Unpurged())
+}

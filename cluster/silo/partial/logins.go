@@ -14,6 +14,9 @@ const LoginsKind = builtin.Logins
 // Directory gives a person the same principal in all regions.
 type Directory = logins.Directory
 
+// SharedLogins is what a Directory has at one moment.
+type SharedLogins = logins.Shared
+
 // newDirectory stands for hosts.Hosts.Directory.
 func (s *Silo) newDirectory() *Directory {
 	return &Directory{

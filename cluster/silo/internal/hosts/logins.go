@@ -6,7 +6,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/cluster/internal/logins"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
 // Directory returns the principals that linked regions share, or nil if the application has no global variable.
@@ -17,7 +16,6 @@ func (s *Hosts) Directory() *logins.Directory {
 	return &logins.Directory{
 		Region: s.Regions, Place: wire.NewPlace(&s.Engine), Secrets: s.Regions.Settings.Secrets,
 		IsDeleted: s.Variables.IsDeleted, Delete: s.DeleteVariable, IsCurrent: s.isCurrent,
-		AskRegions: func(ctx context.Context) error { return s.CommandRegion(ctx, commit.Purge{Ask: true}) },
 	}
 }
 

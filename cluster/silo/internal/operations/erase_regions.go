@@ -141,40 +141,59 @@ func (s *Admin) FollowErasures() {
 
 // confirmErasures carries out the erasures that are due. began says that silos were asked to replace their files.
 func (s *Admin) confirmErasures(ctx context.Context) (began bool, _ error) {
-	r := s.Ledgers.Ledger.Region()
-	due := r.Erasures()
-	// Founded is false in a restored cluster that is no region yet. A purge during scrubbing would leave deleted deltas
-	// behind.
-	if !s.Ledgers.LedgerLog.IsLeader() || !r.Founded || r.Scrubbing() || r.Purged.Covers(due) {
-		return false, nil
-	}
-	// The command that asked for an erasure here replaces this region's files itself, and reports on them.
-	foreign := slices.DeleteFunc(slices.Clone(due), func(one commit.Serial) bool { return one.Origin == r.ID.Origin() })
-	if began = !r.Purged.Covers(foreign); began {
-		if _, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey}); err != nil { // while a silo is down, the work of the others is in vain
-			return false, err
+	var foreign commit.Vector
+
+	prepare := func(ctx context.Context, due commit.Vector) error {
+		// The command that asked for an erasure here replaces this region's files itself, and reports on them.
+		r := s.Ledgers.Ledger.Region()
+		foreign = slices.DeleteFunc(slices.Clone(due), func(one commit.Serial) bool { return one.Origin == r.ID.Origin() })
+		if r.Purged.Covers(foreign) {
+			return nil
 		}
-		if err := s.purgeAll(ctx, foreign); err != nil {
-			return true, err
+
+		// While a silo is down, the work of the others is in vain.
+		_, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepSurvey})
+		if err != nil {
+			return err
+		}
+
+		began = true
+
+		return s.sweepAll(ctx, foreign)
+	}
+
+	err := s.Hosts.Regions.ConfirmErasures(ctx, prepare, func(ctx context.Context, _ commit.Vector) error {
+		if !began {
+			return nil
+		}
+		return s.purgeAll(ctx)
+	})
+
+	return began, err
+}
+
+// sweepAll drops the erased logins, and sweeps. Callers notice each sweep, so a repetition makes none.
+func (s *Admin) sweepAll(ctx context.Context, erasures commit.Vector) error {
+	if s.swept.Covers(erasures) {
+		return nil
+	}
+
+	if s.Ledgers.Ledger.HasDeleted(builtin.Logins) {
+		if _, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepLogins}); err != nil {
+			return err
 		}
 	}
-	return began, s.Hosts.CommandRegion(ctx, commit.Purge{Done: due})
+	if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
+		return err
+	}
+	s.swept = erasures
+
+	return nil
 }
 
 // purgeAll has all silos replace their files. A silo that has done so may get old files from one that has not. So it fails
 // if a stamp has changed by the end.
-func (s *Admin) purgeAll(ctx context.Context, erasures commit.Vector) error {
-	if !s.swept.Covers(erasures) { // callers notice each sweep, so a repetition makes none
-		if s.Ledgers.Ledger.HasDeleted(builtin.Logins) {
-			if _, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepLogins}); err != nil {
-				return err
-			}
-		}
-		if err := (&erasing{Admin: s}).sweep(ctx); err != nil {
-			return err
-		}
-		s.swept = erasures
-	}
+func (s *Admin) purgeAll(ctx context.Context) error {
 	purged, err := s.stepAtAll(ctx, records.Request{ForRegion: records.StepPurge})
 	if err != nil {
 		return err

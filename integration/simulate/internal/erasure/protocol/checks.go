@@ -15,6 +15,7 @@ import (
 // purged is an erasure for which a cluster has purged.
 type purged struct {
 	principal string
+	isEarly   bool // as in erasure
 	secrets   []secret
 	after     uint64 // as in purge
 }
@@ -25,7 +26,7 @@ func (w *world) purgedIn(c *linked.Cluster) (all []purged) {
 
 	for _, e := range w.erasures {
 		if p := w.clusters[c].purgeFor(e); p != nil {
-			all = append(all, purged{e.principal.name, slices.Clone(e.principal.secrets), p.after})
+			all = append(all, purged{e.principal.name, e.isEarly, slices.Clone(e.principal.secrets), p.after})
 		}
 	}
 
@@ -43,7 +44,8 @@ func (w *world) checkCluster(c *linked.Cluster) {
 	snapshot := c.Snapshot()
 
 	for _, erased := range all {
-		if bytes.Contains(snapshot, []byte(erased.principal)) {
+		// A concurrent publication makes the principal an element of a variable that is not erased, so its bytes may stay.
+		if !erased.isEarly && bytes.Contains(snapshot, []byte(erased.principal)) {
 			w.Fail("ledgers", "a snapshot of %s has the erased key %s", c.ID, erased.principal)
 		}
 

@@ -22,7 +22,9 @@ type erasure struct {
 	principal *principal
 
 	// request is an entry that follows the deletions, and asks all regions to replace their files. It is nil until there is one.
-	request     commit.Vector
+	request commit.Vector
+	// isEarly says that a region has deleted a random principal before it had the first region's principals.
+	isEarly     bool
 	confirmedAt int64 // a tick, or the greatest number until all regions have confirmed
 }
 
@@ -79,9 +81,16 @@ func (e *erasure) delete(ctx context.Context, silo *linked.Process) error {
 		return err
 	}
 
-	hasPublished := func(r *linked.Region) bool { return shared.HasPublished(r.Name) }
-	if !hasPublished(silo.Cluster.Region) || !hasPublished(w.Regions()[0]) {
-		return errors.New("the regions have yet to share their principals")
+	if !shared.HasPublished(silo.Cluster.Region.Name) {
+		return errors.New("this region has yet to share its principals")
+	}
+
+	isEarly := !shared.HasPublished(w.Regions()[0].Name)
+	if isEarly && name == e.principal.person.unlinked {
+		w.Count("an unpublished principal is erased")
+		w.mu.Lock()
+		e.isEarly = true
+		w.mu.Unlock()
 	}
 
 	w.mayFail(4)
@@ -97,6 +106,10 @@ func (e *erasure) delete(ctx context.Context, silo *linked.Process) error {
 	_, err = silo.Propose(ctx, commit.Purge{Ask: true})
 	if err != nil {
 		return err
+	}
+
+	if isEarly {
+		return errors.New("the first region has yet to share its principals")
 	}
 
 	region := silo.Cluster.Ledger().Region()

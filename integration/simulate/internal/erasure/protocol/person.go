@@ -70,7 +70,9 @@ func (p *person) live() {
 	w := p.w
 
 	for range w.Plan.Value("erasures") {
-		w.eventually("new-logins", p.visit)
+		if !p.skipsVisit() {
+			w.eventually("new-logins", p.visit)
+		}
 		w.mayFail(3)
 		time.Sleep(model.UpTo(model.Pick(10*time.Millisecond, time.Second)))
 
@@ -89,6 +91,22 @@ func (p *person) live() {
 		p.current = nil
 		w.mu.Unlock()
 	}
+}
+
+// skipsVisit reports whether the person is erased without another login. The random principal may then be unpublished.
+func (p *person) skipsVisit() bool {
+	w := p.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if p.unlinked == "" || w.principals[p.unlinked] != nil || model.OneIn(3) {
+		return false
+	}
+
+	p.current = &principal{name: p.unlinked, person: p}
+	w.principals[p.unlinked] = p.current
+
+	return true
 }
 
 // standBy uses the application during the faults, and has other people log in for the first time. None of them is erased.
@@ -157,7 +175,21 @@ func (p *person) logIn(ctx context.Context, silo *linked.Process) (*principal, e
 		return nil, err
 	}
 
+	if w.principals[name] == nil && p.awaitsTime(beganAt) {
+		return nil, errors.New("the region does not know whose principal is erased")
+	}
+
 	return p.checkPrincipal(name, beganAt), nil
+}
+
+// awaitsTime reports whether the time of the person's erasure may not have reached all regions at a tick, because the erasing region
+// did not know the person. The caller holds world.mu.
+func (p *person) awaitsTime(tick int64) bool {
+	if p.current == nil || p.current.erasure == nil {
+		return false
+	}
+
+	return p.current.erasure.isEarly && p.current.erasure.confirmedAt > tick
 }
 
 // askDirectory returns the offered principal, and the time of the last erasure. A person with a random principal is routed to a
@@ -171,8 +203,13 @@ func (p *person) askDirectory(ctx context.Context, silo *linked.Process) (name s
 	if err == nil && p.unlinked != "" && !shared.HasPublished(p.w.Regions()[0].Name) {
 		err = fmt.Errorf("%v lacks the principals of the first region", silo.Run)
 	}
+	if err != nil || p.unlinked == "" { // Only such a person's erasure can be unshared here.
+		return name, erased, err
+	}
 
-	return name, erased, err
+	last, err := shared.LastErasure(ctx, p.subject)
+
+	return name, max(erased, last), err
 }
 
 // checkPrincipal checks the answer of a login that began at a tick, and records it. The caller holds world.mu.

@@ -44,9 +44,10 @@ type world struct {
 
 // clusterState is what the simulation has recorded of a cluster.
 type clusterState struct {
-	open   bool           // users are routed to it
-	backup *linked.Backup // the one that it was restored from, or nil
-	purges []purge
+	open    bool           // users are routed to it
+	backup  *linked.Backup // the one that it was restored from, or nil
+	purges  []purge
+	dropped []*person // those whose random principal it has dropped
 }
 
 // Simulate runs one seed with its plan, prints its history and its result, and exits.
@@ -81,7 +82,7 @@ func (w *world) run(endFaults func()) {
 	w.PauseUpTo(w.Millis("point-ms"), 0)
 
 	var erased []*person
-	for range 3 * w.Plan.Value("erased-people") {
+	for range 2 * w.Plan.Value("erased-people") {
 		erased = append(erased, w.newPerson())
 	}
 	bystander := w.newPerson()
