@@ -26,7 +26,7 @@ func (a *agenda) next() plan.Run {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	if a.options.revisit && (a.seeds+a.revisits+1)%revisitEvery == 0 {
+	if a.options.revisit && (a.seeds+a.revisits+1)%a.revisitInterval() == 0 {
 		if point, seed, ok := a.coverage.nextRevisit(); ok {
 			return a.revisitOf(point, seed)
 		}
@@ -36,6 +36,16 @@ func (a *agenda) next() plan.Run {
 	run.Seed = a.options.from + a.seeds
 	a.seeds++
 	return run
+}
+
+// revisitInterval returns in how many runs one is a revisit.
+func (a *agenda) revisitInterval() uint64 {
+	engine, err := plan.EngineNamed(a.options.run.Engine)
+	if err != nil || a.options.run.Overrides != "" { // Whole clusters have no engine.
+		return revisitEvery
+	}
+
+	return cmp.Or(engine.RevisitEvery, revisitEvery)
 }
 
 // revisitOf returns the next revisit. The flags --set and --point take precedence. a.mu is held.

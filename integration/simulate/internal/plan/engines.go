@@ -19,6 +19,10 @@ type Engine struct {
 
 	// Choose turns workloads and faults on, in a plan that has its settings.
 	Choose func(seed uint64, p Plan)
+
+	// RevisitEvery is which runs of a search with the default draws revisit a point, or 0 for the usual share. Set it if only
+	// costly seeds reach the rare points.
+	RevisitEvery uint64
 }
 
 // Engines lists the simulators of single engines.

@@ -7,14 +7,16 @@ const (
 	AddedRegion           // whole silos restart to get its address; otherwise, and of two regions, it is late
 )
 
-// wholeSilosEvery is in how many seeds one runs whole silos, which cost over ten times as much as the protocol alone.
-const wholeSilosEvery = 20
+// wholeSilosEvery is in how many seeds one runs whole silos, which cost about ten times as much as the protocol alone.
+const wholeSilosEvery = 100
 
 // erasureEngine simulates erasures and logins. Each duration is the upper bound of a random one.
 var erasureEngine = Engine{
 	Name:    "erasure",
 	Package: "erasure",
 	Points:  []string{"logins/"},
+
+	RevisitEvery: wholeSilosEvery, // Nearly all rare points need whole silos.
 
 	Settings: map[string][]int{
 		"whole-silos":    {0},                   // see Choose
@@ -26,7 +28,7 @@ var erasureEngine = Engine{
 		"late-contact":   {0, 0, 0, 0, 1}, // the regions begin cut off from each other
 		"restored":       {0, 0, 0, 0, 1}, // a region is replaced by an earlier backup
 
-		"erased-people": {1, 1, 1, 2}, // the protocol alone has three times as many
+		"erased-people": {1, 1, 1, 2}, // the protocol alone has twice as many
 		"erasures":      {1, 1, 1, 2}, // for each of them
 		"events":        {1, 2, 3, 4}, // how many faults begin at most
 
@@ -40,6 +42,7 @@ var erasureEngine = Engine{
 		"snapshot-kb": {0, 0, 2, 16},
 		"sync-us":     {0, 0, 2000},
 		"lag-ms":      {0, 0, 300, 2000},
+		"overlap-ms":  {0, 0, 0, 1000}, // a second erasure begins while a silo replaces a file, which takes exactly this long
 
 		// The protocol only. See the simulator of linked regions.
 		"frame-bytes":   {0, 1, 400},

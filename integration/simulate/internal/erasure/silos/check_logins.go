@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -106,17 +107,25 @@ func (a loginAttempt) checkOnlyPrincipal(found *principal) {
 
 // checkAfterErasure checks a new principal of a person whose login was erased, or is being erased. The caller holds world.mu.
 func (a loginAttempt) checkAfterErasure(found *principal, e *erasure) {
-	switch {
-	case a.person.maySplit && !e.finished:
-		e.add(found) // It may be an alias of an erased principal, and end with that.
-	case a.signIn.at < e.beganAt:
+	isUnconfirmed := func(p *principal) bool { return e.confirmedAt(p) > a.beganAt }
+	mayBeUnknown := a.person.maySplit && slices.ContainsFunc(e.principals, isUnconfirmed)
+
+	if a.signIn.at < e.beganAt && (e.finished || !mayBeUnknown) {
 		e.w.Fail("erased-logins", "%v returns the new principal %s, although its token is older than %v", a, found.name, e)
+	}
+
+	if a.person.maySplit && !e.finished {
+		e.add(found) // It may be an alias of an erased principal, and end with that.
 	}
 }
 
-// checkRefusal fails unless an erasure may be later than the sign-in.
+// checkRefusal fails unless the reason is an erasure, and one may be later than the sign-in.
 func (a loginAttempt) checkRefusal(err error) {
 	w := a.person.w
+	if !strings.Contains(err.Error(), "has been erased") {
+		w.Fail("new-logins", "%v is refused for another reason than an erasure: %v", a, err)
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -135,11 +144,20 @@ func (p *person) checkEnded() {
 	}
 }
 
-// checkLogins requires that each person can log in at each silo.
+// checkLogins presents each person's last token at all silos, also at those that have started since an erasure. Then each
+// person must be able to log in at each silo.
 func (w *world) checkLogins() {
 	for _, r := range w.allRegions() {
 		r.awaitSilos()
+	}
 
+	for _, p := range w.allPeople() {
+		if len(p.erasures) > 0 { // No erasure begins any more.
+			p.checkEnded()
+		}
+	}
+
+	for _, r := range w.allRegions() {
 		for _, p := range w.allPeople() {
 			w.eventually("new-logins", func(context.Context) error { return p.logInAtEachSilo(r) })
 		}

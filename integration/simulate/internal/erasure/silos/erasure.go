@@ -18,8 +18,9 @@ type erasure struct {
 	w         *world
 	person    *person
 	kinds     []string
-	byAccount bool  // the commands are deletions of accounts, and not siloctl erase
-	beganAt   int64 // a tick
+	byAccount bool    // the commands are deletions of accounts, and not siloctl erase
+	beganAt   int64   // a tick
+	busy      *region // the one that was replacing its files when the erasure began, or nil
 
 	principals []*principal
 	commands   []*command
@@ -45,9 +46,9 @@ func (c *command) includes(name string) bool {
 }
 
 // newErasure chooses what to erase of the person's present principals.
-func (p *person) newErasure() *erasure {
+func (p *person) newErasure(busy *region) *erasure {
 	w := p.w
-	e := &erasure{w: w, person: p, kinds: append(slices.Clone(dataKinds), loginKind), beganAt: w.Tick()}
+	e := &erasure{w: w, person: p, kinds: append(slices.Clone(dataKinds), loginKind), beganAt: w.Tick(), busy: busy}
 
 	e.byAccount = w.plan.On("delete-account") && !model.OneIn(4)
 	if !e.byAccount && model.OneIn(2) {
@@ -147,7 +148,9 @@ func (e *erasure) finish() {
 			return
 		}
 
+		c.region.commands.Add(1)
 		err := e.give(c)
+		c.region.commands.Add(-1)
 		w.Note("#%d: %v in %s: %v", c.beganAt, e, c.region.name, err)
 
 		w.mu.Lock()
@@ -181,6 +184,10 @@ func (e *erasure) nextCommand() *command {
 	due := slices.DeleteFunc(slices.Clone(open), func(r *region) bool { return !e.isDueIn(r) })
 	if len(due) == 0 {
 		return nil
+	}
+
+	if len(e.commands) == 0 && len(due) > 1 { // The erasure is to arrive from outside.
+		due = slices.DeleteFunc(due, func(r *region) bool { return r == e.busy })
 	}
 
 	c := &command{region: model.Pick(due...), principals: slices.Clone(e.principals), beganAt: w.Tick(), purgingAt: never, localAt: never, globalAt: never}

@@ -98,6 +98,7 @@ func (n *node) mayFailAtFile(name string) {
 	}
 
 	n.region.mayFail(2 * fileOdds)
+	n.mayOverlap(name)
 
 	if w.plan.On("crash-at-file") && w.takeChance(fileOdds) {
 		w.Note("* %s loses power at the file %s", n.addr, name)

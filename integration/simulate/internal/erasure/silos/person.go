@@ -18,6 +18,7 @@ import (
 type person struct {
 	w       *world
 	subject string
+	follows context.Context // lasts while the erasures go on that this person's wait for; nil if they wait for none
 
 	signIns    []*signIn
 	principals []*principal
@@ -91,19 +92,17 @@ func (p *person) livePrincipals() []*principal {
 func (p *person) live() {
 	w := p.w
 
-	for range w.plan.Value("erasures") {
+	for left := w.plan.Value("erasures"); left > 0; left-- {
 		w.eventually("new-logins", func(context.Context) error { return p.visit(model.Pick(1, 3, 5)) })
 
-		// Time lets the data reach tables, snapshots and other regions.
-		time.Sleep(model.UpTo(model.Pick(10*time.Millisecond, time.Second, 4*time.Second)))
-		model.Pick(w.allRegions()...).mayFail(3)
-		_ = p.visit(1) // The history has the outcome.
-
-		e := p.newErasure()
+		busy := p.awaitErasure()
+		e := p.newErasure(busy)
 		e.run()
 
 		if e.includes(loginKind) {
 			p.checkEnded()
+		}
+		if e.includes(loginKind) && left > 1 { // The final checks present the last token again.
 			time.Sleep(signInPause)
 			p.signIn()
 		}

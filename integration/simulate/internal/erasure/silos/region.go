@@ -31,8 +31,9 @@ type region struct {
 	startedAt int64   // a tick
 	backup    *backup // the one that it was restored from, or nil
 
-	open    atomic.Bool // users are routed to it
-	changed model.Signal
+	open     atomic.Bool  // users are routed to it
+	commands atomic.Int64 // counts the administrator's commands that are under way
+	changed  model.Signal
 
 	mu    sync.Mutex
 	nodes []*node

@@ -46,6 +46,7 @@ type world struct {
 
 	faulty  context.Context // ends when no more faults are to begin
 	erasing atomic.Int64    // counts the erasures that are under way
+	purging chan *region    // see overlap.go
 	// sharedAt is the tick from which the regions have exchanged their principals, or never.
 	sharedAt atomic.Int64
 
@@ -64,7 +65,7 @@ func Simulate(t *testing.T, run plan.Run, drawn plan.Plan) {
 	}
 
 	if !replay.Exact() { // Go's own runtime stops the clock while a goroutine waits for a mutex, so no disk or point can take time.
-		for _, name := range []string{"sync-us", "crash-at-file", "point-ms", "lag-ms"} {
+		for _, name := range []string{"sync-us", "crash-at-file", "point-ms", "lag-ms", "overlap-ms"} {
 			drawn[name] = 0
 		}
 	}
@@ -74,7 +75,7 @@ func Simulate(t *testing.T, run plan.Run, drawn plan.Plan) {
 		provider, err := logintest.New(logintest.Config{Issuer: issuer})
 		require.NoError(t, err)
 
-		w := &world{Recorder: trace.NewRecorder(), plan: drawn, provider: provider, principals: map[string]*principal{}}
+		w := &world{Recorder: trace.NewRecorder(), plan: drawn, provider: provider, principals: map[string]*principal{}, purging: make(chan *region)}
 		w.Note("plan: %v", drawn)
 		w.run(run.Point)
 		w.Pass()
@@ -90,10 +91,21 @@ func (w *world) run(favouredPoint string) {
 	w.WatchPoints(w.faulty, favouredPoint)
 	w.sharedAt.Store(never)
 
-	var erased []*person
-	for range w.plan.Value("erased-people") {
+	erased := []*person{w.newPerson()}
+	for range w.plan.Value("erased-people") - 1 {
 		erased = append(erased, w.newPerson())
 	}
+
+	firstLife, endFirstLife := context.WithCancel(w.faulty)
+	defer endFirstLife()
+
+	if w.plan.On("overlap-ms") {
+		if len(erased) == 1 {
+			erased = append(erased, w.newPerson())
+		}
+		erased[1].follows = firstLife
+	}
+
 	bystander := w.newPerson()
 	w.bootstrap()
 
@@ -102,7 +114,11 @@ func (w *world) run(favouredPoint string) {
 	time.AfterFunc(faultTime, endFaults)
 
 	var lives, others sync.WaitGroup
-	for _, p := range erased {
+	lives.Go(func() {
+		erased[0].live()
+		endFirstLife()
+	})
+	for _, p := range erased[1:] {
 		lives.Go(p.live)
 	}
 	others.Go(bystander.standBy)
