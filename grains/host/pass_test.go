@@ -367,6 +367,9 @@ func TestOnlyAGrainWithoutPlainFieldsIsPassedOnByItsOwnBlock(t *testing.T) {
 	}
 	require.True(t, host.OnlyStates(&bare{}))
 	require.False(t, host.OnlyStates(&grain{}))
+
+	type UnimplementedBankServer struct{}
+	require.True(t, host.OnlyStates(&struct{ UnimplementedBankServer }{}), "grainc allows that field of a gRPC service")
 	require.False(t, host.OnlyStates(&struct{ Saved grains.State[int64] }{}))
 }
 

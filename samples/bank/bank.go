@@ -177,9 +177,6 @@ type standingOrder struct {
 	paid  txn.State[time.Time] // when the last tick that was paid was due
 }
 
-// Set is a single transaction, so the grain can take its next call while that commits.
-//
-//grain:pipelined
 func (s *standingOrder) Set(ctx context.Context, o Order) error {
 	if err := cmp.Or(o.Amount.check(), checkNames(s.Key(), o.From, o.To)); err != nil {
 		return err

@@ -318,7 +318,7 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 2, "book", &impl.book, codecBook)
 			return impl
 		}, &methodAccountRename, &methodAccountDeposit, &methodAccountPay, &methodAccountReceive, &methodAccountStatement),
-		wire.NewKind("bank.StandingOrder", wire.KindOptions{Pipelined: "Set", OneTransaction: "Pay"}, func(at *wire.Grain) *standingOrder {
+		wire.NewKind("bank.StandingOrder", wire.KindOptions{OneTransaction: "Pay Set"}, func(at *wire.Grain) *standingOrder {
 			impl := new(standingOrder)
 			wire.Bind(at, 1, "order", &impl.order, codecOrder)
 			wire.Bind(at, 2, "paid", &impl.paid, codecTimeTime)

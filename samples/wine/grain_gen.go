@@ -484,7 +484,7 @@ func Grains(labels Labels) []grains.Kind {
 			wire.Bind(at, 1, "wallet", &impl.wallet, codecWallet)
 			return impl
 		}, &methodUserRate, &methodUserRemoveFavorite, &methodUserUpload, &methodUserPhoto, &methodUserRemovePhoto, &methodUserDeposit, &methodUserBalance, &methodUserPurchase),
-		wire.NewKind("wine.Cellar", wire.KindOptions{WithLedger: true, Pipelined: "Put Return Shelf Take"}, func(at *wire.Grain) *cellar {
+		wire.NewKind("wine.Cellar", wire.KindOptions{WithLedger: true, OneTransaction: "Put Return Shelf Take"}, func(at *wire.Grain) *cellar {
 			impl := new(cellar)
 			wire.Bind(at, 1, "shelf", &impl.shelf, codecShelf)
 			return impl

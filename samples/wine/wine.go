@@ -176,7 +176,6 @@ type cellar struct {
 	shelf txn.State[Shelf]
 }
 
-//grain:pipelined
 func (c *cellar) Put(ctx context.Context, bottles int64, price Money) error {
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		return c.shelf.Update(ctx, func(s *Shelf) error {
@@ -193,7 +192,6 @@ func (c *cellar) Put(ctx context.Context, bottles int64, price Money) error {
 	})
 }
 
-//grain:pipelined
 func (c *cellar) Take(ctx context.Context, bottles int64) (Money, error) {
 	return txn.AtomicValue(ctx, c, func(ctx context.Context) (Money, error) {
 		var cost Money
@@ -213,7 +211,6 @@ func (c *cellar) Take(ctx context.Context, bottles int64) (Money, error) {
 	})
 }
 
-//grain:pipelined
 func (c *cellar) Return(ctx context.Context, bottles int64) error {
 	return txn.Atomic(ctx, c, func(ctx context.Context) error {
 		return c.shelf.Update(ctx, func(s *Shelf) error {
@@ -227,7 +224,6 @@ func (c *cellar) Return(ctx context.Context, bottles int64) error {
 	})
 }
 
-//grain:pipelined
 func (c *cellar) Shelf(ctx context.Context) (Shelf, error) {
 	return txn.AtomicValue(ctx, c, c.shelf.Read)
 }
