@@ -160,15 +160,18 @@ func (r *remote) read(ctx context.Context, l *followedLedger, q link.ReadRequest
 
 // follow passes on the news of a ledger until the service stops.
 func (r *remote) follow(l *followedLedger) {
+	var pace questionPace
 	for r.life.Err() == nil {
-		step, pause := r.readNews, tuning.Get().FollowPause
+		step := r.readNews
 		if l.isLost() {
 			backoff.Sleep(r.life, l.penalty())
 			step = r.regain
 		} else if time.Since(l.regained) > steady {
 			l.stalls = 0
 		}
-		if pos, err := step(l); err == nil {
+		pos, err := step(l)
+		pause := pace.next(time.Now(), tuning.Get().FollowPause)
+		if err == nil {
 			l.told.Store(pos)
 		} else if r.life.Err() == nil { // Stop still notes what was delivered
 			r.lose(l, err)
@@ -177,6 +180,22 @@ func (r *remote) follow(l *followedLedger) {
 		backoff.Sleep(r.life, pause)
 		r.Views.Lull.Await(r.life.Done())
 	}
+}
+
+// questionBurst is how many questions may follow each other at once after a quiet time. Each step of a lone saga needs one.
+const questionBurst = 16
+
+// questionPace is a token bucket for the questions to one ledger. The zero value is full.
+type questionPace struct{ due time.Time }
+
+// next returns the pause before the next question, so that they are interval apart on average.
+func (p *questionPace) next(now time.Time, interval time.Duration) time.Duration {
+	if earliest := now.Add(-questionBurst * interval); p.due.Before(earliest) {
+		p.due = earliest
+	}
+	p.due = p.due.Add(interval)
+
+	return max(p.due.Sub(now), 0)
 }
 
 // regain has the service read a lost ledger anew, as of the position that it returns or later.

@@ -114,7 +114,7 @@ type Values struct {
 	FollowTime time.Duration `try:"100ms 1m"`
 	// QuietTime is how long a client is quiet before surplus outcomes may go. Whoever asks hears that they are forgotten.
 	QuietTime time.Duration `try:"1s 5m"`
-	// FollowPause is the time between an index's questions to a ledger, so that answers are full. Each goes on from a position.
+	// FollowPause is the mean time between an index's questions to a ledger, so that answers are full. Each goes on from a position.
 	FollowPause time.Duration `try:"100us 200ms"`
 
 	// The log.
