@@ -287,7 +287,8 @@ func (g *sagaGrain) storeAndWake(ctx context.Context, r sagaRecord, at time.Time
 }
 
 // leaveMemory deactivates the grain after this turn, unless a Wait, a Call or a report to the parent is under way. Later calls
-// would have to wait for that, also the one that cancels the Call or collects the child.
+// would have to wait for that, also the one that cancels the Call or collects the child. The host also keeps the grain if a call
+// waits for the turn. That is usually a Wait, which calls leaveMemory itself.
 func (g *sagaGrain) leaveMemory() {
 	if g.end == nil && g.calling == nil && !g.reporting {
 		grains.Deactivate(g)

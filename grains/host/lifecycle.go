@@ -20,8 +20,15 @@ import (
 //
 // A transaction that calls the grain again afterwards reaches another activation, and must start over. It would do so for ever. So
 // after some attempts, the activation lasts until the transaction has ended.
+//
+// The framework's own grains, such as the runs of sagas, ask only to save memory. They stay while a call waits for the turn, because
+// that call would activate them again.
 func (a *activation) Deactivate() {
 	const immediateAttempts = 2
+
+	if a.kind.Sealed && a.gate.isAwaited() {
+		return
+	}
 
 	attempt := a.gate.runningAttempt()
 	if attempt.N > immediateAttempts && a.host.attempts.deactivateAfter(attempt, a) {
@@ -39,6 +46,14 @@ func (h *Host) deactivateOnRequest(a *activation, why wire.DeactivationReason) {
 		h.counts.requested.Add(1)
 		h.stopInBackground(a, string(why))
 	}
+}
+
+// isAwaited reports whether a call waits for the turn or for the lock.
+func (g *gate) isAwaited() bool {
+	g.lock()
+	defer g.unlock()
+
+	return len(g.waiting) > 0
 }
 
 // runningAttempt returns the attempt whose call has the turn, or zero if that is no call in a transaction.
