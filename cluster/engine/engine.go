@@ -90,11 +90,16 @@ func (e *Engine) Call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 }
 
 func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error {
+	_, described := wire.Describe(c)
+	if described.OneWay { // It has no id, and cannot be retried.
+		return e.Route(ctx, to, c, wire.BlockID{}, false)
+	}
+
 	root, err := e.retries.Resolve(ctx, e, to, c)
 	if err != nil {
 		return err
 	}
-	traits := c.Traits()
+	traits := *described
 	if !calling.HasID(ctx, traits) {
 		return e.Route(ctx, to, c, wire.BlockID{}, false)
 	}

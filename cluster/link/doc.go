@@ -29,7 +29,7 @@
 // An [Outbox] makes one-way calls, and bounds them. The receiving silo answers when the call has its turn or waits for
 // it.
 //
-// On a silo, the one-way calls to one grain stand in a queue, and one goroutine makes them.
+// On a silo, the one-way calls to one grain stand in a queue, and one goroutine makes them in batches ([Batch]).
 // If one of them waits on its context, or the others have stood for 10 to 20 ms (tuning.Values.TrayTime), each gets a
 // goroutine and waits at the grain. Until then other calls overtake them, and they count only against the node's 10,000
 // one-way calls, not against silo.Config.Queue and Calls. Calls of read-only and reentrant methods, and of stateless

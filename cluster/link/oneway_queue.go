@@ -3,7 +3,9 @@ package link
 import (
 	"context"
 	"hash/maphash"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -13,8 +15,8 @@ import (
 )
 
 // A goroutine costs several times as much as a short turn. So one-way calls that would take turns at a grain anyway stand in
-// one queue for that grain. The host of grains puts them there by Outbox.Queue. One goroutine, a worker, makes them one
-// after the other, and then takes another queue.
+// one queue for that grain. The host of grains puts them there by Outbox.Queue. One goroutine, a worker, takes all that
+// wait as one batch, and makes them one after the other (batch.go). When the queue is empty, it takes another.
 //
 // No queue waits for the calls of another: while a queue lacks a worker, a spare worker has been started.
 //
@@ -34,12 +36,43 @@ type queueShard struct {
 
 // oneWayQueue has the calls to one grain that have not begun. The lock of its shard guards it.
 type oneWayQueue struct {
-	outbox      *Outbox
-	hash        uint64
-	first, last *queuedCall
-	next        *oneWayQueue // in the shard's list of queues that lack a worker
-	taken       bool         // by a worker
-	closed      bool         // it takes no more calls
+	outbox *Outbox
+	to     wire.ID
+	hash   uint64
+	calls  *queueBuffers // nil when the worker has left
+	next   *oneWayQueue  // in the shard's list of queues that lack a worker
+	taken  bool          // by a worker
+	closed bool          // it takes no more calls
+}
+
+// queueBuffers has the calls of a queue. Later queues use the same memory.
+type queueBuffers struct {
+	waiting []queuedCall // senders append to it
+	// defaultDeadline is for the calls in waiting that have no deadline. It counts from the first of them, which saves the others
+	// a reading of the clock.
+	defaultDeadline time.Time
+
+	_ [80]byte // senders write the fields above, and the worker those below
+
+	// The worker claims the calls of batch without the lock, by raising claimed. Closing the queue claims all that are left.
+	batch   []queuedCall
+	claimed atomic.Int64
+}
+
+// queueBufferPool has empty buffers, for at most maxKeptCalls calls each.
+var queueBufferPool = sync.Pool{New: func() any { return new(queueBuffers) }}
+
+const maxKeptCalls = 1024
+
+// queuedCall is a one-way call in a oneWayQueue.
+type queuedCall struct {
+	by          view.Grant
+	inv         wire.Invocation
+	values      *wire.Values
+	deadline    time.Time
+	size        int
+	since       uint32 // queueShard.sweeps when it was queued
+	hasDeadline bool   // of its own
 }
 
 var queueSeed = maphash.MakeSeed()
@@ -54,36 +87,49 @@ func (o *Outbox) Queue(ctx context.Context, by view.Grant, to wire.ID, inv wire.
 	if err != nil {
 		return err
 	}
+
+	// Whoever makes the call gives this room back.
 	calls, bytes := o.bounds()
-	// Admit takes room in the outbox, which queuedCall.deliver gives back. The call is also its method's context, whose Done
-	// closes the queue (queued_call.go).
-	deadline, err := o.Admit(ctx, size, calls, bytes)
-	if err != nil {
+	if err := o.Reserve(size, calls, bytes); err != nil {
 		return notAdmitted(to, inv, err)
 	}
-	o.put(&queuedCall{TimeLimit: TimeLimit{Parent: o.Life(), At: deadline}, by: by, to: to, inv: inv, size: size, values: wire.ValuesOf(ctx)})
+
+	call := queuedCall{by: by, inv: inv, values: wire.ValuesOf(ctx), size: size}
+	call.deadline, call.hasDeadline = ctx.Deadline()
+	o.put(to, &call)
+
 	return nil
 }
 
-// put appends a call to the queue of its grain, and opens one if there is none. Grains with equal hashes share a queue.
-func (o *Outbox) put(l *queuedCall) {
-	hash := maphash.Comparable(queueSeed, l.to)
+// put appends a call to the queue of its grain, and opens one if there is none.
+func (o *Outbox) put(to wire.ID, call *queuedCall) {
+	hash := maphash.Comparable(queueSeed, to)
 	s := o.shardOf(hash)
 	s.mu.Lock()
 	defer s.unlock()
+
 	in := s.all[hash]
+	if in != nil && in.to != to { // another grain has the same hash
+		s.close(in)
+		in = nil
+	}
 	if in == nil {
-		in = &oneWayQueue{outbox: o, hash: hash}
+		in = &oneWayQueue{outbox: o, to: to, hash: hash, calls: queueBufferPool.Get().(*queueBuffers)}
 		s.open(in)
 	} else {
 		s.sweepLater()
 	}
-	if in.first == nil {
-		in.first = l
-	} else {
-		in.last.next = l
+
+	b := in.calls
+	if !call.hasDeadline {
+		if b.defaultDeadline.IsZero() {
+			b.defaultDeadline = time.Now().Add(DefaultTimeout)
+		}
+		call.deadline = b.defaultDeadline
 	}
-	in.last, l.queue, l.since = l, in, s.sweeps
+
+	call.since = s.sweeps
+	b.waiting = append(b.waiting, *call)
 }
 
 // unlock unlocks mu, and starts a spare worker if one is needed.
@@ -116,17 +162,28 @@ func (s *queueShard) close(in *oneWayQueue) {
 	}
 	in.closed = true
 	delete(s.all, in.hash)
-	for in.first != nil {
-		go in.pop().deliver()
+
+	b := in.calls
+	claimed := min(b.claimed.Swap(math.MaxInt32), int64(len(b.batch)))
+	for _, left := range [...][]queuedCall{b.batch[claimed:], b.waiting} {
+		for _, call := range left {
+			go in.outbox.deliverAlone(in.to, call)
+		}
+		clear(left)
 	}
 }
 
-func (in *oneWayQueue) pop() *queuedCall {
-	l := in.first
-	if in.first, l.next = l.next, nil; in.first == nil {
-		in.last = nil
+// oldest returns the first call that has not been claimed, or nil; mu is held. Only its field since may be read.
+func (in *oneWayQueue) oldest() *queuedCall {
+	b := in.calls
+	if claimed := b.claimed.Load(); claimed < int64(len(b.batch)) {
+		return &b.batch[claimed]
 	}
-	return l
+	if len(b.waiting) > 0 {
+		return &b.waiting[0]
+	}
+
+	return nil
 }
 
 func (in *oneWayQueue) close() {
@@ -136,38 +193,72 @@ func (in *oneWayQueue) close() {
 	s.close(in)
 }
 
+// refill makes the calls that wait the next batch. If there are none, it closes the queue, and returns false. Only the worker calls
+// it, when it is done with its batch.
+func (in *oneWayQueue) refill() bool {
+	s := in.outbox.shardOf(in.hash)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	b := in.calls
+	if !in.closed && len(b.waiting) > 0 {
+		b.swap()
+		return true
+	}
+
+	s.close(in)
+	in.calls = nil
+
+	b.waiting = b.waiting[:0]
+	b.swap()
+	if max(cap(b.batch), cap(b.waiting)) <= maxKeptCalls {
+		queueBufferPool.Put(b)
+	}
+
+	return false
+}
+
+// swap replaces the batch, whose calls are over, by the calls that wait.
+func (b *queueBuffers) swap() {
+	b.batch, b.waiting = b.waiting, b.batch[:0]
+	b.defaultDeadline = time.Time{}
+	b.claimed.Store(0)
+}
+
 // runWorker makes calls until its queue is empty and no other queue lacks a worker.
 func (s *queueShard) runWorker() {
 	actor.DeepStack()
-	l := s.next(nil)
-	defer func() {
-		if l != nil { // the method has ended the goroutine
-			l.queue.close()
-		}
-	}()
-	for ; l != nil; l = s.next(l.queue) {
-		l.deliver()
+
+	batch := new(Batch)
+	defer batch.abandon()
+
+	for in := s.take(true); in != nil; in = s.take(false) {
+		batch.deliverAll(in)
 	}
 }
 
-// next returns the next call for the worker of the queue in. If in is empty, next closes it and takes another queue. It
-// returns nil if there is none. The spare worker passes nil.
-func (s *queueShard) next(in *oneWayQueue) *queuedCall {
+// take returns a queue that lacks a worker, or nil. isSpare says that the caller has been the spare worker so far.
+func (s *queueShard) take(isSpare bool) *oneWayQueue {
 	s.mu.Lock()
 	defer s.unlock()
-	switch {
-	case in == nil:
+
+	if isSpare {
 		s.spare = false
-	case in.first != nil:
-		return in.pop()
-	default:
-		s.close(in)
 	}
-	if in = s.first; in == nil {
+
+	in := s.first
+	if in == nil {
 		return nil
 	}
-	s.first, in.next, in.taken = in.next, nil, true
-	return in.pop()
+
+	s.first = in.next
+	in.next = nil
+	in.taken = true
+	if !in.closed {
+		in.calls.swap()
+	}
+
+	return in
 }
 
 // sweepLater is called while a call stands behind another; mu is held.
@@ -185,9 +276,9 @@ func (s *queueShard) sweep() {
 	defer s.mu.Unlock()
 	s.sweeping = false
 	for _, in := range s.all {
-		switch {
-		case in.first == nil:
-		case in.taken && in.first.since != s.sweeps:
+		switch oldest := in.oldest(); {
+		case oldest == nil:
+		case in.taken && oldest.since != s.sweeps:
 			s.close(in)
 		default:
 			s.sweepLater()

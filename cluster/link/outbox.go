@@ -28,7 +28,7 @@ type Outbox struct {
 	// Limit is the most that the arguments of one call may measure.
 	Limit  int
 	Logger *slog.Logger
-	// Deliver makes the calls of Queue.
+	// Deliver makes the calls of Queue. It may make several at once: see [Batch].
 	Deliver func(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error
 
 	shards [4]queueShard

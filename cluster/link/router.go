@@ -97,6 +97,8 @@ type Relay struct {
 	IsClient bool
 	// Serve is this silo's handler of calls from silos.
 	Serve func(ctx context.Context, request []byte) ([]byte, error)
+	// ServeRequest replaces Serve outside of blocks, and saves encoding the call. It may be nil.
+	ServeRequest func(ctx context.Context, request CallRequest) ([]byte, error)
 }
 
 // Stale is the error of a call that was refused because the grain that called has a successor. It was not
@@ -150,7 +152,9 @@ func (r *Router) Call(ctx context.Context, self view.SiloID, to wire.ID, inv wir
 		j.c.changes.ticket = r.offers.add(c.In)
 		defer r.offers.remove(j.c.changes.ticket)
 	}
-	j.payload = encode(ctx, to, inv, &j.c)
+	if !j.maySkipEncoding() {
+		j.payload = encode(ctx, to, inv, &j.c)
+	}
 	var refused error
 	var newest uint64          // of the views that refusals named
 	var redirect string        // where the newest of them says that the grain is
@@ -228,12 +232,22 @@ var scratch = sync.Pool{New: func() any { return new([]byte) }}
 // maxScratch is the largest that is kept.
 const maxScratch = 64 << 10
 
-// encode is the request of a call.
+// encode returns the encoded request of a call.
 func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []byte {
 	args := scratch.Get().(*[]byte)
 	*args = inv.AppendArgs((*args)[:0])
+	req := requestOf(ctx, to, inv, c, *args)
+	b := req.Append(nil)
+	if cap(*args) <= maxScratch {
+		scratch.Put(args)
+	}
+	return b
+}
+
+// requestOf returns the request of a call with those encoded arguments.
+func requestOf(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling, args []byte) CallRequest {
 	method := inv.Method().Info()
-	req := CallRequest{To: to, Method: method.Number, Args: *args, Root: c.Root, Retry: c.Retry, Answered: c.Answered, Within: c.Within, Chain: c.Chain, By: c.By, Values: wire.ValuesOf(ctx), OneWay: inv.Traits().OneWay}
+	req := CallRequest{To: to, Method: method.Number, Args: args, Root: c.Root, Retry: c.Retry, Answered: c.Answered, Within: c.Within, Chain: c.Chain, By: c.By, Values: wire.ValuesOf(ctx), OneWay: inv.Traits().OneWay}
 	if c.In != nil {
 		req.Block, req.Coordinator, req.After, req.Mode = c.In.Holder, c.In.Coordinator, c.In.After, c.In.passedMode(ctx)
 		req.Changes = c.changes.ops
@@ -263,11 +277,7 @@ func encode(ctx context.Context, to wire.ID, inv wire.Invocation, c *Calling) []
 	if method.Of != nil {
 		req.Of = *method.Of
 	}
-	b := req.Append(nil)
-	if cap(*args) <= maxScratch {
-		scratch.Put(args)
-	}
-	return b
+	return req
 }
 
 // unheardOf says that some silo is active, and that no member, living or dead, hosts the kind.
@@ -496,8 +506,21 @@ func (j *routedCall) attempt(ctx context.Context, addr string) tryResult {
 	return j.answered(ctx, addr, &reply)
 }
 
+// maySkipEncoding reports whether the call is encoded only if it has to leave this silo.
+func (j *routedCall) maySkipEncoding() bool {
+	return j.c.For != nil && j.c.For.ServeRequest != nil && j.c.In == nil
+}
+
 func (j *routedCall) request(ctx context.Context, addr string) ([]byte, error) {
-	if j.c.For != nil && addr == j.Peers.Node.Addr() {
+	isRelayedHere := j.c.For != nil && addr == j.Peers.Node.Addr()
+	if isRelayedHere && j.maySkipEncoding() {
+		return j.c.For.ServeRequest(ctx, requestOf(ctx, j.to, j.inv, &j.c, j.inv.AppendArgs(nil)))
+	}
+
+	if j.payload == nil {
+		j.payload = encode(ctx, j.to, j.inv, &j.c)
+	}
+	if isRelayedHere {
 		return j.c.For.Serve(ctx, j.payload)
 	}
 	if j.c.try != 0 {

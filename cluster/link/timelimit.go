@@ -7,7 +7,7 @@ import (
 )
 
 // TimeLimit is a context like that of [context.WithDeadlineCause], but starts its timer only when somebody calls Done.
-// Queued one-way calls (queued_call.go) and the tries of background work (grains/host) run a grain's method under it. Most
+// Queued one-way calls (batch.go), the tries of background work and HTTP calls run a grain's method under it. Most
 // such methods never wait, and a timer would cost more than they do. Its maker must call Cancel.
 //
 // If nobody has called Done or Err between Cancel and the deadline, Err may report the deadline and not the cancellation.

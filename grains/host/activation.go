@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 	"runtime/debug"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
@@ -91,6 +92,10 @@ type request struct {
 	admitted func()
 	// queue is set if the call is the first of that queue of ordered calls.
 	queue *orderedQueue
+	// batch is set if the call is the present one of that batch of one-way calls.
+	batch *link.Batch
+	// now is set for a call that gets the turn from the one before, without waiting. It is that turn's repliedAt.
+	now time.Duration
 	// background is set for a try of background work.
 	background *wire.Background
 }
@@ -129,16 +134,51 @@ const (
 // run admits a call, runs it, and lets the next one in. If the call was not run, the error is errEnded, errSlowTurn, a
 // *view.Refusal, a *view.StaleToken or a *wire.CallError.
 func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
-	t := &turn{
-		Context: ctx, activation: a, call: a.host.table.number(a.shard),
-		from: r.from, chain: r.chain, in: r.in, root: r.root, after: r.after, method: r.method,
-	}
-	s := &a.host.table.shards[a.shard]
-	s.counter.count(a, t.call)
-	a.host.slotCalls.count(a)
+	t := newTurn(ctx, a, r)
 	if p := a.host.paused.Load(); p != nil {
 		p.holdBack(ctx, a, r)
 	}
+	reentered, err := a.findReentry(t, r)
+	if err != nil && r.escapesCycle(ctx, a) {
+		return notRun, errSlowTurn
+	}
+	if err != nil {
+		return notRun, err
+	}
+	// After errSlowTurn, Host.try takes the call to the secondary activation (secondary.go).
+	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r)) {
+		return notRun, errSlowTurn
+	}
+	s := &a.host.table.shards[a.shard]
+	if err := a.host.limits.admit(s, a.id(), r); err != nil {
+		return notRun, err
+	}
+	defer a.host.limits.release(s, r)
+
+	return runInTurn(ctx, t, reentered, r)
+}
+
+// newTurn makes the turn of a call, and counts the call.
+func newTurn(ctx context.Context, a *activation, r *request) *turn {
+	var t *turn
+	if r.traits.OneWay && r.in == nil && r.background == nil {
+		t = newOneWayTurn(ctx, a.host)
+	} else {
+		t = &turn{Context: ctx}
+	}
+
+	t.activation = a
+	t.call = a.host.table.number(a.shard)
+	t.from = r.from
+	t.chain = r.chain
+	t.in = r.in
+	t.root = r.root
+	t.after = r.after
+	t.method = r.method
+
+	a.host.table.shards[a.shard].counter.count(a, t.call)
+	a.host.slotCalls.count(a)
+
 	if r.traits.ReadOnly {
 		t.traits |= readOnly
 	}
@@ -163,26 +203,8 @@ func (a *activation) run(ctx context.Context, r *request) (verdict, error) {
 	if _, ok := r.what.(*timer); ok || r.withoutGrain {
 		t.traits |= housekeeping
 	}
-	if r.traits.OneWay && r.in == nil && r.background == nil {
-		t.Context = newOneWayContext(a.host.life, ctx)
-	}
-	reentered, err := a.findReentry(t, r)
-	if err != nil && r.escapesCycle(ctx, a) {
-		return notRun, errSlowTurn
-	}
-	if err != nil {
-		return notRun, err
-	}
-	// After errSlowTurn, Host.try takes the call to the secondary activation (secondary.go).
-	if r.mayDivert = a.mayUseSecondary(r, reentered); r.mayDivert && (a.hasSlowTurn(0) || a.hasUsedSecondary(r)) {
-		return notRun, errSlowTurn
-	}
-	if err := a.host.limits.admit(s, a.id(), r); err != nil {
-		return notRun, err
-	}
-	defer a.host.limits.release(s, r)
 
-	return runInTurn(ctx, t, reentered, r)
+	return t
 }
 
 // runInTurn is the second half of run. It waits for the turn, and performs the call. In one function, the two halves would have
@@ -203,6 +225,9 @@ func runInTurn(ctx context.Context, t *turn, reentered reentry, r *request) (ver
 	if err != nil {
 		return notRun, err
 	}
+	if r.batch != nil || r.queue != nil {
+		return performQueued(ctx, t, r)
+	}
 	defer a.endCall(t)
 
 	return a.perform(ctx, t, r, inside)
@@ -213,7 +238,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 	// The standing is read after the call has the turn. Seal looks at the turns after its silo has published the sealed
 	// standing. So either Seal sees this turn, or the turn is refused here.
 	standing := a.host.Standing()
-	began, err := a.mayBegin(standing, r.by, inside)
+	began, err := mayBeginAt(a, r.now, standing, r.by, inside)
 	if err != nil {
 		return notRun, err
 	}
@@ -251,8 +276,8 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 
 	if isActive {
 		if oneWay, ok := t.Context.(*oneWayContext); ok {
-			oneWay.start()
-			defer oneWay.limit.Cancel()
+			oneWay.start(began)
+			defer oneWay.end()
 		}
 		if (a.kind.HasPipelined() || a.kind.OneTransaction != "") && a.runsOneBlock(impl, r) {
 			t.marks.set(isOneBlock)

@@ -123,6 +123,8 @@ type callSite struct {
 	by   view.Grant
 	from *turn
 	in   *link.Branch
+
+	batch *link.Batch // of a queued one-way call
 }
 
 // callSiteOf returns the site of a call that is made with ctx, by a grain with that grant.
@@ -148,7 +150,7 @@ func (h *Host) callHere(ctx context.Context, site *callSite, to wire.ID, inv wir
 	inv, ifActive := wire.CutIfActive(inv)
 	r := request{
 		from: site.from, in: site.in, root: root, retry: retry, local: true, ifActive: ifActive,
-		method: inv.Method(), name: name, traits: *traits, what: inv, by: site.by,
+		method: inv.Method(), name: name, traits: *traits, what: inv, by: site.by, batch: site.batch,
 	}
 	if err := r.from.checkChain(kind.Grain(), r.in); err != nil {
 		return true, nil, &wire.CallError{To: to, Method: name, Cause: err}
@@ -322,8 +324,9 @@ func (h *Host) afterNotRun(a *activation, err error) error {
 }
 
 // awaitSuccessor waits until an activation that ends is gone, or its slot has moved. It waits for 50 milliseconds at most,
-// because each new try of a block's call wounds the younger blocks that keep the activation from ending.
-func (h *Host) awaitSuccessor(ctx context.Context, a *activation) {
+// because each new try of a block's call wounds the younger blocks that keep the activation from ending. It returns false if
+// that time or ctx has ended first.
+func (h *Host) awaitSuccessor(ctx context.Context, a *activation) bool {
 	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
 	moved := make(chan struct{}, 1) // one: that there was a change is enough
@@ -338,11 +341,12 @@ func (h *Host) awaitSuccessor(ctx context.Context, a *activation) {
 		select {
 		case <-moved:
 		case <-gone:
-			return
+			return true
 		case <-ctx.Done():
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // retryError returns the error of a retried call that was not run because of err. That is mostly wire.ErrUnknown: even if the

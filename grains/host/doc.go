@@ -178,6 +178,8 @@
 // and Config.Calls. Calls of readonly and reentrant methods, of iterators and of stateless workers each get a goroutine
 // at once. [Host.Stop] gives one-way calls half of its time.
 //
+// While nobody else wants the turn, a queued call gets it straight from the call before (queued_turns.go). So do ordered calls.
+//
 // # Ordered calls
 //
 // Calls of //grain:ordered methods wait in another queue, at the silo that has the grain, and are answered when they are in

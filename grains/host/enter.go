@@ -162,8 +162,14 @@ func (a *activation) leave(t *turn) {
 
 // exit ends a turn: it notes the use of the grain, lets the next call in, and may release the lock of the turn's block.
 func (a *activation) exit(t *turn) {
+	a.gate.lock()
+	a.gate.unlockAndWound(exitLocked(t))
+}
+
+// exitLocked is exit with the gate locked. It returns the attempts to wound after unlocking.
+func exitLocked(t *turn) []commit.Attempt {
+	a := t.activation
 	g := &a.gate
-	g.lock()
 	if t.traits&housekeeping == 0 {
 		at := t.repliedAt
 		if at == 0 {
@@ -176,5 +182,5 @@ func (a *activation) exit(t *turn) {
 		wounds = append(wounds, a.states.callReturned(g, &a.host.lines, a.id(), t)...)
 	}
 	g.checkDrained()
-	g.unlockAndWound(wounds)
+	return wounds
 }

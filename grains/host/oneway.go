@@ -41,7 +41,9 @@ func (h *Host) deliverQueued(ctx context.Context, by view.Grant, to wire.ID, inv
 
 // deliver makes a one-way call. It returns when the call has run here, or another silo has accepted it.
 func (h *Host) deliver(ctx context.Context, by view.Grant, to wire.ID, inv wire.Invocation) error {
-	if done, _, err := h.callHere(ctx, callSiteOf(ctx, by), to, inv, wire.BlockID{}, false); done {
+	site := callSite{by: by, batch: link.BatchOf(ctx)} // The outbox's contexts have neither a turn nor a transaction.
+	done, _, err := h.callHere(ctx, &site, to, inv, wire.BlockID{}, false)
+	if done {
 		return err
 	}
 	here := func(wire.BlockID, bool) (done bool, refused, err error) {

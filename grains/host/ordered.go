@@ -281,8 +281,8 @@ func (s *orderedQueues) run(q *orderedQueue) {
 	pause := firstQueuePause
 	var failingSince time.Time
 	for call, ok := s.first(q); ok; call, ok = s.first(q) {
-		v, err := s.runFirst(q, call)
-		if s.finish(q, err) {
+		a, v, err := s.runFirst(q, call)
+		if err == link.ErrAdvanced || s.finish(q, err) {
 			pause = firstQueuePause
 			failingSince = time.Time{}
 			continue
@@ -296,7 +296,11 @@ func (s *orderedQueues) run(q *orderedQueue) {
 			continue
 		}
 
-		backoff.Sleep(s.host.life, pause)
+		if err == errEnded && pause == firstQueuePause { // as after a Deactivate, which needs no pause
+			s.host.awaitSuccessor(s.host.life, a)
+		} else {
+			backoff.Sleep(s.host.life, pause)
+		}
 		pause = backoff.Next(pause, lastQueuePause)
 	}
 
@@ -305,22 +309,47 @@ func (s *orderedQueues) run(q *orderedQueue) {
 
 var errMethodRemoved = errors.New("this silo's build does not have the method")
 
-// runFirst tries the first call of a queue once. If the call has not begun although the verdict is ran, the activation has failed.
-func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (verdict, error) {
+// runFirst tries the first call of a queue once, and may run further ones (queued_turns.go). If the call has not begun although the
+// verdict is ran, the activation has failed.
+func (s *orderedQueues) runFirst(q *orderedQueue, call orderedCall) (*activation, verdict, error) {
 	kind := s.host.Kinds[q.id.Kind()].Grain()
-	method := kind.Method(call.method)
-	if method == nil {
-		return notRun, errMethodRemoved
+	r := request{queue: q}
+
+	ctx := s.prepare(&r, kind, call)
+	if ctx == nil {
+		return nil, notRun, errMethodRemoved
 	}
 
-	info := method.Info()
-	r := request{method: method, name: info.Name, traits: info.Traits, what: &encodedCall{method: method, args: call.args}, queue: q}
+	a, v, err := s.host.try(ctx, q.id, kind, &r)
+	if v == ran && err != nil && err != link.ErrAdvanced {
+		s.host.Logger.Debug("an ordered call has failed", "grain", q.id.String(), "method", r.name, "error", err)
+	}
+
+	return a, v, err
+}
+
+// next is advanceQueue for an ordered call.
+func (s *orderedQueues) next(kind *wire.GrainKind, r *request) context.Context {
+	call, ok := s.finishAndPeek(r.queue)
+	if !ok {
+		return nil
+	}
+
+	return s.prepare(r, kind, call)
+}
+
+// prepare makes r the request of a queued call, and returns its context. That is nil if this build lacks the method.
+func (s *orderedQueues) prepare(r *request, kind *wire.GrainKind, call orderedCall) context.Context {
+	r.method = kind.Method(call.method)
+	if r.method == nil {
+		return nil
+	}
+
+	info := r.method.Info()
+	r.name = info.Name
+	r.traits = info.Traits
 	r.traits.OneWay = true // The calls may come from a silo whose build has other directives.
+	r.what = &encodedCall{method: r.method, args: call.args}
 
-	_, v, err := s.host.try(wire.WithValues(s.host.life, call.values), q.id, kind, &r)
-	if v == ran && err != nil {
-		s.host.Logger.Debug("an ordered call has failed", "grain", q.id.String(), "method", info.Name, "error", err)
-	}
-
-	return v, err
+	return wire.WithValues(s.host.life, call.values)
 }

@@ -329,6 +329,23 @@ func (s *orderedQueues) finish(q *orderedQueue, err error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	return s.finishLocked(q, err)
+}
+
+// finishAndPeek is finish for a call that has succeeded. It returns the next call, or false if none may begin.
+func (s *orderedQueues) finishAndPeek(q *orderedQueue) (orderedCall, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.finishLocked(q, nil)
+	if q.state != queueOpen {
+		return orderedCall{}, false
+	}
+
+	return q.calls[0], true
+}
+
+func (s *orderedQueues) finishLocked(q *orderedQueue, err error) bool {
 	if !q.running {
 		return false
 	}

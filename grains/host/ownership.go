@@ -105,14 +105,22 @@ func isGrantLost(err error) bool {
 // replaced. At is the time of the check. With inside, the call is a part of a running turn, which may finish where no new
 // turn starts. The errors are errEnded, *view.Refusal and *view.StaleToken. Nothing was executed then.
 func (a *activation) mayBegin(standing *view.Standing, by view.Grant, inside bool) (at time.Duration, err error) {
+	return mayBeginAt(a, 0, standing, by, inside)
+}
+
+// mayBeginAt is mayBegin for a caller that may have just read the leases' clock. Otherwise at is 0.
+func mayBeginAt(a *activation, at time.Duration, standing *view.Standing, by view.Grant, inside bool) (_ time.Duration, err error) {
 	h := a.host
 	if inside && a.gate.isDropped() { // so the turn that the call is a part of is lost too
 		return 0, errEnded
 	}
-	if a.isWorker() {
-		return h.ownership.clock(), h.ownership.admits(by)
+	if at == 0 {
+		at = h.ownership.clock()
 	}
-	if at = h.ownership.clock(); inside {
+	if a.isWorker() {
+		return at, h.ownership.admits(by)
+	}
+	if inside {
 		err = standing.Resume(at, a.grant())
 	} else {
 		err = standing.Begin(at, a.grant())

@@ -13,7 +13,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file serves the calls that arrive encoded from other nodes. answer decodes the request, and settles who has made it
+// This file serves the calls that arrive encoded from other nodes. answer settles who has made the request
 // (authorize.go). serve checks the kind, the build (version.go) and the caller's rights, runs the call with Host.try, and
 // turns the verdict into a status. If another silo has the grain, answer forwards the call once, or names that silo.
 //
@@ -25,12 +25,20 @@ import (
 // Serve runs a call that came from another silo, or forwards it once to the silo that has the grain. It is the handler of
 // link.ServiceCalls. What a client sends is for ServeClient.
 func (h *Host) Serve(ctx context.Context, payload []byte) ([]byte, error) {
-	return h.answer(ctx, payload, nil)
+	return decodeAndAnswer(ctx, h, payload, nil)
+}
+
+// ServeRequest is Serve for a call that this silo relays to itself, and has not encoded.
+func (h *Host) ServeRequest(ctx context.Context, request link.CallRequest) ([]byte, error) {
+	s := callBufferPool.Get().(*callBuffers)
+	s.req = request
+
+	return answer(ctx, h, s, len(request.Args), nil)
 }
 
 // ServeClient is Serve for a client's call. It ignores any claim that a grain makes the call, or waits for it.
 func (h *Host) ServeClient(ctx context.Context, c Client, payload []byte) ([]byte, error) {
-	return h.answer(ctx, payload, &c)
+	return decodeAndAnswer(ctx, h, payload, &c)
 }
 
 // callBuffers is the memory that one call from another node needs here. It is used again when the reply is encoded.
@@ -46,20 +54,25 @@ var callBufferPool = sync.Pool{New: func() any { return new(callBuffers) }}
 
 const maxScratch = 64 << 10
 
-// answer serves a call and encodes the reply. Client is the sender, or nil for a silo.
-func (h *Host) answer(ctx context.Context, payload []byte, client *Client) ([]byte, error) {
+func decodeAndAnswer(ctx context.Context, h *Host, payload []byte, client *Client) ([]byte, error) {
 	s := callBufferPool.Get().(*callBuffers)
-	req := &s.req
-	if err := req.Decode(payload); err != nil {
+	if err := s.req.Decode(payload); err != nil {
 		return nil, fmt.Errorf("a call: %w", err)
 	}
+
+	return answer(ctx, h, s, len(payload), client)
+}
+
+// answer serves the call s.req, which has that size, and encodes the reply. Client is the sender, or nil for a silo.
+func answer(ctx context.Context, h *Host, s *callBuffers, size int, client *Client) ([]byte, error) {
+	req := &s.req
 	if refusal := h.refuseLongKey(req, client); refusal != nil {
 		return refusal.Append(nil), nil
 	}
 	h.setOrigin(req, client)
 	ctx = wire.WithValues(ctx, req.Values)
 	if req.Background != nil {
-		leave, ok := h.background.enter(req, len(payload), max(h.Calls/2, 1))
+		leave, ok := h.background.enter(req, size, max(h.Calls/2, 1))
 		if !ok {
 			full := link.CallReply{Status: link.StatusOverloaded, Detail: "the background work of other silos has its share of Config.Calls, or of the bytes that the silo serves"}
 			return full.Append(nil), nil
@@ -188,6 +201,28 @@ type encodedError struct {
 
 func (f *encodedError) Unwrap() error { return f.error }
 
+// trySuccessors is Host.try for a call from another node. If the activation ends before the call's turn, the next one serves the call
+// sooner than its caller would try again. So the call is refused only if an end takes long, or several follow each other.
+func trySuccessors(ctx context.Context, h *Host, to wire.ID, kind *wire.GrainKind, r *request) (verdict, error) {
+	const maxSuccessors = 3
+
+	for successors := 0; ; successors++ {
+		a, v, err := h.try(ctx, to, kind, r)
+		if v != notRun || err != errEnded || successors == maxSuccessors {
+			return v, err
+		}
+
+		// After an erasure, only the sender knows whether its event still exists.
+		if r.background != nil && a.gate.isDropped() {
+			return v, err
+		}
+
+		if !h.awaitSuccessor(ctx, a) || r.in != nil && r.in.Err() != nil {
+			return v, err
+		}
+	}
+}
+
 // serve runs the call s.req. It calls admitted, unless that is nil, when the call has the turn or waits for it. Refused
 // is a *view.Refusal or a *view.StaleToken, and says that the call was not executed because a slot has another holder.
 // The reply may be a part of s.
@@ -252,12 +287,7 @@ func (h *Host) serve(ctx context.Context, s *callBuffers, admitted func()) (_ *l
 		r.inheritRoot(req.Within)
 	}
 
-	a, verdict, err := h.try(ctx, req.To, kind.Grain(), &r)
-	// If the activation has just ended, the next one can serve the call sooner than the caller would try again.
-	if verdict == notRun && err == errEnded && r.in == nil && len(r.chain) == 0 && r.background == nil && !r.traits.OneWay && !r.traits.Stream {
-		h.awaitSuccessor(ctx, a)
-		_, verdict, err = h.try(ctx, req.To, kind.Grain(), &r)
-	}
+	verdict, err := trySuccessors(ctx, h, req.To, kind.Grain(), &r)
 
 	switch {
 	case verdict == ranEarlier && errors.Is(err, wire.ErrReplyLost):

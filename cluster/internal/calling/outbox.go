@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains/wire"
@@ -30,6 +31,11 @@ type Outbox struct {
 	life   context.Context
 	end    context.CancelFunc
 	over   bool
+
+	// Deliveries are noted without mu, which the senders take. collect moves them into counts and bytes.
+	_                         [64]byte // a cache line of their own
+	delivered, deliveredBytes atomic.Int64
+	isAwaited                 atomic.Bool // idle is not nil
 }
 
 // MaxCalls and MaxBytes are the usual bounds of an outbox, in number and in encoded arguments.
@@ -55,21 +61,33 @@ func (o *Outbox) Admit(ctx context.Context, size, maxCalls, maxBytes int) (time.
 	if !ok {
 		deadline = time.Now().Add(DefaultTimeout)
 	}
+
+	return deadline, o.Reserve(size, maxCalls, maxBytes)
+}
+
+// Reserve is Admit for a caller that also chooses the deadline.
+func (o *Outbox) Reserve(size, maxCalls, maxBytes int) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.over {
-		return deadline, ErrStopped
+		return ErrStopped
 	}
-	if n := o.counts.Pending; n >= maxCalls || n > 0 && o.bytes+size > maxBytes {
+
+	isFull := func() bool { return o.counts.Pending >= maxCalls || o.counts.Pending > 0 && o.bytes+size > maxBytes }
+	if isFull() {
+		o.collect()
+	}
+	if isFull() {
 		o.counts.Refused++
-		return deadline, fmt.Errorf("%d one-way calls with %d bytes are on their way from this node, of %d with %d at most", n, o.bytes, maxCalls, maxBytes)
+		return fmt.Errorf("%d one-way calls with %d bytes are on their way from this node, of %d with %d at most", o.counts.Pending, o.bytes, maxCalls, maxBytes)
 	}
+
 	if o.life == nil {
 		o.life, o.end = context.WithCancel(context.Background())
 	}
 	o.counts.Pending++
 	o.bytes += size
-	return deadline, nil
+	return nil
 }
 
 // Failed says whether the error of a call to a grain is its method's: its own, a panic, or that of a call which it has made.
@@ -80,12 +98,23 @@ func Failed(err error, to wire.ID) bool {
 
 // End counts a call that has ended with err.
 func (o *Outbox) End(to wire.ID, size int, err error) {
+	if err == nil {
+		o.deliveredBytes.Add(int64(size))
+		o.delivered.Add(1)
+
+		// Wait sets the flag and then collects, so one of the two sees the other.
+		if o.isAwaited.Load() {
+			o.mu.Lock()
+			o.collect()
+			o.mu.Unlock()
+		}
+		return
+	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
 	case err == ErrTold: // the caller has the error, so no count shows it
-	case err == nil:
-		o.counts.Delivered++
 	case Failed(err, to):
 		o.counts.Failed++
 	case errors.Is(err, wire.ErrUnknown):
@@ -95,9 +124,20 @@ func (o *Outbox) End(to wire.ID, size int, err error) {
 	}
 	o.counts.Pending--
 	o.bytes -= size
+	o.collect()
+}
+
+// collect gives back the room of the calls that were delivered, and ends Wait if none is left. mu is held.
+func (o *Outbox) collect() {
+	delivered := o.delivered.Swap(0)
+	o.counts.Delivered += uint64(delivered)
+	o.counts.Pending -= int(delivered)
+	o.bytes -= int(o.deliveredBytes.Swap(0))
+
 	if o.counts.Pending == 0 && o.idle != nil {
 		close(o.idle)
 		o.idle = nil
+		o.isAwaited.Store(false)
 	}
 }
 
@@ -105,6 +145,7 @@ func (o *Outbox) End(to wire.ID, size int, err error) {
 func (o *Outbox) Counts() wire.OneWayCounts {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.collect()
 	return o.counts
 }
 
@@ -115,8 +156,10 @@ func (o *Outbox) Wait(ctx context.Context) {
 	for o.counts.Pending > 0 && ctx.Err() == nil {
 		if o.idle == nil {
 			o.idle = make(chan struct{})
+			o.isAwaited.Store(true)
 		}
 		idle := o.idle
+		o.collect()
 		o.mu.Unlock()
 		select {
 		case <-idle:
