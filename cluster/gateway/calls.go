@@ -19,8 +19,10 @@ func (c *client) call(ctx context.Context, r *protocol.Request) protocol.Reply {
 		In:  link.BranchOf(wire.BlockOf(ctx)),
 		For: &link.Relay{Principal: c.guest.Principal, Claims: c.guest.claims.Load(), Written: c.guest.written.all(), Serve: c.silo.ServeCall},
 	}
+	how.For.ServeRequest = c.silo.ServeRequest
 	if v := c.guest.visitor; v != nil {
-		how.For.Serve = v.serveInTime
+		how.For.Serve = v.serve
+		how.For.ServeRequest = v.serveRequest
 	}
 	refuse := func(cause error, detail string) protocol.Reply {
 		return protocol.Reply{Error: &wire.CallError{To: r.To, Method: r.Method.Name, Cause: cause, Detail: detail}}
@@ -61,7 +63,7 @@ func (r *relayed) Method() wire.Handler       { return &r.method }
 func (r *relayed) Traits() wire.Traits        { return r.method.Traits }
 func (r *relayed) AppendArgs(b []byte) []byte { return append(b, r.args...) }
 
-// Run is never called: the router encodes a relayed call for this silo too.
+// Run is never called: this silo serves a relayed call from its encoded arguments too.
 func (r *relayed) Run(context.Context, any) error { return wire.ErrUnsupported }
 
 func (r *relayed) DecodeResult(b []byte) error {

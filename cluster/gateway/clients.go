@@ -41,6 +41,8 @@ type Silo struct {
 	Replicas variables.Transport
 	// ServeCall and ServeVariables serve, at this silo, what would otherwise be sent to another.
 	ServeCall, ServeVariables func(ctx context.Context, request []byte) ([]byte, error)
+	// ServeRequest is ServeCall for a call that is not encoded. It may be nil.
+	ServeRequest func(ctx context.Context, request link.CallRequest) ([]byte, error)
 	// MayUse says why a principal may not use the ids of a number, and MayAsk why it may not ask for their outcomes.
 	MayUse, MayAsk func(ctx context.Context, principal string, number uint64) error
 	// MayDecide says why a principal's block may not be submitted.

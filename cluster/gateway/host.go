@@ -53,6 +53,8 @@ type Host struct {
 	rechecked recentVariables // the variables and views of recent rechecks
 	attached  sync.WaitGroup
 	closing   sync.Once
+
+	spareCalls spareCalls
 }
 
 var errUnavailable = &session.Refused{Reason: session.Unavailable, Detail: "the silo is starting, stopping, or waiting for older silos to be upgraded"}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/actor/backoff"
 	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
@@ -35,6 +34,10 @@ type Visitor struct {
 	host  *Host
 	views *Views
 	ids   *calling.Series
+	localServers
+
+	// Speaker is for the handler that speaks for the visitor, to keep what all its requests share.
+	Speaker atomic.Value
 
 	leaving  atomic.Bool  // the silo stops
 	refused  atomic.Bool  // the last MayBegin has returned an error
@@ -63,6 +66,7 @@ func (h *Host) newVisitor(ctx context.Context, a checkedLogin) (*Visitor, error)
 			v.views = p
 		}
 	}
+	v.localServers = newLocalServers(v)
 	why := a.sessionLimiter.take(v.guest)
 	if why == nil && !h.add(v.guest, a.revocations) {
 		why = errUnavailable
@@ -192,31 +196,6 @@ func (v *Visitor) Call(ctx context.Context, to wire.ID, inv wire.Invocation) err
 		return front.Ran{Err: err}
 	}
 	return err
-}
-
-// serveInTime serves a call of a grain on this silo. It returns when ctx ends, as a request to another silo does, even if the
-// method goes on. The client of a session keeps its deadline itself.
-func (v *Visitor) serveInTime(ctx context.Context, request []byte) ([]byte, error) {
-	var call struct { // one allocation
-		reply         []byte
-		err, panicked error
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		defer v.recoverPanic(session.ServiceCalls, &call.panicked)
-		actor.DeepStack()
-		call.reply, call.err = v.silo.ServeCall(ctx, request)
-	}()
-	select {
-	case <-done:
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if call.panicked != nil { // The router would repeat some calls after an error.
-		panic(call.panicked)
-	}
-	return call.reply, call.err
 }
 
 // waitIfRateLimited waits, and returns true, if err only says that requests come too fast.

@@ -7,9 +7,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/gateway"
 	"github.com/martinelli-go/martinelli/cluster/internal/front"
+	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/grains/wire/transcode"
 )
@@ -33,6 +35,17 @@ func (h *handler) caller(v *gateway.Visitor) *caller {
 		Engine: v, Table: h.table, Shapes: h.shapes, Serves: h.serves, MaxSize: h.MaxBody, Follow: v.FollowView, Hold: v.Hold,
 		Pace: v.Pace, Admit: c.admit, Sealer: v, Guard: v, KeepsKeys: true,
 	}
+	return c
+}
+
+// sharedCaller returns the caller that all plain requests of a visitor share. It must not be changed.
+func (h *handler) sharedCaller(v *gateway.Visitor) *caller {
+	c, ok := v.Speaker.Load().(*caller)
+	if !ok {
+		c = h.caller(v)
+		v.Speaker.Store(c)
+	}
+
 	return c
 }
 
@@ -118,7 +131,9 @@ func (c *caller) bound(ctx context.Context, key, part string, body []byte) (cont
 	if key != "" {
 		ctx = front.WithOnce(ctx, front.Once{Key: key, Content: append(wire.AppendText(nil, part), body...)})
 	}
-	return context.WithTimeout(ctx, c.Timeout)
+
+	limit := &link.TimeLimit{Parent: ctx, At: time.Now().Add(c.Timeout)} // Most calls need no timer of their own.
+	return limit, limit.Cancel
 }
 
 // encoded is the codec for bytes that stay encoded. It does not copy a result, which is read once and at once.

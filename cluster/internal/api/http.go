@@ -124,13 +124,14 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request, to *route) err
 		return err
 	}
 	defer done()
-	c, ctx := h.caller(v), r.Context()
+	c, ctx := h.sharedCaller(v), r.Context()
 	to.principal = v.Identity().Principal
 	if inner != nil {
 		if inner.Refusal != nil {
 			return inner.Refusal
 		}
 
+		c = h.caller(v)
 		c.isInner = true
 		c.data.Table = h.innerTable()
 		to.keyInBody = inner.KeyInBody

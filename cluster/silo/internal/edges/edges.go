@@ -122,7 +122,7 @@ func (s *Edges) edgeClients() *gateway.Clients {
 		CopyBytes: max(s.Hosts.Grains.MemoryLimit, 0) / 2,
 		Router:    s.Hosts.Grains.Router, Blocks: s.Hosts.Blocks, Observers: &s.Hosts.Observers,
 		Replicas:  link.Transport{Peers: s.Self.Peers.With(link.ServiceVariables)},
-		ServeCall: s.Hosts.Grains.Serve, MayUse: s.Policy.MayUse, MayAsk: s.Policy.MayAsk,
+		ServeCall: s.Hosts.Grains.Serve, ServeRequest: s.Hosts.Grains.ServeRequest, MayUse: s.Policy.MayUse, MayAsk: s.Policy.MayAsk,
 		ServeVariables: func(ctx context.Context, b []byte) ([]byte, error) { return s.Variables.ServeRequest(ctx, "", b) },
 		MayDecide: func(ctx context.Context, principal string, d commit.Decision) error {
 			return s.Policy.DecisionDenied(ctx, actor.Peer{Principal: principal}, d)
