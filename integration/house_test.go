@@ -269,6 +269,7 @@ var house = []struct {
 	{path: "integration/internal/hooks"},
 	{path: "integration/internal/lending"},
 	{path: "integration/internal/ordered"},
+	{path: "integration/internal/lone"},
 	{path: "integration/internal/lifecycle"},
 	{path: "integration/internal/scheduling"},
 	{path: "integration/internal/location"},
