@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/martinelli-go/martinelli/integration/programs/internal/interpreter"
 	"github.com/martinelli-go/martinelli/integration/programs/internal/model"
 	"github.com/martinelli-go/martinelli/integration/programs/internal/program"
 )
@@ -20,13 +21,11 @@ type finding struct {
 	report string
 }
 
-// ledgersOf gives every fourth batch a cluster with several ledgers, whose transactions use two-phase commit.
-func ledgersOf(seed uint64) int {
-	if seed/batchSize%4 == 1 {
-		return 3
-	}
+// setupOf gives the batches four kinds of cluster in turn. With several ledgers, transactions use two-phase commit.
+func setupOf(seed uint64) interpreter.Setup {
+	setups := []interpreter.Setup{{}, {Ledgers: 3}, {Moves: true}, {FixedPlacement: true}}
 
-	return 0
+	return setups[seed/batchSize%uint64(len(setups))]
 }
 
 // check runs programs on one cluster, and returns those that fail, in their order.

@@ -30,7 +30,7 @@ const tracesVariable = "PROGRAMS_TRACES"
 // job is what a child reads from its standard input.
 type job struct {
 	Programs []*program.Program
-	Ledgers  int
+	Setup    interpreter.Setup
 	Without  faults.Fault
 }
 
@@ -43,7 +43,7 @@ type batchResult struct {
 
 func (s *search) execute(t *testing.T, batch []*program.Program) batchResult {
 	var input bytes.Buffer
-	require.NoError(t, gob.NewEncoder(&input).Encode(job{Programs: batch, Ledgers: ledgersOf(batch[0].Seed), Without: s.without}))
+	require.NoError(t, gob.NewEncoder(&input).Encode(job{Programs: batch, Setup: setupOf(batch[0].Seed), Without: s.without}))
 
 	binary, err := os.Executable()
 	require.NoError(t, err)
@@ -101,7 +101,7 @@ func TestChildProcess(t *testing.T) {
 		beatUntilCleanup(t, &heartbeats)
 
 		var encoded bytes.Buffer
-		require.NoError(t, gob.NewEncoder(&encoded).Encode(interpreter.Run(t, work.Ledgers, work.Programs)))
+		require.NoError(t, gob.NewEncoder(&encoded).Encode(interpreter.Run(t, work.Setup, work.Programs)))
 		require.NoError(t, os.WriteFile(path, encoded.Bytes(), 0o600))
 	})
 }

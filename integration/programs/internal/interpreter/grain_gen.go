@@ -5,6 +5,7 @@ package interpreter
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/stream"
@@ -419,7 +420,7 @@ func GetTeller(c grains.Caller, key Key) Teller {
 
 type tellerRef struct{ wire.Ref }
 
-var interfaceTeller = wire.Interface{Kind: "interpreter.Teller", Fingerprint: 0x8e0b21153943c3d8, Lineage: 0x8e0b21153943c3d8, Transparent: true}
+var interfaceTeller = wire.Interface{Kind: "interpreter.Teller", Fingerprint: 0x2feea902d5aeda8a, Lineage: 0x8e0b21153943c3d8, Transparent: true}
 
 var refTeller = wire.RefType[Teller]{
 	Kind: "interpreter.Teller",
@@ -441,6 +442,11 @@ func (r tellerRef) Pay(ctx context.Context, a1 Account) (Account, error) {
 	return wire.Call(ctx, r.Ref, &methodTellerPay, a1)
 }
 
+func (r tellerRef) Transfer(ctx context.Context, a1 Account, a2 time.Duration) error {
+	_, err := wire.Call(ctx, r.Ref, &methodTellerTransfer, argsTellerTransfer{a1, a2})
+	return err
+}
+
 var methodTellerPay = wire.Method[Account, Account]{
 	Number: 1, Name: "Pay", Of: &interfaceTeller,
 	Args: codecAccount, Result: codecAccount,
@@ -458,9 +464,77 @@ var methodTellerPay = wire.Method[Account, Account]{
 	BindResult: bindAccount,
 }
 
+type argsTellerTransfer struct {
+	A1 Account
+	A2 time.Duration
+}
+
+func appendArgsTellerTransfer(b []byte, v *argsTellerTransfer) []byte {
+	b = refAccount.Append(b, 1, v.A1)
+	if v.A2 != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.A2))
+	}
+	return b
+}
+
+var fieldsOfArgsTellerTransfer = wire.Fields{
+	{0x0a, "to"},
+	{0x10, "work"},
+}
+
+func readArgsTellerTransfer(b []byte, v *argsTellerTransfer) error {
+	r := wire.NewReader(b, fieldsOfArgsTellerTransfer)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // to
+			v.A1 = wire.ReadPart(&r, v.A1, refAccount.Take)
+		case 0x10: // work
+			v.A2 = wire.ReadInt[time.Duration](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func encodeArgsTellerTransfer(b []byte, v argsTellerTransfer) []byte {
+	if b != nil {
+		return appendArgsTellerTransfer(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendArgsTellerTransfer(s.Bytes(), &v))
+}
+
+func decodeArgsTellerTransfer(b []byte) (v argsTellerTransfer, err error) {
+	if err := readArgsTellerTransfer(b, &v); err != nil {
+		var none argsTellerTransfer // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
+func bindArgsTellerTransfer(e wire.Engine, v argsTellerTransfer) argsTellerTransfer {
+	v.A1 = bindAccount(e, v.A1)
+	return v
+}
+
+var methodTellerTransfer = wire.Method[argsTellerTransfer, struct{}]{
+	Number: 2, Name: "Transfer", Of: &interfaceTeller,
+	Args: wire.Codec[argsTellerTransfer]{Append: encodeArgsTellerTransfer, Decode: decodeArgsTellerTransfer}, Result: wire.EmptyCodec,
+	Errors: methodErrorTable,
+	ArgsSize: func(v argsTellerTransfer) (s int) {
+		return 25 + wire.RefSize(v.A1)
+	},
+	Do: func(ctx context.Context, impl any, args argsTellerTransfer) (struct{}, error) {
+		return struct{}{}, impl.(Teller).Transfer(ctx, args.A1, args.A2)
+	},
+	BindArgs: bindArgsTellerTransfer,
+}
+
 // TellerMethods is for the generated code of packages that implement Teller.
 func TellerMethods() []wire.Handler {
-	return []wire.Handler{&methodTellerPay}
+	return []wire.Handler{&methodTellerPay, &methodTellerTransfer}
 }
 
 // GetWorker returns the Worker of that key; it makes no call.
@@ -750,10 +824,10 @@ func Grains(lab *Lab) []grains.Kind {
 			func(r wire.Ref) wire.Referrer { return businessRef{r} },
 			[]wire.Handler{&methodAccountDeposit, &methodAccountDeposits},
 		),
-		wire.NewKind("interpreter.Teller", wire.KindOptions{Group: 1}, func(at *wire.Grain) *teller {
+		wire.NewKind("interpreter.Teller", wire.KindOptions{OneTransaction: "Transfer", Group: 1}, func(at *wire.Grain) *teller {
 			impl := new(teller)
 			return impl
-		}, &methodTellerPay),
+		}, &methodTellerPay, &methodTellerTransfer),
 		stream.Subscribed(
 			wire.NewKind("interpreter.Worker", wire.KindOptions{NoReplies: "Durable Idempotent OneWay Ordered Plain ReadOnly Reentrant Tick", MultiStep: "Idempotent", Group: 1}, func(at *wire.Grain) *worker {
 				impl := newWorker(lab)
@@ -810,7 +884,10 @@ func GrainSchema() *wire.Schema {
 				{Is: "method", Number: 2, Name: "Deposit"},
 				{Is: "method", Number: 3, Name: "Deposits"},
 			}},
-			{Name: "interpreter.Teller", Is: "grain", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{{Is: "method", Number: 1, Name: "Pay"}}},
+			{Name: "interpreter.Teller", Is: "grain", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{
+				{Is: "method", Number: 1, Name: "Pay"},
+				{Is: "method", Number: 2, Name: "Transfer"},
+			}},
 			{Name: "interpreter.Worker", Is: "grain", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "added", Types: []string{"[]int64"}},
 				{Is: "grains.State", Number: 2, Name: "saved", Types: []string{"[]int64"}},
@@ -855,7 +932,13 @@ func GrainSchema() *wire.Schema {
 				{Number: 2, Name: "Deposit"},
 				{Number: 3, Name: "Deposits", Result: "int64"},
 			}},
-			{Name: "interpreter.Teller", Is: "grain", Ref: "Teller", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Methods: []wire.MethodSchema{{Number: 1, Name: "Pay", Result: "&Account", Args: []wire.FieldSchema{{Number: 1, Name: "to", Type: "&Account"}}}}},
+			{Name: "interpreter.Teller", Is: "grain", Ref: "Teller", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Methods: []wire.MethodSchema{
+				{Number: 1, Name: "Pay", Result: "&Account", Args: []wire.FieldSchema{{Number: 1, Name: "to", Type: "&Account"}}},
+				{Number: 2, Name: "Transfer", Args: []wire.FieldSchema{
+					{Number: 1, Name: "to", Type: "&Account"},
+					{Number: 2, Name: "work", Type: "int64"},
+				}},
+			}},
 			{Name: "interpreter.Worker", Is: "grain", Ref: "Worker", Key: "(string int64 int64)", KeyFields: []string{"Home", "Run", "Index"}, Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Plain", Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},
 				{Number: 2, Name: "ReadOnly", Traits: wire.Traits{ReadOnly: true}, Result: "Reply", Args: []wire.FieldSchema{{Number: 1, Name: "r", Type: "Request"}}},

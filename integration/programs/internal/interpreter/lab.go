@@ -37,9 +37,16 @@ type Lab struct {
 
 // Run starts a cluster, and runs each program in each placement. The traces of a program are in the order of program.Placements.
 // Call it inside synctest.Test.
-func Run(t *testing.T, ledgers int, programs []*program.Program) [][]*program.Trace {
+func Run(t *testing.T, setup Setup, programs []*program.Program) [][]*program.Trace {
 	lab := &Lab{errand: Errand}
-	lab.cluster = graintest.StartWith(t, graintest.Config{Silos: silos, Grains: lab.kinds(), MaxMessage: maxMessage, Ledgers: ledgers})
+	kinds := lab.kinds()
+	if setup.Moves {
+		ungroupPayments(kinds)
+	}
+
+	lab.cluster = graintest.StartWith(t, graintest.Config{
+		Silos: silos, Grains: kinds, MaxMessage: maxMessage, Ledgers: setup.Ledgers, FixedPlacement: setup.FixedPlacement,
+	})
 	lab.cluster.Settle()
 	lab.findHomes(t)
 
@@ -50,6 +57,9 @@ func Run(t *testing.T, ledgers int, programs []*program.Program) [][]*program.Tr
 		}
 	}
 
+	if setup.Moves {
+		lab.beginMoves(t)
+	}
 	for _, r := range lab.runs {
 		lab.start(func() { r.main(t.Context()) })
 	}

@@ -3,6 +3,7 @@ package interpreter
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/programs/internal/program"
@@ -29,6 +30,8 @@ type Teller interface {
 	grains.Keyed[Key]
 	// Pay makes a deposit, and returns the reference.
 	Pay(ctx context.Context, to Account) (Account, error)
+	// Transfer makes a deposit in a transaction, after working for a while.
+	Transfer(ctx context.Context, to Account, work time.Duration) error
 }
 
 //grain:group Home
@@ -70,6 +73,12 @@ func increment(n *int) error {
 type teller struct{ grains.Implements[Teller] }
 
 func (*teller) Pay(ctx context.Context, to Account) (Account, error) { return to, to.Deposit(ctx) }
+
+func (t *teller) Transfer(ctx context.Context, to Account, work time.Duration) error {
+	time.Sleep(work)
+
+	return txn.Atomic(ctx, t, to.Deposit)
+}
 
 func (r *run) payee(c grains.Caller, step int, form program.Form) Account {
 	if form == program.Business {
