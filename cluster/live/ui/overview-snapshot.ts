@@ -15,6 +15,7 @@ export interface Snapshot {
   diverged: { from: string; to: string; pending: number; differing: number; seconds: number }[];
   region?: { links: { region: string; state: string; problem?: string; lag_s: number; behind: number; ahead: number }[] };
   backup_age_s?: number;
+  relocations?: { kind: string; with_ledger: boolean; because: string }[];
 }
 
 export interface Problem {

@@ -135,6 +135,20 @@ export function Hot({ state }: { state: Snapshot }) {
   );
 }
 
+export function Relocations({ state }: { state: Snapshot }) {
+  if (!state.relocations) return null;
+  const rows = state.relocations.map((r) => [r.kind, r.with_ledger ? "to its ledger’s leader" : "back to all silos", r.because]);
+  return (
+    <Figures
+      id="relocations"
+      title="Grains that have followed their transactions"
+      head={["Kind", "Moved", "Because"]}
+      rows={rows}
+      empty="No kind has moved."
+    />
+  );
+}
+
 export function Diverged({ state }: { state: Snapshot }) {
   const rows = state.diverged.map((d): Cell[] => [
     d.to,

@@ -7,7 +7,7 @@ import { WorkLinks } from "./overview-links";
 import { Picture } from "./overview-picture";
 import { Plots, type Point } from "./overview-plot";
 import { type Problem, type Snapshot, toneOf } from "./overview-snapshot";
-import { Diverged, Flows, Hot, Regions, Silos } from "./overview-tables";
+import { Diverged, Flows, Hot, Regions, Relocations, Silos } from "./overview-tables";
 import { type Node, Views } from "./overview-views";
 import { Loaded } from "./parts";
 import { type Gap, Gaps, Pause, useLast } from "./polling";
@@ -82,6 +82,7 @@ export function Overview() {
           <Backup age={state.backup_age_s} />
           <Graph state={state} />
           <Cluster state={state} />
+          <Relocations state={state} />
           <div class="columns">
             <Flows state={state} />
             <Hot state={state} />
