@@ -36,6 +36,8 @@ var Settings = map[string][]int{
 	"region-log":      {0, 0, 4000},         // a short log makes regions catch up by states
 	"placed-percent":  {0, 0, 100, 100, 66}, // the share of processes that obey //grain:place ledger
 	"lent-turns":      {0, 1, 1},            // methods that are one transaction lend their turn
+	"fixed-percent":   {0, 0, 0, 100, 20},   // the share of processes with FixedPlacement
+	"following":       {0, 1, 2},            // kinds follow their transactions eagerly, in place of the directive; 2: they spread again
 	"tunings":         {0, 0, 0, 1},         // random values of package tuning
 	"short-timeouts":  {0, 1},               // long timeouts of package tuning are short
 	"bulk-catch-up":   {0, 1},               // processes catch up with whole families, as they do with many keys
@@ -176,6 +178,9 @@ func source(seed uint64, name string) *rand.Rand {
 func (p Plan) stayWithinGuarantees() {
 	if p["silos"] < 3 {
 		p.set(0, "lose-disk", "damage-disk", "remove")
+	}
+	if !p.On("placed-percent") { // These plans cover transactions across silos.
+		p["following"] = 0
 	}
 	if p["silos"] <= SilosAfterScaleDown {
 		p["scale-down"] = 0

@@ -44,9 +44,14 @@ func (n *node) config(p *process) silo.Config {
 		StateCache:   w.plan.Value("state-cache"),
 		IdleAfter:    w.millis("idle-ms"),
 		BalanceEvery: w.millis("balance-ms"),
+
+		FixedPlacement: rand.IntN(100) < w.plan.Value("fixed-percent"),
 	}
 	if w.plan.On("crash-at-call") || w.plan.On("reset-at-call") {
 		c.Incoming = []grains.Interceptor{n.interceptor(p)}
+	}
+	if w.plan.Value("following") == slowAtLeader {
+		c.Incoming = append(c.Incoming, s.slowDownAtLeader)
 	}
 	if w.plan.On("erratic-calls") {
 		c.Outgoing = []grains.Interceptor{repeatSomeCalls, delaySomeCalls}
@@ -94,7 +99,7 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 		}
 		return k.Node() != nil && k.Variable() == nil && !w.plan.On("views")
 	})
-	if rand.IntN(100) >= w.plan.Value("placed-percent") {
+	if rand.IntN(100) >= w.plan.Value("placed-percent") || w.plan.On("following") {
 		for i, k := range all {
 			all[i] = wire.Spread(k)
 		}

@@ -68,7 +68,8 @@ func (l *transactions) checkRestored(ctx context.Context, c grains.Caller, readA
 
 // checkPlacement waits until the accounts are active only at the leader of the ledger, if all silos place them there.
 func (l *transactions) checkPlacement() {
-	if l.plan.Value("placed-percent") < 100 || l.plan.On("ledgers") {
+	isFollowing := l.plan.On("following")
+	if l.plan.Value("placed-percent") < 100 && !isFollowing || l.plan.On("ledgers") {
 		return
 	}
 	l.eventually("placement", func(ctx context.Context) error {
@@ -78,6 +79,10 @@ func (l *transactions) checkPlacement() {
 		status, err := l.main.admin.Inspect(ctx, cluster.Inspection{Grains: true})
 		if err != nil {
 			return err
+		}
+		isAttracted := func(r cluster.Relocation) bool { return r.Kind == "app.Account" && r.WithLedger }
+		if isFollowing && !slices.ContainsFunc(status.Relocations, isAttracted) {
+			return nil
 		}
 		for _, s := range status.Silos {
 			if n := s.Grains["app.Account"]; (n > 0) != s.LeadsLedger {

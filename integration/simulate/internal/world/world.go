@@ -88,6 +88,11 @@ func tuningsOf(seed uint64, p plan.Plan) string {
 		words = append(words, randomTunings(seed, p))
 	}
 	words = append(words, fmt.Sprint("LendTurn=", p.On("lent-turns")))
+	if p.On("following") {
+		words = append(words, followingTunings)
+	} else if p.On("tunings") { // A random gain would take transactions across silos away from this plan.
+		words = append(words, fmt.Sprint("AttractGain=", tuning.Get().AttractGain))
+	}
 	if p.On("short-timeouts") {
 		words = append(words, shortTimeouts)
 	}
