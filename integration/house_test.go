@@ -268,6 +268,7 @@ var house = []struct {
 	{path: "integration/internal/chores"},
 	{path: "integration/internal/hooks"},
 	{path: "integration/internal/lending"},
+	{path: "integration/internal/following"},
 	{path: "integration/internal/ordered"},
 	{path: "integration/internal/lone"},
 	{path: "integration/internal/lifecycle"},

@@ -110,7 +110,7 @@ func TestATurnEndsAtSubmission(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				const calls, delay = 8, 20 * time.Millisecond
-				ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Incoming: one.incoming})
+				ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Incoming: one.incoming, FixedPlacement: true})
 				leader := ledgerLeader(t, c)
 				at := func(ref interface{ GrainID() grains.ID }) string {
 					m, _ := c.View().Owner(ref.GrainID())
@@ -149,6 +149,7 @@ func TestATurnEndsAtSubmission(t *testing.T) {
 // slowCommits starts three silos, and returns a wallet whose messages to the leader take 200 ms.
 func slowCommits(t *testing.T, config graintest.Config) (*graintest.Cluster, shop.WalletID) {
 	config.Silos = 3
+	config.FixedPlacement = true
 	c := graintest.StartWith(t, config)
 	leader := siloAt(t, ledgerLeader(t, c))
 	for id := shop.WalletID(0); ; id++ {

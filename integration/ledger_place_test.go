@@ -57,7 +57,7 @@ func TestGrainsStayWhereTheirLedgerLeads(t *testing.T) {
 		t.Run(fmt.Sprint(ledgers, " ledgers"), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers})
+				ctx, c := t.Context(), graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers, FixedPlacement: true})
 				for id := range shop.AccountID(busyAccounts) {
 					require.NoError(t, shop.GetAccount(c, id).Credit(ctx, busyFunds))
 				}

@@ -147,7 +147,7 @@ func TestPlannedTransfersUnderFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, seed := t.Context(), rand.Uint64()
-				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers, Incoming: []grains.Interceptor{refuseClosed}})
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), Ledgers: ledgers, FixedPlacement: true, Incoming: []grains.Interceptor{refuseClosed}})
 				b := &busyBank{t: t, counts: map[string]int{}}
 				for i := range b.balances {
 					b.balances[i] = busyFunds

@@ -39,7 +39,7 @@ func atEachNode(t *testing.T, ledgers int, test testAtNode) {
 	for _, where := range []string{"client", "silo", "device"} {
 		t.Run(where, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: bank.Grains()})
+				c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: ledgers, Grains: bank.Grains(), FixedPlacement: true})
 				var at grains.Caller = c
 				switch where {
 				case "silo":
@@ -216,7 +216,7 @@ func TestAReaderOfBusyStatesHasNoEntry(t *testing.T) {
 	everywhere(t, func(t *testing.T, c *graintest.Cluster, at grains.Caller) { readBusyStates(t, c, at, true) })
 	t.Run("several ledgers", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: 2, Grains: bank.Grains()})
+			c := graintest.StartWith(t, graintest.Config{Silos: 3, Ledgers: 2, Grains: bank.Grains(), FixedPlacement: true})
 			readBusyStates(t, c, c, false)
 		})
 	})
@@ -285,7 +285,7 @@ func readBusyStates(t *testing.T, c *graintest.Cluster, at grains.Caller, oneLed
 func TestALargeStateSurvivesItsSilo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := graintest.Start(t, 3, shop.Grains())
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), FixedPlacement: true})
 		ctx, list, errUndo := t.Context(), shop.GetList(c, 1), errors.New("undo")
 		for silo := range 3 {
 			for i := range 40 {
@@ -310,7 +310,7 @@ func TestALargeStateSurvivesItsSilo(t *testing.T) {
 func TestALargeStateTravelsByDifference(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := graintest.Start(t, 3, shop.Grains())
+		c := graintest.StartWith(t, graintest.Config{Silos: 3, Grains: shop.Grains(), FixedPlacement: true})
 		list := func(silo int) shop.List { return shop.GetList(c.Silo(silo), 1) }
 		require.NoError(t, txn.Atomic(t.Context(), c.Silo(0), func(ctx context.Context) (err error) {
 			for i := 0; i < 500 && err == nil; i++ {

@@ -1,7 +1,7 @@
 // Command chaos disturbs silo processes under load, and checks what they have done.
 //
 //	go run -tags faults ./integration/chaos [--seed 1] [--seeds 1] [--duration 98s] [--only NAMES] [--short] [--ledgers N]
-//		[--paced] [--placed] [--together N] [--tunings off|random] [--mutate NAME] [--json] [--keep]
+//		[--paced] [--placed] [--follow] [--together N] [--tunings off|random] [--mutate NAME] [--json] [--keep]
 //
 // Its phases, which --only names, separated by commas:
 //

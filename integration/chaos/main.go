@@ -39,6 +39,7 @@ type options struct {
 	ledgers  int // 0: one
 	paced    bool
 	placed   bool // in all seeds
+	follow   bool // placement follows transactions
 	together int  // clusters at once
 	mutate   string
 	tunings  string
@@ -185,6 +186,7 @@ func parse(args []string, stderr io.Writer) (*options, int) {
 	flags.IntVar(&o.seeds, "seeds", 1, "how many seeds to run")
 	flags.IntVar(&o.together, "together", together(), "how many clusters run at once, each with ports and directories of its own")
 	flags.BoolVar(&o.paced, "paced", false, fmt.Sprintf("pace the load of seeds to commit %d transactions in %v, and require that", pacedBlocks, pacedRun))
+	flags.BoolVar(&o.follow, "follow", false, "let placement follow transactions (default: FixedPlacement, so that they span silos)")
 	flags.BoolVar(&o.placed, "placed", false, "keep lists, accounts and tallies with their ledgers in all seeds (default: in even seeds that are not paced)")
 	flags.DurationVar(&o.duration, "duration", wholeRun, "of the load of each seed, at least "+shortestRun.String())
 	flags.IntVar(&o.ledgers, "ledgers", 1, fmt.Sprintf("among how many ledgers transactional state is divided; transactions then span up to %d", mostLedgers))
@@ -247,6 +249,7 @@ func one(ctx context.Context, o *options, seed uint64, results string, say func(
 	}
 	r := &run{name: fmt.Sprintf("seed %d", seed), seed: seed, duration: o.duration, ledgers: o.ledgers, mutate: o.mutate, paced: o.paced, power: true, dir: dir, say: say}
 	r.tunings, r.placed = choiceOf(o.tunings, seed), o.placedIn(seed)
+	r.follow = o.follow
 	r.balances = strings.Contains(r.tunings, "random")
 	if o.zoned() {
 		r.zones = fourSilos

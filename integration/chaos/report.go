@@ -133,6 +133,9 @@ func again(o *options, seed uint64) string {
 	if o.paced {
 		parts = append(parts, "--paced")
 	}
+	if o.follow {
+		parts = append(parts, "--follow")
+	}
 	if o.placed {
 		parts = append(parts, "--placed")
 	}

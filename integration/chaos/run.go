@@ -85,6 +85,7 @@ type run struct {
 	places   int           // how many child clients the fabric has room for
 	paced    bool          // see pace
 	placed   bool          // see hosted
+	follow   bool          // placement follows transactions
 	power    bool          // all may lose it at once
 	dir      string
 	say      func(format string, args ...any)
@@ -232,6 +233,9 @@ func (r *run) start(ctx context.Context) error {
 		}
 		if tunings := r.siloTunings(); tunings != "" {
 			s.args = append(s.args, "--tunings", tunings)
+		}
+		if r.follow {
+			s.args = append(s.args, "--follow")
 		}
 		if r.placed {
 			s.args = append(s.args, "--placed")

@@ -58,6 +58,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	ledgers := flags.Int("ledgers", 0, "among how many ledgers transactional state is divided")
 	zone := flags.String("zone", "", "where it runs")
 	balance := flags.Duration("balance", 0, "how often slots may move by load")
+	follow := flags.Bool("follow", false, "let placement follow transactions")
 	placed := flags.Bool("placed", false, "keep lists, accounts and tallies with their ledgers")
 	flags.Func("tunings", "a choice for tuning.Set", tuning.Set)
 	if err := flags.Parse(args); err != nil {
@@ -100,7 +101,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stdout, stderr i
 	defer started()
 	s, err := silo.Start(starting, silo.Config{ // without incoming interceptors: with one, no turn ends early
 		Grains: hosted(journal, *placed), Listen: *listen, Advertise: *advertise, Join: *join, DataDir: *dir, Ledgers: *ledgers, Zone: *zone,
-		BalanceEvery: *balance, Logger: slog.New(slog.NewTextHandler(stderr, nil)),
+		BalanceEvery: *balance, FixedPlacement: !*follow, Logger: slog.New(slog.NewTextHandler(stderr, nil)),
 	})
 	if err != nil {
 		return err
