@@ -124,6 +124,9 @@
 //
 // # Grains with their ledger
 //
+// Kinds that have only State fields move to their ledger's leader while their transactions are cheaper there, unless a silo
+// has Config.FixedPlacement. docs/transactions.md says which kinds stay spread.
+//
 // With //grain:place ledger, the grains of a kind are on the silo that leads their ledger. A transaction over such
 // grains sends no messages but those of the log. The grains move when the leader changes, and never for load balancing.
 // The directive applies while all silos that host the kind have it. A silo can have 128 such kinds. Kinds that are

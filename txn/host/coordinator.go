@@ -249,7 +249,7 @@ func (x *execution) execute(ctx context.Context) error {
 			return fmt.Errorf("atomic block %v, before try %d: %w: %w", x.id, x.tries+1, wire.ErrAborted, wire.MarkEnded(ctx, err))
 		}
 		v := x.attempt(ctx, memory, ticket)
-		x.observe(ticket)
+		observe(x, ticket)
 		switch v.Action {
 		case commit.Answer:
 			became = &x.counts.committed

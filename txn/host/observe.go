@@ -29,7 +29,7 @@ type Attempt struct {
 }
 
 // observe shows the attempt that has just ended to Config.Placement. The ticket may be nil.
-func (x *execution) observe(ticket *serialTicket) {
+func observe(x *execution, ticket *serialTicket) {
 	if x.Placement == nil {
 		return
 	}

@@ -126,7 +126,7 @@ func (s *Attractor) tick() {
 	}
 
 	hasAttracted := slices.ContainsFunc(t.Relocations(), func(r view.Relocation) bool { return r.WithLedger })
-	wantsRound := isOn && (s.isBusy(rates, silos) || hasAttracted && s.isShort())
+	wantsRound := isOn && s.wantsRound(rates, silos, hasAttracted)
 	wasAsked := s.due.Swap(false)
 
 	switch {
@@ -150,22 +150,21 @@ func (s *Attractor) takeRates(period time.Duration) map[string]usage {
 	return rates
 }
 
-// isBusy reports whether a move could gain enough if all silos had this load.
-func (s *Attractor) isBusy(rates map[string]usage, silos int) bool {
+// wantsRound reports whether a move could gain enough if all silos had this load, or attracted kinds may be filling this silo's memory.
+func (s *Attractor) wantsRound(rates map[string]usage, silos int, hasAttracted bool) bool {
 	var all usage
 	for _, kind := range slices.Sorted(maps.Keys(rates)) {
 		all.add(rates[kind])
 	}
 
 	predicted := predict(all, silos, 1)
-	return max(predicted.spread, predicted.attracted)*time.Duration(silos) >= s.controller.minGain
-}
+	load := max(predicted.spread, predicted.attracted)
+	if load*time.Duration(silos) >= s.controller.minGain {
+		return true
+	}
 
-// isShort reports whether this silo's memory is nearly full. It looks at no activation unless there are very many.
-func (s *Attractor) isShort() bool {
-	const fewGrains = 256
-
-	return s.grains.Len() > fewGrains && s.sample().isShort()
+	// Without calls, the grain host frees memory by itself.
+	return hasAttracted && load > 0 && s.sample().isShort()
 }
 
 // sample returns the rates of the last period, with the present state of the memory.
