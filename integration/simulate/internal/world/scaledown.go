@@ -34,7 +34,7 @@ func (s *site) scaleDown() {
 	leaving := s.chooseLeaving()
 	stopTogether(leaving)
 
-	if oneIn(5) { // An autoscaler only stops silos.
+	if oneIn(5) && !w.erases() { // An autoscaler only stops silos.
 		s.awaitWholeness()
 	} else {
 		for _, n := range leaving {
@@ -190,4 +190,9 @@ func (s *site) awaitWholeness() {
 
 	s.w.eventually("recovery", s.healthy)
 	s.w.count("a scale-down removes no store")
+}
+
+// erases reports whether a workload erases data. An erasure waits for the directory of each silo that is not removed.
+func (w *world) erases() bool {
+	return w.plan.On("erasure") || w.plan.On("accounts") || w.plan.On("regions") && w.plan.On("logins")
 }
