@@ -119,8 +119,7 @@ func (e *Engine) call(ctx context.Context, to wire.ID, c wire.Invocation) error 
 	}
 
 	err = earlier.Judge(err, to, c, root)
-	e.retries.Settle(ctx, e.Blocks, earlier, to, c, root, err)
-	return err
+	return e.retries.Settle(ctx, e, e.Blocks, earlier, to, c, root, err)
 }
 
 // Mutate implements wire.Engine: inside a block the operation is the block's.

@@ -80,7 +80,7 @@ func (e *engine) call(ctx context.Context, to wire.ID, inv wire.Invocation) erro
 	}
 	root, err := e.deliver(ctx, c)
 	err = c.earlier.Judge(err, to, inv, c.ID)
-	e.retries.Settle(ctx, e.ids, c.earlier, to, inv, root, err)
+	err = e.retries.Settle(ctx, e, e.ids, c.earlier, to, inv, root, err)
 	return recordChange(ctx, c.Method.Traits, err)
 }
 

@@ -75,18 +75,21 @@ func (e Earlier) Judge(err error, to wire.ID, inv wire.Invocation, id wire.Block
 	if e == None || err == nil {
 		return err
 	}
-	last, ok := err.(*wire.CallError)
 	// Two sorts of errors suggest that nothing has run: ErrNotExecuted, and a refusal of this very call, as opposed to one
 	// that its method has passed on. A refusal is replaced only if the application does not know of the earlier try.
-	refused := ok && last.To == to && !last.PassedOn && isRefusal(err)
-	if !errors.Is(err, wire.ErrNotExecuted) && !(e == Hidden && refused) {
+	if !errors.Is(err, wire.ErrNotExecuted) && !(e == Hidden && isRefusalOf(to, err)) {
 		return err
 	}
 	return wire.StillUnknown(err, to, inv, id)
 }
 
-// isRefusal says whether a try was rejected before its method ran, for a reason that another try would meet too.
-func isRefusal(err error) bool {
+// isRefusalOf says whether a call of a grain was rejected before its method ran, for a reason that another try would meet too.
+func isRefusalOf(to wire.ID, err error) bool {
+	last, ok := err.(*wire.CallError)
+	if !ok || last.To != to || last.PassedOn {
+		return false
+	}
+
 	return errors.Is(err, wire.ErrDenied) || errors.Is(err, wire.ErrNoSuchKind) || errors.Is(err, wire.ErrIncompatible) || errors.Is(err, wire.ErrCycle)
 }
 

@@ -28,6 +28,9 @@ type boundCall struct {
 	name   string
 	id     wire.BlockID // under which the call was made. The application may have the id of a transaction inside the call instead
 
+	// mayArrive says that a retry may still be on its way to the grain. It would take the call over from a later one.
+	mayArrive bool
+
 	// Once a retry has succeeded, the id also belongs to its arguments, of which args is a checksum.
 	succeeded bool
 	args      uint64
@@ -53,7 +56,7 @@ func (r *Retries) Resolve(ctx context.Context, ledger Ledger, to wire.ID, inv wi
 	}
 
 	info := inv.Method().Info()
-	call := r.bind(id, boundCall{grain: to, method: info.Number, name: info.Name, id: id})
+	call := r.bind(id, boundCall{grain: to, method: info.Number, name: info.Name, id: id, mayArrive: true})
 	switch {
 	case call.grain.IsZero():
 		return wire.BlockID{}, wire.RefuseRetry(to, inv, fmt.Sprintf("%v is the id of a transaction, so ask txn.Outcome for it", id))
@@ -109,7 +112,7 @@ func (r *Retries) noteSuccess(ctx context.Context, inv wire.Invocation) {
 
 // noteFailure binds the id in the error of a call that was made under id. It reports whether the error has one, which the application
 // may then retry.
-func (r *Retries) noteFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, err error) bool {
+func (r *Retries) noteFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, err error, mayArrive bool) bool {
 	given, ok := wire.IDOf(err)
 	if !ok || id.IsZero() {
 		return false
@@ -118,7 +121,7 @@ func (r *Retries) noteFailure(to wire.ID, inv wire.Invocation, id wire.BlockID, 
 	info := inv.Method().Info()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.store(given, boundCall{grain: to, method: info.Number, name: info.Name, id: id})
+	r.store(given, boundCall{grain: to, method: info.Number, name: info.Name, id: id, mayArrive: mayArrive})
 	return true
 }
 
@@ -143,19 +146,65 @@ func (r *Retries) PartFailed(err error) {
 }
 
 // Settle ends a call that was made under id, and has returned err. It binds the id that err gives to the application, or else
-// releases the call's id.
-func (r *Retries) Settle(ctx context.Context, ids IDs, earlier Earlier, to wire.ID, inv wire.Invocation, id wire.BlockID, err error) {
-	switch {
-	case err == nil && earlier == None && !id.IsZero(): // nearly every call
+// releases the call's id. It returns the error for the application.
+func (r *Retries) Settle(ctx context.Context, ledger Ledger, ids IDs, earlier Earlier, to wire.ID, inv wire.Invocation, id wire.BlockID, err error) error {
+	if err == nil && earlier == None && !id.IsZero() { // nearly every call
 		ids.Answer(id)
-		return
+		return nil
+	}
+
+	mayArrive := earlier != None
+	if r.mayBeOvertaken(ctx, to, id, err) {
+		mayArrive, err = abortLateRetries(ctx, ledger, to, inv, id, err)
+	}
+
+	switch {
 	case err == nil && earlier == Known:
 		r.noteSuccess(ctx, inv)
-	case err != nil && r.noteFailure(to, inv, id, err) && !errors.Is(err, wire.ErrClientGone):
-		return
+	case err != nil && r.noteFailure(to, inv, id, err, mayArrive) && !errors.Is(err, wire.ErrClientGone):
+		return err
 	}
 
 	earlier.Settle(ids, id, err)
+
+	return err
+}
+
+// mayBeOvertaken reports whether the retry of ctx has ended with a definite failure, although an earlier retry may still commit.
+func (r *Retries) mayBeOvertaken(ctx context.Context, to wire.ID, id wire.BlockID, err error) bool {
+	given, retry := wire.RetryOf(ctx)
+	if err == nil || !retry || id.IsZero() {
+		return false
+	}
+
+	_, inDoubt := wire.IDOf(err)
+	if inDoubt || errors.Is(err, wire.ErrUnknown) || errors.Is(err, wire.ErrReplyLost) || isRefusalOf(to, err) {
+		return false
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	call, known := r.find(given)
+
+	return !known || call.mayArrive
+}
+
+// abortLateRetries makes the failure of a retry final, and returns it. If another retry has committed, or the ledger does not answer,
+// it returns a wire.ErrUnknown instead. mayArrive reports whether a late retry could still change the outcome.
+func abortLateRetries(ctx context.Context, ledger Ledger, to wire.ID, inv wire.Invocation, id wire.BlockID, failure error) (mayArrive bool, _ error) {
+	ctx, cancel := Bounded(ctx)
+	defer cancel()
+
+	outcome, err := ledger.Outcome(ctx, id)
+	if err == nil && outcome == wire.Aborted {
+		return false, failure
+	}
+
+	return err != nil, &wire.CallError{
+		To: to, Method: inv.Method().Info().Name, Cause: wire.ErrUnknown, Call: id, Ended: ctx.Err(),
+		Detail: "an earlier retry may have committed, and the last one failed: " + wire.WithoutFate(failure.Error()),
+	}
 }
 
 // bind returns the call that id names. That is call, if the id is not known yet.
