@@ -445,3 +445,90 @@ func TestProcessesOutliveABrokenLink(t *testing.T) {
 		})
 	}
 }
+
+// A silo returns, and takes over writes from replicas whose messages reach it late. The keys get their last change at different
+// moments, because a later write would hide a conflict. An MVRegister shows each write that the next one has not replaced.
+func TestAProcessReplacesItsWritesAtAnotherReplica(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var (
+			source = variable.By[string](variable.Register[string]("source", variable.Everywhere))
+			mirror = variable.By[string](variable.MVRegister[string]("mirror"))
+		)
+		process := dataflow.ForEach("mirror-source", source, func(ctx context.Context, turn *dataflow.Turn, key string) error {
+			value, _, err := source.At(turn, key).Value(ctx)
+			if err != nil {
+				return err
+			}
+
+			return mirror.At(turn, key).Set(ctx, value)
+		})
+
+		c := graintest.Start(t, 5, []grains.Kind{variable.RegisterKindBy(source, textCodec), variable.MVRegisterKindBy(mirror, textCodec), process.Kind()})
+		keys := numbered("k", 200)
+		writer := c.Silo(4)
+
+		require.NoError(t, c.Stop(t.Context(), 0))
+		c.Delay(1, 0, 300*time.Millisecond)
+		c.Delay(2, 0, 300*time.Millisecond)
+
+		var writing sync.WaitGroup
+		for i, key := range keys {
+			writing.Go(func() {
+				for round := range 1 + i/5 {
+					assert.NoError(t, source.At(writer, key).Set(t.Context(), fmt.Sprint(round)))
+					time.Sleep(200 * time.Millisecond)
+				}
+
+				assert.NoError(t, source.At(writer, key).Set(t.Context(), "last"))
+			})
+		}
+		c.Restart(0)
+		writing.Wait()
+		c.Heal()
+		time.Sleep(20 * time.Second)
+
+		for _, key := range keys {
+			values, err := mirror.At(writer, key).Values(variable.WithLevel(t.Context(), variable.All))
+			require.NoError(t, err)
+			require.Equal(t, []string{"last"}, values, key)
+		}
+	})
+}
+
+// These writes read their variable, and always change it.
+func TestAProcessDoesNotRunAgainForItsOwnWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		var (
+			source      = variable.Register[string]("source")
+			mirror      = variable.MVRegister[string]("mirror")
+			enableWins  = variable.EWFlag("enable-wins")
+			disableWins = variable.DWFlag("disable-wins")
+			runs        atomic.Int32
+		)
+		process := dataflow.Process("mirror-source", func(ctx context.Context, turn *dataflow.Turn) error {
+			value, set, err := source.On(turn).Value(ctx)
+			if err != nil || !set {
+				return err
+			}
+
+			runs.Add(1)
+			time.Sleep(100 * time.Millisecond)
+
+			return errors.Join(
+				mirror.On(turn).Set(ctx, value), enableWins.On(turn).Enable(ctx), disableWins.On(turn).Disable(ctx), disableWins.On(turn).Enable(ctx),
+			)
+		})
+
+		c := graintest.Start(t, 3, []grains.Kind{
+			variable.RegisterKind(source, textCodec), variable.MVRegisterKind(mirror, textCodec),
+			variable.EWFlagKind(enableWins), variable.DWFlagKind(disableWins), process.Kind(),
+		})
+		require.NoError(t, source.On(c).Set(t.Context(), "value"))
+		time.Sleep(5 * time.Second)
+
+		values, err := mirror.On(c).Values(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []string{"value"}, values)
+		require.LessOrEqual(t, runs.Load(), int32(2))
+	})
+}

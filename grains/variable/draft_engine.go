@@ -104,6 +104,14 @@ func typedOf(o wire.Object) any {
 // silos, but has observed changes of the device that were still on their way.
 const staleTries = 3
 
+// onlyToWrite returns the context for a write that reads its variable only to replace what is there. A process must not run again
+// for that read, because each of its own writes would start the next run.
+//
+//go:noinline
+func onlyToWrite(ctx context.Context) context.Context {
+	return wire.WithConcern(ctx, func(wire.Object) bool { return false })
+}
+
 // mutateDraft is [Handle.Mutate].
 func mutateDraft(ctx context.Context, h base, states reflect.Type, change draftChange) error {
 	d, err := draftEngineOf(h, states)

@@ -37,7 +37,7 @@ func newEWFlag() *drafts[*crdt.EWFlag] {
 
 // Enable turns the flag on. It wins over a Disable at the same time.
 func (h *EWFlagHandle) Enable(ctx context.Context) error {
-	return h.Mutate(ctx, func(f *crdt.EWFlag, as *crdt.Minter) (*crdt.EWFlag, error) { return f.Enable(as), nil })
+	return h.Mutate(onlyToWrite(ctx), func(f *crdt.EWFlag, as *crdt.Minter) (*crdt.EWFlag, error) { return f.Enable(as), nil })
 }
 
 // Disable turns the flag off. It overrides only the Enables that the nearest
@@ -75,12 +75,12 @@ func newDWFlag() *drafts[*crdt.DWFlag] {
 // Enable turns the flag on. It overrides only the Disables that the nearest
 // replica knows.
 func (h *DWFlagHandle) Enable(ctx context.Context) error {
-	return h.Mutate(ctx, func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Enable(as), nil })
+	return h.Mutate(onlyToWrite(ctx), func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Enable(as), nil })
 }
 
 // Disable turns the flag off. It wins over an Enable at the same time.
 func (h *DWFlagHandle) Disable(ctx context.Context) error {
-	return h.Mutate(ctx, func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Disable(as), nil })
+	return h.Mutate(onlyToWrite(ctx), func(f *crdt.DWFlag, as *crdt.Minter) (*crdt.DWFlag, error) { return f.Disable(as), nil })
 }
 
 // On says whether the flag is on.
@@ -125,7 +125,7 @@ func withValues(k wire.Kind, values *wire.VariableValues) wire.Kind {
 
 // Set writes v in place of the values that the nearest replica holds.
 func (h *MVRegisterHandle[V]) Set(ctx context.Context, v V) error {
-	return h.Mutate(ctx, func(r *crdt.MVRegister[V], as *crdt.Minter) (*crdt.MVRegister[V], error) { return r.Set(as, v), nil })
+	return h.Mutate(onlyToWrite(ctx), func(r *crdt.MVRegister[V], as *crdt.Minter) (*crdt.MVRegister[V], error) { return r.Set(as, v), nil })
 }
 
 // Values returns the values: none before the first write, several after writes at the same time.

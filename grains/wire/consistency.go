@@ -58,6 +58,11 @@ type ProcessAccess struct {
 	Token uint64
 	// CatchUp is from how many replicas the serving one first fetches the variable. It does not wait for those that are down.
 	CatchUp Level
+
+	// Replica is set for a write. It names the silo that has served the job's previous write of the variable, and is then replaced
+	// by the one that has served this write. Any other replica first catches up at the level CatchUpElsewhere.
+	Replica          *string
+	CatchUpElsewhere Level
 }
 
 // ConsistencyKey is the context key of a Consistency. A turn does not inherit its caller's: it must not matter whether the

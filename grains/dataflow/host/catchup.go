@@ -15,6 +15,9 @@ import (
 // (refresh.go does that for views). Each read and write carries the job's grant, so replicas refuse the late writes of its former
 // silo. The job's first use of a variable also asks the replica to catch up with the others. So it reads at least what the former
 // silo has read, and its writes replace those of that silo. Package variable/host has the other end.
+//
+// The replica that serves a job's writes can change too. The new one then catches up in the same way, because a write replaces only
+// what its replica has seen.
 
 const (
 	// takeoverTime is for how long after a slot has moved its jobs catch up with all replicas that are up. After that a majority
@@ -76,7 +79,28 @@ type subject struct {
 // caughtUp has the subjects with which a job has caught up on this silo. The scheduler's lock guards it.
 type caughtUp struct {
 	runs    int
-	lastUse map[subject]int // the value of runs
+	lastUse map[subject]use
+}
+
+// use is the last use of a subject.
+type use struct {
+	run int // the value of caughtUp.runs
+
+	// These are set for a write.
+	replica string // the silo that has served it; empty if that is unknown
+	at      time.Time
+}
+
+// catchUpElsewhere returns with how many replicas another replica catches up before the next write.
+func (u use) catchUpElsewhere() wire.Level {
+	switch {
+	case u.at.IsZero():
+		return wire.One
+	case time.Since(u.at) < takeoverTime:
+		return wire.All
+	}
+
+	return wire.Majority
 }
 
 // has reports whether the job need not catch up before it uses a subject. A read of a variable suffices for later writes.
@@ -89,18 +113,31 @@ func (c *caughtUp) has(what subject) bool {
 	return used || read
 }
 
-func (c *caughtUp) use(what subject) {
+func (c *caughtUp) use(what subject) { c.note(what, use{}) }
+
+func (c *caughtUp) note(what subject, u use) {
 	if c.lastUse == nil {
-		c.lastUse = map[subject]int{}
+		c.lastUse = map[subject]use{}
 	}
 
-	c.lastUse[what] = c.runs
+	u.run = c.runs
+	c.lastUse[what] = u
+}
+
+// wrote notes the end of a write. After an unknown outcome, any replica may lack the last write that has taken effect.
+func (c *caughtUp) wrote(what subject, replica string, err error) {
+	switch {
+	case err == nil:
+		c.note(what, use{replica: replica, at: time.Now()})
+	case errors.Is(err, wire.ErrUnknown):
+		c.note(what, use{at: time.Now()})
+	}
 }
 
 // endRun forgets what the job has stopped using.
 func (c *caughtUp) endRun() {
 	c.runs++
-	maps.DeleteFunc(c.lastUse, func(_ subject, run int) bool { return c.runs-run > rememberedRuns })
+	maps.DeleteFunc(c.lastUse, func(_ subject, u use) bool { return c.runs-u.run > rememberedRuns })
 }
 
 // catchesUp reports whether a job must have caught up with a subject by itself to use it. s.mu is held.
@@ -130,6 +167,11 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	if catchesUp && !j.caughtUp.has(what) {
 		process.CatchUp = s.takeovers.level(j.grant.Token)
 	}
+	if catchesUp && what.write {
+		last := j.caughtUp.lastUse[what]
+		process.Replica = &last.replica
+		process.CatchUpElsewhere = last.catchUpElsewhere()
+	}
 	s.mu.Unlock()
 
 	ctx = wire.WithConsistency(ctx, func(c *wire.Consistency) {
@@ -143,16 +185,21 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	} else {
 		err = t.waiting(func() error { return do(ctx) })
 	}
-	if err != nil || !catchesUp {
+	if !catchesUp {
 		return err
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	j.caughtUp.use(what)
+	switch {
+	case what.write:
+		j.caughtUp.wrote(what, *process.Replica, err)
+	case err == nil:
+		j.caughtUp.use(what)
+	}
 
-	return nil
+	return err
 }
 
 // errMoved ends a run that would wait to catch up although its job has moved.

@@ -166,7 +166,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 			tried = append(tried, s.Addr+" is "+state(s))
 			continue
 		}
-		answer, err := c.ask(ctx, s.ID, payload)
+		answer, err := c.ask(ctx, s.ID, r.payloadFor(s.ID, payload))
 		if err == nil && r.op == opRead && answer.at < r.required { // an earlier release serves what it has
 			err = errStaleReplica
 		}
@@ -215,6 +215,18 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 		err = fmt.Errorf("%w: %w", err, ctx.Err())
 	}
 	return reply{}, err
+}
+
+// payloadFor returns the encoding of r for one replica. That is usual, unless the replica must catch up for a process.
+func (r request) payloadFor(silo view.SiloID, usual []byte) []byte {
+	d := r.forWriteAt(silo)
+	if d.catchUp == r.catchUp {
+		return usual
+	}
+
+	r.demands = d
+
+	return r.append(nil)
 }
 
 // state says why atReplica has skipped a replica.

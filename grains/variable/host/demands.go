@@ -37,6 +37,7 @@ type demands struct {
 	// These are not sent.
 	replica view.SiloID // as in freshness
 	of      *wire.Session
+	process *wire.ProcessAccess
 	pin     *string // the silo that may have served the request; once it is set, no other is asked
 	now     bool    // the read of a global variable does not wait for the region: see Host.Export
 }
@@ -48,6 +49,16 @@ func (d demands) with(f freshness) demands {
 	d.required = f.position
 	d.replica = f.replica
 	d.redirected = f.replica != ""
+
+	return d
+}
+
+// forWriteAt returns the demands for a write at one replica. A process's write must replace its previous one, so a replica that
+// has not served that one catches up first.
+func (d demands) forWriteAt(silo view.SiloID) demands {
+	if p := d.process; p != nil && p.Replica != nil && *p.Replica != string(silo) {
+		d.catchUp = max(d.catchUp, p.CatchUpElsewhere)
+	}
 
 	return d
 }
@@ -64,6 +75,9 @@ func (d demands) pinned() view.SiloID {
 func (d demands) reached(silo view.SiloID) {
 	if d.pin != nil {
 		*d.pin = string(silo)
+	}
+	if d.process != nil && d.process.Replica != nil {
+		*d.process.Replica = string(silo)
 	}
 }
 
@@ -84,6 +98,7 @@ func demandsOf(c wire.Consistency, id wire.ID) (d demands, err error) {
 	if p := c.Process; p != nil {
 		d.grant = view.Grant{Kind: p.Kind, Slot: p.Slot, Token: p.Token}
 		d.catchUp = p.CatchUp
+		d.process = p
 	}
 	if c.Once != nil {
 		d.once, d.again, d.pin = c.Once.ID, c.Once.Silo != "", &c.Once.Silo

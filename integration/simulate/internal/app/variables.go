@@ -64,6 +64,9 @@ var (
 
 	BoundCounts = variable.Set[Size]("bound-counts")
 	TagSizes    = variable.By[string](variable.Register[int64]("tag-sizes"))
+
+	// TagSizeValues gets the same writes as TagSizes. Its Set also reads it, which must not make the process run again.
+	TagSizeValues = variable.By[string](variable.MVRegister[int64]("tag-size-values"))
 )
 
 // RowValue is the field by which queries sort Rows.
@@ -80,6 +83,12 @@ var (
 		if err != nil {
 			return err
 		}
+
+		err = TagSizeValues.At(t, key).Set(ctx, int64(n))
+		if err != nil {
+			return err
+		}
+
 		return TagSizes.At(t, key).Set(ctx, int64(n))
 	})
 

@@ -160,6 +160,13 @@ func (w *world) checkProcesses(tags books) {
 			if size, _, err := app.TagSizes.At(c, key).Value(ctx); err != nil || int(size) != len(ids) {
 				return cmp.Or(err, fmt.Errorf("the process has written %d for %s, which has %d elements", size, key, len(ids)))
 			}
+
+			// A write that was only on a crashed silo may stay beside the last one.
+			sizes, err := app.TagSizeValues.At(c, key).Values(ctx)
+			if err != nil || !slices.Contains(sizes, int64(len(ids))) {
+				return cmp.Or(err, fmt.Errorf("the process has left the values %v for %s, which has %d elements", sizes, key, len(ids)))
+			}
+
 			if i := slices.IndexFunc(ids, func(id int64) bool { return app.Triggered.Times(id) == 0 }); i >= 0 {
 				return fmt.Errorf("the trigger has not seen the element %d of %s", ids[i], key)
 			}
