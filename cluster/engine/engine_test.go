@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/calling"
 	"github.com/martinelli-go/martinelli/cluster/link"
 	"github.com/martinelli-go/martinelli/cluster/view"
 	"github.com/martinelli-go/martinelli/grains"
@@ -38,6 +39,9 @@ func TestARepetitionThatWasNotMade(t *testing.T) {
 		e := &Engine{Blocks: host.New(host.Config{}), Route: func(context.Context, wire.ID, wire.Invocation, wire.BlockID, bool) error {
 			return &wire.CallError{To: to, Method: "Pay", Cause: cause, Detail: "the silo is gone"}
 		}}
+		first := &wire.CallError{To: to, Cause: wire.ErrUnknown, Call: id}
+		require.Same(t, first, e.retries.Settle(t.Context(), e, e.Blocks, calling.None, to, invocation{}, id, first))
+
 		err := e.Call(txn.Retry(t.Context(), id), to, invocation{})
 		require.ErrorContains(t, err, "the silo is gone")
 		if !unknown {

@@ -446,13 +446,14 @@ func TestProcessesOutliveABrokenLink(t *testing.T) {
 	}
 }
 
-// A silo returns, and takes over writes from replicas whose messages reach it late. The keys get their last change at different
-// moments, because a later write would hide a conflict. An MVRegister shows each write that the next one has not replaced.
+// A silo returns, and takes over writes from replicas whose messages reach it late. The process reads nothing of its output.
+// A removal affects only the additions that its replica has seen.
 func TestAProcessReplacesItsWritesAtAnotherReplica(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		var (
 			source = variable.By[string](variable.Register[string]("source", variable.Everywhere))
-			mirror = variable.By[string](variable.MVRegister[string]("mirror"))
+			mirror = variable.By[string](variable.Set[string]("mirror"))
+			added  sync.Map // by key, the element of the last run
 		)
 		process := dataflow.ForEach("mirror-source", source, func(ctx context.Context, turn *dataflow.Turn, key string) error {
 			value, _, err := source.At(turn, key).Value(ctx)
@@ -460,11 +461,21 @@ func TestAProcessReplacesItsWritesAtAnotherReplica(t *testing.T) {
 				return err
 			}
 
-			return mirror.At(turn, key).Set(ctx, value)
+			previous, _ := added.LoadOrStore(key, value)
+			if previous != value {
+				err = mirror.At(turn, key).Remove(ctx, previous.(string))
+			}
+			if err != nil {
+				return err
+			}
+
+			added.Store(key, value)
+
+			return mirror.At(turn, key).Add(ctx, value)
 		})
 
-		c := graintest.Start(t, 5, []grains.Kind{variable.RegisterKindBy(source, textCodec), variable.MVRegisterKindBy(mirror, textCodec), process.Kind()})
-		keys := numbered("k", 200)
+		c := graintest.Start(t, 5, []grains.Kind{variable.RegisterKindBy(source, textCodec), variable.SetKindBy(mirror, textCodec), process.Kind()})
+		keys := numbered("k", 50)
 		writer := c.Silo(4)
 
 		require.NoError(t, c.Stop(t.Context(), 0))
@@ -472,11 +483,11 @@ func TestAProcessReplacesItsWritesAtAnotherReplica(t *testing.T) {
 		c.Delay(2, 0, 300*time.Millisecond)
 
 		var writing sync.WaitGroup
-		for i, key := range keys {
+		for _, key := range keys {
 			writing.Go(func() {
-				for round := range 1 + i/5 {
+				for round := range 60 {
 					assert.NoError(t, source.At(writer, key).Set(t.Context(), fmt.Sprint(round)))
-					time.Sleep(200 * time.Millisecond)
+					time.Sleep(100 * time.Millisecond)
 				}
 
 				assert.NoError(t, source.At(writer, key).Set(t.Context(), "last"))
@@ -488,9 +499,9 @@ func TestAProcessReplacesItsWritesAtAnotherReplica(t *testing.T) {
 		time.Sleep(20 * time.Second)
 
 		for _, key := range keys {
-			values, err := mirror.At(writer, key).Values(variable.WithLevel(t.Context(), variable.All))
+			values, err := mirror.At(writer, key).All(variable.WithLevel(t.Context(), variable.All))
 			require.NoError(t, err)
-			require.Equal(t, []string{"last"}, values, key)
+			require.Equal(t, []string{"last"}, slices.Collect(values), key)
 		}
 	})
 }

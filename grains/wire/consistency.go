@@ -59,8 +59,8 @@ type ProcessAccess struct {
 	// CatchUp is from how many replicas the serving one first fetches the variable. It does not wait for those that are down.
 	CatchUp Level
 
-	// Replica is set for a write. It names the silo that has served the job's previous write of the variable, and is then replaced
-	// by the one that has served this write. Any other replica first catches up at the level CatchUpElsewhere.
+	// Replica is set for a variable that the job writes. It names a silo that has the job's last write, and is then replaced by the
+	// one that has served this request. Any other replica first catches up at the level CatchUpElsewhere.
 	Replica          *string
 	CatchUpElsewhere Level
 }

@@ -16,8 +16,8 @@ import (
 // silo. The job's first use of a variable also asks the replica to catch up with the others. So it reads at least what the former
 // silo has read, and its writes replace those of that silo. Package variable/host has the other end.
 //
-// The replica that serves a job's writes can change too. The new one then catches up in the same way, because a write replaces only
-// what its replica has seen.
+// The replica that serves a job can change too. If the job has written the variable, the new one catches up in the same way.
+// Otherwise the job could miss its own write, and its next write would not replace that one.
 
 const (
 	// takeoverTime is for how long after a slot has moved its jobs catch up with all replicas that are up. After that a majority
@@ -87,11 +87,11 @@ type use struct {
 	run int // the value of caughtUp.runs
 
 	// These are set for a write.
-	replica string // the silo that has served it; empty if that is unknown
+	replica string // a silo that has it; empty if none is known
 	at      time.Time
 }
 
-// catchUpElsewhere returns with how many replicas another replica catches up before the next write.
+// catchUpElsewhere returns with how many replicas another replica catches up before it serves the job.
 func (u use) catchUpElsewhere() wire.Level {
 	switch {
 	case u.at.IsZero():
@@ -134,6 +134,16 @@ func (c *caughtUp) wrote(what subject, replica string, err error) {
 	}
 }
 
+// readAt notes the replica that has served a read, and so has the job's last write, unless another write has ended since.
+func (c *caughtUp) readAt(variable wire.ID, write use) {
+	what := subject{variable: variable, write: true}
+
+	last, hasWritten := c.lastUse[what]
+	if hasWritten && last.at.Equal(write.at) {
+		c.note(what, write)
+	}
+}
+
 // endRun forgets what the job has stopped using.
 func (c *caughtUp) endRun() {
 	c.runs++
@@ -167,8 +177,8 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	if catchesUp && !j.caughtUp.has(what) {
 		process.CatchUp = s.takeovers.level(j.grant.Token)
 	}
-	if catchesUp && what.write {
-		last := j.caughtUp.lastUse[what]
+	last, hasWritten := j.caughtUp.lastUse[subject{variable: what.variable, write: true}]
+	if hasWritten || catchesUp && what.write {
 		process.Replica = &last.replica
 		process.CatchUpElsewhere = last.catchUpElsewhere()
 	}
@@ -185,21 +195,27 @@ func (t *turn) access(ctx context.Context, what subject, do func(context.Context
 	} else {
 		err = t.waiting(func() error { return do(ctx) })
 	}
-	if !catchesUp {
+	if !catchesUp && !hasWritten {
 		return err
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	switch {
-	case what.write:
-		j.caughtUp.wrote(what, *process.Replica, err)
-	case err == nil:
-		j.caughtUp.use(what)
+	if what.write {
+		j.caughtUp.wrote(what, last.replica, err)
+		return err
+	}
+	if err != nil {
+		return err
 	}
 
-	return err
+	if catchesUp {
+		j.caughtUp.use(what)
+	}
+	j.caughtUp.readAt(what.variable, last)
+
+	return nil
 }
 
 // errMoved ends a run that would wait to catch up although its job has moved.

@@ -219,7 +219,7 @@ func (c *Client) atReplica(ctx context.Context, r request, self view.SiloID, har
 
 // payloadFor returns the encoding of r for one replica. That is usual, unless the replica must catch up for a process.
 func (r request) payloadFor(silo view.SiloID, usual []byte) []byte {
-	d := r.forWriteAt(silo)
+	d := r.demands.at(silo)
 	if d.catchUp == r.catchUp {
 		return usual
 	}

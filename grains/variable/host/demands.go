@@ -53,9 +53,8 @@ func (d demands) with(f freshness) demands {
 	return d
 }
 
-// forWriteAt returns the demands for a write at one replica. A process's write must replace its previous one, so a replica that
-// has not served that one catches up first.
-func (d demands) forWriteAt(silo view.SiloID) demands {
+// at returns the demands for one replica. A process must see its last write, so a replica that may lack it catches up first.
+func (d demands) at(silo view.SiloID) demands {
 	if p := d.process; p != nil && p.Replica != nil && *p.Replica != string(silo) {
 		d.catchUp = max(d.catchUp, p.CatchUpElsewhere)
 	}
@@ -76,6 +75,12 @@ func (d demands) reached(silo view.SiloID) {
 	if d.pin != nil {
 		*d.pin = string(silo)
 	}
+
+	d.servedBy(silo)
+}
+
+// servedBy tells a process which silo has served it.
+func (d demands) servedBy(silo view.SiloID) {
 	if d.process != nil && d.process.Replica != nil {
 		*d.process.Replica = string(silo)
 	}

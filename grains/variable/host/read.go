@@ -63,8 +63,11 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 	err = h.placer.chosen(ctx, k, id, f, func(by *placement) error {
 		read := func() (err error) {
 			var stamps []wire.Stamp
-			stamps, at, err = h.readAs(ctx, target{by, k, id}, d.with(f), after, func() error { return h.readHere(k, id, use) })
+			stamps, at, err = h.readAs(ctx, target{by, k, id}, d.with(f).at(h.cfg.Self), after, func() error { return h.readHere(k, id, use) })
 			d.served(id, stamps)
+			if err == nil {
+				d.servedBy(h.cfg.Self)
+			}
 			return err
 		}
 		// A Tail turns the read into a wait for the next novelties. advance calls read only if the trail lacks the Tail's
@@ -94,9 +97,10 @@ func (h *Host) readOnce(ctx context.Context, k *wire.VariableKind, id wire.ID, a
 		// No replica has served the read. No write waits for a follower's copy, not even one at the level All. So the copy will
 		// only do for a process, which runs again when the copy changes, and only if it demands no level and no session.
 		if err != nil && how.Followed && !d.any() && how.Tail == nil && h.placement.Load().isFollowing(h.cfg.Self, id) && h.table.get(id) != nil && h.awaitRegion(ctx, k, id, d) == nil {
-			if err := h.catchUpForProcess(ctx, t, d); err != nil {
+			if err := h.catchUpForProcess(ctx, t, d.at(h.cfg.Self)); err != nil {
 				return err
 			}
+			d.servedBy(h.cfg.Self)
 			return h.readHere(k, id, use)
 		}
 		return err

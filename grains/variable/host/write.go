@@ -39,7 +39,7 @@ func (h *Host) attemptWrite(ctx context.Context, k *wire.VariableKind, id wire.I
 		return err
 	}
 	here := func(at *placement) error {
-		stamps, err := h.writeAs(ctx, target{at, k, id}, d.with(f).forWriteAt(h.cfg.Self), op)
+		stamps, err := h.writeAs(ctx, target{at, k, id}, d.with(f).at(h.cfg.Self), op)
 		if d.served(id, stamps); !notExecuted(err) {
 			d.reached(h.cfg.Self)
 		}
