@@ -270,6 +270,13 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		}
 	}
 
+	if isActive && !inside {
+		refused := a.host.closing.refusal(a, r)
+		if refused != nil {
+			return notRun, refused
+		}
+	}
+
 	if isActive && r.queue != nil && !a.host.ordered.begin(r.queue, a.token) {
 		return notRun, errEnded
 	}

@@ -98,8 +98,10 @@ func (a *activation) releaseOwnEarly(t *turn, in *link.Branch) (released bool) {
 }
 
 // onlyStates says whether a grain has no other fields than grains.Implements and txn.State.
-func onlyStates(impl any) bool {
-	t := reflect.TypeOf(impl)
+func onlyStates(impl any) bool { return onlyStatesType(reflect.TypeOf(impl)) }
+
+// onlyStatesType is isOnlyStates with a cache.
+func onlyStatesType(t reflect.Type) bool {
 	only, known := hasOnlyStates.Load(t)
 	if !known {
 		only = isOnlyStates(t)

@@ -229,6 +229,7 @@ type Host struct {
 	monitoring sync.WaitGroup // the attemptMonitor, until the end of life
 	leaving    backoff.Tasks  // activations that end, and questions about attempts: life bounds them
 	sealing    backoff.Tasks  // seals and drops. Stop ends the activations of those that have begun
+	closing    closingSlots
 
 	faults faults
 }

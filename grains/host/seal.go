@@ -61,6 +61,7 @@ func (h *Host) seal(rows []view.Row, graceOver <-chan struct{}, drained func([]v
 	membership := h.Standing().Table()
 	index := membership.IndexRows(rows)
 	h.ordered.interrupt(index)
+	h.closing.remove(rows)
 	in, cancel := context.WithTimeout(h.life, handoverTime)
 	defer cancel()
 	left := make([]int, len(rows)) // activations, by row

@@ -34,8 +34,9 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 			leavePins(pinned[row.Place])
 		}
 
+		var closing []*closingRows
 		left := rows
-		for pause := firstCheck; len(left) > 0 && s.Life.Err() == nil; pause = backoff.Next(pause, lastCheck) {
+		for pause := firstCheck; len(left)+len(closing) > 0 && s.Life.Err() == nil; pause = backoff.Next(pause, lastCheck) {
 			working := busyGrains()
 			acting := s.Flows.Acting()
 
@@ -53,16 +54,57 @@ func (s *Hosts) WindDown(rows []view.Row, done func([]view.Row)) {
 				}
 			}
 
-			if len(ready) > 0 || pause == firstCheck {
-				done(ready)
+			if len(ready) > 0 {
+				end := time.Now().Add(s.Grains.FinishWithin / transactionsShare)
+				closing = append(closing, &closingRows{rows: ready, busy: s.Grains.FinishTransactions(ready), end: end})
+			}
+
+			var finished []view.Row
+			closing = slices.DeleteFunc(closing, func(c *closingRows) bool {
+				finished = append(finished, c.takeFinished(waiting.Err() != nil)...)
+				return len(c.rows) == 0
+			})
+			if len(finished) > 0 || pause == firstCheck {
+				done(finished)
 			}
 
 			left = busy
-			if len(left) > 0 {
+			if len(left)+len(closing) > 0 {
 				backoff.Sleep(waiting, pause)
 			}
 		}
 	})
+}
+
+// transactionsShare divides the grace period, for the time that a slot waits for the transactions of its grains before the seal.
+const transactionsShare = 10
+
+// closingRows have no background work left, and wait for the transactions that their grains have begun.
+type closingRows struct {
+	rows []view.Row
+	busy func() map[view.Place]bool
+	end  time.Time
+}
+
+// takeFinished removes and returns the rows that can be sealed. With force, that is all of them.
+func (c *closingRows) takeFinished(force bool) (finished []view.Row) {
+	var busy map[view.Place]bool
+	if !force && time.Now().Before(c.end) {
+		busy = c.busy()
+	}
+
+	var left []view.Row
+	for _, row := range c.rows {
+		if busy[row.Place] {
+			left = append(left, row)
+		} else {
+			finished = append(finished, row)
+		}
+	}
+
+	c.rows = left
+
+	return finished
 }
 
 // graces has the ends of the grace periods in slots that still had work when WindDown reported them. The zero value has none.

@@ -1,0 +1,109 @@
+package host
+
+import (
+	"reflect"
+	"sync"
+	"sync/atomic"
+
+	"github.com/martinelli-go/martinelli/cluster/view"
+)
+
+// This file has the last step of a wind-down. A sealed slot serves nobody until all its turns have ended. So transactions that
+// have begun in sealed slots, and need each other's slots, would wait until they are cut off. That is likely when all slots of a
+// busy kind move at once. Grains that have only transactional state therefore finish their own transactions before the seal,
+// while they still serve the calls of other transactions.
+
+// closingSlots has the slots in that step, with their fencing tokens. The zero value has none.
+type closingSlots struct {
+	count atomic.Int32 // of tokens, so that calls need no lock while nothing moves
+
+	mu     sync.Mutex
+	tokens map[view.Place]uint64
+}
+
+func (c *closingSlots) add(rows []view.Row) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.tokens == nil {
+		c.tokens = map[view.Place]uint64{}
+	}
+	for _, row := range rows {
+		c.tokens[row.Place] = row.Token
+	}
+
+	c.count.Store(int32(len(c.tokens)))
+}
+
+func (c *closingSlots) remove(rows []view.Row) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for _, row := range rows {
+		delete(c.tokens, row.Place)
+	}
+
+	c.count.Store(int32(len(c.tokens)))
+}
+
+func (c *closingSlots) has(row view.Row) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	token, ok := c.tokens[row.Place]
+
+	return ok && token == row.Token
+}
+
+// refusal returns why a call that has the turn must not run, or nil. Ordered calls have been accepted already, so they run.
+func (c *closingSlots) refusal(a *activation, r *request) error {
+	if c.count.Load() == 0 || r.in != nil || r.internal || r.queue != nil || !keepsOnlyStates(a) {
+		return nil
+	}
+
+	standing := a.host.Standing()
+	row, ok := standing.Table().OfSlot(a.id().Kind(), int(a.slot))
+	if !ok || !c.has(row) {
+		return nil
+	}
+
+	return standing.BeginBackground(a.grant())
+}
+
+// FinishTransactions makes the grains in these rows refuse calls outside of transactions, if they have only transactional state.
+// The rows must wind down, and have no long work left. The result returns the slots in which such a call is still under way. It is
+// for one goroutine at a time.
+func (h *Host) FinishTransactions(rows []view.Row) (busy func() map[view.Place]bool) {
+	h.closing.add(rows)
+	index := h.Standing().Table().IndexRows(rows)
+
+	working := map[*activation]view.Place{}
+	for _, a := range h.table.all() {
+		i, ok := index.Find(a.id().Kind(), int(a.slot))
+		if ok && keepsOnlyStates(a) {
+			working[a] = rows[i].Place
+		}
+	}
+
+	return func() map[view.Place]bool {
+		places := map[view.Place]bool{}
+		for a, place := range working {
+			if len(a.gate.turnsWhere(mayOwnTransaction)) == 0 {
+				delete(working, a)
+				continue
+			}
+
+			places[place] = true
+		}
+
+		return places
+	}
+}
+
+// mayOwnTransaction reports whether a turn is a call that may have begun a transaction.
+func mayOwnTransaction(t *turn) bool { return t.in == nil && !t.isIterator() && !t.marks.has(awaited) }
+
+// keepsOnlyStates reports whether the grain has only transactional state, and leaves with its slot.
+func keepsOnlyStates(a *activation) bool {
+	return !a.isWorker() && a.kind.Impl != nil && onlyStatesType(reflect.PointerTo(a.kind.Impl))
+}
