@@ -410,8 +410,9 @@
 // an activation early, and [KeepAlive] extends it. A transaction that calls a grain again after that grain has called
 // Deactivate in it is retried. From its third attempt on, the activation lasts until the transaction ends.
 //
-// A grain can move when silos join or leave. Its in-memory state is then lost, unless the implementation has the
-// methods of [HandsOver].
+// A grain can move when silos join or leave. One that has only txn.State fields can also follow its transactions
+// (silo.Config.FixedPlacement). Its in-memory state is lost in a move, unless the implementation has the methods of
+// [HandsOver].
 //
 // A hook that panics fails only its own grain. A hook that hangs holds up neither the silo nor its shutdown:
 //

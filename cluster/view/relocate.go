@@ -65,7 +65,7 @@ func (m Motive) String() string {
 	case MotiveMemory:
 		return "the leader was short of memory"
 	case MotiveBuild:
-		return "a new build has added a field or a placement directive"
+		return "a new build has added a field, an ordered method or a placement directive"
 	case MotiveFixed:
 		return "a silo has Config.FixedPlacement"
 	}

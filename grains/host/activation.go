@@ -289,7 +289,7 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		if (a.kind.HasPipelined() || a.kind.OneTransaction != "") && a.runsOneBlock(impl, r) {
 			t.marks.set(isOneBlock)
 		}
-		watch := a.host.Meter.begin(t)
+		watch := a.host.Meter.begin(t, r.by.Kind)
 		if r.background != nil {
 			err = a.runBackground(t, impl, r)
 		} else if len(a.host.Incoming) == 0 || r.internal {

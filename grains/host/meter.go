@@ -10,21 +10,24 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// This file measures the kinds whose placement may follow their transactions: how much time their methods take, and how much
-// memory their activations need. Package cluster/silo/internal/attract reads the figures. A few calls are timed, each with a
-// stopwatch (stopwatch.go).
+// This file measures the kinds whose placement may follow their transactions: how many requests they get, how much time their
+// methods take, and how much memory their activations need. Package cluster/silo/internal/attract reads the figures. A few
+// calls are timed, each with a stopwatch (stopwatch.go).
 
 // Meter measures the calls of the kinds that may move. It is off at first.
 type Meter struct {
 	on    atomic.Bool
 	kinds map[*wire.GrainKind]*kindMeter // never changes
+	// together has the kinds that may move, and those with //grain:place ledger. It never changes.
+	together map[string]bool
 }
 
 type kindMeter struct {
-	name   string
-	calls  atomic.Uint64
-	begun  atomic.Uint64 // timings
-	pinned atomic.Bool
+	name     string
+	calls    atomic.Uint64
+	requests atomic.Uint64 // the calls whose callers are not in Meter.together
+	begun    atomic.Uint64 // timings
+	pinned   atomic.Bool
 
 	mu    sync.Mutex
 	times []time.Duration // of the timed calls
@@ -39,10 +42,14 @@ const (
 
 // NewMeter returns a meter for those of the kinds that [MayMove] accepts.
 func NewMeter(kinds map[string]wire.Kind) *Meter {
-	m := &Meter{kinds: map[*wire.GrainKind]*kindMeter{}}
+	m := &Meter{kinds: map[*wire.GrainKind]*kindMeter{}, together: map[string]bool{}}
 	for name, k := range kinds {
-		if MayMove(k.Grain()) {
-			m.kinds[k.Grain()] = &kindMeter{name: name}
+		switch grain := k.Grain(); {
+		case MayMove(grain):
+			m.kinds[grain] = &kindMeter{name: name}
+			m.together[name] = true
+		case grain != nil && grain.WithLedger:
+			m.together[name] = true
 		}
 	}
 
@@ -50,8 +57,10 @@ func NewMeter(kinds map[string]wire.Kind) *Meter {
 }
 
 // MayMove reports whether the grains of a kind have only transactional state, and no directive for their placement. The kind may be nil.
+//
+// A kind with ordered methods must stay too. One silo has no room for the queues of all others, so a move could lose calls.
 func MayMove(k *wire.GrainKind) bool {
-	return k != nil && !HasPlacement(k) && !k.Sealed && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))
+	return k != nil && !HasPlacement(k) && !k.Sealed && !k.HasOrdered() && k.Impl != nil && isOnlyStates(reflect.PointerTo(k.Impl))
 }
 
 // HasPlacement reports whether a directive says where the grains of a kind are.
@@ -72,7 +81,8 @@ func (m *Meter) of(kind *wire.GrainKind) *kindMeter {
 }
 
 // begin counts a call whose method is about to run. It returns a running stopwatch if the call is timed, and else nil. m may be nil.
-func (m *Meter) begin(t *turn) *stopwatch {
+// callerKind is empty unless a grain has made the call.
+func (m *Meter) begin(t *turn, callerKind string) *stopwatch {
 	if m == nil || !m.on.Load() {
 		return nil
 	}
@@ -80,6 +90,10 @@ func (m *Meter) begin(t *turn) *stopwatch {
 	k := m.kinds[t.activation.kind]
 	if k == nil {
 		return nil
+	}
+
+	if !m.together[callerKind] {
+		k.requests.Add(1)
 	}
 
 	calls := k.calls.Add(1)
@@ -107,9 +121,11 @@ func (k *kindMeter) add(spent time.Duration) {
 	k.times = append(k.times, spent)
 }
 
-// Take returns an estimate of the time that the methods of a kind have taken since the last Take.
-func (m *Meter) Take(kind *wire.GrainKind) time.Duration {
+// Take returns an estimate of the time that the methods of a kind have taken since the last Take. It also returns how many of
+// their calls have come from callers that would not be at the ledger's leader with them.
+func (m *Meter) Take(kind *wire.GrainKind) (work time.Duration, requests uint64) {
 	k := m.kinds[kind]
+	requests = k.requests.Swap(0)
 	calls := k.calls.Swap(0)
 	k.begun.Store(0)
 
@@ -119,7 +135,7 @@ func (m *Meter) Take(kind *wire.GrainKind) time.Duration {
 	mean := robustMean(k.times)
 	k.times = k.times[:0]
 
-	return mean * time.Duration(calls)
+	return mean * time.Duration(calls), requests
 }
 
 // robustMean is the mean after the longest few times were cut to the next one. A goroutine that the scheduler has put aside

@@ -47,6 +47,27 @@ func TestGrainsFollowTheirTransactions(t *testing.T) {
 	})
 }
 
+// Such transactions gain nothing at the leader, and their methods take no time here.
+func TestTransactionsOfClientsSpreadGrainsAgain(t *testing.T) {
+	t.Parallel()
+
+	onCluster(t, graintest.Config{}, func(t *testing.T, f *fixture) {
+		f.contend(3 * time.Second)
+		f.requireAtLeader()
+
+		ids := slices.Repeat([]shop.AccountID{0, 1, 2, 3, 4, 5}, 20)
+		for range 10 {
+			next := time.Now().Add(rushEvery)
+			for range 8 {
+				require.NoError(t, credit(t.Context(), f, 0, ids...))
+			}
+			time.Sleep(time.Until(next))
+		}
+
+		f.requireSpread("bottleneck")
+	})
+}
+
 func TestAnAlternatingLoadMovesAKindAtMostSixTimes(t *testing.T) {
 	t.Parallel()
 
@@ -176,6 +197,7 @@ func TestTheWarningSaysWhatPreventsAMove(t *testing.T) {
 		"a plain field":  {config: graintest.Config{Grains: shopWith(withPlainField)}, want: "fields other than txn.State"},
 		"a timer":        {config: graintest.Config{Grains: shopWith(withTimer(t))}, want: "could end its timers"},
 		"outside grains": {prepare: atSilo, want: "begin outside of grains"},
+		"ordered calls":  {config: graintest.Config{Grains: withBooks()}, prepare: contendOnBooks, want: "an ordered method"},
 		"several ledgers": {
 			config: graintest.Config{Ledgers: 6},
 			want:   "span ledgers. First keep the grains of each transaction in one ledger",

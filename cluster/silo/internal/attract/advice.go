@@ -80,6 +80,8 @@ func (s *Attractor) hindrance(kind string) (why, remedy string) {
 		return "the framework places them", ""
 	case grainhost.HasPlacement(grain):
 		return "a directive places them", ""
+	case grain.HasOrdered():
+		return "they have an ordered method, whose queued calls one silo may have no room for", placeIt
 	case !grainhost.MayMove(grain):
 		return "they have fields other than txn.State, which a move would reset", placeIt
 	case t.FixesPlacement():

@@ -143,6 +143,10 @@ func (c *controller) judge(now time.Duration, r round, set []string, d *decision
 		}
 	}
 
+	if r.table.Pools() >= c.maxPools { // moving a part of a pool would add one
+		move.Kinds = r.withWholePools(move.Kinds)
+	}
+
 	hindrance := obstacleLoad
 	if move.WithLedger {
 		hindrance = r.obstacleTo(move.Kinds, c.maxPools)
@@ -154,7 +158,7 @@ func (c *controller) judge(now time.Duration, r round, set []string, d *decision
 	}
 
 	mustStay := func(kind string) bool { return !c.kinds[kind].mayMove(now, move.Motive) }
-	isHindered := move.WithLedger && hindrance != noObstacle
+	isHindered := move.WithLedger && hindrance != noObstacle || r.total(move.Kinds...).Pinned
 	if len(move.Kinds) == 0 || len(d.move.Kinds) > 0 || streak < minStreak || isHindered || slices.ContainsFunc(move.Kinds, mustStay) {
 		return
 	}

@@ -241,6 +241,27 @@ func TestObstacles(t *testing.T) {
 	})
 }
 
+// Clients get all pools in one message.
+func TestSpreadingAddsNoPoolBeyondTheLimit(t *testing.T) {
+	t.Parallel()
+
+	c := newCluster(t, 3)
+	c.controller.maxPools = 2
+	c.run(contended, 5*time.Second)
+
+	alone := heavy
+	alone.Partners = nil
+	c.run(alone, 5*time.Second)
+	require.Equal(t, 2, c.registry.Table().Pools())
+	require.Equal(t, view.MotiveLeaderLoad, c.motive())
+
+	alone = contended
+	alone.Partners = nil
+	c.run(alone, 5*time.Second)
+	require.Equal(t, 2, c.registry.Table().Pools())
+	require.Equal(t, view.MotiveContention, c.motive())
+}
+
 func TestForcedMovesDoNotWait(t *testing.T) {
 	t.Parallel()
 

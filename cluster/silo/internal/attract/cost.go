@@ -7,7 +7,7 @@ import "time"
 // over many goroutines, so it is counted and multiplied by these costs. They are fitted to the CPU time of silo processes under
 // the purchases and transfers of integration/bench.
 const (
-	// requestCost is what the silo of a transaction's first grain spends on the request and its reply.
+	// requestCost is what a grain's silo spends on a request and its reply, such as the call that begins a transaction.
 	requestCost = 25 * time.Microsecond
 	// commitCost is what the leader spends on a commit, wherever the grains are.
 	commitCost = 20 * time.Microsecond
@@ -44,7 +44,7 @@ func predict(u usage, silos int, share float64) costs {
 		wasted = perAttempt * conflictAttempts * u.Conflicts
 	}
 
-	work += u.Transactions * float64(requestCost)
+	work += max(u.Requests, u.Transactions) * float64(requestCost)
 	commits := u.Transactions * float64(commitCost)
 	forwards := u.Transactions * elsewhere * float64(forwardCost)
 	remote := u.Callees * elsewhere * float64(remoteCost)

@@ -138,6 +138,19 @@ func (r round) attracted() (kinds []string) {
 	return kinds
 }
 
+// withWholePools returns the kinds, and the others that have last moved together with one of them.
+func (r round) withWholePools(kinds []string) []string {
+	all := slices.Clone(kinds)
+	for _, other := range r.table.CurrentRelocations() {
+		movedTogether := func(kind string) bool { return r.table.Relocation(kind).Since == other.Since }
+		if slices.ContainsFunc(kinds, movedTogether) && !slices.Contains(kinds, other.Kind) {
+			all = append(all, other.Kind)
+		}
+	}
+
+	return all
+}
+
 // crowdsLeader reports whether a leader's memory is nearly full, and the kinds take a tenth of its limit or more.
 func (r round) crowdsLeader(kinds []string) bool {
 	for id := range r.leaders() {

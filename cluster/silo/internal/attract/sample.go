@@ -22,9 +22,10 @@ type usage struct {
 	Conflicts    float64  `json:"conflicts,omitempty"` // see counter.Observe
 	Partners     []string `json:"partners,omitempty"`
 
-	Work   time.Duration `json:"work,omitempty"`   // in methods, also outside of transactions
-	Bytes  int64         `json:"bytes,omitempty"`  // of the activations
-	Pinned bool          `json:"pinned,omitempty"` // a move could end timers, observers or streams
+	Requests float64       `json:"requests,omitempty"` // calls by callers that do not move, also outside of the counted transactions
+	Work     time.Duration `json:"work,omitempty"`     // in methods, also outside of transactions
+	Bytes    int64         `json:"bytes,omitempty"`    // of the activations
+	Pinned   bool          `json:"pinned,omitempty"`   // a move could end timers, observers or streams
 }
 
 // add adds the figures of another silo or kind. It leaves Partners alone.
@@ -33,6 +34,7 @@ func (u *usage) add(other usage) {
 	u.Callees += other.Callees
 	u.Retries += other.Retries
 	u.Conflicts += other.Conflicts
+	u.Requests += other.Requests
 	u.Work += other.Work
 	u.Bytes += other.Bytes
 	u.Pinned = u.Pinned || other.Pinned
@@ -46,6 +48,7 @@ func (u usage) per(period time.Duration) usage {
 	u.Callees /= seconds
 	u.Retries /= seconds
 	u.Conflicts /= seconds
+	u.Requests /= seconds
 	u.Work = time.Duration(float64(u.Work) / seconds)
 
 	return u

@@ -165,7 +165,9 @@ func (c *counter) take(period time.Duration) map[string]usage {
 		k.counts = usage{}
 		c.mu.Unlock()
 
-		u.Work = c.meter.Take(k.grain)
+		work, requests := c.meter.Take(k.grain)
+		u.Work = work
+		u.Requests = float64(requests)
 		rates[name] = u.per(period)
 	}
 
