@@ -260,6 +260,8 @@ func (a *activation) perform(ctx context.Context, t *turn, r *request, inside bo
 		if impl, retry, err = a.activate(ctx, t, r); retry {
 			return notRun, err
 		}
+
+		began = a.host.ownership.clock() // The activation takes no time from the method.
 	}
 	isActive := err == nil
 

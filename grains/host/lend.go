@@ -18,7 +18,7 @@ import (
 // It keeps the turn if another turn waits for the call. A method that took the turn meanwhile could call that waiting grain, and
 // then neither could go on. No chain of calls would show that cycle.
 func mayLendTurn(kind *wire.GrainKind, r *request) bool {
-	if r.from != nil || len(r.chain) > 0 {
+	if r.from != nil || len(r.chain) > 0 || r.by.Kind != "" { // A grain's call with another context has no chain.
 		return false
 	}
 	if r.internal || r.traits.Stream || wire.IsAboutReminders(r.method) || !tuning.Get().LendTurn {

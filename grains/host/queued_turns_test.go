@@ -174,3 +174,24 @@ func TestEachCallOfABatchMayDeactivateItsGrain(t *testing.T) {
 		require.Equal(t, wire.OneWayCounts{Delivered: 21}, b.silos[0].host.OneWay())
 	})
 }
+
+func TestASlowActivationTakesNoTimeFromAOneWayMethod(t *testing.T) {
+	t.Parallel()
+
+	synctest.Test(t, func(t *testing.T) {
+		w := start(t, 1)
+		w.onActivate = func(context.Context, *grain) error {
+			time.Sleep(20 * time.Second)
+			return nil
+		}
+
+		left := make(chan time.Duration, 1) // for the one call
+		require.NoError(t, w.poke(t.Context(), w.silos[0], w.key(0, 0), func(ctx context.Context, _ *grain) error {
+			deadline, _ := ctx.Deadline()
+			left <- time.Until(deadline)
+			return nil
+		}))
+
+		require.Equal(t, link.DefaultTimeout, <-left)
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/martinelli-go/martinelli/actor"
@@ -32,6 +33,9 @@ func (h *Host) Serve(ctx context.Context, payload []byte) ([]byte, error) {
 func (h *Host) ServeRequest(ctx context.Context, request link.CallRequest) ([]byte, error) {
 	s := callBufferPool.Get().(*callBuffers)
 	s.req = request
+
+	// An activation keeps its key, which may be a part of a long URL.
+	s.req.To = wire.NewID(request.To.Kind(), strings.Clone(request.To.Key()))
 
 	return answer(ctx, h, s, len(request.Args), nil)
 }

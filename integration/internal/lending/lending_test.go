@@ -266,6 +266,26 @@ func TestAGrainMayCallTheGrainThatWaitsForItsCommit(t *testing.T) {
 	})
 }
 
+// The relay's call has no chain, because it does not use the context of its method.
+func TestAGrainThatCallsWithAnotherContextCausesNoDeadlock(t *testing.T) {
+	inLibrary(t, graintest.Config{}, func(t *testing.T, l *library) {
+		attempted := make(chan struct{})
+		l.follow(Script{Attempt: func(int64) { close(attempted) }})
+
+		relay := t.Name() + "-relay"
+		Scripts.Store(relay, Script{After: func(_ context.Context, self Book) {
+			assert.NoError(t, GetBook(self.(*book), l.key).Append(t.Context(), 1))
+		}})
+		defer Scripts.Delete(relay)
+
+		began := time.Now()
+		l.begin(func(ctx context.Context) error { return GetBook(l, relay).Edited(ctx, 1) })
+		<-attempted
+		require.NoError(t, l.book.Relay(t.Context(), relay, 2, false))
+		require.Less(t, time.Since(began), 5*time.Second)
+	})
+}
+
 func TestAnActivationEndsAfterTheTurnsThatItHasLent(t *testing.T) {
 	inLibrary(t, graintest.Config{Grains: withHint("Edited")}, func(t *testing.T, l *library) {
 		const calls = 4
