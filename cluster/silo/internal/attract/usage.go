@@ -32,6 +32,8 @@ type countedKind struct {
 	// blocker explains the last conflict of the kind that attraction could not have prevented.
 	blocker   blocker
 	blockedAt time.Time
+	// blockedConflicts counts the conflicts that have had a blocker, in the same period as counts.
+	blockedConflicts float64
 }
 
 // blocker says why a transaction would span silos even if all kinds that may move were attracted. The zero value says
@@ -137,6 +139,7 @@ func (c *counter) noteBlocker(kinds []*countedKind, blocked blocker) {
 	for _, k := range kinds {
 		k.blocker = blocked
 		k.blockedAt = time.Now()
+		k.blockedConflicts++
 	}
 }
 
@@ -162,7 +165,11 @@ func (c *counter) take(period time.Duration) map[string]usage {
 
 		c.mu.Lock()
 		u := k.counts
+		if k.blockedConflicts > u.Conflicts { // Most of the contention would remain after a move.
+			u.Conflicts = 0
+		}
 		k.counts = usage{}
+		k.blockedConflicts = 0
 		c.mu.Unlock()
 
 		work, requests := c.meter.Take(k.grain)
