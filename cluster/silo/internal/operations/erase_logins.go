@@ -105,7 +105,7 @@ func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why 
 		return nil
 	}
 
-	err := e.publishErasure(ctx, a.subject, now)
+	err := publishErasure(ctx, e, a.subject, now)
 	if err != nil {
 		return err
 	}
@@ -116,11 +116,11 @@ func (e *erasing) eraseLoginHere(ctx context.Context, a account, now int64, why 
 		return err
 	}
 
-	return e.publishErasure(ctx, a.subject, now)
+	return publishErasure(ctx, e, a.subject, now)
 }
 
 // publishErasure publishes the time of an unshared erasure, if there is a subject and the directory can be written now.
-func (e *erasing) publishErasure(ctx context.Context, subject string, at int64) error {
+func publishErasure(ctx context.Context, e *erasing, subject string, at int64) error {
 	if subject == "" || !e.Hosts.Regions.ServesNow(builtin.Logins) {
 		return nil
 	}

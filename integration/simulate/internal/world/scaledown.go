@@ -34,7 +34,7 @@ func (s *site) scaleDown() {
 	leaving := s.chooseLeaving()
 	stopTogether(leaving)
 
-	if oneIn(5) && !w.erases() { // An autoscaler only stops silos.
+	if oneIn(5) && !erases(w) { // An autoscaler only stops silos.
 		s.awaitWholeness()
 	} else {
 		for _, n := range leaving {
@@ -193,6 +193,6 @@ func (s *site) awaitWholeness() {
 }
 
 // erases reports whether a workload erases data. An erasure waits for the directory of each silo that is not removed.
-func (w *world) erases() bool {
+func erases(w *world) bool {
 	return w.plan.On("erasure") || w.plan.On("accounts") || w.plan.On("regions") && w.plan.On("logins")
 }
