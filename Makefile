@@ -140,7 +140,7 @@ test-caddy: web-tools ## test a server behind Caddy with the template's Caddyfil
 
 # The environment is cut down because Go's loader for Node.js refuses more than 12 kB of it.
 .PHONY: test-wasm
-test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js, which apt-get installs if it is missing
+test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js
 	@.ci/node
 	GOOS=js GOARCH=wasm $(GO) test -vet=off -exec 'env -i PATH="$(PATH)" HOME="$(HOME)" GOGC="$(GOGC)" RAPID_CHECKS=20 $(shell $(GO) env GOROOT)/lib/wasm/go_js_wasm_exec' ./crdt/...
 
@@ -334,7 +334,7 @@ SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./clust
 CROWDED := ./integration/life ./integration/internal/upgrade
 # With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
 # More tests at once than processors would starve those that run in real time.
-RACE = overlay=$$("$(CURDIR)/.ci/race-overlay" $(GO)) && CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race -overlay="$$overlay" \
+RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race \
 	-exec '"$(CURDIR)/.ci/race"' -short -count=1 -timeout 30m -parallel $$(getconf _NPROCESSORS_ONLN)
 
 .PHONY: race

@@ -144,7 +144,7 @@ func (c *newCommand) files(name string) (files, error) {
 }
 
 func (c *newCommand) goMod(from origin, dir string) []byte {
-	text := fmt.Appendf(nil, "module %s\n\ngo 1.26.0\n\nrequire %s %s\n\n", c.module, framework, cmp.Or(from.version, "v0.0.0"))
+	text := fmt.Appendf(nil, "module %s\n\ngo 1.27.0\n\nrequire %s %s\n\n", c.module, framework, cmp.Or(from.version, "v0.0.0"))
 	if from.clone != "" {
 		text = fmt.Appendf(text, "replace %s => %s\n\n", framework, modfile.AutoQuote(seenFrom(dir, from.clone)))
 	}

@@ -22,12 +22,12 @@ type vendoring struct {
 func newVendoring(t *testing.T) vendoring {
 	v := vendoring{t, filepath.Join(t.TempDir(), "my clone"), t.TempDir()}
 	require.NoError(t, files{
-		"go.mod":                        []byte("module " + framework + "\ngo 1.26.0\n"),
+		"go.mod":                        []byte("module " + framework + "\ngo 1.27.0\n"),
 		".gitignore":                    []byte("*.env\nnode_modules\n"),
 		"grains/grains.go":              []byte("package grains\nconst Version = 1\n"),
 		"grains/grains_test.go":         []byte("package grains\n"),
 		"grains/testdata/a":             nil,
-		"grains/s3/go.mod":              []byte("module " + framework + "/grains/s3\ngo 1.26.0\n"),
+		"grains/s3/go.mod":              []byte("module " + framework + "/grains/s3\ngo 1.27.0\n"),
 		"grains/s3/s3.go":               []byte("package s3\n"),
 		"docs/README.md":                nil,
 		"integration/a.go":              nil,
@@ -37,7 +37,7 @@ func newVendoring(t *testing.T) vendoring {
 		"codegen/martinelli/template/list/list_test.go": nil,
 	}.write(v.clone))
 	require.NoError(t, files{
-		"go.mod":  []byte("module shop\ngo 1.26.0\n"),
+		"go.mod":  []byte("module shop\ngo 1.27.0\n"),
 		"main.go": []byte("package main\nimport \"" + framework + "/grains\"\nimport _ \"" + framework + "/grains/s3\"\nfunc main() { print(grains.Version) }\n"),
 	}.write(v.app))
 	t.Chdir(v.app)

@@ -138,10 +138,10 @@ func TestEachPackageOfTheBuildIsAnInput(t *testing.T) {
 	root := t.TempDir()
 	shop := filepath.Join(root, "shop")
 	require.NoError(t, files{
-		"shop/go.mod":          []byte("module shop\n\ngo 1.26\n\nrequire lib v0.0.0\n\nreplace lib => ../lib\n"),
+		"shop/go.mod":          []byte("module shop\n\ngo 1.27\n\nrequire lib v0.0.0\n\nreplace lib => ../lib\n"),
 		"shop/main.go":         []byte("package main\n\nimport (\n_ \"lib\"\n_ \"shop/_old\"\n)\n"),
 		"shop/_old/old.go":     []byte("package old\n"),
-		"lib/go.mod":           []byte("module lib\n\ngo 1.26\n"),
+		"lib/go.mod":           []byte("module lib\n\ngo 1.27\n"),
 		"lib/lib.go":           []byte("package lib\n\nimport _ \"embed\"\n\n//go:embed mail/a.txt\nvar mail string\n"),
 		"lib/mail/a.txt":       nil,
 		"lib/unused/unused.go": []byte("package unused\n"),

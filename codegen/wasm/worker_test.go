@@ -46,7 +46,7 @@ func TestAutoFindsThePackagesWithVariablesOrViews(t *testing.T) {
 	_, err := findApplication(t.Context(), []string{Auto}, nil)
 	require.ErrorContains(t, err, "there is no go.mod")
 
-	write("go.mod", "module example.com/shop\ngo 1.26.0\n")
+	write("go.mod", "module example.com/shop\ngo 1.27.0\n")
 	generate(".", "main", "variable")
 	generate("billing", "billing", "grain")
 	generate("orders", "orders", "saga")

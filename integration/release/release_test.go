@@ -13,9 +13,9 @@ func tiny(t *testing.T, changed map[string]string) *release {
 	r := &release{checkout: ".", version: "v0.2.0", out: t.TempDir(), tree: t.TempDir()}
 	for _, files := range []map[string]string{{
 		"LICENSE":     "free",
-		"go.mod":      "module " + mainModule + "\ngo 1.26.0\n",
+		"go.mod":      "module " + mainModule + "\ngo 1.27.0\n",
 		"main.go":     "package martinelli",
-		"more/go.mod": "module " + mainModule + "/more\ngo 1.26.0\nrequire " + mainModule + " v0.0.0\nreplace " + mainModule + " => ..\n",
+		"more/go.mod": "module " + mainModule + "/more\ngo 1.27.0\nrequire " + mainModule + " v0.0.0\nreplace " + mainModule + " => ..\n",
 		"more/go.sum": "",
 		"more/a.go":   `package more; import _ "` + mainModule + `"`,
 	}, changed} {

@@ -31,7 +31,7 @@ func TestTheEngineOfVariables(t *testing.T) {
 
 	built := runner{binary: filepath.Join(t.TempDir(), "seed.test"), out: t.TempDir(), flags: " --engine"}
 	err := replay.Build(t.Context(), "./internal/engine", built.binary, "-tags=faults")
-	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
+	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.27") {
 		t.Skip(err)
 	}
 	require.NoError(t, err)

@@ -19,7 +19,7 @@ func TestErasuresAndLogins(t *testing.T) {
 
 	built := runner{binary: filepath.Join(t.TempDir(), "seed.test"), out: t.TempDir(), flags: " --engine=erasure"}
 	err := replay.Build(t.Context(), "./internal/erasure", built.binary, "-tags=faults")
-	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
+	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.27") {
 		t.Skip(err)
 	}
 	require.NoError(t, err)

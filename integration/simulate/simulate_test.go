@@ -25,7 +25,7 @@ func TestSeedsReplay(t *testing.T) {
 	}
 	r := &runner{binary: filepath.Join(t.TempDir(), "seed.test"), twice: true}
 	err := replay.Build(t.Context(), "./internal/world", r.binary, "-tags=faults")
-	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
+	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.27") {
 		t.Skip(err)
 	}
 	require.NoError(t, err)

@@ -30,6 +30,7 @@ var (
 	errAllocatedAtStart = fmt.Errorf("an object of %d", 1)
 	drawnAtStart        = cryptorand.Text()
 	kept                [][]byte
+	escaped             any
 )
 
 // TestChild is the process that the other tests start.
@@ -48,6 +49,12 @@ func TestChild(t *testing.T) {
 		case "":
 		case "exact":
 			fmt.Println("exact:", replay.Exact())
+		case "allocations":
+			requireStep[int8](t)
+			requireStep[[2]int](t)
+			requireStep[*int](t)
+			requireStep[[10]*int](t)
+			requireStep[[100]int](t)
 		case "dirty":
 			fillFreshMemory(t)
 			printTrace(t)
@@ -65,6 +72,15 @@ func TestChild(t *testing.T) {
 			printTrace(t)
 		}
 	})
+}
+
+// requireStep checks that a goroutine can be preempted where it allocates a T. The runtime has a function for each small size.
+func requireStep[T any](t *testing.T) {
+	before := replay.Steps()
+	escaped = new(T)
+	after := replay.Steps()
+
+	require.Greater(t, after, before, "%T", escaped)
 }
 
 // fillFreshMemory checks that 200 MiB of new objects are cleared, and overwrites them.
@@ -129,7 +145,7 @@ func output(t *testing.T, cmd *exec.Cmd) string {
 func TestPatchedRuntime(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "patched.exe")
 	err := replay.Build(t.Context(), ".", binary)
-	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.26") {
+	if errors.Is(err, replay.ErrNotExact) && !strings.HasPrefix(runtime.Version(), "go1.27") {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
@@ -193,6 +209,9 @@ func TestPatchedRuntime(t *testing.T) {
 		stacks, _ := io.ReadAll(out)
 		require.Error(t, cmd.Wait())
 		require.Contains(t, string(stacks), "replay_test.TestChild")
+	})
+	t.Run("an allocation of any size is a step", func(t *testing.T) {
+		output(t, child(t.Context(), binary, "allocations"))
 	})
 	t.Run("a later build from the same cache has no patch", func(t *testing.T) {
 		plain := filepath.Join(t.TempDir(), "plain.exe")

@@ -3,7 +3,7 @@
 # Or give the clone to each build: --build-context martinelli=../martinelli
 FROM scratch AS martinelli
 
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 COPY --from=martinelli / /martinelli
 ENV CGO_ENABLED=0
 WORKDIR /src

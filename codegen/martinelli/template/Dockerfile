@@ -3,9 +3,9 @@
 # Or give the clone to each build: --build-context martinelli=../martinelli
 FROM scratch AS martinelli
 
-FROM golang:1.26 AS go
+FROM golang:1.27 AS go
 
-FROM node:22 AS build
+FROM node:26 AS build
 COPY --from=go /usr/local/go /usr/local/go
 COPY --from=martinelli / /martinelli
 ENV PATH=/usr/local/go/bin:$PATH CGO_ENABLED=0

@@ -6,7 +6,7 @@
 // has a go:linkname directive, which makes the linker find it by name and not by index.
 //
 // To support a new version of Go, change goVersion, and adapt the edits until the tests of package replay pass.
-// Look for new uses of cheaprand and nanotime in the runtime too.
+// Look for new uses of cheaprand and nanotime in the runtime too, and for new ways to allocate.
 package patch
 
 import (
@@ -19,7 +19,7 @@ import (
 	"strings"
 )
 
-const goVersion = "go1.26"
+const goVersion = "go1.27"
 
 //go:embed replay.go.txt
 var addedFile string
@@ -41,6 +41,9 @@ func insert(file, after, statement string) edit {
 const mapHeapFile = `if offset, inFile := replayHeapOffset(n, vmaName); inFile { const shared, populate = 0x1, 0x8000; ` +
 	`if p, _ := mmap(v, n, _PROT_READ|_PROT_WRITE, _MAP_FIXED|shared|populate, 3, offset); p != v { throw("cannot map the heap's file") }; ` +
 	`memclrNoHeapPointers(v, n); return }`
+
+// smallAllocation ends the signature of each allocator for one size class.
+const smallAllocation = "needzero bool) unsafe.Pointer {"
 
 var edits = []edit{
 	// The patch is switched on before any package outside the runtime is initialized.
@@ -84,12 +87,14 @@ var edits = []edit{
 
 	// The seed preempts goroutines at these operations, which nearly all concurrent code uses often.
 	insert("malloc.go", "func newobject(typ *_type) unsafe.Pointer {", "replayStep()"),
+	// For an object of up to 80 bytes, the compiler calls one of these functions instead of newobject.
+	{"malloc_generated.go", smallAllocation, smallAllocation + " replayStep();", 15},
 	insert("chan.go", "func chansend(c *hchan, ep unsafe.Pointer, block bool, callerpc uintptr) bool {", "replayStep()"),
 	insert("chan.go", "func closechan(c *hchan) {", "replayStep()"),
 	insert("select.go", "nsends, nrecvs int, block bool) (int, bool) {", "replayStep()"),
 }
 
-// Write reads the runtime of a toolchain, such as "go1.26.1", from the directory source. It writes the files that differ
+// Write reads the runtime of a toolchain, such as "go1.27.1", from the directory source. It writes the files that differ
 // into the new directory target, and returns a digest of the patch. It fails if the patch does not fit.
 func Write(toolchain, source, target string) (digest string, err error) {
 	if release, _, _ := strings.Cut(toolchain, " "); version.Lang(release) != goVersion {
