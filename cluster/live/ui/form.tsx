@@ -31,7 +31,7 @@ export function parseInput(column: Column, text: string): Json {
   try {
     return parseExactly(text);
   } catch (error) {
-    throw new Error(`${nameOf(column)} is not valid JSON: ${(error as Error).message}`);
+    throw new Error(`${nameOf(column)} is not valid JSON: ${(error as Error).message}`, { cause: error });
   }
 }
 

@@ -1,4 +1,5 @@
-// The package's entry in Node.js, which has no WebSocket of its own before version 22.
+// The package's entry in Node.js. It uses ws, because the global WebSocket of Node.js delivers messages that arrive together
+// without letting promises settle between them.
 import WebSocket from "ws";
 
 import { createClient as create } from "./client.js";

@@ -12,6 +12,6 @@ export default defineConfig({
     chunkSizeWarningLimit: 800,
     reportCompressedSize: false,
     // "use client" is for frameworks that render on a server. Vite's plugin for React hides this warning too.
-    rollupOptions: { onwarn: (warning, warn) => warning.code === "MODULE_LEVEL_DIRECTIVE" || warn(warning) },
+    rolldownOptions: { checks: { moduleLevelDirective: false } },
   },
 });

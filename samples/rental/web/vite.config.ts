@@ -12,6 +12,6 @@ export default defineConfig({
   build: {
     reportCompressedSize: false,
     // "use client" is for frameworks that render on a server.
-    rollupOptions: { onwarn: (warning, warn) => warning.code === "MODULE_LEVEL_DIRECTIVE" || warn(warning) },
+    rolldownOptions: { checks: { moduleLevelDirective: false } },
   },
 });

@@ -231,8 +231,8 @@ export class DeviceFiles {
     const dismiss = () => this.database.delete(upload).then(() => this.changed(file));
     if (!stored) return undefined;
 
-    const { type } = stored.blob;
-    const blob = stored.blob instanceof Blob ? stored.blob : new Blob([stored.blob], { type }); // See ../storage-window.ts.
+    const isOfThisWindow: boolean = stored.blob instanceof Blob; // See ../storage-window.ts.
+    const blob = isOfThisWindow ? stored.blob : new Blob([stored.blob], { type: stored.blob.type });
     return { id, file: { target }, error: fromProblem(problem), blob, retry, dismiss };
   }
 

@@ -162,7 +162,7 @@ export class Tab implements OfflineStore {
         changes.push([ref, change()]);
         return Promise.resolve();
       });
-    const result: unknown = (make as (group: object) => unknown)({ variable });
+    const result = (make as (group: object) => unknown)({ variable });
     Object.freeze(changes);
     if (result instanceof Promise) throw new TypeError("The function of a group must not be async. Read before the group");
     if (changes.length > 0) await this.#write(changes, options);

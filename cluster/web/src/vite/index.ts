@@ -184,7 +184,8 @@ export function martinelli(options: PluginOptions | ModuleOptions = {}): Plugin 
         return id === nodeModule ? `\0${nodeModule}` : null;
       },
     },
-    async load(id, { ssr } = {}) {
+    // Vite 5 passes no options when it builds for browsers.
+    async load(id, { ssr }: { ssr?: boolean | undefined } = {}) {
       if (id.replace(/\?.*/, "") === filesModule) return `export { built } from "${nodeModule}";`;
       if (id !== `\0${nodeModule}`) return null;
       if (ssr) return `export const built = { wasm: "", loader: "" };`; // A server runs no node.

@@ -68,7 +68,9 @@ function DeleteForm({ user, onDelete, onClose }: { user: User; onDelete: OnDelet
     } catch (error) {
       setDeleting(false);
       if (signal.aborted || !(error instanceof MartinelliError) || error.fate !== "unknown") throw error;
-      throw new Error("The server's answer was lost. Reload the page. If you are still signed in, delete your account again.");
+      throw new Error("The server's answer was lost. Reload the page. If you are still signed in, delete your account again.", {
+        cause: error,
+      });
     }
     await user.signOut();
   }
