@@ -148,8 +148,13 @@ export function martinelli(options: PluginOptions | ModuleOptions = {}): Plugin 
     name: "martinelli",
     // A bundled dependency would lose its worker, and this plugin would not see its modules.
     config: () => ({ optimizeDeps: { exclude: ["@martinelli/client"] }, ssr: { noExternal: ["@martinelli/client"] } }),
-    // "use client" in the hooks is for frameworks that render on a server.
-    onLog: (_, { code, id }) => (code === "MODULE_LEVEL_DIRECTIVE" && id?.startsWith(ownDirectory) ? false : undefined),
+    onLog(_, { code, id, message }) {
+      // "use client" in the hooks is for frameworks that render on a server.
+      if (code === "MODULE_LEVEL_DIRECTIVE" && id?.startsWith(ownDirectory)) return false;
+      // Vite 8 warns of slow plugins. This one waits for the Go compiler, and has said so.
+      if (code === "PLUGIN_TIMINGS" && message.includes("plugin martinelli ")) return false;
+      return undefined;
+    },
     configResolved(resolved) {
       config = resolved;
       if (installs() && URL.canParse(config.base)) {
