@@ -29,7 +29,7 @@ var ownArchive = regexp.MustCompile(`^file:(martinelli-[0-9a-f]{12}\.tgz)$`)
 func needNode() error {
 	for _, program := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("there is no %s. For the page, install Node.js 20.19 or later. martinelli new --no-web needs none", program)
+			return fmt.Errorf("there is no %s. For the page, install Node.js 26 or later. martinelli new --no-web needs none", program)
 		}
 	}
 	return nil
