@@ -15,8 +15,7 @@ import (
 // Node has the WebSocket of browsers.
 func TestClientInWebAssembly(t *testing.T) {
 	t.Parallel()
-	const flag = "--experimental-websocket"
-	if exec.Command("node", flag, "-e", "WebSocket").Run() != nil {
+	if exec.Command("node", "-e", "WebSocket").Run() != nil {
 		t.Skip("there is no node with a WebSocket")
 	}
 	program := filepath.Join(t.TempDir(), "page.wasm")
@@ -27,7 +26,7 @@ func TestClientInWebAssembly(t *testing.T) {
 	root := strings.TrimSpace(string(must(exec.Command("go", "env", "GOROOT").Output())))
 
 	f := start(t, 1, silo.Config{})
-	run := exec.CommandContext(f.ctx, "node", flag, "--no-warnings", filepath.Join(root, "lib", "wasm", "wasm_exec_node.js"), program, f.urls[0])
+	run := exec.CommandContext(f.ctx, "node", "--no-warnings", filepath.Join(root, "lib", "wasm", "wasm_exec_node.js"), program, f.urls[0])
 	run.Env = []string{} // The program has little room for it.
 	out, err = run.CombinedOutput()
 	require.NoError(t, err, "%s", out)

@@ -415,6 +415,10 @@ func parts(t *Type) []*Type {
 
 // show writes a type as the package itself would.
 func (ts *Types) show(t types.Type) string {
+	if i, ok := t.(*types.Interface); ok && i.Empty() {
+		return "any"
+	}
+
 	return types.TypeString(t, func(p *types.Package) string {
 		if p == ts.pkg {
 			return ""

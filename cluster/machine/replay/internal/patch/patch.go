@@ -88,7 +88,7 @@ var edits = []edit{
 	// The seed preempts goroutines at these operations, which nearly all concurrent code uses often.
 	insert("malloc.go", "func newobject(typ *_type) unsafe.Pointer {", "replayStep()"),
 	// For an object of up to 80 bytes, the compiler calls one of these functions instead of newobject.
-	{"malloc_generated.go", smallAllocation, smallAllocation + " replayStep();", 15},
+	{"malloc_generated.go", smallAllocation, smallAllocation + " if replaySeeded { replayStepIndirectly() };", 15},
 	insert("chan.go", "func chansend(c *hchan, ep unsafe.Pointer, block bool, callerpc uintptr) bool {", "replayStep()"),
 	insert("chan.go", "func closechan(c *hchan) {", "replayStep()"),
 	insert("select.go", "nsends, nrecvs int, block bool) (int, bool) {", "replayStep()"),
