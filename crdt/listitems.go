@@ -62,6 +62,11 @@ func shownItems(s *sequence[listItem], pos, n int) iter.Seq[listItem] {
 
 // The methods are those of List.
 
+// size is short enough to be inlined despite its call of sequenceIn.
+//
+//go:noinline
+func (x items) size() int { return sequenceIn(x).size() }
+
 func (x items) len() int             { return sequenceIn(x).positionIndex().len() }
 func (x items) ids(pos, n int) []Run { return sequenceIn(x).positionIndex().ids(pos, n) }
 func (x items) cursor(pos int, before bool) Cursor {
@@ -72,7 +77,6 @@ func (x items) lessOrEqual(o items) bool        { return sequenceIn(x).lessOrEqu
 func (x items) equal(o items) bool              { return sequenceIn(x).equal(sequenceIn(o)) }
 func (x items) clone() items                    { return itemsOf(sequenceIn(x).clone()) }
 func (x items) isEmpty() bool                   { return x.s == nil || sequenceIn(x).isEmpty() }
-func (x items) size() int                       { return sequenceIn(x).size() }
 func (x items) hash() uint64                    { return sequenceIn(x).hash() }
 func (x items) digest() []byte                  { return sequenceIn(x).digest() }
 func (x items) admit(state items, a *Admission) { sequenceIn(x).admit(sequenceIn(state), a) }

@@ -354,6 +354,8 @@ func (t *Text) Clone() *Text { return textOf(charsIn(t).clone()) }
 func (t *Text) IsEmpty() bool { return t == nil || charsIn(t).isEmpty() }
 
 // Size implements Lattice. It counts the characters that are not deleted, or the runs of ids if those are more.
+//
+//go:noinline
 func (t *Text) Size() int { return charsIn(t).size() }
 
 // Hash implements Lattice. The first call reads the state, and later ones what has changed.

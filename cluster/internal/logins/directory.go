@@ -40,7 +40,6 @@ type Region interface {
 	AwaitGlobal(ctx context.Context) error
 	IsCaughtUp() bool
 	Writes(kind string) map[string]uint64
-	AskRegions(ctx context.Context) error
 }
 
 // Directory gives a person the same principal in all linked regions. It is stored in the global family builtin.Logins.
@@ -63,6 +62,8 @@ type Directory struct {
 	Delete    func(context.Context, wire.ID) error
 	// IsCurrent waits a moment until a variable shows all that this silo's ledger has applied, and says whether it does.
 	IsCurrent func(context.Context, wire.ID) bool
+	// AskRegions makes an erasure due in all regions.
+	AskRegions func(context.Context) error
 
 	activity  activity
 	adoptions adoptions

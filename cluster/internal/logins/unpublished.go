@@ -47,7 +47,7 @@ func (s Shared) PrepareDrop(ctx context.Context, subject, principal string, at i
 	}
 
 	// A third region may have confirmed the erasure already. It must not count as complete until that region has the time too.
-	return how, s.Region.AskRegions(ctx)
+	return how, s.AskRegions(ctx)
 }
 
 // timeAfter returns the time that the erasure of a principal has stored under its successor. It is 0 for one that was erased as

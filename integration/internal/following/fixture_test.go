@@ -129,8 +129,9 @@ func (f *fixture) rush(callers int, d time.Duration) {
 	}
 }
 
-// contend makes transfers that keep aborting each other while the accounts are spread.
-func (f *fixture) contend(d time.Duration) { f.rush(20, d) }
+// contend makes transfers that keep aborting each other while the accounts are spread. With 20 callers, the conflicts of some rushes
+// would cost less than tuning.AttractGain.
+func (f *fixture) contend(d time.Duration) { f.rush(32, d) }
 
 // work makes a few slow transfers.
 func (f *fixture) work(d time.Duration) {
