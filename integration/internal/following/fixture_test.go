@@ -2,6 +2,7 @@ package following
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -37,6 +38,7 @@ type fixture struct {
 	t      *testing.T
 	config graintest.Config
 	random *rand.Rand
+	hot    []shop.AccountID
 
 	// isHeavy makes each transfer take time.
 	isHeavy atomic.Bool
@@ -74,13 +76,31 @@ func onCluster(t *testing.T, config graintest.Config, test func(t *testing.T, f 
 			}
 		}
 
-		for id := range shop.AccountID(hotAccounts) {
+		f.chooseHotAccounts()
+		for _, id := range f.hot {
 			require.NoError(t, credit(t.Context(), f, funds, id))
 		}
 
 		test(t, f)
 	})
 }
+
+// chooseHotAccounts takes an account from each silo in turn. Placement is random, and accounts on one silo do not abort each other.
+func (f *fixture) chooseHotAccounts() {
+	for id := shop.AccountID(0); len(f.hot) < hotAccounts; id++ {
+		wanted := f.Silo(len(f.hot) % f.config.Silos)
+		owner, _ := f.View().Owner(idOf(id))
+		if owner.Addr == wanted.Addr() {
+			f.hot = append(f.hot, id)
+		}
+
+		if id == 10_000 {
+			f.t.Fatalf("silo %s has no account", wanted.Addr())
+		}
+	}
+}
+
+func idOf(id shop.AccountID) wire.ID { return wire.NewID(account, fmt.Sprint(id)) }
 
 func (f *fixture) slowDown(ctx context.Context, call grains.CallInfo, next func(context.Context) error) error {
 	if call.Method == "TransferPlanned" {
@@ -113,8 +133,8 @@ func (f *fixture) rush(callers int, d time.Duration) {
 		var calls sync.WaitGroup
 		for range callers {
 			var ids []shop.AccountID
-			for _, id := range f.random.Perm(hotAccounts)[:3] {
-				ids = append(ids, shop.AccountID(id))
+			for _, i := range f.random.Perm(hotAccounts)[:3] {
+				ids = append(ids, f.hot[i])
 			}
 
 			calls.Go(func() {
@@ -194,7 +214,7 @@ func (f *fixture) requireFunds() {
 	f.t.Helper()
 
 	var sum int64
-	for id := range shop.AccountID(hotAccounts) {
+	for _, id := range f.hot {
 		balance, err := shop.GetAccount(f, id).Balance(f.t.Context())
 		require.NoError(f.t, err)
 		sum += balance

@@ -55,7 +55,7 @@ func TestTransactionsOfClientsSpreadGrainsAgain(t *testing.T) {
 		f.contend(3 * time.Second)
 		f.requireAtLeader()
 
-		ids := slices.Repeat([]shop.AccountID{0, 1, 2, 3, 4, 5}, 20)
+		ids := slices.Repeat(f.hot, 20)
 		for range 10 {
 			next := time.Now().Add(rushEvery)
 			for range 8 {

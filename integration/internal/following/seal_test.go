@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/martinelli-go/martinelli/grains/graintest"
-	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )
 
@@ -20,9 +19,8 @@ func TestAMoveDoesNotStallATransactionWithinOneSlot(t *testing.T) {
 	t.Parallel()
 
 	onCluster(t, graintest.Config{Silos: 4}, func(t *testing.T, f *fixture) {
-		idOf := func(id shop.AccountID) wire.ID { return wire.NewID(account, fmt.Sprint(id)) }
-
-		var payer, payee shop.AccountID = 0, 1
+		payer := f.hot[0]
+		payee := payer + 1
 		for f.View().Slot(idOf(payee)) != f.View().Slot(idOf(payer)) {
 			payee++
 		}
