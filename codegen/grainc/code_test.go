@@ -77,6 +77,26 @@ func TestCodes(t *testing.T) {
 	verb := []string{`"%v", c.Owner`, `"%+v", c`}
 	encoder := []string{`fmt.Sprintf("%v", c.Owner)`, `func() string { b, _ := json.Marshal(c); return string(b) }()`}
 	value := []string{`fmt.Sprintf("%v", c.Owner)`, `func() string { f := fmt.Sprintf; return f("%v", c.Owner) }()`}
+	// A literal whose key is a promoted field, and a generic method.
+	promoted := func(literal string) []string {
+		return []string{"return false", "return " + literal + ".from > 0", "const least", `type limit struct{ most cents }
+
+type ranged struct {
+	span
+	limit
+}
+
+type led struct {
+	first cents
+	span
+}
+
+func like[T ~struct{ span; limit }](T) ranged { return ranged(T{from: 1}) }
+
+func (s span) wider[T ~int64](by T) span { return span{s.from - cents(by), s.to} }
+
+const least`}
+	}
 	cases := []struct {
 		name       string
 		base, edit []string
@@ -91,6 +111,12 @@ func TestCodes(t *testing.T) {
 		{"another field", nil, []string{"late(c.Due", "late(c.Size"}, false},
 		{"another field of a helper", nil, []string{"any(s.from)", "any(s.to)"}, false},
 		{"the keys of a literal", nil, []string{"{from:", "{to:", ", to:", ", from:"}, false},
+		{"a key of another embedded struct", promoted("ranged{from: 1}"), []string{"ranged{from:", "ranged{most:"}, false},
+		{"a key that is no longer promoted", promoted("led{from: 1}"), []string{"led{from:", "led{first:"}, false},
+		{"a promoted key of a pointer", promoted("[]*ranged{{from: 1}}[0]"), []string{"{{from:", "{{most:"}, false},
+		{"a promoted key of a type parameter", promoted("like(ranged{})"), []string{"T{from:", "T{most:"}, false},
+		{"a renamed promoted key", promoted("ranged{most: 1}"), []string{"most", "highest"}, true},
+		{"a generic method", promoted("s.wider(due)"), []string{"s.from - ", "s.from + "}, false},
 		{"fields that change places", nil, []string{"Due   int64\n\tSize ", "Size   int64\n\tDue ", "c.Due", "c.Size", "c.Size", "c.Due"}, false},
 		{"a new field", nil, []string{"Size  int64", "Size  int64\n\tDone bool"}, false},
 		{"another variable", nil, []string{"other + text", "text + other"}, false},

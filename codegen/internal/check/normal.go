@@ -181,6 +181,7 @@ func (n *normalizer) node(x ast.Node) {
 		}
 	case *ast.CompositeLit:
 		n.typ(n.info.TypeOf(x))
+		n.promotedKeys(x)
 		n.parts(reflect.ValueOf(x.Elts))
 	case *ast.CallExpr:
 		n.noteCall(x)
@@ -190,6 +191,58 @@ func (n *normalizer) node(x ast.Node) {
 		n.put("%T", x)
 		n.parts(reflect.ValueOf(x).Elem())
 	}
+}
+
+// promotedKeys writes the path through embedded fields for each key of a struct literal that names a promoted field. The key itself is
+// written as an index into the struct that declares the field. Other keys write nothing, so that their codes stay as they were.
+func (n *normalizer) promotedKeys(literal *ast.CompositeLit) {
+	fields := structOf(n.info.TypeOf(literal))
+	if fields == nil {
+		return
+	}
+
+	for i, element := range literal.Elts {
+		pair, ok := element.(*ast.KeyValueExpr)
+		if !ok {
+			continue
+		}
+
+		key, _ := pair.Key.(*ast.Ident)
+		field, _ := n.info.Uses[key].(*types.Var)
+		if field == nil || !field.IsField() {
+			continue
+		}
+
+		_, path, _ := types.LookupFieldOrMethod(fields, false, field.Pkg(), field.Name())
+		if len(path) > 1 {
+			n.put("key %d %v", i, path[:len(path)-1])
+		}
+	}
+}
+
+// structOf returns the struct of a literal, whose type may be a type parameter, or a pointer if the source omits it.
+// It returns nil if there is none.
+func structOf(t types.Type) types.Type {
+	if t == nil { // the package has errors
+		return nil
+	}
+
+	switch t := t.Underlying().(type) {
+	case *types.Struct:
+		return t
+	case *types.Pointer:
+		return structOf(t.Elem())
+	case *types.Union:
+		return structOf(t.Term(0).Type())
+	case *types.Interface:
+		for embedded := range t.EmbeddedTypes() {
+			if found := structOf(embedded); found != nil {
+				return found
+			}
+		}
+	}
+
+	return nil
 }
 
 func (n *normalizer) ident(id *ast.Ident) {
