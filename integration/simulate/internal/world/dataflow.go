@@ -161,9 +161,10 @@ func (w *world) checkProcesses(tags books) {
 				return cmp.Or(err, fmt.Errorf("the process has written %d for %s, which has %d elements", size, key, len(ids)))
 			}
 
-			// A write that was only on a crashed silo may stay beside the last one.
+			// A write that was only on a crashed silo may stay beside the last one. No process runs for a key that was never written.
 			sizes, err := app.TagSizeValues.At(c, key).Values(ctx)
-			if err != nil || !slices.Contains(sizes, int64(len(ids))) {
+			isUnwritten := len(ids) == 0 && len(sizes) == 0
+			if err != nil || !isUnwritten && !slices.Contains(sizes, int64(len(ids))) {
 				return cmp.Or(err, fmt.Errorf("the process has left the values %v for %s, which has %d elements", sizes, key, len(ids)))
 			}
 

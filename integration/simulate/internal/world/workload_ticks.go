@@ -38,6 +38,8 @@ type recurring struct {
 	method   reminderMethod
 	set      *operation
 	clearing atomic.Pointer[operation] // the latest attempt; nil before the first
+	// firstClearing may have had an effect, although its outcome is unknown and it was repeated.
+	firstClearing atomic.Pointer[operation]
 }
 
 // ticks is a workload that accounts for each tick of some recurring reminders.
@@ -84,6 +86,7 @@ func (l *ticks) setAndPerhapsClear(r *recurring, delay time.Duration) {
 func (l *ticks) clear(r *recurring) error {
 	o := l.begin("clear-reminder #%d", r.set.id)
 	r.clearing.Store(o)
+	r.firstClearing.CompareAndSwap(nil, o)
 
 	l.do(o, func(ctx context.Context, c grains.Caller) error { return r.method.clear(ctx, app.GetPost(c, r.key)) })
 
@@ -122,7 +125,7 @@ func (l *ticks) keepTicking(readAt int64) error {
 	time.Sleep(tickPeriod + 2*app.LongestWork)
 
 	for _, r := range l.reminders.all() {
-		clearing := r.clearing.Load()
+		clearing := r.firstClearing.Load()
 		mustTick := r.set.succeededBefore(readAt) && (clearing == nil || clearing.id > l.recoveredAt.Load())
 		isRecent := func(d app.Delivery) bool { return !d.Began.Before(began) }
 
