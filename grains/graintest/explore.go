@@ -117,10 +117,14 @@ type finding struct {
 
 func (f finding) text(t *testing.T) string {
 	text := fmt.Sprintf("with seed %d: %v\n%s", f.seed, f.err, strings.Join(f.history, "\n"))
+	if slices.ContainsFunc(f.history, func(line string) bool { return strings.Contains(line, repliesTo) }) {
+		text += "\nA call whose reply is lost has run, but returns grains.ErrUnknown. If the program repeats such calls, it must use txn.Retry."
+	}
+
 	if os.Getenv(replay.SeedVariable) != "" { // martinelli test prints its own command
 		return text
 	}
-	return fmt.Sprintf("%s\nTo try it again: GRAINTEST_SEED=%d go test -run '^%s$'", text, f.seed, t.Name())
+	return fmt.Sprintf("%s\nTo try it again, run this in the folder of the package: GRAINTEST_SEED=%d go test -run '^%s$'", text, f.seed, t.Name())
 }
 
 func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {

@@ -13,6 +13,9 @@ const (
 	longestBetweenReplyLosses = 1500 * time.Millisecond
 )
 
+// repliesTo begins the lines of a history that report this fault.
+const repliesTo = "replies to"
+
 // clientAddr is the name that the network gives to its first node without an address.
 const clientAddr = "memory-1"
 
@@ -26,7 +29,7 @@ func (d *faultInjector) loseReplies(r *rand.Rand, stop <-chan struct{}) {
 			caller, name = d.addr(i), fmt.Sprint("silo ", i)
 		}
 
-		d.note("replies to %s are lost", name)
+		d.note("%s %s are lost", repliesTo, name)
 		d.network.Wake()
 		d.withEachCallee(caller, func(callee string) { d.network.Messages.Drop(callee, caller, true) })
 

@@ -65,6 +65,7 @@ func TestABlindRetryFailsWithinTenSeeds(t *testing.T) {
 	require.NotNil(t, found)
 	require.ErrorContains(t, found.err, "more than she was given")
 	require.Contains(t, strings.Join(found.history, "\n"), "replies to the client are lost")
+	require.Contains(t, found.text(t), "it must use txn.Retry")
 	t.Log("seed", found.seed)
 }
 

@@ -120,6 +120,8 @@ func (b *captures) close() error {
 	return b.drop()
 }
 
+var errNoCapture = errors.New("it has dropped what it had captured, perhaps because it is stopping: back up again")
+
 // goOn decides whether a capture counts. held and upTo say whether the ledger's gate was still held when all silos had
 // captured, and at which position. If the gate had opened before, the capture is dropped: what this silo applied since may
 // be in the later capture of another silo.
@@ -127,7 +129,7 @@ func (b *captures) goOn(id, upTo uint64, held bool) (stayed bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.now == nil || b.now.id != id {
-		return false, nil // the capture has failed, and its request has said so
+		return false, errNoCapture // Without an error, the reply would be that of a build that lacks the field Stayed.
 	}
 	if b.now.stayed = held && upTo == b.now.pos; !b.now.stayed {
 		return false, errors.Join(errLate, b.drop())

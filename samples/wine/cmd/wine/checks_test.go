@@ -17,18 +17,18 @@ import (
 func day() (*market, *books) {
 	first, second := wine.Order{ID: "ann#1", Wine: "rioja", Price: 10}, wine.Order{ID: "ann#2", Wine: "barolo", Price: 30}
 	return &market{
-			accounts: []*account{
-				{user: "ann", deposited: 100, orders: []wine.Order{second, first}},
-				{user: "bob", deposited: 5},
-			},
-			stock:  map[wine.WineID]int64{"rioja": 3, "barolo": 1},
-			prices: map[wine.WineID]wine.Money{"rioja": 10, "barolo": 30},
-		}, &books{
-			wallets: map[wine.UserID]wine.Wallet{"ann": {Balance: 60, Spent: 40, Orders: 2}, "bob": {Balance: 5}},
-			shelves: map[wine.WineID]wine.Shelf{"rioja": {Bottles: 2, Sold: 1, Price: 10}, "barolo": {Sold: 1, Price: 30}},
-			orders:  map[wine.UserID][]wine.Order{"ann": {first, second}, "bob": nil},
-			recs:    map[wine.UserID][]wine.WineID{"ann": {"rueda"}, "bob": {"rioja"}},
-		}
+		accounts: []*account{
+			{user: "ann", deposited: 100, orders: []wine.Order{second, first}},
+			{user: "bob", deposited: 5},
+		},
+		stock:  map[wine.WineID]int64{"rioja": 3, "barolo": 1},
+		prices: map[wine.WineID]wine.Money{"rioja": 10, "barolo": 30},
+	}, &books{
+		wallets: map[wine.UserID]wine.Wallet{"ann": {Balance: 60, Spent: 40, Orders: 2}, "bob": {Balance: 5}},
+		shelves: map[wine.WineID]wine.Shelf{"rioja": {Bottles: 2, Sold: 1, Price: 10}, "barolo": {Sold: 1, Price: 30}},
+		orders:  map[wine.UserID][]wine.Order{"ann": {first, second}, "bob": nil},
+		recs:    map[wine.UserID][]wine.WineID{"ann": {"rueda"}, "bob": {"rioja"}},
+	}
 }
 
 func (b *books) check(m *market) map[string]error {
