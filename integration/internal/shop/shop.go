@@ -250,11 +250,8 @@ func (w *wallet) buy(ctx context.Context, item ItemID) error {
 	return Orders.At(w, w.Key()).Add(ctx, order)
 }
 
-// compute does a fixed amount of work: 150,000 steps of a xorshift generator. It returns the result, and is not inlined, so
-// that the compiler keeps the loop.
-//
-//go:noinline
-func compute() uint64 {
+// compute does a fixed amount of work: 150,000 steps of a xorshift generator.
+func compute() {
 	state := uint64(1)
 	for range 150_000 {
 		state ^= state << 13
@@ -262,8 +259,11 @@ func compute() uint64 {
 		state ^= state << 17
 	}
 
-	return state
+	computed.Store(state)
 }
+
+// computed keeps the compiler from dropping the work of compute.
+var computed atomic.Uint64
 
 type item struct {
 	grains.Implements[Item]
