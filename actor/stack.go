@@ -14,6 +14,20 @@ func DeepStack() {
 	}
 }
 
+// WithDeepStack runs a loop that does many such tasks, and waits between them. The collector halves a stack of which less than a
+// quarter is in use, so this function's frame keeps that much in use.
+func WithDeepStack(loop func()) {
+	DeepStack()
+
+	var frame [4200]byte
+	occupy(frame[:])
+
+	loop()
+}
+
+//go:noinline
+func occupy([]byte) {}
+
 // stackRoom has a frame of 12 KiB, for which the stack is enlarged as it is called. The frame is not written to.
 //
 //go:noinline

@@ -126,7 +126,7 @@ func (c *workerPool) work(n *Node) {
 	// The collector halves a stack of which less than a quarter is in use. An idle worker would have to grow its stack again
 	// for most handlers, which is a sixth of the work of a small call. This frame keeps enough of the stack in use.
 	var frame [2304]byte
-	occupy(&frame)
+	occupy(frame[:])
 	called := make(chan struct{}, 1)
 	for {
 		s := c.take(n, true)
@@ -145,9 +145,6 @@ func (c *workerPool) work(n *Node) {
 		}
 	}
 }
-
-//go:noinline
-func occupy(*[2304]byte) {}
 
 // rest adds a worker to the idle ones. It returns false if the worker must end instead.
 func (c *workerPool) rest(n *Node, called chan struct{}) bool {

@@ -43,6 +43,8 @@ type Host struct {
 	Logger *slog.Logger
 	// Activity counts the requests of sessions, and may keep the latest. It may be nil.
 	Activity *activity.Log
+	// KeepWorkers serves the calls of visitors on goroutines that stay until Close.
+	KeepWorkers bool
 
 	light atomic.Int64 // calls whose weight no quota counts: see lightCalls
 
@@ -224,6 +226,7 @@ func (h *Host) close() {
 	}
 	h.mu.Unlock()
 	h.attached.Wait()
+	h.spareCalls.close()
 	if h.Keys != nil {
 		h.Keys.Close()
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/martinelli-go/martinelli/actor"
 	"github.com/martinelli-go/martinelli/cluster/link"
+	"github.com/martinelli-go/martinelli/cluster/machine/tuning"
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
@@ -22,7 +23,7 @@ type localServers struct {
 
 func newLocalServers(v *Visitor) (servers localServers) {
 	servers.serve = func(ctx context.Context, request []byte) ([]byte, error) {
-		c := v.host.spareCalls.take()
+		c := v.host.spareCalls.take(v.host.KeepWorkers)
 		c.encoded = request
 
 		return v.serveInTime(ctx, c)
@@ -33,7 +34,7 @@ func newLocalServers(v *Visitor) (servers localServers) {
 	}
 
 	servers.serveRequest = func(ctx context.Context, request link.CallRequest) ([]byte, error) {
-		c := v.host.spareCalls.take()
+		c := v.host.spareCalls.take(v.host.KeepWorkers)
 		c.request = request
 
 		return v.serveInTime(ctx, c)
@@ -42,22 +43,14 @@ func newLocalServers(v *Visitor) (servers localServers) {
 	return servers
 }
 
-// localCall is a call that runs on another goroutine. Later calls use it again, unless its caller has given up.
-type localCall struct {
-	done  chan struct{} // capacity one: the goroutine ends even if the caller has given up
-	timer *time.Timer
-
-	encoded []byte // nil if request has the call
-	request link.CallRequest
-
-	reply         []byte
-	err, panicked error
-}
-
 // serveInTime serves a call, and waits until that is done or ctx ends.
 func (v *Visitor) serveInTime(ctx context.Context, c *localCall) ([]byte, error) {
-	go v.serveLocal(ctx, c)
+	c.visitor = v
+	c.ctx = ctx
+	c.start()
+
 	if !c.wait(ctx) {
+		c.discard()
 		return nil, ctx.Err()
 	}
 
@@ -69,16 +62,70 @@ func (v *Visitor) serveInTime(ctx context.Context, c *localCall) ([]byte, error)
 	return c.reply, c.err
 }
 
-func (v *Visitor) serveLocal(ctx context.Context, c *localCall) {
+// localCall is a call that runs on another goroutine. Later calls use it again, unless its caller has given up.
+type localCall struct {
+	done  chan struct{} // capacity one: the goroutine goes on even if the caller has given up
+	timer *time.Timer
+	wake  chan struct{} // of its worker, with capacity one; nil if each call gets a new goroutine
+
+	visitor *Visitor
+	ctx     context.Context
+	encoded []byte // nil if request has the call
+	request link.CallRequest
+
+	reply         []byte
+	err, panicked error
+	returned      bool // false after a panic, or if the method has ended its goroutine
+}
+
+// newLocalCall returns an unused call. A worker saves each call the growth of a new stack, which is a tenth of a small HTTP request.
+func newLocalCall(withWorker bool) *localCall {
+	c := &localCall{done: make(chan struct{}, 1), timer: time.NewTimer(time.Hour)}
+	c.timer.Stop()
+
+	if withWorker {
+		wake := make(chan struct{}, 1)
+		c.wake = wake
+		go actor.WithDeepStack(func() {
+			for range wake {
+				c.serve()
+			}
+		})
+	}
+
+	return c
+}
+
+func (c *localCall) start() {
+	if c.wake != nil {
+		c.wake <- struct{}{}
+		return
+	}
+
+	go func() {
+		actor.DeepStack()
+		c.serve()
+	}()
+}
+
+// discard lets the worker end, when it has finished its call.
+func (c *localCall) discard() {
+	if c.wake != nil {
+		close(c.wake)
+	}
+}
+
+func (c *localCall) serve() {
 	defer func() { c.done <- struct{}{} }()
-	defer v.recoverPanic(session.ServiceCalls, &c.panicked)
-	actor.DeepStack()
+	defer c.visitor.recoverPanic(session.ServiceCalls, &c.panicked)
 
 	if c.encoded != nil {
-		c.reply, c.err = v.silo.ServeCall(ctx, c.encoded)
+		c.reply, c.err = c.visitor.silo.ServeCall(c.ctx, c.encoded)
 	} else {
-		c.reply, c.err = v.silo.ServeRequest(ctx, c.request)
+		c.reply, c.err = c.visitor.silo.ServeRequest(c.ctx, c.request)
 	}
+
+	c.returned = true
 }
 
 // wait returns false if ctx ends before the call is done.
@@ -109,33 +156,50 @@ const maxSpareCalls = 64
 // spareCalls has unused localCalls. It is not a sync.Pool, because channels and timers must not pass from one bubble of
 // testing/synctest to another. The zero value is ready.
 type spareCalls struct {
-	mu  sync.Mutex
-	all []*localCall
+	mu     sync.Mutex
+	all    []*localCall
+	closed bool
 }
 
-func (s *spareCalls) take() *localCall {
+// take returns an unused call. withWorker is for one that it has to make.
+func (s *spareCalls) take(withWorker bool) *localCall {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if last := len(s.all) - 1; last >= 0 {
-		c := s.all[last]
-		s.all = s.all[:last]
-		return c
+	last := len(s.all) - 1
+	if last < 0 {
+		return newLocalCall(withWorker && tuning.Get().KeepWorkers)
 	}
 
-	c := &localCall{done: make(chan struct{}, 1), timer: time.NewTimer(time.Hour)}
-	c.timer.Stop()
+	c := s.all[last]
+	s.all = s.all[:last]
 
 	return c
 }
 
+// put takes a call back that is done.
 func (s *spareCalls) put(c *localCall) {
-	*c = localCall{done: c.done, timer: c.timer}
-
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.all) < maxSpareCalls {
-		s.all = append(s.all, c)
+	if !c.returned || s.closed || len(s.all) == maxSpareCalls {
+		c.discard()
+		return
 	}
+
+	*c = localCall{done: c.done, timer: c.timer, wake: c.wake}
+	s.all = append(s.all, c)
+}
+
+// close ends the idle workers. The others end after their calls.
+func (s *spareCalls) close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, c := range s.all {
+		c.discard()
+	}
+
+	s.all = nil
+	s.closed = true
 }

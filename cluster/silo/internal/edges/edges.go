@@ -91,7 +91,7 @@ func (s *Edges) Host() *gateway.Host {
 		s.host = &gateway.Host{
 			Errors: filter, Cluster: s.Self.Store.Cluster(), MaxMessage: s.MaxMessage, Logger: s.Self.Log,
 			Authorize: s.Authorize, AuthorizeRead: s.afterRelayed(s.AuthorizeRead), Parts: s.edgeParts(),
-			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity,
+			Quotas: s.newQuotas(), Logins: s.Logins, Activity: s.Activity, KeepWorkers: !s.Simulated,
 			Keys: idempotency.New(blocks.Directory{Blocks: s.Hosts.Blocks, Ledger: s.Ledger, Applied: s.LedgerLog.WaitApplied, Self: s.Self.Run()}, s.Self.Views),
 		}
 		if s.missed || s.Self.Incarnation > 1 { // A silo that was down has missed the orders of that time.
