@@ -87,8 +87,9 @@ var edits = []edit{
 
 	// The seed preempts goroutines at these operations, which nearly all concurrent code uses often.
 	insert("malloc.go", "func newobject(typ *_type) unsafe.Pointer {", "replayStep()"),
-	// For an object of up to 80 bytes, the compiler calls one of these functions instead of newobject.
-	{"malloc_generated.go", smallAllocation, smallAllocation + " if replaySeeded { replayStepIndirectly() };", 15},
+	// For an object of up to 80 bytes, the compiler calls one of these functions instead of newobject. Mallocgc calls them too.
+	{"malloc_generated.go", smallAllocation, smallAllocation + " if replaySeeded { replaySmallAllocation() };", 15},
+	insert("malloc.go", "size < uintptr(len(mallocNoScanTable)) {", "if replaySeeded { replayInMallocgc = true }"),
 	insert("chan.go", "func chansend(c *hchan, ep unsafe.Pointer, block bool, callerpc uintptr) bool {", "replayStep()"),
 	insert("chan.go", "func closechan(c *hchan) {", "replayStep()"),
 	insert("select.go", "nsends, nrecvs int, block bool) (int, bool) {", "replayStep()"),
