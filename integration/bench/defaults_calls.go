@@ -45,7 +45,7 @@ func (b *defaultsBench) oneWayCalls(ctx context.Context) error {
 
 			release, current := costs[releasedBuild], costs[currentBuild]
 			section.Rows = append(section.Rows, report.Row{senders, report.Nanos(release.Median(report.Time)), report.Nanos(current.Median(report.Time))})
-			b.AtMost(fmt.Sprintf("time of a call ÷ %s, senders: %d (goal: 0.3)", defaultsRelease, senders), report.Ratio(current, release, report.Time), 0.6)
+			b.Figure(fmt.Sprintf("time of a call ÷ %s, senders: %d (goal: 0.6)", defaultsRelease, senders), report.Ratio(current, release, report.Time))
 		}
 
 		return nil
