@@ -145,6 +145,7 @@ const least`}
 		write(t, strings.NewReplacer(c.base...).Replace(coded), dir, fmt.Sprint("before", i), "p.go")
 	}
 	write(t, released, dir, "released", "p.go")
+	write(t, rawJSON, dir, "raw", "p.go")
 	generate()
 	for i, c := range cases {
 		before, after := fmt.Sprint("before", i), fmt.Sprint("after", i)
@@ -156,7 +157,33 @@ const least`}
 		require.Equal(t, c.same, generated(fmt.Sprint("before", i))[1] == generated(fmt.Sprint("after", i))[1], c.name)
 	}
 	require.Equal(t, "0x031574757b1e2601", generated("released")[0], "silos and devices of releases without codes compare this")
+	require.Equal(t, "0xff50bfde94d29a43", generated("raw")[1], "Go 1.26 has generated this")
 }
+
+// rawJSON uses types that Go 1.27 has moved to other packages.
+const rawJSON = `package p
+
+import (
+	"encoding/json"
+
+	"github.com/martinelli-go/martinelli/crdt/flow"
+	"github.com/martinelli-go/martinelli/grains/variable"
+)
+
+type Card struct{ Text string }
+
+var (
+	cards = variable.Set[Card]("cards")
+	shown = flow.Filter("open", flow.From(cards), func(c Card) bool {
+		raw := json.RawMessage(c.Text)
+		var m json.Marshaler = raw
+		var u json.Unmarshaler = new(json.RawMessage)
+		a, _ := m.MarshalJSON()
+		b, _ := raw.MarshalJSON()
+		return len(a) == len(b) && u.UnmarshalJSON(a) == nil
+	})
+)
+`
 
 // released has a node whose fingerprint a release has generated.
 const released = `package p

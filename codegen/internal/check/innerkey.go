@@ -108,7 +108,7 @@ func makesPointer(info *types.Info, e ast.Expr) bool {
 	case *ast.CallExpr:
 		if f := callee(info, e); f != nil && f.Signature().Results().Len() == 1 {
 			result, isPointer := f.Origin().Signature().Results().At(0).Type().(*types.Pointer)
-			if isPointer && f.Signature().Recv() == nil {
+			if isPointer && f.Origin().Signature().TypeParams().Len() > 0 {
 				_, isGeneric := result.Elem().(*types.TypeParam)
 				return isGeneric
 			}

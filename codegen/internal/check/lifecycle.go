@@ -109,7 +109,7 @@ func (c *checker) handsOver(t *types.TypeName, of *types.Named) {
 // isHandOverSignature says whether s is that of HandOver or TakeOver.
 func isHandOverSignature(name string, s *types.Signature) bool {
 	params, results := s.Params(), s.Results()
-	if s.Variadic() || params.Len() == 0 || !isContext(params.At(0).Type()) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
+	if !isPlainSignature(s) || params.Len() == 0 || !isContext(params.At(0).Type()) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
 		return false
 	}
 	if name == "HandOver" {
@@ -146,8 +146,11 @@ func nearLifecycle(name string) string {
 
 // lifecycleSignature says whether s is func(context.Context) error.
 func lifecycleSignature(s *types.Signature) bool {
-	return s.Params().Len() == 1 && s.Results().Len() == 1 && !s.Variadic() && isContext(s.Params().At(0).Type()) && isError(s.Results().At(0).Type())
+	return s.Params().Len() == 1 && s.Results().Len() == 1 && isPlainSignature(s) && isContext(s.Params().At(0).Type()) && isError(s.Results().At(0).Type())
 }
+
+// isPlainSignature reports whether a method is neither variadic nor generic.
+func isPlainSignature(s *types.Signature) bool { return !s.Variadic() && s.TypeParams().Len() == 0 }
 
 // misplacedImplements reports a grains.Implements in a struct that is not embedded as such.
 func (c *checker) misplacedImplements(t *types.TypeName) {

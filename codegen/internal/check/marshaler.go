@@ -66,7 +66,7 @@ func marshalerOf(t types.Type) Class {
 func isMarshalMethod(method *types.Func) bool {
 	s := method.Signature()
 	params, results := s.Params(), s.Results()
-	if s.Variadic() || s.TypeParams().Len() > 0 || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
+	if !isPlainSignature(s) || results.Len() == 0 || !isError(results.At(results.Len()-1).Type()) {
 		return false
 	}
 

@@ -118,6 +118,13 @@ func (n *normalizer) function(sig *types.Signature, body *ast.BlockStmt) {
 	n.node(body)
 }
 
+// formerNames undoes moves within the standard library, so that a new version of Go changes no code. The old names are now aliases.
+var formerNames = strings.NewReplacer(
+	"encoding/json/jsontext.Value", "encoding/json.RawMessage",
+	"encoding/json/v2.Marshaler", "encoding/json.Marshaler",
+	"encoding/json/v2.Unmarshaler", "encoding/json.Unmarshaler",
+)
+
 // object writes a use of something that has a name. A function or a package-level variable of the module is queued for
 // finish.
 func (n *normalizer) object(o types.Object) {
@@ -128,7 +135,7 @@ func (n *normalizer) object(o types.Object) {
 			return
 		}
 		if o = f.Origin(); !n.ours(o.Pkg()) {
-			n.put("%s", f.Origin().FullName())
+			n.put("%s", formerNames.Replace(f.Origin().FullName()))
 			return
 		}
 	}
@@ -136,7 +143,7 @@ func (n *normalizer) object(o types.Object) {
 	case o.Pkg() == nil:
 		n.put("%s", o.Name())
 	case !n.ours(o.Pkg()):
-		n.put("%s.%s", o.Pkg().Path(), o.Name())
+		n.put("%s", formerNames.Replace(o.Pkg().Path()+"."+o.Name()))
 	case v != nil && v.IsField():
 		n.put("field %d", n.fields[v.Origin()])
 	default:

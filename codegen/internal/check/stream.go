@@ -151,7 +151,7 @@ func objectOf(info *types.Info, e ast.Expr) types.Object {
 
 // receives says whether a method takes a context, an event and its position, and returns an error.
 func (c *checker) receives(s *types.Signature, event types.Type) bool {
-	if s.Params().Len() != 3 || s.Results().Len() != 1 || s.Variadic() {
+	if s.Params().Len() != 3 || s.Results().Len() != 1 || !isPlainSignature(s) {
 		return false
 	}
 	_, at := load.Is(s.Params().At(2).Type(), streamPath, "Position")
