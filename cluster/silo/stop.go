@@ -15,7 +15,6 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/ledgers"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/lifetime"
 	"github.com/martinelli-go/martinelli/cluster/silo/internal/membership"
-	"github.com/martinelli-go/martinelli/cluster/view"
 )
 
 // Here an incarnation ends. Silo.Stop calls leave, and then close. leave hands over, in this order: slots and variables
@@ -88,12 +87,16 @@ func (s *run) handOverAll(ctx context.Context) error {
 		cancel()
 	}
 	dispensable := s.handOverVotes(ctx)
-	s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
+	replaced := s.keeper.HandOver(ctx) // the leaders of the ledgers have been moving their replicas meanwhile
 	s.awaitClients(ctx, heard)
 	err := <-finished
 
+	// A silo that this one has counted on may have died or begun to leave since.
 	if dispensable {
-		s.handOverVotes(ctx) // a silo that it has counted on may have died or begun to leave since
+		s.handOverVotes(ctx)
+	}
+	if replaced {
+		s.keeper.HandOver(ctx)
 	}
 
 	return err
@@ -116,7 +119,7 @@ func (s *run) handOverVotes(ctx context.Context) bool {
 				led = time.Now()
 			}
 			members, _ := g.Members()
-			staying := s.stayingVoters(members)
+			staying := s.membership.StayingVoters(members)
 			if members.Self != consensus.Voter || 2*len(staying) > members.Voters() {
 				return nil
 			}
@@ -135,15 +138,6 @@ func (s *run) handOverVotes(ctx context.Context) bool {
 	})
 
 	return !needed.Load()
-}
-
-// stayingVoters returns the voters of a log whose silos are alive and do not leave.
-func (s *run) stayingVoters(members consensus.Members) []consensus.Member {
-	table := s.self.Views.Current()
-	return slices.DeleteFunc(slices.Clone(members.List), func(m consensus.Member) bool {
-		silo, known := table.Member(view.SiloID(m.ID))
-		return !m.Voter || !known || !silo.Alive() || silo.State == view.Leaving
-	})
 }
 
 // awaitClients keeps a silo that has left answering until its clients have turned to the others. What arrives while a

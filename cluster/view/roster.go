@@ -25,6 +25,8 @@ type Roster struct {
 	Crashed func(SiloID) bool
 	// Departed reports whether a silo has left in a scale-down: see [Absence]. Nil: none has.
 	Departed func(SiloID) bool
+	// MayExit is that of [Electorate].
+	MayExit func(SiloID) bool
 }
 
 // Next returns the next change of the configuration, or false if there is none to make now.
@@ -77,6 +79,11 @@ func (r Roster) livesOrRestarts(id SiloID) bool {
 }
 
 func (r Roster) answers(id SiloID) bool { return id == r.Leader || r.CaughtUp(id) }
+
+// keepsAnswering reports whether the ledger can depend on a voter after a change.
+func (r Roster) keepsAnswering(id SiloID) bool {
+	return id == r.Leader || r.CaughtUp(id) && (r.MayExit == nil || !r.MayExit(id))
+}
 
 // voters counts the voters that satisfy is.
 func (r Roster) voters(is func(SiloID) bool) (n int) {
@@ -136,7 +143,7 @@ func (r Roster) demote() (VoterChange, bool) {
 			needless := all > r.Replicas || !r.livesOrRestarts(s.ID) && (helps || r.Gone(s.ID) || r.hasDeparted(s.ID))
 			// A diskless silo loses its vote even if too few silos have disks to replace it.
 			barred := wantedVote && !r.Table.MayVote(s.ID)
-			if (needless || barred) && dispensable(s.ID, r.Servers, r.answers) {
+			if (needless || barred) && dispensable(s.ID, r.Servers, r.keepsAnswering) {
 				return VoterChange{Op: DemoteVoter, ID: s.ID}, true
 			}
 		}

@@ -322,6 +322,15 @@ func TestTheLogDoesNotDependOnASiloThatMayExit(t *testing.T) {
 
 	require.True(t, ok)
 	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(2, 1).ID}, change)
+
+	ledger := Roster{
+		Table: e.Table, Servers: e.Servers, Leader: e.Leader, Wanted: []SiloID{e.Leader}, Replicas: 3,
+		Addr: e.Addr, CaughtUp: e.CaughtUp, Gone: e.Gone, MayExit: e.MayExit,
+	}
+	change, ok = ledger.Next()
+
+	require.True(t, ok)
+	require.Equal(t, VoterChange{Op: DemoteVoter, ID: member(2, 1).ID}, change, "in another ledger")
 }
 
 func TestNewAddresses(t *testing.T) {

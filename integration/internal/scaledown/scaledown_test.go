@@ -37,9 +37,13 @@ type site struct {
 }
 
 func simulate(t *testing.T, silos int, test func(*testing.T, *site)) {
+	simulateWithLedgers(t, silos, 0, test)
+}
+
+func simulateWithLedgers(t *testing.T, silos, ledgers int, test func(*testing.T, *site)) {
 	synctest.Test(t, func(t *testing.T) {
 		addrs := rig.Addrs(silos, "silo-%d:7000")
-		s := &site{t: t, Cluster: rig.New(silo.Config{Grains: kinds(), Join: strings.Join(addrs[:3], ","), Forget: forget}, addrs...)}
+		s := &site{t: t, Cluster: rig.New(silo.Config{Grains: kinds(), Join: strings.Join(addrs[:3], ","), Forget: forget, Ledgers: ledgers}, addrs...)}
 		t.Cleanup(func() {
 			s.Kill()
 			time.Sleep(2 * time.Minute) // for the messages that are delayed

@@ -18,6 +18,9 @@ func (s *site) requireLeaders() {
 	status := s.status()
 	require.NotEmpty(s.t, status.Leader)
 	require.NotEmpty(s.t, status.LedgerLeader)
+	for i, ledger := range status.Ledgers {
+		require.NotEmpty(s.t, ledger.Leader, "ledger %d of those in the status", i)
+	}
 }
 
 // All voters leave at once, and their handovers use up most of the time. The silos that stay must have a majority afterwards.
@@ -64,6 +67,25 @@ func TestASiloLeavesJustAfterAnotherHasExited(t *testing.T) {
 
 			require.NoError(t, s.terminate(followers[first]))
 			require.NoError(t, s.terminate(followers[1-first]))
+
+			s.requireLeaders()
+		})
+	}
+}
+
+// The further ledgers have their own voters, and their leaders take the votes later than the leader of the membership does.
+func TestLedgersKeepTheirMajorityWhenTwoOfThreeSilosLeave(t *testing.T) {
+	for gap := time.Duration(0); gap < 1500*time.Millisecond; gap += 250 * time.Millisecond {
+		simulateWithLedgers(t, 3, 3, func(t *testing.T, s *site) {
+			followers := s.followers()
+			require.Len(t, followers, 2)
+
+			first := make(chan error, 1) // for the one result
+			go func() { first <- s.terminate(followers[0]) }()
+			time.Sleep(gap)
+
+			require.NoError(t, s.terminate(followers[1]))
+			require.NoError(t, <-first)
 
 			s.requireLeaders()
 		})

@@ -117,6 +117,7 @@ func (s *Keeper) roster(members consensus.Members, wanted []view.SiloID) view.Ro
 	r := view.Roster{
 		Table: s.Self.Views.Current(), Leader: s.Self.ID, Wanted: wanted, Replicas: s.Ledgers.Layout.Replicas,
 		Crashed: s.Membership.Crashed, Departed: s.Membership.HasDeparted,
+		MayExit: func(id view.SiloID) bool { return s.Membership.MayExit(id, members) },
 		Addr: func(member view.Member) string {
 			at, _ := address.OfLog(member.Addr) // checked when it joined
 			return at
@@ -156,20 +157,25 @@ const (
 	LeaderlessTime = 2 * time.Second
 )
 
-// HandOver waits until other silos have replaced this one in its ledgers, as far as there are any.
-func (s *Keeper) HandOver(ctx context.Context) {
+// HandOver waits until other silos have replaced this one in its ledgers, as far as there are any. It reports whether they have.
+func (s *Keeper) HandOver(ctx context.Context) bool {
 	within := handOverTime
 	if deadline, ok := ctx.Deadline(); ok {
 		within = min(within, time.Until(deadline)-closingTime)
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	_ = lifetime.AtOnce(s.Ledgers.Replicas(), func(r *Replica) error {
-		if err := s.awaitReplacement(ctx, r); err != nil {
+
+	failed := lifetime.AtOnce(s.Ledgers.Replicas(), func(r *Replica) error {
+		err := s.awaitReplacement(ctx, r)
+		if err != nil {
 			s.Self.Log.Warn("this silo leaves, and still has a vote in a ledger: keep its directory until siloctl status shows another replica", "ledger", r.Number, "error", err)
 		}
-		return nil
+
+		return err
 	})
+
+	return failed == nil
 }
 
 // awaitReplacement waits until a ledger has replaced this silo. It gives up if nobody leads for LeaderlessTime.
@@ -193,8 +199,8 @@ func (s *Keeper) awaitReplacement(ctx context.Context, r *Replica) error {
 }
 
 // replaced says that a ledger gains nothing if this silo, which has left, stays. That is so if this silo has no vote, or no
-// silo could take the ledger. It is also so if all wanted silos vote, another one leads, and this silo's vote is none too
-// many.
+// silo could take the ledger. It is also so if all wanted silos vote, another one leads, this silo's vote is none too many,
+// and the voters that stay are a majority by themselves.
 func (s *Keeper) replaced(r *Replica) bool {
 	members, _ := r.Group.Members()
 	wanted := s.wanted(r.Number)
@@ -202,6 +208,10 @@ func (s *Keeper) replaced(r *Replica) bool {
 		return true
 	}
 	lacks := slices.ContainsFunc(wanted, func(id view.SiloID) bool { return Standing(members, id) != link.Voter })
+	if 2*len(s.Membership.StayingVoters(members)) <= members.Voters() {
+		return false
+	}
+
 	// An even number of voters is better off without this one: see view.Roster.
 	return !lacks && !r.Group.IsLeader() && members.Voters() <= s.Ledgers.Layout.Replicas && members.Voters()%2 == 1
 }

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/consensus"
@@ -58,9 +59,9 @@ func (m *Membership) isSettled() bool {
 	return time.Since(m.lastLoss.at) > settleTime
 }
 
-// mayExit is view.Electorate.MayExit. A silo that has left after the last loss has seen that loss, because the log is ordered.
+// MayExit is view.Electorate.MayExit. A silo that has left after the last loss has seen that loss, because the log is ordered.
 // One that left earlier may have decided to exit, unless it is still answering well after the loss.
-func (m *Membership) mayExit(id view.SiloID, members consensus.Members) bool {
+func (m *Membership) MayExit(id view.SiloID, members consensus.Members) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -71,4 +72,14 @@ func (m *Membership) mayExit(id view.SiloID, members consensus.Members) bool {
 
 	replica, _ := members.Find(string(id))
 	return replica.LastContact.Before(m.lastLoss.at.Add(settleTime))
+}
+
+// StayingVoters returns the voters of a log whose silos are alive and do not leave.
+func (m *Membership) StayingVoters(members consensus.Members) []consensus.Member {
+	table := m.views.Current()
+
+	return slices.DeleteFunc(slices.Clone(members.List), func(replica consensus.Member) bool {
+		silo, known := table.Member(view.SiloID(replica.ID))
+		return !replica.Voter || !known || !silo.Alive() || silo.State == view.Leaving
+	})
 }

@@ -137,7 +137,7 @@ func (d *Driver) governOnce(ctx context.Context, group *consensus.Group, members
 	e := view.Electorate{
 		Table: m.views.Current(), Leader: m.self.ID, Awaited: d.awaited, Crashed: m.Crashed, Departed: m.HasDeparted,
 		Settled:  m.isSettled(),
-		MayExit:  func(id view.SiloID) bool { return m.mayExit(id, members) },
+		MayExit:  func(id view.SiloID) bool { return m.MayExit(id, members) },
 		Gone:     func(id view.SiloID) bool { return gone[id] },
 		CaughtUp: func(id view.SiloID) bool { return caughtUp[id] },
 		Addr: func(member view.Member) string {
