@@ -99,6 +99,10 @@ func (s *run) handOverAll(ctx context.Context) error {
 		s.keeper.HandOver(ctx)
 	}
 
+	if !s.membership.SomebodyElse() {
+		s.self.Log.Info("no other silo is active, so the cluster may need this silo's votes to start again: keep its directory")
+	}
+
 	return err
 }
 

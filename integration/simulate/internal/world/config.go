@@ -18,6 +18,7 @@ import (
 	"github.com/martinelli-go/martinelli/integration/internal/tally"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/growth"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
 )
 
 const dataDir = "data"
@@ -47,7 +48,7 @@ func (n *node) config(p *process) silo.Config {
 
 		FixedPlacement: rand.IntN(100) < w.plan.Value("fixed-percent"),
 	}
-	if w.plan.On("crash-at-call") || w.plan.On("reset-at-call") {
+	if strikesAtCalls(w.plan) {
 		c.Incoming = []grains.Interceptor{n.interceptor(p)}
 	}
 	if w.plan.Value("following") == slowAtLeader {
@@ -136,3 +137,10 @@ func (w *world) kinds(journal *register.Journal, upgraded bool, catalog *build) 
 }
 
 func (w *world) hasProcesses() bool { return w.plan.On("views") && w.plan.On("processes") }
+
+func strikesAtCalls(p plan.Plan) bool { return p.On("crash-at-call") || p.On("reset-at-call") }
+
+// interceptsCalls reports whether the silos of a plan have Incoming interceptors.
+func interceptsCalls(p plan.Plan) bool {
+	return strikesAtCalls(p) || p.Value("following") == slowAtLeader
+}

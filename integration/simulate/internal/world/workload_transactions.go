@@ -89,7 +89,8 @@ func (l *transactions) write() {
 	}
 	t.operation = l.begin("transaction %s %+v", way, t.Transaction)
 	t.ID = t.id
-	t.needsTurn = way == "planned" || way == "edited"
+	// An interceptor keeps a method from being pipelined, so it needs its turn back between two attempts.
+	t.needsTurn = way == "planned" || way == "edited" || way != "caller-begins" && interceptsCalls(l.plan)
 	at := l.main.anyPlace()
 	err := l.attempt(at, t.operation, func(ctx context.Context, c grains.Caller) error { return t.run(ctx, c, way) })
 	if id, inDoubt := txn.IDOf(err); inDoubt {
