@@ -21,7 +21,10 @@ type points struct {
 	longestPause time.Duration // zero outside of the faults
 	longestLag   time.Duration // likewise
 	pausing      map[string]*pausingPoint
+	leaseRisks   []interval // the long pauses at membershipPoint
 }
+
+type interval struct{ from, to time.Time }
 
 // pausingPoint is the state of one faults.Pause.
 type pausingPoint struct {
@@ -34,7 +37,13 @@ type pausingPoint struct {
 const longestRest = 3 * time.Second
 
 // lagPoints come before each entry of a log. A pause there lets one log of a silo fall behind its other logs, and behind other silos.
-var lagPoints = []string{"ledgers/entry-applied", "membership/entry-applied"}
+var lagPoints = []string{"ledgers/entry-applied", membershipPoint}
+
+const (
+	membershipPoint = "membership/entry-applied"
+	// leaseRisk is the pause at membershipPoint from which a lease may run out. It is half of the shortest lease of any plan.
+	leaseRisk = 750 * time.Millisecond
+)
 
 func newPoints() *points {
 	return &points{reached: map[string]int{}, pausing: map[string]*pausingPoint{}}
@@ -48,9 +57,31 @@ func (r *Recorder) WatchPoints(ctx context.Context, favoured string) {
 	faults.WatchPoints(func(name string, mayDelay bool) {
 		if pause := r.points.visit(name, mayDelay); pause > 0 {
 			r.Note("* a goroutine pauses at %s for %v", name, pause)
+			r.points.notePause(name, pause)
 			backoff.Sleep(ctx, pause)
 		}
 	})
+}
+
+func (p *points) notePause(name string, pause time.Duration) {
+	if name != membershipPoint || pause < leaseRisk {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	now := time.Now()
+	p.leaseRisks = append(p.leaseRisks, interval{now, now.Add(pause)})
+}
+
+// MayHaveLostLease reports whether a pause may have cost a silo its lease between two times.
+func (r *Recorder) MayHaveLostLease(from, to time.Time) bool {
+	p := r.points
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	return slices.ContainsFunc(p.leaseRisks, func(risk interval) bool { return risk.from.Before(to) && from.Before(risk.to) })
 }
 
 // PauseUpTo sets the longest pause at a point, and the longest before an entry of a log. With two zeros, nothing pauses.

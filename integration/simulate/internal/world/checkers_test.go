@@ -142,8 +142,11 @@ func TestEachTickMustBeDeliveredOrCountedAsMissed(t *testing.T) {
 	require.Error(t, r.checkNoneIsLost([]app.Delivery{tick(2, 0)}))
 	require.Error(t, r.checkNoneIsLost([]app.Delivery{tick(1, 0), tick(4, 1)}))
 
-	require.NoError(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(2, 0)}))
-	require.Error(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(1, 0)}))
+	leaseLost := func(_, _ time.Time) bool { return true }
+	leaseKept := func(_, _ time.Time) bool { return false }
+	require.NoError(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(2, 0)}, leaseKept))
+	require.Error(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(1, 0)}, leaseKept))
+	require.NoError(t, r.checkNoneIsRepeated([]app.Delivery{tick(1, 0), tick(1, 0)}, leaseLost))
 }
 
 func TestEventsMustFirstArriveInOrder(t *testing.T) {

@@ -110,7 +110,7 @@ func (l *ticks) check() {
 		l.verify("ticks", r.checkNoneIsLost(deliveries))
 
 		if !l.plan.MayPreventHandover() && !l.failures.anySince(l.began) {
-			l.verify("ticks", r.checkNoneIsRepeated(deliveries))
+			l.verify("ticks", r.checkNoneIsRepeated(deliveries, l.recorder.MayHaveLostLease))
 		}
 	}
 }
@@ -177,14 +177,14 @@ func (r *recurring) checkNoneIsLost(deliveries []app.Delivery) error {
 	return nil
 }
 
-// checkNoneIsRepeated is for runs in which no silo has failed.
-func (r *recurring) checkNoneIsRepeated(deliveries []app.Delivery) error {
+// checkNoneIsRepeated is for runs in which no silo has failed. A tick does not count if its silo's lease runs out meanwhile.
+func (r *recurring) checkNoneIsRepeated(deliveries []app.Delivery, mayHaveLostLease func(from, to time.Time) bool) error {
 	delivered := map[int64]bool{}
 	for _, d := range deliveries {
 		if delivered[d.Due.UnixNano()] {
 			return fmt.Errorf("no silo has failed, but the tick %+v of %v was delivered twice", d, r.set)
 		}
-		delivered[d.Due.UnixNano()] = true
+		delivered[d.Due.UnixNano()] = !mayHaveLostLease(d.Began, d.Began.Add(app.LongestWork))
 	}
 
 	return nil
