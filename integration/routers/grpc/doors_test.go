@@ -331,14 +331,27 @@ func TestAGRPCStreamEndsWithItsReader(t *testing.T) {
 	h := newHouse(t)
 	server := httptest.NewServer(h.rpc)
 	defer server.Close()
-	for range 100 { // a grain has 64 at most
+
+	readFirstElement := func() bool {
 		r := httptest.NewRequest("POST", server.URL+"/vault.Vault/Ticks", strings.NewReader(framed("{}")))
-		r.RequestURI, r.Header = "", map[string][]string{"Authorization": {"Bearer ada"}, "Grain-Key": {"ada"}, "Content-Type": {"application/connect+json"}}
+		r.RequestURI = ""
+		r.Header = map[string][]string{"Authorization": {"Bearer ada"}, "Grain-Key": {"ada"}, "Content-Type": {"application/connect+json"}}
+		r.Close = true // Otherwise the client drains a closed body for a while, to reuse the connection.
+
 		answer := must(server.Client().Do(r))
+		defer answer.Body.Close()
+
 		first := make([]byte, 12)
 		_, _ = io.ReadFull(answer.Body, first)
-		require.Contains(t, string(first), `{"value`)
-		require.NoError(t, answer.Body.Close())
+		return bytes.Contains(first, []byte(`{"value`))
+	}
+
+	// A grain has at most 64 open iterators. The silo learns asynchronously that a reader has left, but long before the
+	// iterator would expire.
+	for range 100 {
+		if !readFirstElement() {
+			require.Eventually(t, readFirstElement, 20*time.Second, 10*time.Millisecond, "the iterators of earlier readers are still open")
+		}
 	}
 }
 
