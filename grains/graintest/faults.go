@@ -29,7 +29,26 @@ func (c *Cluster) Partition(side ...int) {
 // Drop loses all messages from one silo to another, until Heal. The other direction and the cluster's logs go on.
 func (c *Cluster) Drop(from, to int) {
 	c.network.Wake()
-	c.network.Messages.Drop(c.addr(from), c.addr(to), true)
+	c.setDrop(c.addr(from), c.addr(to), Drops, true)
+}
+
+// direction is from one address to another.
+type direction struct{ from, to string }
+
+// setDrop begins or ends one fault that drops the messages of a direction. The network has a single switch per direction,
+// which must stay on until the last such fault has ended.
+func (c *Cluster) setDrop(from, to string, fault Fault, active bool) {
+	c.dropsMu.Lock()
+	defer c.dropsMu.Unlock()
+
+	key := direction{from, to}
+	if active {
+		c.drops[key] |= fault
+	} else {
+		c.drops[key] &^= fault
+	}
+
+	c.network.Messages.Drop(from, to, c.drops[key] != 0)
 }
 
 // Delay holds each message from one silo to another for d, until Heal. The cluster's logs are not delayed.
@@ -44,7 +63,7 @@ func (c *Cluster) Heal() {
 		c.Resume(i)
 		for j := range c.silos {
 			c.network.Heal(c.addr(i), c.addr(j))
-			c.network.Messages.Drop(c.addr(i), c.addr(j), false)
+			c.setDrop(c.addr(i), c.addr(j), Drops, false)
 			c.Delay(i, j, 0)
 		}
 	}

@@ -47,6 +47,9 @@ type Cluster struct {
 	mu       sync.Mutex // guards devices, their connections, member.reachable and operator
 	devices  []*Device
 	operator *cluster.Operator // nil until a test asks for it
+
+	dropsMu sync.Mutex          // guards drops, and is taken before the network's lock
+	drops   map[direction]Fault // the faults that currently drop the messages of each direction
 }
 
 // member is one silo of the cluster, across its restarts.
@@ -126,6 +129,7 @@ func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Re
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
 	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: network, region: region, disks: disks, logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c.drops = map[direction]Fault{}
 	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
 	if config.Lag > 0 {
 		c.network.Lag(config.Lag, config.Seed)

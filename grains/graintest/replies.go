@@ -31,13 +31,13 @@ func (d *faultInjector) loseReplies(r *rand.Rand, stop <-chan struct{}) {
 
 		d.note("%s %s are lost", repliesTo, name)
 		d.network.Wake()
-		d.withEachCallee(caller, func(callee string) { d.network.Messages.Drop(callee, caller, true) })
+		d.withEachCallee(caller, func(callee string) { d.setDrop(callee, caller, LostReplies, true) })
 
 		sleepUpTo(r, longestReplyLoss, stop)
 
 		d.note("the connections of %s are reset", name)
 		d.withEachCallee(caller, func(callee string) {
-			d.network.Messages.Drop(callee, caller, false)
+			d.setDrop(callee, caller, LostReplies, false)
 			d.network.Messages.Reset(caller, callee)
 		})
 	}

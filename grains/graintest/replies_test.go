@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,6 +121,59 @@ func TestASeedKeepsItsFaults(t *testing.T) {
 	require.Equal(t, want, slices.DeleteFunc(faultsOf(t, AllFaults|LostReplies, 3), isAboutReplies)[:6])
 
 	require.Contains(t, faultsOf(t, Shutdowns, 3)[0], "shuts down")
+}
+
+// awaitNote waits until the history has a line that ends with text.
+func (d *faultInjector) awaitNote(text string) {
+	noted := func() bool {
+		d.noting.Lock()
+		defer d.noting.Unlock()
+
+		return slices.ContainsFunc(d.history, func(line string) bool { return strings.HasSuffix(line, text) })
+	}
+
+	for !noted() {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func TestOverlappingDropsEndIndependently(t *testing.T) {
+	t.Parallel()
+
+	for name, endOne := range map[string]func(d *faultInjector){
+		"a drop outlasts lost replies": func(d *faultInjector) { d.awaitNote("the connections of silo 1 are reset") },
+		"lost replies outlast a drop":  func(d *faultInjector) { d.Heal() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := Start(t, 3, purse.Grains())
+				remote := purse.GetPurse(c.Silo(1), c.keyAt(0))
+				require.NoError(t, remote.Change(t.Context(), 1))
+
+				d := &faultInjector{Cluster: c}
+				stop := make(chan struct{})
+				var losing sync.WaitGroup
+				losing.Go(func() { d.loseReplies(rand.New(rand.NewPCG(0, 3)), stop) })
+
+				d.awaitNote("replies to silo 1 are lost")
+				c.Drop(0, 1)
+				endOne(d)
+				synctest.Wait()
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				err := remote.Change(ctx, 1)
+
+				close(stop)
+				losing.Wait()
+				require.ErrorIs(t, err, grains.ErrUnknown)
+
+				c.Heal()
+				c.Settle()
+				require.NoError(t, remote.Change(t.Context(), 1))
+			})
+		})
+	}
 }
 
 // failedTest is a test that has failed. It keeps what is written to its output.
