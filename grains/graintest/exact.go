@@ -30,12 +30,12 @@ func (e exploration) runForCommand(t *testing.T, request string, seeds int) {
 		defer func() { fmt.Printf("\n%s%d\n", replay.StepsPrefix, replay.Steps()) }()
 	}
 	var found *finding
-	replay.Test(t, seed, func(t *testing.T) {
+	replay.Test(t, seed, func(inner *testing.T) {
 		replay.Preempt(oneOf(0, 20, 200, 2000), 0)
-		found = e.try(t, seed, newDisks(t))
+		found = e.try(inner, t, seed, newDisks(inner))
 	})
 	if found != nil {
-		t.Fatal(found.text(t))
+		found.fail(t)
 	}
 }
 

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
+	"regexp"
+	"runtime/pprof"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,13 +70,15 @@ const (
 // ignore //grain:place ledger.
 //
 // Faults and decisions follow from a seed. The error names it, and lists the faults. Set GRAINTEST_SEED to that number to
-// try it alone, a hundred times: which goroutine is first is up to Go, so one run may go well.
+// try it alone, a hundred times: which goroutine is first is up to Go, so one run may go well. After a panic, a leaked
+// goroutine or a timeout of go test, the stack traces show the seed as the goroutine label GRAINTEST_SEED.
 //
 // Under "go tool martinelli test", a seed also decides the order of goroutines, so a failure replays exactly. Silos then
 // have slow disks, and one that is killed loses unsynced writes. The whole test runs once per seed, each time in a new process,
 // so code after Explore sees the effects of only one seed.
 //
-// Faults begin within a second of simulated time, so let program take some seconds.
+// Faults begin within a second of simulated time, so let program take some seconds. All faults except LostReplies need at
+// least two silos. A run without any fault does not fail, but go test -v reports it.
 func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(ctx context.Context, c *Cluster, r *rand.Rand), invariant func(ctx context.Context, c *Cluster) error) {
 	t.Helper()
 	e := exploration{config, faults, program, invariant}
@@ -85,7 +90,7 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(
 	for i := range tries {
 		tries[i] = uint64(i)
 	}
-	if text := os.Getenv("GRAINTEST_SEED"); text != "" {
+	if text := os.Getenv(seedVariable); text != "" {
 		seed, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
 			t.Fatalf("GRAINTEST_SEED is %q: it must be a number, as in the error of graintest.Explore", text)
@@ -96,9 +101,12 @@ func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(
 		}
 	}
 	if f := e.search(t, tries); f != nil {
-		t.Fatal(f.text(t))
+		f.fail(t)
 	}
 }
+
+// seedVariable is the environment variable that selects one seed under go test.
+const seedVariable = "GRAINTEST_SEED"
 
 // exploration is what Explore was asked for.
 type exploration struct {
@@ -113,6 +121,15 @@ type finding struct {
 	seed    uint64
 	err     error
 	history []string
+	log     string // of the cluster
+}
+
+// fail prints the cluster's log, and fails the test. The cluster cannot print it, because it has stopped by now.
+func (f finding) fail(t *testing.T) {
+	t.Helper()
+
+	_, _ = io.WriteString(t.Output(), f.log)
+	t.Fatal(f.text(t))
 }
 
 func (f finding) text(t *testing.T) string {
@@ -124,12 +141,24 @@ func (f finding) text(t *testing.T) string {
 	if os.Getenv(replay.SeedVariable) != "" { // martinelli test prints its own command
 		return text
 	}
-	return fmt.Sprintf("%s\nTo try it again, run this in the folder of the package: GRAINTEST_SEED=%d go test -run '^%s$'", text, f.seed, t.Name())
+	return fmt.Sprintf("%s\nTo try it again, run this in the folder of the package: GRAINTEST_SEED=%d go test -run '%s'", text, f.seed, runPattern(t.Name()))
+}
+
+// runPattern returns the value of -run that selects only the named test. It is safe between a shell's single quotes.
+func runPattern(name string) string {
+	escape := strings.NewReplacer("/", "$/^", "'", `\x27`)
+
+	return "^" + escape.Replace(regexp.QuoteMeta(name)) + "$"
 }
 
 func (e exploration) search(t *testing.T, seeds []uint64) (found *finding) {
 	for _, seed := range seeds {
-		synctest.Test(t, func(t *testing.T) { found = e.try(t, seed, nil) })
+		// All goroutines of the run inherit the label. Stack traces show it if the process ends without a report.
+		label := pprof.Labels(seedVariable, strconv.FormatUint(seed, 10))
+		pprof.Do(t.Context(), label, func(context.Context) {
+			synctest.Test(t, func(inner *testing.T) { found = e.try(inner, t, seed, nil) })
+		})
+
 		if found != nil || t.Failed() {
 			return found
 		}
@@ -144,7 +173,11 @@ const aftermath = 3 * time.Second
 // tryWithin bounds a program, by the simulated clock.
 const tryWithin = 10 * time.Minute
 
-func (e exploration) try(t *testing.T, seed uint64, disks *disks) *finding {
+// try runs one seed in the synctest bubble of t. The assertions of the program and the invariant use outer, the test that has
+// called Explore.
+func (e exploration) try(t, outer *testing.T, seed uint64, disks *disks) *finding {
+	failedBefore := outer.Failed()
+
 	e.config.Seed = seed
 	if seed%2 == 1 {
 		e.config.Grains = slices.Clone(e.config.Grains)
@@ -156,11 +189,26 @@ func (e exploration) try(t *testing.T, seed uint64, disks *disks) *finding {
 	ctx, cancel := context.WithTimeout(t.Context(), tryWithin)
 	defer cancel()
 	d := &faultInjector{Cluster: c, r: rand.New(rand.NewPCG(seed, 1)), kinds: e.faults, began: time.Now()}
+
+	failure := func(err error) *finding {
+		return &finding{seed: seed, err: err, history: d.history, log: c.log.text()}
+	}
+
+	returned := false
 	defer func() {
-		if t.Failed() { // by the program itself, or because the cluster has not recovered
-			t.Log(finding{seed, errors.New("the test has failed"), d.history}.text(t))
+		if outer.Failed() && !failedBefore {
+			t.Fail() // so that the cluster prints its log
+		}
+
+		switch {
+		case t.Failed(): // by an assertion, or because the cluster has not recovered
+			t.Log(failure(errors.New("the test has failed")).text(t))
+		case !returned && !outer.Skipped(): // a panic under synctest discards the test's own output
+			f := failure(errors.New("the run was aborted"))
+			fmt.Fprintln(os.Stderr, f.log+f.text(t))
 		}
 	}()
+
 	stop := make(chan struct{})
 	var disturbing sync.WaitGroup
 	disturbing.Go(func() { d.run(stop) })
@@ -173,13 +221,21 @@ func (e exploration) try(t *testing.T, seed uint64, disks *disks) *finding {
 		e.program(ctx, c, rand.New(rand.NewPCG(seed, 2)))
 	}()
 	late := ctx.Err()
+
+	if e.faults != 0 && len(d.history) == 0 {
+		t.Logf("with seed %d, no fault was injected: use at least two silos, and let the program take some seconds", seed)
+	}
+
 	time.Sleep(aftermath)
 	c.Settle()
-	if err := e.invariant(t.Context(), c); err != nil {
-		return &finding{seed, errors.Join(err, late), d.history}
+	err := e.invariant(t.Context(), c)
+	returned = true
+
+	if err != nil {
+		return failure(errors.Join(err, late))
 	}
 	if late != nil {
-		return &finding{seed, fmt.Errorf("the program did not end within %v", tryWithin), d.history}
+		return failure(fmt.Errorf("the program did not end within %v", tryWithin))
 	}
 	return nil
 }

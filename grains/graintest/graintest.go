@@ -41,6 +41,7 @@ type Cluster struct {
 	disks   *disks       // nil unless martinelli test runs it
 	silos   []*member
 	logger  *slog.Logger
+	log     *output // what logger has written
 	kinds   []grains.Kind
 	claims  func(principal string) grains.Claims // may be nil
 
@@ -129,6 +130,7 @@ func startOn(t testing.TB, config Config, network *silo.Network, region *silo.Re
 	out := &output{of: t}
 	t.Cleanup(out.end) // runs after stop
 	c := &Cluster{t: t, kinds: kinds, claims: config.ClaimsOf, network: network, region: region, disks: disks, logger: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c.log = out
 	c.drops = map[direction]Fault{}
 	require.True(t, config.Lag >= 0 && config.Lag <= mostLag, "Lag is %v, and must be between 0 and %v: use Delay for a slower link", config.Lag, mostLag)
 	if config.Lag > 0 {
@@ -406,6 +408,14 @@ func (o *output) Write(b []byte) (int, error) {
 		o.kept = o.kept[1:]
 	}
 	return len(b), nil
+}
+
+// text returns the log so far.
+func (o *output) text() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	return string(unfold(bytes.Join(o.kept, nil)))
 }
 
 // endIfFailed prints the log if the test has failed, and then keeps no more.
