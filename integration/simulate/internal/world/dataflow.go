@@ -50,26 +50,55 @@ func (w *world) watchSet(c *collection, set *variable.SetHandle[int64]) (check f
 	}()
 	return func(final []int64) {
 		w.eventually("watches", func(context.Context) error {
-			if got := *shown.Load(); !slices.Equal(w.withoutLost(got), w.withoutLost(final)) {
-				return fmt.Errorf("a watch of %s shows %v, and a read %v", c.name, got, final)
-			}
-			return nil
+			return c.compareWatch(*shown.Load(), final)
 		})
 	}
 }
 
-// withoutLost leaves out the ids that a lost disk may have taken along. A watch never goes backwards, so it may still show them.
-func (w *world) withoutLost(ids []int64) []int64 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return id < w.diskLostAt.Load() })
+// compareWatch checks that a watch has reached the final value. Both are sorted.
+func (c *collection) compareWatch(got, final []int64) error {
+	unsettled := c.unsettled()
+	if !slices.Equal(withoutIDs(got, unsettled), withoutIDs(final, unsettled)) {
+		return fmt.Errorf("a watch of %s shows %v, and a read %v", c.name, got, final)
+	}
+
+	return nil
+}
+
+// compareNewest checks that a live query of the newest rows has reached the final value. Its page has the given size, and shows
+// the rows got of a total number. Both lists are sorted.
+func (c *collection) compareNewest(got []int64, size, total int, final []int64) error {
+	unsettled := c.unsettled()
+	settled := withoutIDs(final, unsettled)
+
+	want := settled
+	if len(got) == size { // A full page has no room for older rows.
+		oldest, _ := slices.BinarySearch(settled, got[0])
+		want = settled[oldest:]
+	}
+
+	hasRightRows := len(got) == min(size, total) && slices.Equal(withoutIDs(got, unsettled), want)
+	hasRightTotal := total >= len(settled) && total <= len(settled)+len(unsettled)
+	if !hasRightRows || !hasRightTotal {
+		return fmt.Errorf("the live query shows %v of %d rows, and a read %v of %d", got, total, final[max(0, len(final)-size):], len(final))
+	}
+
+	return nil
+}
+
+func withoutIDs(ids, unwanted []int64) []int64 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return slices.Contains(unwanted, id) })
 }
 
 // watchQuery follows the newest rows of a map. It returns the check against the final value.
 //
 // Three such queries share the client's copy of the map: one is prompt, one is slow, and one starts again every few seconds.
-func (w *world) watchQuery(key string) (check func(final []int64)) {
+func (w *world) watchQuery(c *collection, key string) (check func(final []int64)) {
 	const forever = time.Duration(math.MaxInt64)
 	checks := []func([]int64){
-		w.watchNewest(key, 5, 0, forever), w.watchNewest(key, 1, 2*time.Second, forever), w.watchNewest(key, 3, 0, 3*time.Second),
+		w.watchNewest(c, key, 5, 0, forever),
+		w.watchNewest(c, key, 1, 2*time.Second, forever),
+		w.watchNewest(c, key, 3, 0, 3*time.Second),
 	}
 	return func(final []int64) {
 		for _, check := range checks {
@@ -79,7 +108,7 @@ func (w *world) watchQuery(key string) (check func(final []int64)) {
 }
 
 // watchNewest is one query of watchQuery. It pauses after each page, and starts again at the first page that comes after restart.
-func (w *world) watchNewest(key string, size int, pause, restart time.Duration) (check func(final []int64)) {
+func (w *world) watchNewest(c *collection, key string, size int, pause, restart time.Duration) (check func(final []int64)) {
 	newest := query.Where(app.RowValue.Gt(0)).OrderBy(app.RowValue.Desc()).Size(size)
 	var shown atomic.Pointer[query.Page[flow.Entry[int64, int64]]]
 	go func() {
@@ -105,11 +134,8 @@ func (w *world) watchNewest(key string, size int, pause, restart time.Duration) 
 			for _, row := range slices.Backward(page.Items) {
 				got = append(got, row.Value)
 			}
-			want := final[max(0, len(final)-size):]
-			if !slices.Equal(w.withoutLost(got), w.withoutLost(want)) || page.Total != len(final) && w.diskLostAt.Load() == 0 {
-				return fmt.Errorf("the live query shows %v of %d rows, and a read %v of %d", got, page.Total, want, len(final))
-			}
-			return nil
+
+			return c.compareNewest(got, size, page.Total, final)
 		})
 	}
 }

@@ -2,10 +2,13 @@ package world
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
 )
 
 // A write at the level One may go with a disk that is lost or damaged, but only if no other silo has it. So the simulator reads the
@@ -56,6 +59,52 @@ func (c *collection) noteSurvivors(ctx context.Context) {
 	}
 }
 
+// noteSurvivors is the survivorCheck of a board.
+func (b *board) noteSurvivors(ctx context.Context) {
+	shown, err := b.read(ctx, b.w.main.client)
+	if err != nil {
+		return
+	}
+
+	for _, e := range b.edits.all() {
+		if e.isShownBy(shown[e.card]) {
+			b.w.count("an edit of a card has survived the loss of a disk")
+			e.survived.Store(true)
+		}
+	}
+}
+
+// isShownBy reports whether a card proves that a replica has the whole edit. A removal and a cleared field leave no id, so
+// nothing proves them.
+func (e *edit) isShownBy(card app.Card) bool {
+	if e.kind == setCard {
+		return card.Made == e.id
+	}
+
+	hasWritten := false
+	for field, value := range fieldsOf(&card) {
+		_, _, writes := e.writes(field)
+		if writes && *value != e.id {
+			return false
+		}
+		hasWritten = hasWritten || writes
+	}
+
+	return hasWritten
+}
+
+// noteSurvivingStock marks as many supplies and takes as a bounded counter shows.
+func noteSurvivingStock(supplies, takes []*operation, shown *crdt.BoundedCounter) {
+	// Value plus Spent would be too much if the replica has a take, but not yet the supply before it.
+	var supplied uint64
+	for _, part := range shown.Parts() {
+		supplied += part.Value()
+	}
+
+	noteSurvivingCounts(supplies, int64(supplied/stockBatch))
+	noteSurvivingCounts(takes, int64(shown.Spent()))
+}
+
 // noteSurvivingCounts marks as many additions as a counter shows.
 func noteSurvivingCounts(additions []*operation, shown int64) {
 	for _, o := range additions {
@@ -64,4 +113,37 @@ func noteSurvivingCounts(additions []*operation, shown int64) {
 			shown--
 		}
 	}
+}
+
+// mayBeOnlyInWatches reports whether a watch may show a write that no replica has any more. A watch never goes backwards, so it
+// keeps what it has got from the silo of the lost disk. Above the level One, that can only be a write that was not acknowledged.
+func (w *world) mayBeOnlyInWatches(write *operation, isAtOne bool) bool {
+	isDurable := !isAtOne && write.outcome() == succeeded
+
+	return write.outcome() != failed && !isDurable && w.mayBeLost(write)
+}
+
+// unsettled returns the ids in which a watch may differ from the final value of a collection.
+func (c *collection) unsettled() (ids []int64) {
+	for _, e := range c.elements.all() {
+		isAtOne := e.level == variable.One
+		removal := e.removed.Load()
+		if c.w.mayBeOnlyInWatches(e.added, isAtOne) || removal != nil && c.w.mayBeOnlyInWatches(removal, isAtOne) {
+			ids = append(ids, e.added.id)
+		}
+	}
+
+	return ids
+}
+
+// settled leaves out the cards in which a watch may differ from the final value of a board.
+func (b *board) settled(all cards) cards {
+	all = maps.Clone(all)
+	for _, e := range b.edits.all() {
+		if b.w.mayBeOnlyInWatches(e.operation, e.route == atOne) {
+			delete(all, e.card)
+		}
+	}
+
+	return all
 }

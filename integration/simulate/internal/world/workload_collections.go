@@ -45,7 +45,7 @@ func startSets(w *world) workload {
 func startMaps(w *world) workload {
 	all := []*collection{w.newMap("k0"), w.newMap("k1")}
 	w.useCollections(all)
-	checkQuery := w.watchQuery("k0")
+	checkQuery := w.watchQuery(all[0], "k0")
 	checkWatchers := watchByHTTP(w, all[0].name, func(shown map[int64]int64) error {
 		return all[0].compare(slices.Collect(maps.Values(shown)), func(*element, *operation) bool { return false })
 	})
@@ -53,10 +53,7 @@ func startMaps(w *world) workload {
 		final := w.checkConvergence(all)[all[0]]
 		checkQuery(final)
 		checkWatchers(func(shown map[int64]int64) error {
-			if got := slices.Sorted(maps.Values(shown)); !slices.Equal(w.withoutLost(got), w.withoutLost(final)) {
-				return fmt.Errorf("a watcher of %s shows %v, and a read %v", all[0].name, got, final)
-			}
-			return nil
+			return all[0].compareWatch(slices.Sorted(maps.Values(shown)), final)
 		})
 	}}
 }

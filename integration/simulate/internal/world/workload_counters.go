@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
@@ -92,15 +93,47 @@ func startCounters(w *world) workload {
 	}}
 }
 
+// stockBatch is the amount of one supply. A take has the amount 1.
+const stockBatch = 4
+
+// stockBounds returns the least and the greatest value of the bounded counter for a read from the tick readAt. The greatest is
+// negative if more was taken than supplied.
+func (w *world) stockBounds(supplies, takes []*operation, readAt int64) (least, most int64) {
+	leastIn, mostIn := w.bounds(supplies, readAt)
+	leastOut, mostOut := w.bounds(takes, readAt)
+
+	return stockBatch*leastIn - mostOut, stockBatch*mostIn - leastOut
+}
+
+// takenSinceDiskLoss counts the acknowledged takes for the check during the faults. It leaves the survivors to the final check,
+// because a silo with a damaged disk may not have noticed yet that the others have takes which it has discarded.
+func (w *world) takenSinceDiskLoss(takes []*operation) (taken int64) {
+	for _, o := range takes {
+		if o.outcome() == succeeded && o.id > w.diskLostAt.Load() {
+			taken++
+		}
+	}
+
+	return taken
+}
+
 // startStock takes from a bounded counter faster than it is supplied.
 func startStock(w *world) workload {
-	const batch = 4
 	var supplies, takes list[*operation]
+	w.survivorChecks.add(func(ctx context.Context) {
+		var shown *crdt.BoundedCounter
+		err := app.Stock.On(w.main.client).Read(ctx, func(c *crdt.BoundedCounter) { shown = c.Clone() })
+		if err == nil {
+			w.count("the stock is read after the loss of a disk")
+			noteSurvivingStock(supplies.all(), takes.all(), shown)
+		}
+	})
+
 	w.repeat(1, time.Second, func() {
 		o := w.begin("supply")
 		supplies.add(o)
 		w.doOnce(o, func(ctx context.Context, c grains.Caller, once *variable.Once) error {
-			return app.Stock.On(c).AddOnce(ctx, once, batch)
+			return app.Stock.On(c).AddOnce(ctx, once, stockBatch)
 		})
 	})
 	w.repeat(2, 300*time.Millisecond, func() {
@@ -113,15 +146,13 @@ func startStock(w *world) workload {
 				return app.Stock.On(c).TakeOnce(ctx, once, 1)
 			})
 		}
-		taken, _ := w.bounds(takes.all(), never)
-		if _, supplied := w.bounds(supplies.all(), never); taken > batch*supplied {
-			w.fail("bounded-counters", "%d were taken, and at most %d supplied", taken, batch*supplied)
+		taken := w.takenSinceDiskLoss(takes.all())
+		if _, supplied := w.bounds(supplies.all(), never); taken > stockBatch*supplied {
+			w.fail("bounded-counters", "%d were taken, and at most %d supplied", taken, stockBatch*supplied)
 		}
 	})
 	counted := w.checkedBy("bounded-counters", func(ctx context.Context, c grains.Caller, readAt int64) error {
-		leastIn, mostIn := w.bounds(supplies.all(), readAt)
-		leastOut, mostOut := w.bounds(takes.all(), readAt)
-		least, most := batch*leastIn-mostOut, batch*mostIn-leastOut
+		least, most := w.stockBounds(supplies.all(), takes.all(), readAt)
 		if n, err := app.Stock.On(c).Count(ctx); err != nil || int64(n) < least || int64(n) > most {
 			return cmp.Or(err, fmt.Errorf("the stock is %d, and should be between %d and %d", n, least, most))
 		}

@@ -21,6 +21,8 @@ import (
 // regions have boards of their own.
 func startRecords(w *world) workload {
 	b := &board{w: w, family: app.Cards, key: "silos"}
+	w.survivorChecks.add(b.noteSurvivors)
+
 	w.repeat(3, 300*time.Millisecond, func() { b.editAt(w.main) })
 	w.repeat(2, 300*time.Millisecond, b.readAtRandom)
 	checkWatchers := watchByHTTP(w, b.String(), func(shown cards) error { return b.compare(shown, nothingRequired) })
@@ -30,14 +32,18 @@ func startRecords(w *world) workload {
 		},
 		check: func() {
 			final := b.awaitConvergence(w.main)
-			checkWatchers(func(shown cards) error {
-				if w.diskLostAt.Load() != 0 { // A watch never goes backwards, so it may still show a write that is lost.
-					return b.compare(shown, w.durableBefore(never))
-				}
-				return b.expect(final, shown, nil)
-			})
+			checkWatchers(func(shown cards) error { return b.compareWatch(shown, final) })
 		},
 	}
+}
+
+// compareWatch checks that a watch has reached the final value. A card with an edit that may be lost need only fit the history.
+func (b *board) compareWatch(got, final cards) error {
+	if !maps.Equal(b.settled(got), b.settled(final)) {
+		return fmt.Errorf("a watch of %v shows %v, and a read %v", b, got, final)
+	}
+
+	return b.compare(got, b.w.durableBefore(never))
 }
 
 // editAt makes an edit or a transaction at a random place of a site.
