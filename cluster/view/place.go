@@ -35,21 +35,24 @@ func place(rows *[Slots]row, from []candidate) {
 		}
 		return
 	}
-	at := make(map[seat]int, len(from))
+	seats := make([]seat, len(from)) // In a cluster of the usual size, a scan of it is faster than a map.
 	for i, c := range from {
-		at[c.seat] = i
+		seats[i] = c.seat
 	}
 	load := make([]int, len(from))
 	var free []int
 	for slot := range rows {
-		if i, ok := at[rows[slot].target]; ok {
+		if i := slices.Index(seats, rows[slot].target); i >= 0 {
 			load[i]++
 		} else {
 			free = append(free, slot)
 		}
 	}
 	room := rooms(load, from)
-	if free = append(free, shed(rows, from, at, room)...); len(free) > 0 {
+	if slices.Min(room) < 0 {
+		free = append(free, shed(rows, from, seats, room)...)
+	}
+	if len(free) > 0 {
 		deal(rows, from, free, room)
 	}
 }
@@ -76,15 +79,15 @@ func rooms(load []int, from []candidate) []int {
 }
 
 // shed picks the slots that overloaded candidates give away: those with the highest weight for a candidate that has room.
-func shed(rows *[Slots]row, from []candidate, at map[seat]int, room []int) (free []int) {
+func shed(rows *[Slots]row, from []candidate, seats []seat, room []int) (free []int) {
 	type wanted struct {
 		slot   int
 		weight uint64
 	}
 	surplus := make([][]wanted, len(from))
 	for slot := range rows {
-		i, ok := at[rows[slot].target]
-		if !ok || room[i] >= 0 {
+		i := slices.Index(seats, rows[slot].target)
+		if i < 0 || room[i] >= 0 {
 			continue
 		}
 		w := wanted{slot: slot}
@@ -97,7 +100,10 @@ func shed(rows *[Slots]row, from []candidate, at map[seat]int, room []int) (free
 	}
 	for i, all := range surplus {
 		slices.SortFunc(all, func(a, b wanted) int {
-			return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.slot, b.slot))
+			if a.weight != b.weight {
+				return cmp.Compare(b.weight, a.weight)
+			}
+			return cmp.Compare(a.slot, b.slot)
 		})
 		for _, w := range all[:min(len(all), -min(room[i], 0))] {
 			free = append(free, w.slot)

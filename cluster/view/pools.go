@@ -59,13 +59,16 @@ func (g *Registry) arrange(t *Table, members bool, leader seat) {
 // acquire gives each row that no living member holds to its target, under the number of this view. A Release has set the
 // holder to 0, and a removal has made it dead. So no slot is taken from a holder that may still serve it.
 func (t *Table) acquire(rows *[Slots]row) {
-	alive := map[seat]bool{}
-	for _, m := range t.Members {
-		alive[m.seat] = m.Alive()
+	var alive []seat
+	for i := range t.Members {
+		if m := &t.Members[i]; m.Alive() {
+			alive = append(alive, m.seat)
+		}
 	}
+
 	for i := range rows {
 		r := &rows[i]
-		if r.holder != 0 && !alive[r.holder] {
+		if r.holder != 0 && !slices.Contains(alive, r.holder) {
 			r.holder = 0
 		}
 		if r.holder == 0 && r.target != 0 {

@@ -20,34 +20,68 @@ func (r raised) former(kind string, slot int) uint64 {
 // after returns the raised slots of the view next, given that r has those of the view old. A slot stays raised while its
 // holder and token stay the same.
 func (r raised) after(old, next *Table) (now raised) {
+	known := map[poolStep]*[Slots]uint64{} // Most kinds share their pool, and so their result.
+
 	for kind, p := range next.kinds {
 		was := old.kinds[kind]
 		if was == nil {
 			continue
 		}
+
 		// Only consecutive views prove a merge: in a skipped view, the slot may have had another holder.
-		repooled := was.id != p.id && next.Number == old.Number+1
-		if !repooled && r[kind] == nil {
+		step := poolStep{from: was, to: p, former: r[kind], repooled: was.id != p.id && next.Number == old.Number+1}
+		if !step.repooled && step.former == nil {
 			continue
 		}
-		var tokens [Slots]uint64
-		for slot, row := range p.rows {
-			before, former := was.rows[slot], r.former(kind, slot)
-			switch {
-			case row.holder == 0 || row.holder != before.holder: // it has moved, and is not raised any more
-			case row.token == before.token, repooled && former != 0: // unchanged, or merged again: the first former token stays
-				tokens[slot] = former
-			case repooled: // raised in this view. In the same pool, a new token comes from a release instead
-				tokens[slot] = before.token
-			}
+
+		tokens, ok := known[step]
+		if !ok {
+			tokens = step.formerTokens()
+			known[step] = tokens
 		}
-		if tokens == ([Slots]uint64{}) {
+		if tokens == nil {
 			continue
 		}
+
 		if now == nil {
 			now = raised{}
 		}
-		now[kind] = &tokens
+		now[kind] = tokens
 	}
+
 	return now
+}
+
+// poolStep is how the pool of a kind changes from one view to the next.
+type poolStep struct {
+	from, to *pool
+	former   *[Slots]uint64 // the kind's entry in raised before the step; nil if it has none
+	repooled bool
+}
+
+// formerTokens returns the kind's entry in raised after the step, or nil if no slot is raised.
+func (s poolStep) formerTokens() *[Slots]uint64 {
+	var tokens [Slots]uint64
+	for slot := range s.to.rows {
+		row := s.to.rows[slot]
+		before := s.from.rows[slot]
+
+		var former uint64
+		if s.former != nil {
+			former = s.former[slot]
+		}
+
+		switch {
+		case row.holder == 0 || row.holder != before.holder: // it has moved, and is not raised any more
+		case row.token == before.token, s.repooled && former != 0: // unchanged, or merged again: the first former token stays
+			tokens[slot] = former
+		case s.repooled: // raised in this view. In the same pool, a new token comes from a release instead
+			tokens[slot] = before.token
+		}
+	}
+
+	if tokens == ([Slots]uint64{}) {
+		return nil
+	}
+	return &tokens
 }
