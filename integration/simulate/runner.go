@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -135,7 +136,7 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 	release := r.heaps.Lend(cmd)
 	defer release()
 
-	f.history, err = cmd.CombinedOutput()
+	f.history, err = runWithOutputIn(dir, cmd)
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return f, cmp.Or(ctx.Err(), err)
 	}
@@ -147,6 +148,22 @@ func (r *runner) runOnce(ctx context.Context, run plan.Run) (finished, error) {
 		f.Result = plan.Result{Checker: "termination", Detail: fmt.Sprint("the seed did not end within ", longestRun)}
 	}
 	return f, nil
+}
+
+// runWithOutputIn is cmd.CombinedOutput, through a file in dir. With a pipe, each line of a history would wake this process.
+func runWithOutputIn(dir string, cmd *exec.Cmd) ([]byte, error) {
+	file, err := os.Create(filepath.Join(dir, "output"))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	cmd.Stdout = file
+	cmd.Stderr = file
+	runErr := cmd.Run()
+
+	output, err := os.ReadFile(file.Name())
+	return output, cmp.Or(runErr, err)
 }
 
 var crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)

@@ -15,12 +15,12 @@ const heapFileSize = 1536 << 20
 // HeapPool passes the memory of one [Command] on to the next. It does not change what a seed does. The zero value is ready for use.
 //
 // A seed collects no garbage, so it touches up to several gigabytes once. A virtual machine may return freed memory to its host
-// within seconds, and getting it back then costs a third of the seed's time.
+// within seconds, and getting it back then costs up to a quarter of the seed's time.
 //
 // The pool does nothing except on Linux. The process must not call debug.FreeOSMemory.
 type HeapPool struct {
 	mu   sync.Mutex
-	free []*os.File
+	free []*heapFile
 }
 
 // Lend gives memory to a command that has not started. Call release after the process has ended. A nil pool lends nothing.
@@ -34,10 +34,12 @@ func (p *HeapPool) Lend(cmd *exec.Cmd) (release func()) {
 		return func() {}
 	}
 
-	cmd.ExtraFiles = []*os.File{file}
+	cmd.ExtraFiles = []*os.File{file.File}
 	cmd.Env = append(cmd.Env, heapVariable+"=1")
 
 	return func() {
+		file.mergePages()
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
 
@@ -45,7 +47,7 @@ func (p *HeapPool) Lend(cmd *exec.Cmd) (release func()) {
 	}
 }
 
-func (p *HeapPool) take() (*os.File, error) {
+func (p *HeapPool) take() (*heapFile, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

@@ -8,6 +8,10 @@ import (
 	"os"
 )
 
-func newHeapFile() (*os.File, error) {
+type heapFile struct{ *os.File }
+
+func newHeapFile() (*heapFile, error) {
 	return nil, fmt.Errorf("a file of %d bytes in memory: %w", heapFileSize, errors.ErrUnsupported)
 }
+
+func (*heapFile) mergePages() {}
