@@ -123,6 +123,17 @@ var themes = map[string]theme{
 		},
 	},
 
+	// Kinds follow their transactions and spread again. They move only after some quiet seconds, so the faults are far apart.
+	"placement": {
+		weight:    1,
+		workloads: []string{"transactions"},
+		faults:    []string{"crash-leader", "crash", "stop", "join", "partition", "one-way", "pause", "reset"},
+		settings: map[string][]int{
+			"silos": {3, 3, 4}, "following": {1, 2, 2}, "placed-percent": {100}, "fixed-percent": {0}, "no-directive": {1}, "bursts": {1},
+			"latency-us": {2000}, "lag-ms": {0, 0, 300}, "seconds": {15}, "gap-ms": {4000}, "lone-faults": {1}, "stretch": {1, 1, 2}, "age-s": {0},
+		},
+	},
+
 	// Devices lose their silos, and repeat their pushes at others.
 	"devices": {
 		weight:    1,
