@@ -109,7 +109,7 @@
 //
 // With //grain:pipelined above the implementation of such a method, it returns without taking the turn back. So its
 // commits also overlap when grains call it, and no later call delays its reply. grainc refuses the directive above
-// any other method.
+// any other method. The directive has no effect on a silo that has an incoming interceptor, or while the silo erases data.
 //
 // Run grainc after you add code to such a method. Until then, other calls may run in the middle of it. A silo that sees it
 // make a call or a second transaction logs an error, and lets it keep its turn from then on. In a pipelined method, code that
