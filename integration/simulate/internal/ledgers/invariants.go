@@ -17,13 +17,13 @@ type protocol struct {
 	mu        sync.Mutex
 	committed map[commit.ID]commit.Attempt
 	concluded map[commit.Sum]bool
-	prepared  map[vote][]commit.Read // the votes that are not finished, with the states that they hold
-	hashes    map[pair]uint64        // of the hashed commits
+	prepared  map[vote]commit.Decision // the votes that are not finished, with the states that they hold
+	hashes    map[pair]uint64          // of the hashed commits
 }
 
 func newProtocol() *protocol {
 	return &protocol{
-		committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote][]commit.Read{}, hashes: map[pair]uint64{},
+		committed: map[commit.ID]commit.Attempt{}, concluded: map[commit.Sum]bool{}, prepared: map[vote]commit.Decision{}, hashes: map[pair]uint64{},
 	}
 }
 
@@ -98,29 +98,54 @@ func (p *protocol) checkCommand(g *group, command commit.Command, result commit.
 	switch c := command.(type) {
 	case commit.Prepare:
 		if result.Code == commit.Done {
-			p.prepared[vote{g, c.Sum}] = c.Share.Reads
+			delete(p.prepared, vote{g, c.Sum}) // A repeated prepare does not conflict with itself.
+			p.checkHolds(g, c.Share)
+			p.prepared[vote{g, c.Sum}] = c.Share
 		}
 	case commit.Conclude:
 		if result.Code == commit.Committed {
 			p.checkConclude(g, c)
 		}
 	case commit.Finish:
-		if p.prepared[vote{g, c.Sum}] != nil && c.Commit != p.concluded[c.Sum] {
+		if p.isPrepared(g, c.Sum) && c.Commit != p.concluded[c.Sum] {
 			w.Fail("two-phase", "ledger %d finishes %v with Commit = %v, against the decision of its home", g.number, c.Attempt, c.Commit)
 		}
 		delete(p.prepared, vote{g, c.Sum})
 	}
 }
 
-// checkHolds checks that a commit writes no state that a prepare in its ledger has read.
+func (p *protocol) isPrepared(g *group, sum commit.Sum) bool {
+	_, found := p.prepared[vote{g, sum}]
+
+	return found
+}
+
+// checkHolds checks that a commit or a prepare conflicts with no prepare in its ledger: neither writes a state that the other has
+// read. Each write has a read of its state, so that covers two writes too.
 func (p *protocol) checkHolds(g *group, d commit.Decision) {
-	for holder, reads := range p.prepared {
-		for _, write := range d.Writes {
-			if holder.group == g && slices.ContainsFunc(reads, func(r commit.Read) bool { return r.Key == write.Key }) {
-				g.c.w.Fail("two-phase", "ledger %d lets %v write %v, which a prepare holds", g.number, d.Attempt, write.Key)
-			}
+	for holder, held := range p.prepared {
+		if holder.group != g {
+			continue
+		}
+
+		if key, found := overwrittenRead(d, held); found {
+			g.c.w.Fail("two-phase", "ledger %d lets %v write %v, which the prepare of %v holds", g.number, d.Attempt, key, held.Attempt)
+		}
+		if key, found := overwrittenRead(held, d); found {
+			g.c.w.Fail("two-phase", "ledger %d lets %v read %v, which the prepare of %v writes", g.number, d.Attempt, key, held.Attempt)
 		}
 	}
+}
+
+// overwrittenRead returns a state that one transaction writes and another has read.
+func overwrittenRead(writer, reader commit.Decision) (key commit.StateKey, found bool) {
+	for _, write := range writer.Writes {
+		if slices.ContainsFunc(reader.Reads, func(r commit.Read) bool { return r.Key == write.Key }) {
+			return write.Key, true
+		}
+	}
+
+	return key, false
 }
 
 // checkConclude checks a commit at the home.
@@ -136,7 +161,7 @@ func (p *protocol) checkConclude(home *group, c commit.Conclude) {
 	}
 
 	for _, number := range c.Participants {
-		if p.prepared[vote{home.c.groups[number], c.Sum}] == nil {
+		if !p.isPrepared(home.c.groups[number], c.Sum) {
 			home.c.w.Fail("two-phase", "ledger %d commits %v, but ledger %d holds no prepare of it", home.number, c.Share.Attempt, number)
 		}
 	}
