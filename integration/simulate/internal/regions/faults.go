@@ -272,5 +272,5 @@ func (w *world) lose(c *linked.Cluster) {
 
 // removeByMistake removes a region that lives. The operator links it again later.
 func (w *world) removeByMistake(c *linked.Cluster) {
-	w.remove(c, model.Pick(w.othersThan(c.Region)...))
+	remove(c, model.Pick(w.othersThan(c.Region)...))
 }

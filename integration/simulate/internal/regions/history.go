@@ -2,6 +2,7 @@ package regions
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -11,7 +12,8 @@ import (
 )
 
 // A write is known by its notes, which nobody else writes. So the deltas that a ledger gives to its variables show which writes
-// its region has, however they have arrived. The checkers do not rely on the engine's own account of that, its vector.
+// its region has, however they have arrived. Only the checker of tokens relies on the engine's own account of that, its vector,
+// to decide whether a token is lost: a token also names entries that have no notes. The final checks merely wait for equal vectors.
 
 // history is what the ledger of one cluster has taken. It includes what came with a backup.
 type history struct {
@@ -20,11 +22,17 @@ type history struct {
 	writes   []*write           // in the order of their arrival; only appended to
 	arrived  map[*write]uint64  // the position of each of those
 
+	// removedUntil has, by name, the position at which a removed region was last linked again, or stillRemoved.
+	removedUntil map[string]uint64
+
 	restoredFrom *linked.Backup // may be nil
 	joining      joining
 	servesSince  time.Time // when the first operation succeeded; zero before
 	stage        commit.Staged
 }
+
+// stillRemoved is a position after all others.
+const stillRemoved = math.MaxUint64
 
 // beginHistory implements linked.Config.Created.
 func (w *world) beginHistory(c *linked.Cluster, from *linked.Backup) {
@@ -33,13 +41,15 @@ func (w *world) beginHistory(c *linked.Cluster, from *linked.Backup) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	h := &history{notes: map[wire.ID]uint64{}, arrived: map[*write]uint64{}, restoredFrom: from}
+	h := &history{notes: map[wire.ID]uint64{}, arrived: map[*write]uint64{}, removedUntil: map[string]uint64{}, restoredFrom: from}
 	h.joining = w.newJoining(c, others)
 	w.histories[c] = h
 	w.clusters = append(w.clusters, c)
 	if from == nil {
 		return
 	}
+
+	h.followRemovals(c.Ledger().Region().Others, c.Ledger().Pos())
 
 	old := w.histories[from.Of]
 	h.notes = maps.Clone(old.notes)
@@ -63,6 +73,24 @@ func (h *history) has(wr *write) bool { return h.arrived[wr] != 0 }
 
 func (h *history) hasNote(id wire.ID) bool { return h.notes[id] != 0 }
 
+// followRemovals records which regions the ledger has removed or linked again at a position.
+func (h *history) followRemovals(others []commit.LinkedRegion, pos uint64) {
+	for _, other := range others {
+		name := other.ID.Name
+
+		if other.Removed {
+			h.removedUntil[name] = stillRemoved
+		} else if h.removedUntil[name] == stillRemoved {
+			h.removedUntil[name] = pos
+		}
+	}
+}
+
+// hasRemovedSince reports whether the ledger has listed a region as removed at a position, or at any later one.
+func (h *history) hasRemovedSince(r *linked.Region, pos uint64) bool {
+	return h.removedUntil[r.Name] > pos
+}
+
 // follow implements linked.Config.Committed.
 func (w *world) follow(c *linked.Cluster, deltas []commit.Delta) {
 	region := c.Ledger().Region()
@@ -72,6 +100,8 @@ func (w *world) follow(c *linked.Cluster, deltas []commit.Delta) {
 	defer w.mu.Unlock()
 
 	h := w.histories[c]
+	h.followRemovals(region.Others, pos)
+
 	for _, d := range deltas {
 		wr := w.writeOf[d.Variable]
 		if wr == nil || h.hasNote(d.Variable) {

@@ -74,9 +74,12 @@ func (w *world) noteAnswer(receiver *linked.Process, sender *linked.Cluster) {
 
 // awaitedWrites returns the writes that a cluster must have if it begins to serve now.
 func (w *world) awaitedWrites(c *linked.Cluster) (writes []*write) {
-	for _, pre := range w.histories[c].joining {
+	h := w.histories[c]
+
+	for _, pre := range h.joining {
+		// A removal ends the wait, and a later relink does not resume it.
 		r := pre.cluster.Region
-		isLinked := r.Cluster() == pre.cluster && !w.removed[r]
+		isLinked := r.Cluster() == pre.cluster && !h.hasRemovedSince(r, 0)
 		isAwaited := time.Since(c.Began) < answerTime || pre.isStored || pre.stillLeads()
 
 		if isLinked && isAwaited {

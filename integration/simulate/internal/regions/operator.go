@@ -38,7 +38,7 @@ func (w *world) correctLink(c *linked.Cluster, known commit.LinkedRegion) {
 	isReplaced := founder != "" && known.ID.Founder != "" && founder != known.ID.Founder
 
 	if !known.Removed && (isLost || isReplaced) {
-		w.remove(c, r)
+		remove(c, r)
 	}
 	if !isLost && (known.Removed || isReplaced) {
 		c.Order(commit.SetOther{Name: r.Name})
@@ -46,10 +46,6 @@ func (w *world) correctLink(c *linked.Cluster, known commit.LinkedRegion) {
 }
 
 // remove is siloctl remove-region in a cluster.
-func (w *world) remove(c *linked.Cluster, r *linked.Region) {
-	w.mu.Lock()
-	w.removed[r] = true
-	w.mu.Unlock()
-
+func remove(c *linked.Cluster, r *linked.Region) {
 	c.Order(commit.SetOther{Name: r.Name, Removed: true})
 }

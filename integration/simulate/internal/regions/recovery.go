@@ -53,7 +53,8 @@ func (w *world) checkRecovery() {
 
 	for _, wr := range w.writes {
 		if wr.isPin {
-			w.eventually("repair", func(ctx context.Context) error { return w.checkPin(ctx, wr) })
+			readers := w.pickReaders()
+			w.eventually("repair", func(ctx context.Context) error { return w.checkPin(ctx, readers, wr) })
 		}
 	}
 	w.checkForms(survivors)
@@ -165,17 +166,34 @@ func atAnySilo(c *linked.Cluster, check func(context.Context, *linked.Process) e
 	}
 }
 
+// pickReaders returns one silo of each region. A check keeps them for all its attempts, so that no other silo hides their state.
+func (w *world) pickReaders() (readers []*linked.Process) {
+	for _, c := range w.current() {
+		readers = append(readers, model.Pick(c.Serving()...))
+	}
+
+	return readers
+}
+
+// checkNotes returns an error unless a silo shows all notes of a write.
+func (w *world) checkNotes(ctx context.Context, p *linked.Process, wr *write) error {
+	for _, note := range wr.notes {
+		shown, err := w.shows(ctx, p, wr, note)
+		if err != nil {
+			return err
+		}
+		if !shown {
+			return fmt.Errorf("%v lacks %v", note, wr)
+		}
+	}
+
+	return nil
+}
+
 // checkVariables checks that the variables of a region show exactly the writes that have survived.
 func (w *world) checkVariables(c *linked.Cluster, survivors []*write) {
 	for _, wr := range survivors {
-		w.eventually("regions", atAnySilo(c, func(ctx context.Context, p *linked.Process) error {
-			note := model.Pick(wr.notes...)
-			shown, err := w.shows(ctx, p, wr, note)
-			if err == nil && !shown {
-				return fmt.Errorf("%v lacks %v", note, wr)
-			}
-			return err
-		}))
+		w.eventually("regions", atAnySilo(c, func(ctx context.Context, p *linked.Process) error { return w.checkNotes(ctx, p, wr) }))
 	}
 
 	want := boardOf(survivors)
@@ -193,11 +211,13 @@ func (w *world) checkVariables(c *linked.Cluster, survivors []*write) {
 }
 
 // checkPin checks that all regions show a pin if any does, or if any has taken it and has lost no replica.
-func (w *world) checkPin(ctx context.Context, wr *write) error {
+func (w *world) checkPin(ctx context.Context, readers []*linked.Process, wr *write) error {
 	var having, lacking []string
 
-	for _, c := range w.current() {
-		shown, err := w.shows(ctx, model.Pick(c.Serving()...), wr, wr.notes[0])
+	for _, p := range readers {
+		c := p.Cluster
+
+		shown, err := w.shows(ctx, p, wr, wr.notes[0])
 		if err != nil {
 			return err
 		}
@@ -224,10 +244,12 @@ func (w *world) checkPin(ctx context.Context, wr *write) error {
 // checkForms checks that all regions show the same winners.
 func (w *world) checkForms(survivors []*write) {
 	for _, f := range w.forms {
+		readers := w.pickReaders()
+
 		w.eventually("last-writer", func(ctx context.Context) error {
 			var values []formValue
-			for _, c := range w.current() {
-				got, err := w.readForm(ctx, model.Pick(c.Serving()...), f)
+			for _, p := range readers {
+				got, err := w.readForm(ctx, p, f)
 				if err != nil {
 					return err
 				}

@@ -69,6 +69,8 @@ func (w *world) useToken(p *linked.Process) {
 		return
 	}
 
+	applied := appliedByAll(p.Cluster)
+
 	var err error
 	if model.OneIn(3) {
 		err = w.do(p, awaitingToken, t, func(ctx context.Context) error { return w.awaitEverywhere(ctx, p, t) })
@@ -77,8 +79,18 @@ func (w *world) useToken(p *linked.Process) {
 	}
 
 	if errors.Is(err, variable.ErrSessionLost) {
-		w.checkLoss(p, t)
+		w.checkLoss(p, t, applied)
 	}
+}
+
+// appliedByAll returns the position of the ledger that all serving silos of a cluster have reached.
+func appliedByAll(c *linked.Cluster) uint64 {
+	pos := c.Ledger().Pos()
+	for _, p := range c.Serving() {
+		pos = min(pos, p.Applied())
+	}
+
+	return pos
 }
 
 // readInSession reads the write of a token. A read that succeeds must show it.
@@ -123,8 +135,9 @@ func missingEntries(t *token, clusters []*linked.Cluster) commit.Vector {
 	})
 }
 
-// checkLoss checks a silo's claim that no region has the writes of a token any more. A region that was removed does not count.
-func (w *world) checkLoss(p *linked.Process, t *token) {
+// checkLoss checks a silo's claim that no region has the writes of a token any more. A region does not count if the silo's
+// cluster has listed it as removed since the position applied, which all its silos had reached when the operation began.
+func (w *world) checkLoss(p *linked.Process, t *token, applied uint64) {
 	w.Count("a token has lost writes")
 
 	w.mu.Lock()
@@ -132,7 +145,10 @@ func (w *world) checkLoss(p *linked.Process, t *token) {
 
 	// A restore may bring writes back, so a later restored cluster does not count either.
 	linkedClusters := slices.DeleteFunc(w.current(), func(c *linked.Cluster) bool {
-		return c != p.Cluster && (w.removed[c.Region] || w.histories[c].restoredFrom != nil && c.Began.After(p.Cluster.Began))
+		isRemoved := w.histories[p.Cluster].hasRemovedSince(c.Region, applied)
+		isRestoredLater := w.histories[c].restoredFrom != nil && c.Began.After(p.Cluster.Began)
+
+		return isRemoved || isRestoredLater
 	})
 
 	if len(missingEntries(t, linkedClusters)) == 0 {
@@ -140,12 +156,11 @@ func (w *world) checkLoss(p *linked.Process, t *token) {
 	}
 }
 
-// checkFinalToken checks that a token works, or fails as lost. It may wait for good only for a cluster that nobody has met.
+// checkFinalToken checks that a token works, or fails as lost. If no remaining region knows the cluster that made the lost
+// entries, it may fail with ErrBehind instead: the token looks like one of a new cluster whose writes have yet to arrive.
 func (w *world) checkFinalToken(ctx context.Context, p *linked.Process, t *token) error {
 	missing := missingEntries(t, w.current())
-	if len(missing) > 0 && !slices.ContainsFunc(missing, w.isKnown) {
-		return nil
-	}
+	isFromUnknown := !slices.ContainsFunc(missing, w.isKnown)
 
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -156,6 +171,9 @@ func (w *world) checkFinalToken(ctx context.Context, p *linked.Process, t *token
 		return err
 	case errors.Is(err, variable.ErrSessionLost):
 		w.Count("a token has lost writes")
+		return nil
+	case isFromUnknown && errors.Is(err, variable.ErrBehind):
+		w.Count("a token of an unknown cluster stays behind")
 		return nil
 	default:
 		return fmt.Errorf("no region has %s of %v, but its error is %v", linked.Describe(missing), t, err)

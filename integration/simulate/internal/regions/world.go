@@ -35,7 +35,6 @@ type world struct {
 
 	busy           map[*linked.Region]bool // a fault is about to end its cluster
 	lost           map[*linked.Region]bool // it never returns
-	removed        map[*linked.Region]bool // some region has removed it at some time
 	transferFaults int                     // how many more faults may hit a transfer
 }
 
@@ -59,7 +58,7 @@ func Simulate(t *testing.T, run plan.Run, drawn plan.Plan) {
 func newWorld(faulty context.Context, drawn plan.Plan) *world {
 	w := &world{
 		variables: declare(drawn.Value("replicas")), histories: map[*linked.Cluster]*history{}, writeOf: map[wire.ID]*write{},
-		busy: map[*linked.Region]bool{}, lost: map[*linked.Region]bool{}, removed: map[*linked.Region]bool{},
+		busy: map[*linked.Region]bool{}, lost: map[*linked.Region]bool{},
 	}
 
 	var names []string
