@@ -10,6 +10,7 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/erasure/profiles"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/linked"
+	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
 // purged is an erasure for which a cluster has purged.
@@ -92,8 +93,10 @@ func (w *world) checkRecovery() {
 		})
 
 		for _, p := range w.allPeople() {
-			w.eventually("new-logins", func() error { return atAnySilo(c, p.presentToken) })
-			w.eventually("other-data", func() error { return atAnySilo(c, p.current.checkSecretsStay) })
+			silo := model.Pick(c.Serving()...) // All attempts use it, so that no other silo hides its state.
+
+			w.eventually("new-logins", func() error { return at(silo, p.presentToken) })
+			w.eventually("other-data", func() error { return at(silo, p.current.checkSecretsStay) })
 		}
 	}
 
@@ -102,17 +105,27 @@ func (w *world) checkRecovery() {
 	}
 }
 
-// checkSecretsStay returns an error if a silo lacks a secret. A restore may lose those that its region has written.
+// checkSecretsStay returns an error if a silo lacks a secret that no restore may have lost.
 func (p *principal) checkSecretsStay(ctx context.Context, silo *linked.Process) error {
 	for _, s := range p.secrets { // Nobody writes any more.
 		found, err := profiles.Posts.At(silo, p.name).Contains(ctx, s.text)
 		if err != nil {
 			return err
 		}
-		if !found && s.cluster.Alive() {
+		if !found && !p.person.w.mayBeLost(s) {
 			return fmt.Errorf("%v lacks %s of %s", silo.Run, s.text, p.name)
 		}
 	}
 
 	return nil
+}
+
+// mayBeLost reports whether the secret's cluster was replaced by a backup from before the write was acknowledged.
+func (w *world) mayBeLost(s secret) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	backup := w.clusters[s.cluster.Region.Cluster()].backup
+
+	return backup != nil && backup.Of == s.cluster && backup.Position < s.position
 }

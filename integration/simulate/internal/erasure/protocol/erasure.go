@@ -21,6 +21,8 @@ import (
 type erasure struct {
 	principal *principal
 
+	// deletedAt has a position of the ledger by which a cluster had deleted the login, for each cluster that was told to.
+	deletedAt map[*linked.Cluster]uint64
 	// request is an entry that follows the deletions, and asks all regions to replace their files. It is nil until there is one.
 	request commit.Vector
 	// isEarly says that a region has deleted a random principal before it had the first region's principals.
@@ -34,7 +36,7 @@ func (p *person) erase() {
 	w := p.w
 
 	w.mu.Lock()
-	e := &erasure{principal: p.current, confirmedAt: math.MaxInt64}
+	e := &erasure{principal: p.current, deletedAt: map[*linked.Cluster]uint64{}, confirmedAt: math.MaxInt64}
 	p.current.erasure = e
 	w.erasures = append(w.erasures, e)
 	w.mu.Unlock()
@@ -95,9 +97,12 @@ func (e *erasure) delete(ctx context.Context, silo *linked.Process) error {
 
 	w.mayFail(4)
 	_, err = shared.Erase(ctx, name, time.Now().Unix())
-	if err == nil {
-		err = profiles.Posts.Delete(ctx, silo, name)
+	if err != nil {
+		return err
 	}
+	e.noteDeleted(silo)
+
+	err = profiles.Posts.Delete(ctx, silo, name)
 	if err != nil {
 		return err
 	}
@@ -135,8 +140,7 @@ func (e *erasure) checkConfirmed(asking *linked.Cluster) error {
 	defer w.mu.Unlock()
 
 	for _, r := range w.Regions() {
-		state := w.clusters[r.Cluster()]
-		if state == nil || state.backup == nil && state.purgeFor(e) == nil { // The cluster before a restore may have confirmed.
+		if !w.hasPurged(r.Cluster(), e) {
 			w.Fail("confirmations", "%s reports the erasure of %s as confirmed, but %s has not purged for it", asking.ID, e.principal.name, r.Name)
 		}
 	}
@@ -145,6 +149,39 @@ func (e *erasure) checkConfirmed(asking *linked.Cluster) error {
 	e.confirmedAt = w.Tick()
 
 	return nil
+}
+
+// hasPurged reports whether a cluster has purged for an erasure, or the one that it has replaced: that may have confirmed before
+// the restore. The cluster is nil if its region has not started. The caller holds world.mu.
+func (w *world) hasPurged(c *linked.Cluster, e *erasure) bool {
+	state := w.clusters[c]
+	if state == nil {
+		return false
+	}
+
+	return state.purgeFor(e) != nil || state.backup != nil && w.hasPurged(state.backup.Of, e)
+}
+
+// hasEndedAt reports whether a cluster had deleted the login, or purged for it, by a position of its ledger. The caller holds
+// world.mu.
+func (e *erasure) hasEndedAt(c *linked.Cluster, pos uint64) bool {
+	deletedAt := e.deletedAt[c]
+	first := e.principal.person.w.clusters[c].purgeFor(e)
+
+	return deletedAt != 0 && deletedAt <= pos || first != nil && first.after <= pos
+}
+
+// noteDeleted records that a silo has deleted the login, and has applied that.
+func (e *erasure) noteDeleted(silo *linked.Process) {
+	w := e.principal.person.w
+	applied := silo.Applied()
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if e.deletedAt[silo.Cluster] == 0 {
+		e.deletedAt[silo.Cluster] = applied
+	}
 }
 
 // purgeFor returns the cluster's first purge for an erasure, or nil. The caller holds world.mu.

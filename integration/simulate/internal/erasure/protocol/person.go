@@ -38,8 +38,9 @@ type principal struct {
 
 // secret is a random text whose write was acknowledged.
 type secret struct {
-	text    string
-	cluster *linked.Cluster
+	text     string
+	cluster  *linked.Cluster
+	position uint64 // the end of that cluster's ledger at the acknowledgement
 }
 
 // randomText returns text that occurs nowhere else.
@@ -153,6 +154,7 @@ var errRefused = errors.New("the token is refused")
 func (p *person) logIn(ctx context.Context, silo *linked.Process) (*principal, error) {
 	w := p.w
 	beganAt := w.Tick()
+	applied := silo.Applied()
 
 	name, erased, err := p.askDirectory(ctx, silo)
 	if !silo.Runs() {
@@ -179,7 +181,12 @@ func (p *person) logIn(ctx context.Context, silo *linked.Process) (*principal, e
 		return nil, errors.New("the region does not know whose principal is erased")
 	}
 
-	return p.checkPrincipal(name, beganAt), nil
+	found := p.checkPrincipal(name, beganAt)
+	if found.erasure != nil && found.erasure.hasEndedAt(silo.Cluster, applied) {
+		w.Fail("erased-logins", "login #%d of %s returns %s, although %v had applied its erasure", beganAt, p.subject, name, silo.Run)
+	}
+
+	return found, nil
 }
 
 // awaitsTime reports whether the time of the person's erasure may not have reached all regions at a tick, because the erasing region
@@ -258,8 +265,10 @@ func (p *principal) writeSecret(ctx context.Context, silo *linked.Process) {
 	w.countOutcome("write", err, variable.ErrDeleted, grains.ErrNotExecuted)
 
 	if err == nil {
+		position := silo.Cluster.Ledger().Pos()
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		p.secrets = append(p.secrets, secret{text, silo.Cluster})
+		p.secrets = append(p.secrets, secret{text, silo.Cluster, position})
 	}
 }

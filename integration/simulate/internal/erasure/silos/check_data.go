@@ -2,10 +2,13 @@ package silos
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"time"
 
+	"github.com/martinelli-go/martinelli/grains/variable"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/model"
 )
 
@@ -74,13 +77,20 @@ func (w *world) checkDisksOf(r *region) {
 	}
 }
 
-// search returns the files of the region's silos that contain a text. It returns none if the region is destroyed.
+// search returns the files of the region's silos that contain a text. It returns none if the region is destroyed. A disk
+// that cannot be read fails the checker.
 func (r *region) search(text string) (found []string) {
 	for _, n := range r.members() {
 		names, err := n.search(text)
 		for attempt := 0; err != nil && attempt < 10; attempt++ { // The silo has removed a file meanwhile, or is only starting.
 			time.Sleep(time.Millisecond)
 			names, err = n.search(text)
+		}
+
+		hasNoDirectory := errors.Is(err, fs.ErrNotExist) && !n.hasServed.Load()
+		isDestroyed := n.removed.Load() || r.life.Err() != nil
+		if err != nil && !hasNoDirectory && !isDestroyed {
+			r.w.Fail("disks", "cannot search the disk of %s: %v", n.addr, err)
 		}
 
 		for _, name := range names {
@@ -95,20 +105,29 @@ func (r *region) search(text string) (found []string) {
 	return found
 }
 
-// countVisibleSecrets counts whether a search can find a secret at all, before its erasure.
-func (e *erasure) countVisibleSecrets() {
+// checkSearchFinds is the control of the checker disks: before the first erasure, the search must find a secret that a Raft log
+// has. Later, and with frequent snapshots, a secret may be only in a compressed file, where the search can miss it.
+func (e *erasure) checkSearchFinds() {
 	w := e.w
 
 	w.mu.Lock()
-	secrets := slices.Clone(e.principals[0].secrets)
+	isFirst := len(w.erasures) == 1
+	mayBeAbsent := func(s *secret) bool { return s.acknowledgedAt == never || s.kind == notesKind }
+	secrets := slices.DeleteFunc(slices.Clone(e.principals[0].secrets), mayBeAbsent)
 	w.mu.Unlock()
 
 	if len(secrets) == 0 {
 		return
 	}
 
-	if s := model.Pick(secrets...); len(s.region.search(s.text)) > 0 {
+	s := model.Pick(secrets...)
+	if len(s.region.search(s.text)) > 0 {
 		w.Count("a secret is found before its erasure")
+		return
+	}
+
+	if isFirst && !w.plan.On("snapshot-kb") && s.region.life.Err() == nil {
+		w.Fail("disks", "the search does not find %s of %s in %s, although nothing has been erased", s.text, s.kind, s.region.name)
 	}
 }
 
@@ -129,35 +148,87 @@ func (e *erasure) checkKeysAreGone() {
 	for _, r := range w.allRegions() {
 		for _, p := range principals {
 			w.mu.Lock()
-			isReported := r.backup == nil && e.cleaning(p, r, true) != nil
+			mayHaveLocalData := r.backup != nil && e.cleaning(p, r, false) == nil // A restored region needs a command of its own.
+			isReported := e.cleaning(p, r, true) != nil && !mayHaveLocalData
 			w.mu.Unlock()
 
-			if found := r.search(p.name); isReported && len(found) > 0 {
+			if !isReported {
+				continue
+			}
+
+			if found := r.search(p.name); len(found) > 0 {
 				w.Fail("disks", "after %v, the key %s is in %v", e, p.name, found)
 			}
 		}
 	}
 }
 
-// checkReads requires that no silo shows erased data, which it could still have in memory.
+// checkReads requires that no silo shows erased data, which it could still have in memory. The faults may prevent a read, so
+// checkFinalReads repeats this.
 func (e *erasure) checkReads() {
 	for _, r := range e.w.openRegions() {
-		for _, erased := range e.erasedTexts(r) {
-			at, err := r.anySilo()
-			if err != nil || erased.kind == loginKind {
-				continue
-			}
-
-			var texts []string
-			err = at.do(func(ctx context.Context) (err error) {
-				texts, err = readTexts(ctx, at.silo, erased.kind, erased.principal.name)
-				return err
-			})
-			if err == nil && slices.Contains(texts, erased.text) {
-				e.w.Fail("reads", "%s shows %v", at.node.addr, erased)
+		for _, n := range r.members() {
+			err := e.checkReadsAt(n)
+			if err != nil {
+				e.w.Note("cannot read what %v has erased: %v", e, err)
 			}
 		}
 	}
+}
+
+// checkFinalReads requires that each silo answers after the faults, and shows no erased data.
+func (w *world) checkFinalReads() {
+	for _, e := range w.allErasures() {
+		for _, r := range w.allRegions() {
+			for _, n := range r.members() {
+				w.eventually("reads", func(context.Context) error { return e.checkReadsAt(n) })
+			}
+		}
+	}
+}
+
+// checkReadsAt fails the checker if a node shows erased data. It returns the error of the first read that fails.
+func (e *erasure) checkReadsAt(n *node) error {
+	type key struct{ kind, principal string }
+	shown := map[key][]string{}
+
+	for _, erased := range e.erasedTexts(n.region) {
+		if erased.kind == loginKind {
+			continue
+		}
+
+		k := key{erased.kind, erased.principal.name}
+		texts, isRead := shown[k]
+		if !isRead {
+			var err error
+			texts, err = n.readTexts(k.kind, k.principal)
+			if err != nil && !errors.Is(err, variable.ErrDeleted) {
+				return err
+			}
+			shown[k] = texts
+		}
+
+		if slices.Contains(texts, erased.text) {
+			e.w.Fail("reads", "%s shows %v", n.addr, erased)
+		}
+	}
+
+	return nil
+}
+
+// readTexts returns what the node's present process shows of one kind under a key.
+func (n *node) readTexts(kind, key string) (texts []string, _ error) {
+	at := n.process.Load()
+	if at == nil || !at.serves() {
+		return nil, fmt.Errorf("%s does not serve", n.addr)
+	}
+
+	err := at.do(func(ctx context.Context) (err error) {
+		texts, err = readTexts(ctx, at.silo, kind, key)
+		return err
+	})
+
+	return texts, err
 }
 
 // checkStoredData requires that each region has the acknowledged writes that no erasure has named.
@@ -184,20 +255,17 @@ func (w *world) checkTextsStay(r *region, p *principal, kind string) {
 		return
 	}
 
-	w.eventually("other-data", func(ctx context.Context) error {
-		at, err := r.anySilo()
-		if err != nil {
-			return err
-		}
+	n := model.Pick(r.members()...) // All attempts use it, so that no other silo hides its state.
 
-		texts, err := readTexts(ctx, at.silo, kind, p.name)
+	w.eventually("other-data", func(context.Context) error {
+		texts, err := n.readTexts(kind, p.name)
 		if err != nil {
 			return err
 		}
 
 		for _, s := range wanted {
 			if !slices.Contains(texts, s.text) {
-				return fmt.Errorf("%s lacks %s of %s/%s", at.node.addr, s.text, kind, p.name)
+				return fmt.Errorf("%s lacks %s of %s/%s", n.addr, s.text, kind, p.name)
 			}
 		}
 		return nil

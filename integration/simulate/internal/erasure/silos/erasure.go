@@ -97,7 +97,7 @@ func (e *erasure) run() {
 	w := e.w
 	w.Note("%v begins", e)
 	w.checkDisks() // This erasure would remove what earlier ones have left.
-	e.countVisibleSecrets()
+	e.checkSearchFinds()
 
 	var pages sync.WaitGroup
 	hasPages := w.plan.On("open-pages")
@@ -111,6 +111,7 @@ func (e *erasure) run() {
 
 	w.mu.Lock()
 	e.finished = true
+	e.endSplit()
 	w.mu.Unlock()
 
 	w.Note("%v is finished", e)
@@ -119,6 +120,22 @@ func (e *erasure) run() {
 		e.checkKeysAreGone()
 	}
 	e.checkReads()
+}
+
+// endSplit ends the person's right to several principals, if all regions have confirmed the erasure of each. The next one is
+// derived, and so the same everywhere. The caller holds world.mu.
+//
+// An erasure that began before the regions had shared their principals does not end it. Its region gives the next sign-in a random
+// principal even after the confirmations, while the others derive one. That is a known bug: the manual has no such exception.
+func (e *erasure) endSplit() {
+	mayBeUnshared := e.w.sharedAt.Load() > e.beganAt
+	isUnconfirmed := func(p *principal) bool { return e.confirmedAt(p) == never }
+	if !e.includes(loginKind) || mayBeUnshared || slices.ContainsFunc(e.principals, isUnconfirmed) {
+		return
+	}
+
+	e.person.maySplit = false
+	e.person.unlinkedIn = nil
 }
 
 // usePages logs in and writes during the erasure. The person may also sign in again without waiting for its end.

@@ -33,8 +33,9 @@ type node struct {
 	process atomic.Pointer[process]   // the latest, which may have ended
 	power   sync.Mutex                // orders a crash and the start of the next process
 
-	keptDown atomic.Int64 // counts the faults that delay the next start
-	removed  atomic.Bool  // the administrator has destroyed its directory
+	keptDown  atomic.Int64 // counts the faults that delay the next start
+	removed   atomic.Bool  // the administrator has destroyed its directory
+	hasServed atomic.Bool  // before that, it may have no directory
 	// cutOffUntil is the tick at which its last partition has ended: 0 if it has had none, and never during one.
 	cutOffUntil atomic.Int64
 }
@@ -129,6 +130,7 @@ func (p *process) run(config silo.Config) error {
 		n.w.Fail("silos", "%s has no logins: %v", n.addr, err)
 	}
 	p.started.Store(true)
+	n.hasServed.Store(true)
 	n.w.Note("* %s serves", n.addr)
 	n.region.changed.Raise()
 

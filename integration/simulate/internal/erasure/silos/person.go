@@ -24,9 +24,9 @@ type person struct {
 	principals []*principal
 	erasures   []*erasure // those that include the login
 
-	// unlinkedIn has the regions that gave the person a principal before they were linked.
+	// unlinkedIn has the regions that gave the person a principal before they were linked, until that is erased.
 	unlinkedIn []*region
-	// maySplit says that the manual allows the person different principals in different regions.
+	// maySplit says that the person may have different principals in different regions. See erasure.endSplit.
 	maySplit bool
 }
 

@@ -145,6 +145,7 @@ func (w *world) run(favouredPoint string) {
 
 	w.checkLogins()
 	w.checkStoredData()
+	w.checkFinalReads()
 	w.checkDisks()
 }
 
