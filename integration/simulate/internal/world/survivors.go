@@ -117,7 +117,7 @@ func noteSurvivingCounts(additions []*operation, shown int64) {
 
 // mayBeOnlyInWatches reports whether a watch may show a write that no replica has any more. A watch never goes backwards, so it
 // keeps what it has got from the silo of the lost disk. Above the level One, that can only be a write that was not acknowledged.
-func (w *world) mayBeOnlyInWatches(write *operation, isAtOne bool) bool {
+func mayBeOnlyInWatches(w *world, write *operation, isAtOne bool) bool {
 	isDurable := !isAtOne && write.outcome() == succeeded
 
 	return write.outcome() != failed && !isDurable && w.mayBeLost(write)
@@ -128,7 +128,7 @@ func (c *collection) unsettled() (ids []int64) {
 	for _, e := range c.elements.all() {
 		isAtOne := e.level == variable.One
 		removal := e.removed.Load()
-		if c.w.mayBeOnlyInWatches(e.added, isAtOne) || removal != nil && c.w.mayBeOnlyInWatches(removal, isAtOne) {
+		if mayBeOnlyInWatches(c.w, e.added, isAtOne) || removal != nil && mayBeOnlyInWatches(c.w, removal, isAtOne) {
 			ids = append(ids, e.added.id)
 		}
 	}
@@ -140,7 +140,7 @@ func (c *collection) unsettled() (ids []int64) {
 func (b *board) settled(all cards) cards {
 	all = maps.Clone(all)
 	for _, e := range b.edits.all() {
-		if b.w.mayBeOnlyInWatches(e.operation, e.route == atOne) {
+		if mayBeOnlyInWatches(b.w, e.operation, e.route == atOne) {
 			delete(all, e.card)
 		}
 	}

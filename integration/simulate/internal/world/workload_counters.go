@@ -107,7 +107,7 @@ func (w *world) stockBounds(supplies, takes []*operation, readAt int64) (least, 
 
 // takenSinceDiskLoss counts the acknowledged takes for the check during the faults. It leaves the survivors to the final check,
 // because a silo with a damaged disk may not have noticed yet that the others have takes which it has discarded.
-func (w *world) takenSinceDiskLoss(takes []*operation) (taken int64) {
+func takenSinceDiskLoss(w *world, takes []*operation) (taken int64) {
 	for _, o := range takes {
 		if o.outcome() == succeeded && o.id > w.diskLostAt.Load() {
 			taken++
@@ -146,7 +146,7 @@ func startStock(w *world) workload {
 				return app.Stock.On(c).TakeOnce(ctx, once, 1)
 			})
 		}
-		taken := w.takenSinceDiskLoss(takes.all())
+		taken := takenSinceDiskLoss(w, takes.all())
 		if _, supplied := w.bounds(supplies.all(), never); taken > stockBatch*supplied {
 			w.fail("bounded-counters", "%d were taken, and at most %d supplied", taken, stockBatch*supplied)
 		}
