@@ -36,12 +36,15 @@ const progressEvery = 5 * time.Second
 
 func (s search) run(ctx context.Context, asked int) error {
 	began := time.Now()
-	passed, failed := s.firstFailure(ctx, asked)
+	passed, faultless, failed := s.firstFailure(ctx, asked)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if failed == nil {
 		fmt.Fprintf(s.out, "ok    %s: %d of %[2]d seeds passed in %v\n", s.test, passed, time.Since(began).Round(100*time.Millisecond))
+		if faultless > 0 {
+			fmt.Fprintf(s.out, "warning: with %d of these seeds, %s\n", faultless, replay.NoFaults)
+		}
 		return nil
 	}
 	fmt.Fprintf(s.out, "FAIL  %s: seed %d: %v\n%s\n", s.test, failed.seed, failed.err, failed.output)
@@ -58,8 +61,9 @@ func (s search) run(ctx context.Context, asked int) error {
 	return fmt.Errorf("%s failed with seed %d", s.test, failed.seed)
 }
 
-// firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails.
-func (s search) firstFailure(ctx context.Context, asked int) (passed int, failed *outcome) {
+// firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails. Faultless
+// counts the seeds that have passed without any fault.
+func (s search) firstFailure(ctx context.Context, asked int) (passed, faultless int, failed *outcome) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -81,13 +85,17 @@ func (s search) firstFailure(ctx context.Context, asked int) (passed int, failed
 			fmt.Fprintf(s.out, "      %s: %d of %d seeds passed\n", s.test, passed, total)
 		case o := <-outcomes:
 			if o.err != nil {
-				return passed, &o
+				return passed, faultless, &o
 			}
+
 			passed++
+			if strings.Contains(o.output, replay.NoFaults) {
+				faultless++
+			}
 			total = cmp.Or(fixed, max(total, o.asked)) // a later call of Explore may ask for more than the first
 		}
 	}
-	return passed, nil
+	return passed, faultless, nil
 }
 
 func (s search) try(ctx context.Context, seed int) outcome {

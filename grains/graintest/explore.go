@@ -22,7 +22,8 @@ import (
 	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
-// Fault is something that happens to a cluster while [Explore] tries a program.
+// Fault is a set of the faults that [Explore] injects: [Kills], [Cuts], [Delays], [Pauses], [Partitions], [Drops], [Shutdowns] and
+// [LostReplies].
 type Fault uint8
 
 const (
@@ -48,8 +49,8 @@ const (
 	AllFaults = Kills | Cuts | Delays | Pauses | Partitions | Drops
 )
 
-// Explore runs a program on one new cluster after the other, lets other faults happen to each, and fails the test at the
-// first whose invariant does not hold.
+// Explore runs a program once per seed, each time on a new cluster under random faults. It fails the test at the first seed after
+// which the invariant does not hold.
 //
 //	func TestMoneyStays(t *testing.T) {
 //		const faults = graintest.AllFaults | graintest.Shutdowns | graintest.LostReplies
@@ -78,7 +79,7 @@ const (
 // so code after Explore sees the effects of only one seed.
 //
 // Faults begin within a second of simulated time, so let program take some seconds. All faults except LostReplies need at
-// least two silos. A run without any fault does not fail, but go test -v reports it.
+// least two silos. A run without any fault does not fail, but go test -v and martinelli test report it.
 func Explore(t *testing.T, config Config, seeds int, faults Fault, program func(ctx context.Context, c *Cluster, r *rand.Rand), invariant func(ctx context.Context, c *Cluster) error) {
 	t.Helper()
 	e := exploration{config, faults, program, invariant}
@@ -223,7 +224,7 @@ func (e exploration) try(t, outer *testing.T, seed uint64, disks *disks) *findin
 	late := ctx.Err()
 
 	if e.faults != 0 && len(d.history) == 0 {
-		t.Logf("with seed %d, no fault was injected: use at least two silos, and let the program take some seconds", seed)
+		reportNoFaults(t, seed)
 	}
 
 	time.Sleep(aftermath)
@@ -238,6 +239,17 @@ func (e exploration) try(t, outer *testing.T, seed uint64, disks *disks) *findin
 		return failure(fmt.Errorf("the program did not end within %v", tryWithin))
 	}
 	return nil
+}
+
+// reportNoFaults warns of a run that has tested less than it seems to.
+func reportNoFaults(t *testing.T, seed uint64) {
+	message := fmt.Sprintf("with seed %d, %s", seed, replay.NoFaults)
+	if os.Getenv(replay.SeedVariable) == "" {
+		t.Log(message)
+		return
+	}
+
+	fmt.Println(message) // The log of a test that passes would not reach martinelli test.
 }
 
 // faultInjector causes random faults in one cluster, on goroutines of its own, and records them.

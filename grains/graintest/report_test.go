@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/cluster/machine/replay"
 	"github.com/martinelli-go/martinelli/grains/graintest/purse"
 )
 
@@ -133,4 +134,15 @@ func TestReportSaysThatNoFaultWasInjected(t *testing.T) {
 	output, err = runChild(t, "TestChild/^harmed", "-test.v")
 	require.NoError(t, err)
 	require.NotContains(t, output, "no fault was injected")
+}
+
+func TestMartinelliTestLearnsThatNoFaultWasInjected(t *testing.T) {
+	t.Parallel()
+
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=TestChild/^unharmed")
+	cmd.Env = append(cmd.Environ(), childVariable+"=1", replay.SeedVariable+"=0")
+
+	output, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", output)
+	require.Contains(t, string(output), replay.NoFaults)
 }
