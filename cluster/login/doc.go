@@ -45,8 +45,11 @@
 // For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
 // by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time
 // permanently. A region that could not tell the others of an erasure sends them its time later. That does not hold for
-// erasures from before the cluster was linked. If the erasing region has not yet received a principal from the region that
-// made it, only the latter knows the person. It then sends the time, and the erasure stays due until all regions have that.
+// erasures from before the cluster was linked. Until such an erasure has been repeated in the linked regions, a new login in the
+// erasing region gets a random principal, so the person may get two. After an erasure from before the link, that lasts 30 days.
+//
+// If the erasing region has not yet received a principal from the region that made it, only the latter knows the person. It
+// then sends the time, and the erasure stays due until all regions have that.
 //
 // Pages ask the provider for auth_time. If a token lacks that claim, iat is used instead, so a token refresh is
 // mistaken for a new login. With such a provider, first close the account there.

@@ -60,6 +60,8 @@ type Directory struct {
 	Secrets   []string
 	IsDeleted func(wire.ID) bool
 	Delete    func(context.Context, wire.ID) error
+	// IsTagDeleted is IsDeleted for the hash of a variable, a commit.Tag.
+	IsTagDeleted func(kind string, tag [16]byte) bool
 	// IsCurrent waits a moment until a variable shows all that this silo's ledger has applied, and says whether it does.
 	IsCurrent func(context.Context, wire.ID) bool
 	// AskRegions makes an erasure due in all regions.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/martinelli-go/martinelli/cluster/internal/builtin"
 	"github.com/martinelli-go/martinelli/grains/variable"
+	"github.com/martinelli-go/martinelli/grains/wire"
 )
 
 // A region may erase a login before it can tell the others. If that principal was random, nothing leads from it to the person
@@ -41,4 +43,12 @@ func (s Shared) LastErasure(ctx context.Context, subject string) (int64, error) 
 	_, e, err := s.current(variable.WithLevel(ctx, variable.Majority), subject)
 
 	return e.lastErasure(), err
+}
+
+// VariableOf returns the variable whose deletion erases a principal in all regions.
+func VariableOf(principal string) wire.ID { return idOf(principal) }
+
+// IsTagErased is IsErased for the commit.Tag of a principal's variable. That is all that may be stored of an erased principal.
+func (d *Directory) IsTagErased(tag [16]byte) bool {
+	return d.IsTagDeleted(builtin.Logins, tag) && d.Region.Has(builtin.Logins)
 }

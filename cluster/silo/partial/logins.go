@@ -21,7 +21,8 @@ type SharedLogins = logins.Shared
 func (s *Silo) newDirectory() *Directory {
 	return &Directory{
 		Region: s.Regions, Place: wire.NewPlace(s.Engine), Secrets: s.Regions.Settings.Secrets,
-		IsDeleted: s.Variables.IsDeleted, Delete: deleter{s}.DeleteVariable, IsCurrent: s.isCurrent, AskRegions: s.Regions.AskRegions,
+		IsDeleted: s.Variables.IsDeleted, IsTagDeleted: s.Variables.IsTagDeleted,
+		Delete: deleter{s}.DeleteVariable, IsCurrent: s.isCurrent, AskRegions: s.Regions.AskRegions,
 	}
 }
 

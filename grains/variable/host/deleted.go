@@ -34,8 +34,11 @@ func (d *deletedTags) has(id wire.ID) bool {
 	if !d.some.Load() {
 		return false
 	}
-	tag := commit.TagOf(id)
-	return d.hasTag(tag) || d.hasTag(tag.In(id.Kind()))
+	return d.hasInFamily(id.Kind(), commit.TagOf(id))
+}
+
+func (d *deletedTags) hasInFamily(kind string, tag commit.Tag) bool {
+	return d.hasTag(tag) || d.hasTag(tag.In(kind))
 }
 
 func (d *deletedTags) hasTag(tag commit.Tag) bool {
@@ -72,6 +75,11 @@ func (s *store) loadDeleted(d *deletedTags) error {
 
 // IsDeleted says whether this silo knows that a variable is deleted.
 func (h *Host) IsDeleted(id wire.ID) bool { return h.table.deleted.has(id) }
+
+// IsTagDeleted is IsDeleted for a variable of which the caller knows only the kind and the commit.Tag.
+func (h *Host) IsTagDeleted(kind string, tag [16]byte) bool {
+	return h.table.deleted.hasInFamily(kind, tag)
+}
 
 // checkLives returns a wire.ErrDeleted for a deleted variable.
 func (t *table) checkLives(id wire.ID) error {

@@ -137,3 +137,22 @@ func TestAFirstLoginDuringAnErasureLeavesNoClaims(t *testing.T) {
 		})
 	}
 }
+
+func TestARepeatedErasureLeavesOnePrincipalInAllRegions(t *testing.T) {
+	withPeople(t, "eu us", func(t *testing.T, w *people) {
+		eu := w.start("eu", 1, withLogins, unlinked)
+		erased := w.principal(w.signIn("Ada"), eu)
+
+		w.link(eu)
+		w.settle()
+		_, err := eu.eraseLogins(erased)
+		require.ErrorContains(t, err, "erased only in this region")
+
+		us := w.start("us", 1, withLogins)
+		w.settle()
+		must(eu.eraseLogins(erased))
+
+		// The other region comes first, so it cannot learn the principal from the erasing one.
+		require.NotContains(t, []string{erased, "erased"}, w.principal(w.signIn("Ada"), us, eu))
+	})
+}

@@ -87,6 +87,10 @@ type Subject interface {
 	//
 	//grain:readonly
 	LastErasure(ctx context.Context) (int64, error)
+	// Unshared returns the erasures of which linked regions could not be told at first.
+	//
+	//grain:readonly
+	Unshared(ctx context.Context) (UnsharedErasures, error)
 }
 
 type subject struct {
@@ -100,6 +104,8 @@ type subject struct {
 	unshared txn.State[int64]
 	// estimated equals erased if another region's erasure has arrived before its time, so that erased is the time of the arrival.
 	estimated txn.State[int64] //grain:expire 720h
+	// unsharedErasures tells when the directory has caught up with those erasures. Release 0.5 does not write it.
+	unsharedErasures txn.State[UnsharedErasures]
 }
 
 // principalFor returns "" if there is none, and the token may make one.

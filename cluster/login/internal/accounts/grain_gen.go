@@ -25,7 +25,7 @@ func GetSubject(c grains.Caller, key string) Subject {
 
 type subjectRef struct{ wire.Ref }
 
-var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0x36d7f8e9c9ffd5ee, Lineage: 0xae0f87d71aa5295b}
+var interfaceSubject = wire.Interface{Kind: "login.Subject", Name: "accounts.Subject", Fingerprint: 0xfd3e8e7bb61c2385, Lineage: 0xae0f87d71aa5295b}
 
 var refSubject = wire.RefType[Subject]{
 	Kind: "login.Subject",
@@ -63,6 +63,10 @@ func (r subjectRef) Drop(ctx context.Context, a1 string, a2 int64, a3 bool) erro
 
 func (r subjectRef) LastErasure(ctx context.Context) (int64, error) {
 	return wire.Call(ctx, r.Ref, &methodSubjectLastErasure, struct{}{})
+}
+
+func (r subjectRef) Unshared(ctx context.Context) (UnsharedErasures, error) {
+	return wire.Call(ctx, r.Ref, &methodSubjectUnshared, struct{}{})
 }
 
 var methodSubjectFind = wire.Method[Token, string]{
@@ -237,9 +241,19 @@ var methodSubjectLastErasure = wire.Method[struct{}, int64]{
 	},
 }
 
+var methodSubjectUnshared = wire.Method[struct{}, UnsharedErasures]{
+	Number: 7, Name: "Unshared", Of: &interfaceSubject,
+	Traits: wire.Traits{ReadOnly: true},
+	Args:   wire.EmptyCodec, Result: codecUnsharedErasures,
+	Errors: errorTable,
+	Do: func(ctx context.Context, impl any, _ struct{}) (UnsharedErasures, error) {
+		return impl.(Subject).Unshared(ctx)
+	},
+}
+
 // SubjectMethods is for the generated code of packages that implement Subject.
 func SubjectMethods() []wire.Handler {
-	return []wire.Handler{&methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop, &methodSubjectLastErasure}
+	return []wire.Handler{&methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop, &methodSubjectLastErasure, &methodSubjectUnshared}
 }
 
 // GetUser returns the User of that key; it makes no call.
@@ -386,8 +400,9 @@ func Grains() []grains.Kind {
 			wire.Bind(at, 3, "unshared", &impl.unshared, codecInt64)
 			wire.Bind(at, 4, "estimated", &impl.estimated, codecInt64)
 			wire.ExpireSlot(&impl.estimated, 2592000000000000 /* 720h0m0s */)
+			wire.Bind(at, 5, "unsharedErasures", &impl.unsharedErasures, codecUnsharedErasures)
 			return impl
-		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop, &methodSubjectLastErasure),
+		}, &methodSubjectFind, &methodSubjectSignIn, &methodSubjectForget, &methodSubjectAdopt, &methodSubjectDrop, &methodSubjectLastErasure, &methodSubjectUnshared),
 		wire.NewKind("login.User", wire.KindOptions{}, func(at *wire.Grain) *user {
 			impl := new(user)
 			wire.Bind(at, 1, "record", &impl.record, codecRecord)
@@ -411,12 +426,14 @@ func GrainSchema() *wire.Schema {
 				{Is: "txn.State", Number: 2, Name: "erased", Types: []string{"int64"}},
 				{Is: "txn.State", Number: 3, Name: "unshared", Types: []string{"int64"}},
 				{Is: "txn.State", Number: 4, Name: "estimated", Types: []string{"int64"}},
+				{Is: "txn.State", Number: 5, Name: "unsharedErasures", Types: []string{"UnsharedErasures"}},
 				{Is: "method", Number: 1, Name: "Find"},
 				{Is: "method", Number: 2, Name: "SignIn"},
 				{Is: "method", Number: 3, Name: "Forget"},
 				{Is: "method", Number: 4, Name: "Adopt"},
 				{Is: "method", Number: 5, Name: "Drop"},
 				{Is: "method", Number: 6, Name: "LastErasure"},
+				{Is: "method", Number: 7, Name: "Unshared"},
 			}},
 			{Name: "login.User", Is: "grain", Key: "string", Parts: []wire.PartSchema{
 				{Is: "txn.State", Number: 1, Name: "record", Types: []string{"Record"}},
@@ -440,6 +457,7 @@ func GrainSchema() *wire.Schema {
 					{Number: 3, Name: "unshared", Type: "bool"},
 				}},
 				{Number: 6, Name: "LastErasure", Traits: wire.Traits{ReadOnly: true}, Result: "int64"},
+				{Number: 7, Name: "Unshared", Traits: wire.Traits{ReadOnly: true}, Result: "UnsharedErasures"},
 			}},
 			{Name: "login.User", Is: "grain", Ref: "User", Key: "string", Methods: []wire.MethodSchema{
 				{Number: 1, Name: "Note", Args: []wire.FieldSchema{
@@ -455,6 +473,7 @@ func GrainSchema() *wire.Schema {
 			"Offer": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Principal", Type: "string"},
 				{Number: 2, Name: "Erased", Type: "int64"},
+				{Number: 3, Name: "CaughtUp", Type: "int64"},
 			}},
 			"Record": {Class: "struct", Fields: []wire.FieldSchema{
 				{Number: 1, Name: "Subject", Type: "string"},
@@ -468,6 +487,12 @@ func GrainSchema() *wire.Schema {
 				{Number: 4, Name: "Issued", Type: "int64"},
 				{Number: 5, Name: "SignedIn", Type: "int64"},
 			}},
+			"UnsharedErasures": {Class: "struct", Fields: []wire.FieldSchema{
+				{Number: 1, Name: "Tags", Type: "[]bytes"},
+				{Number: 2, Name: "Last", Type: "int64"},
+				{Number: 3, Name: "Unlisted", Type: "int64"},
+			}},
+			"[]bytes":  {Class: "slice", Of: []string{"bytes"}},
 			"[]string": {Class: "slice", Of: []string{"string"}},
 		},
 	}
@@ -536,7 +561,7 @@ func cloneToken(v Token) Token {
 	return v
 }
 
-func _(v *Offer) { type runGoGenerate Offer; _ = runGoGenerate{v.Principal, v.Erased} } // fails if there is a new field
+func _(v *Offer) { type runGoGenerate Offer; _ = runGoGenerate{v.Principal, v.Erased, v.CaughtUp} } // fails if there is a new field
 
 func appendOffer(b []byte, v *Offer) []byte {
 	if len(v.Principal) > 0 {
@@ -545,12 +570,16 @@ func appendOffer(b []byte, v *Offer) []byte {
 	if v.Erased != 0 {
 		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Erased))
 	}
+	if v.CaughtUp != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.CaughtUp))
+	}
 	return b
 }
 
 var fieldsOfOffer = wire.Fields{
 	{0x0a, "Offer.Principal"},
 	{0x10, "Offer.Erased"},
+	{0x18, "Offer.CaughtUp"},
 }
 
 func readOffer(b []byte, v *Offer) error {
@@ -563,10 +592,60 @@ func readOffer(b []byte, v *Offer) error {
 			v.Principal = r.Text()
 		case 0x10: // Offer.Erased
 			v.Erased = wire.ReadInt[int64](&r)
+		case 0x18: // Offer.CaughtUp
+			v.CaughtUp = wire.ReadInt[int64](&r)
 		default:
 			r.Skip()
 		}
 	}
+}
+
+func _(v *UnsharedErasures) {
+	type runGoGenerate UnsharedErasures
+	_ = runGoGenerate{v.Tags, v.Last, v.Unlisted}
+} // fails if there is a new field
+
+func appendUnsharedErasures(b []byte, v *UnsharedErasures) []byte {
+	for i := range v.Tags {
+		b = wire.Sealed(wire.PutBytes[[]byte](append(b, 0x0a, 0), v.Tags[i]), len(b)+2)
+	}
+	if v.Last != 0 {
+		b = wire.AppendVarint(append(b, 0x10), wire.ZigZag(v.Last))
+	}
+	if v.Unlisted != 0 {
+		b = wire.AppendVarint(append(b, 0x18), wire.ZigZag(v.Unlisted))
+	}
+	return b
+}
+
+var fieldsOfUnsharedErasures = wire.Fields{
+	{0x0a, "UnsharedErasures.Tags"},
+	{0x10, "UnsharedErasures.Last"},
+	{0x18, "UnsharedErasures.Unlisted"},
+}
+
+func readUnsharedErasures(b []byte, v *UnsharedErasures) error {
+	r := wire.NewReader(b, fieldsOfUnsharedErasures)
+	for {
+		switch r.Next() {
+		case 0:
+			return r.Err()
+		case 0x0a: // UnsharedErasures.Tags
+			v.Tags = wire.More(&r, v.Tags)
+			v.Tags[len(v.Tags)-1] = wire.ReadMessage(&r, wire.TakeBytes[[]byte])
+		case 0x10: // UnsharedErasures.Last
+			v.Last = wire.ReadInt[int64](&r)
+		case 0x18: // UnsharedErasures.Unlisted
+			v.Unlisted = wire.ReadInt[int64](&r)
+		default:
+			r.Skip()
+		}
+	}
+}
+
+func cloneUnsharedErasures(v UnsharedErasures) UnsharedErasures {
+	v.Tags = wire.CloneSlice(v.Tags, wire.CloneBytes[[]byte])
+	return v
 }
 
 func _(v *Record) { type runGoGenerate Record; _ = runGoGenerate{v.Subject, v.Last, v.Verified} } // fails if there is a new field
@@ -627,6 +706,22 @@ func decodeToken(b []byte) (v Token, err error) {
 	return v, nil
 }
 
+func encodeUnsharedErasures(b []byte, v UnsharedErasures) []byte {
+	if b != nil {
+		return appendUnsharedErasures(b, &v)
+	}
+	s := wire.NewScratch()
+	return s.Copy(appendUnsharedErasures(s.Bytes(), &v))
+}
+
+func decodeUnsharedErasures(b []byte) (v UnsharedErasures, err error) {
+	if err := readUnsharedErasures(b, &v); err != nil {
+		var none UnsharedErasures // a value that was decoded in part is not given away
+		return none, err
+	}
+	return v, nil
+}
+
 func encodeRecord(b []byte, v Record) []byte {
 	if b != nil {
 		return appendRecord(b, &v)
@@ -644,8 +739,9 @@ func decodeRecord(b []byte) (v Record, err error) {
 }
 
 var (
-	codecInt64  = wire.IntCodec[int64]()
-	codecRecord = wire.Codec[Record]{Append: encodeRecord, Decode: decodeRecord, Clone: cloneRecord}
-	codecString = wire.StringCodec[string]()
-	codecToken  = wire.Codec[Token]{Append: encodeToken, Decode: decodeToken, Clone: cloneToken}
+	codecInt64            = wire.IntCodec[int64]()
+	codecRecord           = wire.Codec[Record]{Append: encodeRecord, Decode: decodeRecord, Clone: cloneRecord}
+	codecString           = wire.StringCodec[string]()
+	codecToken            = wire.Codec[Token]{Append: encodeToken, Decode: decodeToken, Clone: cloneToken}
+	codecUnsharedErasures = wire.Codec[UnsharedErasures]{Append: encodeUnsharedErasures, Decode: decodeUnsharedErasures, Clone: cloneUnsharedErasures}
 )

@@ -20,6 +20,8 @@ type Offer struct {
 	Principal string
 	// Erased is when any region has last erased the person, in seconds since 1970, or 0.
 	Erased int64
+	// CaughtUp is the Last of the subject's UnsharedErasures, if the directory has since erased all their principals. Otherwise it is 0.
+	CaughtUp int64
 }
 
 func (s *subject) Adopt(ctx context.Context, t Token, o Offer) (string, error) {
@@ -59,8 +61,13 @@ func (s *subject) take(ctx context.Context, t Token, o Offer) (string, error) {
 	if erased == estimated && o.Erased != 0 { // The directory has reported that erasure, and now has its true time.
 		erased = o.Erased
 	}
+	list, err := s.unsharedErasures.Read(ctx)
+	if err != nil {
+		return "", err
+	}
+
 	principal := o.Principal
-	if max(erased, unshared) > o.Erased {
+	if max(erased, unshared) > list.knownUpTo(o) {
 		principal = randomPrincipal()
 	}
 	return principal, s.principal.Update(ctx, func(p *string) error { *p = principal; return nil })
@@ -75,6 +82,13 @@ func (s *subject) Drop(ctx context.Context, principal string, at int64, unshared
 			return err
 		}
 		when := cmp.Or(at, time.Now().Unix())
+		if unshared {
+			err := s.listUnshared(ctx, principal, when)
+			if err != nil {
+				return err
+			}
+		}
+
 		note := func(erased *int64) error { *erased = when; return nil }
 		err := s.erased.Update(ctx, note)
 		if err == nil && at == 0 {
@@ -110,14 +124,25 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 	if err != nil || principal != "" && !d.IsErased(principal) { // So a known person does not wait for global variables.
 		return principal, err
 	}
-	shared, offered, erased, err := d.AwaitOffer(ctx, key)
-	o := Offer{offered, erased}
-	if err == nil && principal != "" {
-		err = dropErased(ctx, s, shared, key, principal)
+	if principal != "" {
+		err = dropErased(ctx, s, d, key, principal)
+		if err != nil {
+			return "", err
+		}
 	}
+
+	// This comes before the offer, which then cannot be one of those principals.
+	caughtUp, err := caughtUpTo(ctx, s, d)
 	if err != nil {
 		return "", err
 	}
+
+	shared, offered, erased, err := d.AwaitOffer(ctx, key)
+	if err != nil {
+		return "", err
+	}
+
+	o := Offer{Principal: offered, Erased: erased, CaughtUp: caughtUp}
 	if o.Principal == "" {
 		return s.SignIn(ctx, t)
 	}
@@ -151,7 +176,12 @@ func LinkedPrincipal(ctx context.Context, c grains.Caller, d *logins.Directory, 
 }
 
 // dropErased deletes the principal of a subject that any region has erased.
-func dropErased(ctx context.Context, s Subject, shared logins.Shared, key, principal string) error {
+func dropErased(ctx context.Context, s Subject, d *logins.Directory, key, principal string) error {
+	shared, _, _, err := d.AwaitOffer(ctx, key)
+	if err != nil {
+		return err
+	}
+
 	how, err := shared.PrepareDrop(ctx, key, principal, 0)
 	if err != nil {
 		return err

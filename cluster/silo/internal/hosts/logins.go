@@ -15,7 +15,8 @@ func (s *Hosts) Directory() *logins.Directory {
 	}
 	return &logins.Directory{
 		Region: s.Regions, Place: wire.NewPlace(&s.Engine), Secrets: s.Regions.Settings.Secrets,
-		IsDeleted: s.Variables.IsDeleted, Delete: s.DeleteVariable, IsCurrent: s.isCurrent, AskRegions: s.Regions.AskRegions,
+		IsDeleted: s.Variables.IsDeleted, IsTagDeleted: s.Variables.IsTagDeleted,
+		Delete: s.DeleteVariable, IsCurrent: s.isCurrent, AskRegions: s.Regions.AskRegions,
 	}
 }
 

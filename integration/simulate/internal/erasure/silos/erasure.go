@@ -66,7 +66,7 @@ func (p *person) newErasure(busy *region) *erasure {
 
 	if e.includes(loginKind) {
 		p.erasures = append(p.erasures, e)
-		// An erasure of which the other regions cannot be told is followed by a random principal.
+		// An erasure of which the other regions cannot be told is followed by a random principal, until it is repeated.
 		p.maySplit = p.maySplit || w.sharedAt.Load() > e.beganAt
 	}
 
@@ -124,13 +124,9 @@ func (e *erasure) run() {
 
 // endSplit ends the person's right to several principals, if all regions have confirmed the erasure of each. The next one is
 // derived, and so the same everywhere. The caller holds world.mu.
-//
-// An erasure that began before the regions had shared their principals does not end it. Its region gives the next sign-in a random
-// principal even after the confirmations, while the others derive one. That is a known bug: the manual has no such exception.
 func (e *erasure) endSplit() {
-	mayBeUnshared := e.w.sharedAt.Load() > e.beganAt
 	isUnconfirmed := func(p *principal) bool { return e.confirmedAt(p) == never }
-	if !e.includes(loginKind) || mayBeUnshared || slices.ContainsFunc(e.principals, isUnconfirmed) {
+	if !e.includes(loginKind) || slices.ContainsFunc(e.principals, isUnconfirmed) {
 		return
 	}
 
