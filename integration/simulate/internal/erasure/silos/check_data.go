@@ -150,9 +150,10 @@ func (e *erasure) checkKeysAreGone() {
 			w.mu.Lock()
 			mayHaveLocalData := r.backup != nil && e.cleaning(p, r, false) == nil // A restored region needs a command of its own.
 			isReported := e.cleaning(p, r, true) != nil && !mayHaveLocalData
+			mayStay := e.overlapsSharing(p)
 			w.mu.Unlock()
 
-			if !isReported {
+			if !isReported || mayStay {
 				continue
 			}
 
@@ -161,6 +162,14 @@ func (e *erasure) checkKeysAreGone() {
 			}
 		}
 	}
+}
+
+// overlapsSharing reports whether a region has begun to erase a principal that another has made, before the regions had shared
+// their principals. The manual says that its name may then stay. The caller holds world.mu.
+func (e *erasure) overlapsSharing(p *principal) bool {
+	return slices.ContainsFunc(e.commands, func(c *command) bool {
+		return c.includes(p.name) && !p.givenIn[c.region] && c.beganAt < e.w.sharedAt.Load()
+	})
 }
 
 // checkReads requires that no silo shows erased data, which it could still have in memory. The faults may prevent a read, so

@@ -248,6 +248,10 @@ func (r *region) cutLinks() {
 
 // backUp takes a backup, which keeps old states in the silos' files while it reads them. It may fail.
 func (r *region) backUp() {
+	if !slices.Contains(r.w.allRegions(), r) { // The region is starting, and has no administrator yet.
+		return
+	}
+
 	ctx, cancel := context.WithTimeout(r.life, requestTimeout)
 	defer cancel()
 
