@@ -37,6 +37,9 @@ type LinkReport struct {
 	// ErasureDue says that the other region has yet to confirm an erasure: see [Data.Erase]. It never covers the region in which the
 	// erasure was ordered: there the result of that call counts.
 	ErasureDue bool `json:"erasure_due,omitempty"`
+	// ErasureUnknown says that no leader of the ledger could tell whether an erasure is due, as during a restart. ErasureDue is then
+	// true too, so that nobody takes an erasure for complete.
+	ErasureUnknown bool `json:"erasure_unknown,omitempty"`
 }
 
 // hasProblem says whether the link from a region has one. r may be nil.
@@ -59,7 +62,10 @@ func (in *inspection) addRegion(out *Report) {
 	if err := json.Unmarshal(told, out.Region); err != nil {
 		out.Problems = append(out.Problems, fmt.Sprintf("the links from other regions cannot be read: %v. Use the siloctl of the silos' release", err))
 	}
-	for _, l := range out.Region.Links {
+	for i, l := range out.Region.Links {
+		if l.ErasureUnknown {
+			out.Region.Links[i].ErasureDue = true
+		}
 		if l.Problem != "" {
 			out.Warnings = append(out.Warnings, l.Problem) // not one of the Problems: the link may need an upgrade to finish first
 		}

@@ -56,9 +56,13 @@ func printRegion(w io.Writer, r *cluster.RegionReport) {
 	t := newTable("from region", "link", "lag", "behind", "ahead", "erasure")
 	for _, l := range r.Links {
 		erasure := none
-		if l.ErasureDue {
+		switch {
+		case l.ErasureUnknown:
+			erasure = "unknown"
+		case l.ErasureDue:
 			erasure = "due"
 		}
+
 		row := table.Row{printable(l.Region), printable(l.State), time.Duration(l.Lag * float64(time.Second)).Round(time.Millisecond), l.Behind, l.Ahead, erasure}
 		if l.State == "removed" || l.State == "unknown" {
 			row = table.Row{printable(l.Region), l.State, none, none, none, erasure}

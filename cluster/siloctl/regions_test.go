@@ -56,10 +56,12 @@ func TestStatusShowsTheLinks(t *testing.T) {
 	r := healthy
 	r.Region = &cluster.RegionReport{Name: "eu", LogBytes: 2e6, LogLimit: 1e9, Links: []cluster.LinkReport{
 		{Region: "asia", State: "removed"}, {Region: "u\x1bs", State: "silent", Lag: 90.5, Behind: 2, Ahead: 7, ErasureDue: true},
+		{Region: "za", State: "connecting", ErasureDue: true, ErasureUnknown: true},
 	}}
 	table := run(t, is(r), "status", "--silos", "127.0.0.1:1").stdout
 	require.Contains(t, table, "region eu keeps 2.0 of at most 1000.0 MB")
 	require.Regexp(t, `u\?s +│ silent +│ 1m30.5s │ 2 +│ 7 +│ due`, table)
+	require.Regexp(t, `za +│ connecting .*│ unknown`, table)
 	require.Contains(t, run(t, is(r), "status", "--json", "--silos", "127.0.0.1:1").stdout, `"lag_s": 90.5`)
 }
 

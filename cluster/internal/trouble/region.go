@@ -20,6 +20,8 @@ type Link struct {
 	Behind     uint64  `json:"behind"`
 	Ahead      uint64  `json:"ahead"`
 	ErasureDue bool    `json:"erasure_due,omitempty"`
+
+	ErasureUnknown bool `json:"erasure_unknown,omitempty"`
 }
 
 // The states of a link.

@@ -120,6 +120,64 @@ func TestARegionConfirmsOnlyWithAllItsSilos(t *testing.T) {
 	})
 }
 
+// A silo answers siloctl status before it has begun to follow its ledger.
+func TestAnErasureStaysDueWhileTheRegionRestarts(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 1, onDisk), w.start("us", 1)
+		eu.comment("wine", 1)
+		w.awaitTotal(1, eu, us)
+		us.kill(0)
+
+		_, err := eu.erase("comments", "wine0")
+		require.ErrorIs(t, err, cluster.ErrNotErased)
+		require.Equal(t, []cluster.LinkReport{{Region: "us", ErasureDue: true}}, erasuresOf(eu.status()))
+
+		eu.kill(0)
+		started := make(chan error, 1)
+		go func() { started <- eu.startSilo(0) }()
+
+		var seen []cluster.LinkReport
+		for len(started) == 0 {
+			status, err := eu.operator.Inspect(w.ctx, cluster.Inspection{})
+			if err == nil {
+				seen = append(seen, erasuresOf(status)...)
+			}
+			time.Sleep(5 * time.Millisecond)
+		}
+		require.NoError(t, <-started)
+
+		require.NotContains(t, seen, cluster.LinkReport{Region: "us"})
+		require.NotEmpty(t, seen)
+	})
+}
+
+func TestWithoutALeaderNoErasureSeemsComplete(t *testing.T) {
+	simulated(t, "eu us", func(t *testing.T, w *world) {
+		eu, us := w.start("eu", 3), w.start("us", 1)
+		eu.comment("wine", 1)
+		w.awaitTotal(1, eu, us)
+		require.Equal(t, []cluster.LinkReport{{Region: "us"}}, erasuresOf(eu.status()))
+
+		leader := eu.leader()
+		eu.kill(leader)
+		eu.kill((leader + 1) % 3)
+		require.Equal(t, []cluster.LinkReport{{Region: "us", ErasureDue: true, ErasureUnknown: true}}, erasuresOf(eu.status()))
+	})
+}
+
+// erasuresOf returns what the links of a report say of erasures.
+func erasuresOf(status *cluster.Report) (links []cluster.LinkReport) {
+	if status.Region == nil {
+		return nil
+	}
+
+	for _, l := range status.Region.Links {
+		links = append(links, cluster.LinkReport{Region: l.Region, ErasureDue: l.ErasureDue, ErasureUnknown: l.ErasureUnknown})
+	}
+
+	return links
+}
+
 func TestAnErasureSucceedsAfterAWriteWithAnID(t *testing.T) {
 	simulated(t, "eu us", func(t *testing.T, w *world) {
 		eu, us := w.start("eu", 1), w.start("us", 1)

@@ -3,6 +3,7 @@ package reports
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/internal/trouble"
@@ -12,6 +13,9 @@ import (
 
 // leaderTime is how long a scrape waits for the leader of ledger 0.
 const leaderTime = time.Second
+
+// catchUpTime is how long a report waits until that leader has confirmed that its ledger is current.
+const catchUpTime = leaderTime / 2
 
 // measureRegion tells the figures of the links from other regions. Each silo tells the same.
 func (s *Reporter) measureRegion(out Sink) {
@@ -56,4 +60,23 @@ func (s *Reporter) regionAtLeader() *trouble.Region {
 		return nil
 	}
 	return &told
+}
+
+// confirmErasures updates which erasures are due, or marks that as unknown. Administrators wait for that answer, and a silo
+// that lags or is starting would report a due erasure as complete.
+func (s *Reporter) confirmErasures(ctx context.Context, r *trouble.Region) {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+
+	_, err := s.Ledgers.LedgerLog.ReadIndex(ctx) // It fails at once unless this silo leads.
+	isCurrent := err == nil
+
+	state := s.Ledgers.Ledger.Region()
+	unpurged := state.Unpurged()
+
+	for i := range r.Links {
+		l := &r.Links[i]
+		l.ErasureDue = slices.Contains(unpurged, l.Region)
+		l.ErasureUnknown = !isCurrent && l.State != trouble.LinkRemoved
+	}
 }

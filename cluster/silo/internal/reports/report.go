@@ -152,6 +152,7 @@ func (s *Reporter) Serve(ctx context.Context, from actor.Peer, payload []byte) (
 		}
 	}
 	if region := s.Hosts.Regions.Report(); region != nil {
+		s.confirmErasures(ctx, region)
 		r.Region, _ = json.Marshal(region) // texts and finite numbers
 	}
 	if q.Schema {
