@@ -27,6 +27,7 @@ type node struct {
 	w      *world
 	region *region
 	addr   string
+	join   string // for Config.Join: the founders, or all earlier nodes, because the founders may be removed
 	dir    string
 
 	disk    atomic.Pointer[silo.Disk] // nil for a restored silo, because a restore writes to the real file system
@@ -57,7 +58,7 @@ type process struct {
 }
 
 func newNode(r *region, index int) *node {
-	n := &node{w: r.w, region: r, addr: r.addr(index), dir: "data"}
+	n := &node{w: r.w, region: r, addr: r.addr(index), join: r.addrs(max(r.founders, index)), dir: "data"}
 	if r.backup != nil && index == 0 {
 		n.dir = restoredDir
 	} else {
@@ -104,7 +105,7 @@ func (n *node) newProcess() (*process, silo.Config) {
 
 	config := silo.Config{
 		Grains: slices.Concat(profiles.Grains(), login.Grains()), Logger: n.w.Logger(n.addr), MemoryLimit: -1,
-		Network: n.region.network, Advertise: n.addr, Join: n.region.addrs(n.region.founders), Disk: n.disk.Load(), DataDir: n.dir,
+		Network: n.region.network, Advertise: n.addr, Join: n.join, Disk: n.disk.Load(), DataDir: n.dir,
 		Ledgers: n.w.plan.Value("ledgers"), Region: p.regionSettings(),
 	}
 	if n.w.plan.On("delete-account") {
