@@ -75,7 +75,7 @@ var edits = []edit{
 	// Without a collector, a test that does not end would take all of the machine's memory.
 	insert("mheap.go", "func (h *mheap) grow(npage uintptr) (uintptr, bool) {", "replayCheckMemory(npage * pageSize)"),
 	// No memory is reused either, so huge pages save many page faults.
-	replace("mheap.go", "h.pages.grow(v, nBase-v)", "h.pages.grow(v, nBase-v); if replaySeeded { sysHugePage(unsafe.Pointer(v), nBase-v) }"),
+	replace("mheap.go", "h.pages.grow(v, nBase-v)", "h.pages.grow(v, nBase-v); if replayOn { sysHugePage(unsafe.Pointer(v), nBase-v) }"),
 	// Memory that an earlier process has used can be cheaper still: see replay.HeapPool.
 	insert("mem_linux.go", "func sysMapOS(v unsafe.Pointer, n uintptr, vmaName string) {", mapHeapFile),
 
