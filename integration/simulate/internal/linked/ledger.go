@@ -124,9 +124,11 @@ func (c *Cluster) depose(p *Process) {
 	c.n.Note("* %v is deposed", p.Run)
 
 	old := p.term.Load()
+	endOldTerm := c.beginFault() // Until then, the cluster may have two leaders.
 	time.AfterFunc(model.UpTo(model.Pick(0, 1500*time.Millisecond)), func() {
 		p.term.CompareAndSwap(old, nil)
 		p.progress.Raise()
+		endOldTerm()
 	})
 
 	endFault := c.beginFault()
