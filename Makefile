@@ -546,7 +546,7 @@ simulate: ## search for bugs in deterministic simulations of whole clusters (som
 	@$(GO) run ./integration/simulate $(ARGS)
 
 .PHONY: plants
-plants: ## measure how soon the simulators notice planted bugs (about half an hour; ARGS="--only a,b" chooses some)
+plants: ## measure how soon the simulators notice planted bugs (10 to 30 minutes; ARGS="--only a,b" chooses some)
 	@$(GO) run ./integration/simulate --plants --out integration/results/plants $(ARGS)
 
 .PHONY: search-programs

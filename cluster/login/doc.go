@@ -45,8 +45,12 @@
 // For 30 days the ledger keeps the time of the erasure under the hash. Meanwhile only a token whose auth_time is later,
 // by the clocks of provider and silo, creates a new principal. Linked regions all erase the login, and keep that time
 // permanently. A region that could not tell the others of an erasure sends them its time later. That does not hold for
-// erasures from before the cluster was linked. Until such an erasure has been repeated in the linked regions, a new login in the
-// erasing region gets a random principal, so the person may get two. After an erasure from before the link, that lasts 30 days.
+// erasures from before the cluster was linked.
+//
+// If the command reports that a login is erased only in this region, finish the erasure in all regions before the person signs
+// in again. Otherwise the person may get two principals, or one that the repeated command then erases. A new login in the
+// erasing region also gets a random principal, and so perhaps a second one, if release 0.5 has made such an erasure. The same
+// holds for 30 days after an erasure from before the link, and for good if the command reports such an erasure in that time.
 //
 // If the erasing region has not yet received a principal from the region that made it, only the latter knows the person. It
 // then sends the time, and the erasure stays due until all regions have that.

@@ -61,8 +61,8 @@ func (s search) run(ctx context.Context, asked int) error {
 	return fmt.Errorf("%s failed with seed %d", s.test, failed.seed)
 }
 
-// firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails. Faultless
-// counts the seeds that have passed without any fault.
+// firstFailure runs seeds in parallel, and prints the progress. It stops the other processes as soon as one fails. The result
+// faultless counts the seeds that have passed without any fault.
 func (s search) firstFailure(ctx context.Context, asked int) (passed, faultless int, failed *outcome) {
 	var running sync.WaitGroup
 	defer running.Wait()

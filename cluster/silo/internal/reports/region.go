@@ -25,7 +25,10 @@ func (s *Reporter) measureRegion(out Sink) {
 	}
 	if told := s.regionAtLeader(); told != nil {
 		r = told
+	} else {
+		s.confirmErasures(s.Life.Context(), r)
 	}
+
 	out.Gauge("martinelli_region_log_bytes", "Size of the global writes that are kept for other regions.", float64(r.LogBytes))
 	out.Gauge("martinelli_region_log_limit_bytes", "The bound of those writes (Region.LogBytes).", float64(r.LogLimit))
 	for _, l := range r.Links {
@@ -34,7 +37,9 @@ func (s *Reporter) measureRegion(out Sink) {
 		}
 		gauge := func(name, help string, value float64) { out.Gauge(name, help, value, "region", l.Region) }
 		gauge("martinelli_region_link_up", "Whether the link from another region works: 1 or 0. The command siloctl status says why not.", Truth(l.State == trouble.LinkWorks))
-		gauge("martinelli_region_erasure_due", "Whether another region has yet to confirm an erasure: 1 or 0.", Truth(l.ErasureDue))
+		if !l.ErasureUnknown {
+			gauge("martinelli_region_erasure_due", "Whether another region has yet to confirm an erasure: 1 or 0.", Truth(l.ErasureDue))
+		}
 		if l.State != trouble.LinkUnknown {
 			gauge("martinelli_region_lag_seconds", "How long ago this region was known to have all writes of another. 0 while it keeps up.", l.Lag)
 			gauge("martinelli_region_behind_writes", "Global writes that another region has and this one lacks, by its last message.", float64(l.Behind))
@@ -76,7 +81,7 @@ func (s *Reporter) confirmErasures(ctx context.Context, r *trouble.Region) {
 
 	for i := range r.Links {
 		l := &r.Links[i]
-		l.ErasureDue = slices.Contains(unpurged, l.Region)
-		l.ErasureUnknown = !isCurrent && l.State != trouble.LinkRemoved
+		l.ErasureDue = !isCurrent || slices.Contains(unpurged, l.Region) // Earlier releases do not read ErasureUnknown.
+		l.ErasureUnknown = !isCurrent
 	}
 }
