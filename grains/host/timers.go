@@ -142,7 +142,9 @@ func (a *activation) Tick(ticking wire.Ticking) *wire.Timer {
 	t.mu.Lock()
 	t.next = time.AfterFunc(ticking.After, t.tick)
 	t.mu.Unlock()
-	if !a.gate.isHere() { // it may have ended before the timer was there to be ended with it
+
+	// The activation or the host may have ended its timers before this one was there.
+	if !a.gate.isHere() || a.host.life.Err() != nil {
 		t.stop()
 	}
 	return wire.NewTimer(t.stop)

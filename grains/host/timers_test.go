@@ -210,3 +210,27 @@ func TestAGrainIsLostDuringATick(t *testing.T) {
 		})
 	}
 }
+
+// A subscription ends with such a timer, and would otherwise keep its goroutine.
+func TestATimerThatBeginsAfterItsSiloHasStoppedEnds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := start(t, 1)
+		stopped := make(chan struct{})
+		var ended atomic.Bool
+
+		go func() {
+			_ = w.call(t.Context(), w.silos[0], w.key(0, 0), func(_ context.Context, g *grain) error {
+				<-stopped
+				_, err := wire.BeginTimer(g, wire.Ticking{Name: "late", After: time.Hour, Ended: func() { ended.Store(true) }})
+				return err
+			})
+		}()
+		synctest.Wait()
+
+		require.ErrorContains(t, w.silos[0].host.Stop(within(t, time.Second)), "still runs a turn")
+		close(stopped)
+		synctest.Wait()
+		require.True(t, ended.Load())
+	})
+}
