@@ -21,7 +21,7 @@ import (
 // once every silo that is down has returned or been removed.
 //
 // A replica that cannot reach a majority of the silos may have been replaced without knowing it. So once its lease has
-// expired, it refuses All with grains.ErrNotExecuted, unless every silo is a replica of the variable.
+// expired, it refuses All with grains.ErrNotExecuted.
 //
 // While all previous replicas are down, a transaction can fail with grains.ErrNotExecuted if it validates a read of the
 // variable, or replaces or removes something in it. That lasts until one of those replicas returns, or all are removed.

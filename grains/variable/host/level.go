@@ -64,9 +64,10 @@ func (p *placement) checkStarted() error {
 }
 
 // checkNotReplaced fails if other silos may have replaced all replicas of a variable, and none of the replicas knows. Writes at
-// One go on there, so the level All would miss them. Writes at Majority wait for the earlier replicas.
-func (x *exchange) checkNotReplaced(t target) error {
-	if x.cfg.Leased == nil || x.cfg.Leased() || len(t.replicas()) == len(t.at.view.Keepers()) {
+// One go on there, so the level All would miss them. Writes at Majority wait for the earlier replicas. It is not enough that
+// every silo of the view is a replica, because the silos that have replaced them may have joined in a later view.
+func (x *exchange) checkNotReplaced() error {
+	if x.cfg.Leased == nil || x.cfg.Leased() {
 		return nil
 	}
 	return fmt.Errorf("silo %s cannot reach a majority of the silos, which may have replaced the replicas. Try again when it can", x.cfg.Self)
@@ -173,7 +174,7 @@ func (x *exchange) fetchInEpoch(ctx context.Context, t target, level wire.Level)
 		return nil, err
 	}
 	if level == wire.All {
-		if err := x.checkNotReplaced(t); err != nil {
+		if err := x.checkNotReplaced(); err != nil {
 			return nil, err
 		}
 	}

@@ -59,6 +59,29 @@ func TestTheErrorOfALevelSaysWhetherTheWriteWasMade(t *testing.T) {
 	})
 }
 
+// Every silo of the stale view is a replica. Newer silos may have joined and replaced them all, in views that are not applied here.
+func TestAllNeedsALeaseEvenIfEverySiloIsAReplica(t *testing.T) {
+	t.Parallel()
+	for _, silos := range []int{1, 3} {
+		simulate(t, silos, func(t *testing.T, w *world) {
+			all := declare.WithLevel(t.Context(), wire.All)
+			counter := count.At(w.on(0), "k")
+
+			w.leasesExpired.Store(true)
+			_, err := counter.Value(all)
+			requireNotExecuted(t, err)
+			require.ErrorContains(t, err, "may have replaced the replicas")
+			requireNotExecuted(t, counter.Add(all, 100))
+			require.NoError(t, counter.Add(t.Context(), 1))
+
+			w.leasesExpired.Store(false)
+			total, err := counter.Value(all)
+			require.NoError(t, err)
+			require.EqualValues(t, 1, total)
+		})
+	}
+}
+
 // The third replica must not have to wait for the next comparison.
 func TestAMajorityWriteSpreadsAfterItsCoordinatorDied(t *testing.T) {
 	t.Parallel()

@@ -48,6 +48,8 @@ func kinds() map[string]wire.Kind {
 
 // world is some silos' hosts and the network between them.
 type world struct {
+	leasesExpired atomic.Bool
+
 	t     testing.TB
 	views *view.Holder
 	limit int
@@ -128,6 +130,7 @@ func (w *world) config(i int) Config {
 		Requests: wires{w, i, n.incarnation}, Replicas: wires{w, i, n.incarnation}, Repairs: repairs{wires{w, i, n.incarnation}},
 		IdleAfter: w.idle, Short: w.short.Load, OwnZoneFirst: w.ownZoneFirst, FirstView: func() uint64 { return w.firstView },
 		FS: n.fs, Dir: n.dir, Limit: w.limit, RepairLimit: w.limit * repairRoom, Retired: w.retired,
+		Leased: func() bool { return !w.leasesExpired.Load() },
 		Logger: slog.New(slog.NewTextHandler(testWriter{w}, nil)), Fatal: func(err error) { fatal <- err }, hooks: w.hooks,
 	}
 }
