@@ -44,17 +44,17 @@ $(CHECKS): export CGO_ENABLED ?= 0
 # Many tests wait for leases and elections. So more packages run at once than there are processors, the longest first.
 # make lint runs vet.
 AT_ONCE ?= $$(($$(getconf _NPROCESSORS_ONLN) + 2))
-LONG := ./integration/docs ./integration/life ./integration/internal/upgrade ./integration/streams ./integration/chaos ./integration/changing \
-	./integration/pairs ./integration/sessions ./integration ./samples/wine/cmd/wine ./codegen/grainc
+LONG := ./integration/docs ./integration/life ./integration/release/upgrade ./integration/suites/streams ./integration/search/chaos ./integration/suites/migrations \
+	./integration/search/pairs ./integration/suites/sessions ./integration/suites/core ./samples/wine/cmd/wine ./codegen/grainc
 TESTED = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -e -tags faults -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 
-# The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions, most of grains/files in albums.
+# The tests of the packages for applications, which docs/stability.md lists. Those of grains/rules are in permissions, most of grains/files in filestorage.
 QUICK := ./grains/stream/natsserver ./grains/stream/natsstream ./cluster/silo ./crdt ./crdt/crdttest ./crdt/flow ./cluster ./grains ./grains/variable ./grains/dataflow ./grains/query \
-	./txn ./grains/graintest ./integration/internal/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
+	./txn ./grains/graintest ./integration/suites/permissions ./grains/telemetry ./grains/wire ./grains/presence ./grains/stream \
 	./grains/state ./grains/state/local ./grains/state/natskv ./cluster/discovery ./cluster/edge ./cluster/edge/store ./cluster/edge/worker ./cluster/edge/qr ./codegen/wasm \
 	./cluster/overlay ./cluster/overlay/host ./cluster/mesh ./cluster/overlay/deltasync ./cluster/machine ./cluster/machine/sim ./cluster/machine/omit \
 	./cluster/overlay/overlaytest ./cluster/mesh/meshtest ./grains/rules ./grains/statetest ./cluster/edge/friends \
-	./cluster/app ./cluster/login ./cluster/login/logintest ./grains/files ./integration/internal/albums ./codegen/martinelli
+	./cluster/app ./cluster/login ./cluster/login/logintest ./grains/files ./integration/suites/filestorage ./codegen/martinelli
 
 .PHONY: test
 test: test-quick ## before each commit: test the packages for applications, and the rules for imports and comments
@@ -98,16 +98,16 @@ test-deploy: ## check the manifest for Kubernetes against the published schema, 
 
 .PHONY: test-alerts
 test-alerts: ## test the alerting rules with promtool and the metrics of real silos; apt-get fetches promtool if it is missing
-	promtool=$$(.ci/promtool) && MARTINELLI_PROMTOOL="$$promtool" $(GO) test -vet=off -count=1 -run TestAlertingRules ./integration/internal/mishaps
+	promtool=$$(.ci/promtool) && MARTINELLI_PROMTOOL="$$promtool" $(GO) test -vet=off -count=1 -run TestAlertingRules ./integration/suites/health
 
 # A module of its own, too. Without msgpack Gin compiles in a few seconds.
 .PHONY: test-routers
 test-routers: ## test the handlers of silos behind Gin, Echo, chi and a reverse proxy
-	cd integration/routers && $(GO) test -vet=off -tags faults,nomsgpack .
+	cd integration/suites/routers && $(GO) test -vet=off -tags faults,nomsgpack .
 
 .PHONY: test-grpc
 test-grpc: ## test the packages cluster/grpcapi and grains/grpcgrain, also with grpcurl, which micromamba installs
-	cd integration/routers && PATH="$$PATH:$$(../../.ci/conda grpcurl)" $(GO) test -vet=off ./grpc
+	cd integration/suites/routers && PATH="$$PATH:$$(../../../.ci/conda grpcurl)" $(GO) test -vet=off ./grpc
 
 # A module of its own, too.
 .PHONY: test-wallet
@@ -120,7 +120,7 @@ test-wallet: ## check samples/wallet, and call it on three silos while one is ki
 .PHONY: test-postgres
 test-postgres: ## test package grains/state/postgres, and queries, with a server of their own, which micromamba installs if it is missing
 	cd grains/state/postgres && PATH="$$(../../../.ci/postgres):$$PATH" $(GO) test -vet=off ./...
-	PATH="$$(.ci/postgres):$$PATH" $(GO) test -vet=off -run PostgreSQL ./integration/internal/queries
+	PATH="$$(.ci/postgres):$$PATH" $(GO) test -vet=off -run PostgreSQL ./integration/suites/queries
 
 # A module of its own, too.
 .PHONY: test-sqlfeed
@@ -147,7 +147,7 @@ test-wasm: ## run the tests of crdt/... in WebAssembly, under Node.js
 .PHONY: test-wasm-builds
 test-wasm-builds: ## run the tests that build programs for WebAssembly, which make test-all skips
 	@.ci/node
-	$(GO) test -vet=off -count=1 -timeout 20m -p 1 -run '$(WASM_BUILDS)' ./integration/sessions ./codegen/grainc ./codegen/wasm ./codegen/wasmc ./integration/docs
+	$(GO) test -vet=off -count=1 -timeout 20m -p 1 -run '$(WASM_BUILDS)' ./integration/suites/sessions ./codegen/grainc ./codegen/wasm ./codegen/wasmc ./integration/docs
 
 TEMPLATE := codegen/martinelli/template
 NPM_BIN := cluster/web/node_modules/.bin
@@ -215,7 +215,7 @@ test-webkit: web-tools ## run test-offline and a new application in WebKitGTK, w
 	@.ci/webkit
 	$(GO) build -o bin/web-server ./integration/internal/web/server
 	cd cluster/web && npm run test:webkit
-	MARTINELLI_FIRST_HOUR=1 MARTINELLI_WEBKIT=1 $(GO) test -vet=off -count=1 -timeout 20m -run WebKit ./integration/firsthour
+	MARTINELLI_FIRST_HOUR=1 MARTINELLI_WEBKIT=1 $(GO) test -vet=off -count=1 -timeout 20m -run WebKit ./integration/release/firsthour
 
 .PHONY: test-login
 test-login: web-tools ## test signIn in Chromium, with oidc-provider from npm and with the login of martinelli dev
@@ -225,7 +225,7 @@ test-login: web-tools ## test signIn in Chromium, with oidc-provider from npm an
 .PHONY: test-first-hour
 test-first-hour: web-tools ## run martinelli new, dev and build outside the checkout, up to a restore (RUN=Archives, GitURL or Colleague: one of its tests)
 	@.ci/chromium
-	MARTINELLI_FIRST_HOUR=1 $(GO) test -vet=off -count=1 -timeout 40m -run '$(RUN)' ./integration/firsthour
+	MARTINELLI_FIRST_HOUR=1 $(GO) test -vet=off -count=1 -timeout 40m -run '$(RUN)' ./integration/release/firsthour
 
 .PHONY: chat-page
 chat-page: web-tools ## build the React page of samples/chat
@@ -269,7 +269,7 @@ test-rental: rental-server ## test the equipment rental in two profiles of Chrom
 test-browser: ## run the tests of the edge and of the live page in Chromium, which apt-get installs if it is missing
 	@.ci/chromium
 	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 ./samples/browser ./cluster/edge/store ./cluster/edge/internal/peer
-	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./integration/internal/helpdesk ./samples/bank/cmd/bank ./samples/wine/cmd/wine
+	MARTINELLI_BROWSER=1 $(GO) test -vet=off -p 1 -run 'Chromium|EnterStops' ./cluster/live ./integration/suites/dashboard ./samples/bank/cmd/bank ./samples/wine/cmd/wine
 	if .ci/npm; then $(MAKE) test-chat; fi
 
 .PHONY: test-chat
@@ -289,7 +289,7 @@ test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with sev
 
 .PHONY: test-omissions
 test-omissions: ## search more deeply than make test-all for lost messages that break a protocol
-	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/omissions -long
+	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/search/omissions -long
 
 .PHONY: test-mesh
 test-mesh: ## simulate 1,500 histories of a mesh, with faults and old copies (a minute)
@@ -302,7 +302,7 @@ test-overlay: ## simulate overlays of 1,024 nodes, and an hour of churn among 20
 .PHONY: test-devices
 test-devices: ## simulate HISTORIES histories of devices (default 100,000; make test-all: 1,000; some twenty minutes)
 	$(GO) test -count=1 -timeout 0 -run 'TestHistories|TestMutations' -v ./cluster/device -histories $(or $(HISTORIES),100000)
-	$(GO) test -count=1 -run HasForgotten ./integration/internal/edges -year
+	$(GO) test -count=1 -run HasForgotten ./integration/suites/devices -year
 
 .PHONY: test-friends
 test-friends: ## simulate HISTORIES histories of friends on all processors, and switch each of their checks off (default 100,000)
@@ -328,10 +328,10 @@ cover: ## measure the test coverage of crdt and crdt/flow; it fails below 90 %
 
 # The race detector would find little in these. Nearly all their tests simulate on one goroutine, or wait for the go command.
 SEQUENTIAL := ./cluster/mesh/internal/spread ./crdt/crdttest ./crdt/flow ./cluster/machine/sim ./cluster/machine/omit ./cluster/overlay ./cluster/overlay/deltasync \
-	./cluster/internal/cron ./cluster/internal/region ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/omissions ./integration/simulate% ./integration/internal/capacity \
-	./integration/internal/encoders ./integration/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
+	./cluster/internal/cron ./cluster/internal/region ./cluster/replica ./cluster/device ./codegen/% ./integration/docs ./integration/search/omissions ./integration/simulate% ./integration/bench/internal/capacity \
+	./integration/bench/internal/encoders ./integration/bench/internal/synccount ./integration/bench/crdt ./integration/bench/flow ./integration/bench/sync
 # These load many silo processes, which would starve the tests of another package. So each runs alone.
-CROWDED := ./integration/life ./integration/internal/upgrade
+CROWDED := ./integration/life ./integration/release/upgrade
 # With -short, simulations take fewer seeds. Without GORACE each process would sleep for a second when it ends.
 # More tests at once than processors would starve those that run in real time.
 RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -vet=off -race \
@@ -349,7 +349,7 @@ endif
 .PHONY: race-apart
 race-apart:
 	$(call inside,$(RACE))
-	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
+	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/suites/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
 
 RACE_SILO := ./cluster/silo/... ./actor
 RACE_HOSTS = ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
@@ -368,7 +368,7 @@ lint: ## check formatting, vet, staticcheck, and that generated code is fresh
 	$(GO) tool staticcheck -tags faults ./...
 	$(call inside,$(GO) vet)
 	$(call inside,$(GO) tool staticcheck -tags faults)
-	@$(call lint-in,cluster/grpcapi cluster/sqlfeed grains/state/postgres integration/routers)
+	@$(call lint-in,cluster/grpcapi cluster/sqlfeed grains/state/postgres integration/suites/routers)
 	$(GO) run ./codegen/internal/formatc -check
 	$(GO) tool grainc -check ./samples/... ./integration/...
 	cd integration/internal/web && $(GO) tool grainc -check -ts grain_gen.ts -proto web.proto
@@ -434,8 +434,8 @@ EARLIER := MARTINELLI_RELEASES=1 $(GO) test -vet=off -count=1 -timeout 30m -p 1
 BEFORE_LAST := TestSilosOfEarlierReleasesStopFirst
 half = $(if $(SLICE),$(shell echo $$(($(SLICE) % 2))))
 part-releases:
-	$(if $(filter 1,$(half)),,$(EARLIER) -skip $(BEFORE_LAST) ./integration/internal/upgrade)
-	$(if $(filter 0,$(half)),,$(EARLIER) -run $(BEFORE_LAST) ./integration/internal/upgrade)
+	$(if $(filter 1,$(half)),,$(EARLIER) -skip $(BEFORE_LAST) ./integration/release/upgrade)
+	$(if $(filter 0,$(half)),,$(EARLIER) -run $(BEFORE_LAST) ./integration/release/upgrade)
 	$(if $(filter 0,$(half)),,$(MAKE) --no-print-directory test-compat RELEASES=)
 part-first-hour:
 	$(MAKE) --no-print-directory test-first-hour RUN=$(if $(SLICE),$(word $(shell echo $$(($(SLICE) % 3 + 1))),Archives GitURL Colleague))
@@ -459,7 +459,7 @@ test-zones: ## compare five years of daily, weekly and monthly jobs in all time 
 
 .PHONY: test-copies
 test-copies: ## start silos from copies of different ages with 45 seeds, and after 30 power cuts (make test-all: with a few; some minutes)
-	$(GO) test -count=1 -vet=off -run 'TestCopies|PowerCut' ./integration/pairs -long
+	$(GO) test -count=1 -vet=off -run 'TestCopies|PowerCut' ./integration/search/pairs -long
 
 .PHONY: test-sync
 test-sync: ## compare the exact counts of bench-sync with the recorded ones (requires ../shared/data/overlays.json)
@@ -510,7 +510,7 @@ bench-release: ## measure the CPU time of purchases, durable calls and sagas bes
 
 .PHONY: bench-zones
 bench-zones: ## test a cluster over three regions at length, then measure a purchase and the loss of the leaders' region, against their bars (three minutes; Linux)
-	$(GO) test -count=1 -vet=off integration/regions_test.go -all-regions
+	$(GO) test -count=1 -vet=off integration/suites/core/regions_test.go -all-regions
 	$(GO) run ./integration/bench zones $(ARGS)
 
 .PHONY: bench-regions
@@ -550,8 +550,8 @@ plants: ## measure how soon the simulators notice planted bugs (10 to 30 minutes
 	@$(GO) run ./integration/simulate --plants --out integration/results/plants $(ARGS)
 
 .PHONY: search-programs
-search-programs: ## search for programs that break the rules of calls, contexts and transactions (five CPU minutes; integration/programs/README.md lists the flags for ARGS)
-	@cd integration/programs && $(GO) test -vet=off -v -timeout 0 -run '^TestSearch$$' -args -time 5m $(ARGS)
+search-programs: ## search for programs that break the rules of calls, contexts and transactions (five CPU minutes; integration/search/programs/README.md lists the flags for ARGS)
+	@cd integration/search/programs && $(GO) test -vet=off -v -timeout 0 -run '^TestSearch$$' -args -time 5m $(ARGS)
 
 .PHONY: life
 life: ## take an application with all features through upgrades, restores, moves and sick disks (some 15 minutes; ARGS="--only restore": one row)
@@ -559,15 +559,15 @@ life: ## take an application with all features through upgrades, restores, moves
 
 .PHONY: chaos
 chaos: ## inject faults into a cluster under load and check the results, with SEEDS seeds from SEED on (default 20 from 1; 50 minutes on two cores; ARGS=--short: two minutes; power cuts require root)
-	$(GO) run -tags faults ./integration/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
+	$(GO) run -tags faults ./integration/search/chaos --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) $(ARGS)
 
 .PHONY: chaos-ledgers
 chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 1), and count their blocks (70 minutes of two idle cores; requires root)
-	$(GO) run -tags faults ./integration/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
+	$(GO) run -tags faults ./integration/search/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
 
 .PHONY: soak
 soak: ## inject random faults for 10 minutes, with one seed, SEED (default 1)
-	$(GO) run -tags faults ./integration/chaos --only seeds --seed $(or $(SEED),1) --duration 10m $(ARGS)
+	$(GO) run -tags faults ./integration/search/chaos --only seeds --seed $(or $(SEED),1) --duration 10m $(ARGS)
 
 .PHONY: soak-clients
 soak-clients: ## measure what silos keep of 1,000 clients that come and go, half of them killed, against its bars (13 minutes, 4 GB)
@@ -603,20 +603,20 @@ bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, agai
 
 .PHONY: experiments
 experiments: ## run scenarios on many nodes, and draw them (ARGS=-h lists the flags)
-	$(GO) run ./integration/experiments $(ARGS)
+	$(GO) run ./integration/bench/experiments $(ARGS)
 
 .PHONY: graphs
 graphs: ## draw the standard experiments beside the recorded ones, into integration/results/graphs/report.html (half a minute)
-	$(GO) run ./integration/experiments --standard --against integration/experiments/release.json --out integration/results/graphs $(ARGS)
+	$(GO) run ./integration/bench/experiments --standard --against integration/bench/experiments/release.json --out integration/results/graphs $(ARGS)
 
 .PHONY: graphs-release
 graphs-release: ## record the standard experiments as those of the release (requires ../shared/data/xwines)
-	$(GO) run ./integration/experiments --standard --out integration/results/graphs
-	cp integration/results/graphs/results.json integration/experiments/release.json
+	$(GO) run ./integration/bench/experiments --standard --out integration/results/graphs
+	cp integration/results/graphs/results.json integration/bench/experiments/release.json
 
 .PHONY: counts
 counts: ## record the exact counts of the standard experiments, which make test-all compares (requires ../shared/data/xwines)
-	$(GO) test -count=1 -vet=off ./integration/internal/trial -run TestStandardCounts -rewrite
+	$(GO) test -count=1 -vet=off ./integration/bench/internal/trial -run TestStandardCounts -rewrite
 
 .PHONY: bench-edge
 bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (ten minutes, 4 GB)

@@ -1,3 +1,3 @@
-// Package integration tests the whole system: the rules for imports and comments, clusters in memory, and real
-// processes. README.md is the index of these tests, and bench/README.md that of the benchmarks.
+// Package integration checks the rules for imports, comments and the Makefile. Its folders test the whole system: README.md
+// has a map of them, and bench/README.md describes the benchmarks.
 package integration

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/internal/upgrade"
+	"github.com/martinelli-go/martinelli/integration/release/upgrade"
 )
 
 // This file lists the parts of bench calls. The other parts have files of their own. The part upgrade replaces the silos of

@@ -4,7 +4,7 @@ import (
 	"context"
 	"math"
 
-	"github.com/martinelli-go/martinelli/integration/internal/encoders"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/encoders"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

@@ -29,7 +29,7 @@ import (
 const (
 	// failoverRelease stays when there are later releases: the bars are gains over it.
 	failoverRelease = "630e351e"
-	failoverTests   = "integration/internal/failover"
+	failoverTests   = "integration/suites/failover"
 
 	mostOfFollowerOutage = 1.15
 	mostOfReleasedOutage = 0.85

@@ -22,13 +22,13 @@ import (
 	"github.com/martinelli-go/martinelli/integration/bench/internal/regions"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/scale"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/scaledown"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/synccount"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/text"
 	"github.com/martinelli-go/martinelli/integration/bench/internal/web"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/errands"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
-	"github.com/martinelli-go/martinelli/integration/internal/synccount"
 )
 
 func main() { program.Main() }

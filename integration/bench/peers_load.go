@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/martinelli-go/martinelli/integration/internal/chart"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/chart"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

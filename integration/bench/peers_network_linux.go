@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/porttest"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/delay"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
-	"github.com/martinelli-go/martinelli/integration/internal/delay"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 )
 

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/martinelli-go/martinelli/integration/internal/capacity"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/capacity"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 )

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/uneven"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/shop"
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
-	"github.com/martinelli-go/martinelli/integration/internal/uneven"
 )
 
 // This file has the parts uneven and uneven-simulated of bench calls. They check that silos with BalanceEvery move slots

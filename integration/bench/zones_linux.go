@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/actor/porttest"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/delay"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
-	"github.com/martinelli-go/martinelli/integration/internal/delay"
 )
 
 // openRegions starts the silos of regionOf behind relays. The store lasts until the run ends. Added returns the round trip that the relays have made.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// tiny has a main module, and a further one that imports it. integration/firsthour installs from the real archives.
+// tiny has a main module, and a further one that imports it. integration/release/firsthour installs from the real archives.
 func tiny(t *testing.T, changed map[string]string) *release {
 	r := &release{checkout: ".", version: "v0.2.0", out: t.TempDir(), tree: t.TempDir()}
 	for _, files := range []map[string]string{{

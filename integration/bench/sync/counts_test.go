@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/martinelli-go/martinelli/integration/bench/internal/synccount"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/internal/synccount"
 )
 
 var (

@@ -1,4 +1,4 @@
-// Package orders has grains whose interfaces are gRPC services. integration/routers/grpc tests them.
+// Package orders has grains whose interfaces are gRPC services. integration/suites/routers/grpc tests them.
 //
 // To generate package pb again, put protoc and its two plugins on the path, and run:
 //

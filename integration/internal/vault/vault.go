@@ -1,4 +1,4 @@
-// Package vault has something of each sort that a caller must not see, or make the silo pay for. integration/routers/grpc takes
+// Package vault has something of each sort that a caller must not see, or make the silo pay for. integration/suites/routers/grpc takes
 // every endpoint through it.
 package vault
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/integration/internal/purses"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
+	"github.com/martinelli-go/martinelli/integration/suites/backfill"
 )
 
 // The method. Three silos run in this process, with their logs on disk. Two have the build with the migration. Half of the
@@ -60,7 +60,7 @@ func backfills(ctx context.Context, r *report.Run) error {
 	for i, states := range [...]int{few, 10 * few, 10 * few} {
 		kill := i == 2
 		r.Say("a backfill of %d states, killing a silo: %v", states, kill)
-		b, err := backfill(ctx, states, kill)
+		b, err := runBackfill(ctx, states, kill)
 		if err != nil {
 			return fmt.Errorf("a backfill of %d states: %w", states, err)
 		}
@@ -80,7 +80,7 @@ func backfills(ctx context.Context, r *report.Run) error {
 	return nil
 }
 
-func backfill(ctx context.Context, states int, kill bool) (b backfilled, err error) {
+func runBackfill(ctx context.Context, states int, kill bool) (b backfilled, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Minute)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "backfill")
@@ -88,9 +88,9 @@ func backfill(ctx context.Context, states int, kill bool) (b backfilled, err err
 		return b, err
 	}
 	defer os.RemoveAll(dir)
-	fields := []purses.Field{purses.Transactional, purses.Durable}
-	old, next := purses.Build{Number: 1, Fields: fields}, purses.Build{Number: 2, Fields: fields}
-	c, err := purses.Start(ctx, silo.Config{DataDir: dir}, old)
+	fields := []backfill.Field{backfill.Transactional, backfill.Durable}
+	old, next := backfill.Build{Number: 1, Fields: fields}, backfill.Build{Number: 2, Fields: fields}
+	c, err := backfill.Start(ctx, silo.Config{DataDir: dir}, old)
 	if err != nil {
 		return b, err
 	}
@@ -105,7 +105,7 @@ func backfill(ctx context.Context, states int, kill bool) (b backfilled, err err
 		err = killMidway(ctx, c)
 	}
 	if err == nil {
-		_, err = c.Await(ctx, purses.IsDone)
+		_, err = c.Await(ctx, backfill.IsDone)
 	}
 	b.states, b.took = states, time.Since(began)
 	during, failed := load.Take()
@@ -115,9 +115,9 @@ func backfill(ctx context.Context, states int, kill bool) (b backfilled, err err
 	if err = errors.Join(append(load.Stop(), err)...); err != nil {
 		return b, err
 	}
-	err = c.Stored(ctx, filepath.Join(dir, "backup"), func(key string, f purses.Field, value []byte) {
+	err = c.Stored(ctx, filepath.Join(dir, "backup"), func(key string, f backfill.Field, value []byte) {
 		n, _ := strconv.Atoi(strings.TrimPrefix(key, "purse-"))
-		if euros, err := (purses.Build{Number: 3}).Decode(value); err == nil && euros == load.Amount(n, f) {
+		if euros, err := (backfill.Build{Number: 3}).Decode(value); err == nil && euros == load.Amount(n, f) {
 			b.right++
 		}
 	})
@@ -125,9 +125,9 @@ func backfill(ctx context.Context, states int, kill bool) (b backfilled, err err
 }
 
 // killMidway kills a silo when the backfill of the grains.State has begun, and has not finished.
-func killMidway(ctx context.Context, c *purses.Cluster) error {
+func killMidway(ctx context.Context, c *backfill.Cluster) error {
 	all, err := c.Await(ctx, func(m cluster.Migration) bool { return m.Percent > 0 })
-	if err == nil && !slices.ContainsFunc(all, func(m cluster.Migration) bool { return !purses.IsDone(m) }) {
+	if err == nil && !slices.ContainsFunc(all, func(m cluster.Migration) bool { return !backfill.IsDone(m) }) {
 		err = errors.New("it had finished before a silo could be killed")
 	}
 	if err == nil {

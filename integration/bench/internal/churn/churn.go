@@ -1,5 +1,5 @@
 // Package churn measures what changes of the membership cost: the traffic of a join, and what replaced silos leave behind. It
-// also counts the messages of an idle cluster. It runs the tests of integration/internal/churn, because only tests have simulated time.
+// also counts the messages of an idle cluster. It runs the tests of integration/suites/churn, because only tests have simulated time.
 package churn
 
 import (
@@ -50,7 +50,7 @@ type run struct {
 
 // test runs one test at the chosen sizes, and returns its figures.
 func (r *run) test(ctx context.Context, name string) (map[string]float64, error) {
-	return r.GoTest(ctx, "integration/internal/churn", "-run", "^"+name+"$", "-timeout", "0", "-no-limits",
+	return r.GoTest(ctx, "integration/suites/churn", "-run", "^"+name+"$", "-timeout", "0", "-no-limits",
 		"-silos", strconv.Itoa(r.silos), "-replaced", strconv.Itoa(r.replaced), "-variables", strconv.Itoa(r.variables))
 }
 

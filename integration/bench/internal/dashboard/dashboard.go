@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/integration/internal/helpdesk"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	helpdesk "github.com/martinelli-go/martinelli/integration/suites/dashboard"
 )
 
 // Benchmark is bench dashboard.

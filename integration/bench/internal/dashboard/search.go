@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/martinelli-go/martinelli/cluster/silo"
-	"github.com/martinelli-go/martinelli/integration/internal/helpdesk"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
+	helpdesk "github.com/martinelli-go/martinelli/integration/suites/dashboard"
 )
 
 // This file compares a search of all customers with one over ten times as many.

@@ -14,7 +14,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session"
 	"github.com/martinelli-go/martinelli/grains/wire"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
-	"github.com/martinelli-go/martinelli/integration/internal/edges"
+	"github.com/martinelli-go/martinelli/integration/suites/devices"
 )
 
 // This file has the two child processes that run beside the users, each on one core: burn and flood. A flood speaks the
@@ -168,7 +168,7 @@ func (h floodEngine) Mutate(ctx context.Context, variable wire.ID, op []byte) er
 	return h.flooder.tell(ctx, session.ServiceVariables, &protocol.Request{Op: protocol.Mutate, To: variable, Body: op, Block: attempt})
 }
 
-var shared = edges.Shared()
+var shared = devices.Shared()
 
 func (floodEngine) Hosted(name string) (wire.Kind, bool) {
 	if i := slices.IndexFunc(shared, func(k wire.Kind) bool { return k.Name() == name }); i >= 0 {

@@ -15,8 +15,8 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/session/peering"
 	"github.com/martinelli-go/martinelli/crdt"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/integration/internal/edges"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/devices"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 	"github.com/martinelli-go/martinelli/txn/commit"
 )
 
@@ -66,7 +66,7 @@ func echo(size int) func(*flooder) sender {
 }
 
 var largeRead = request(session.ServiceVariables, func(f *flooder, _ uint64) protocol.Request {
-	return protocol.Request{Op: protocol.Read, To: edges.Shouts.At(f, largeKey).ID()}
+	return protocol.Request{Op: protocol.Read, To: devices.Shouts.At(f, largeKey).ID()}
 })
 
 var kinds = []kind{
@@ -80,12 +80,12 @@ var kinds = []kind{
 	})},
 	{name: "blocks", sessions: 2, senders: 400, prepare: blocks},
 	{name: "writes", sessions: 2, senders: 1000, prepare: each(func(ctx context.Context, f *flooder, n uint64) error {
-		return edges.Clicks.At(f, keyOf(n)).Add(ctx, 1)
+		return devices.Clicks.At(f, keyOf(n)).Add(ctx, 1)
 	})},
 	{name: "large reads", sessions: 2, senders: 200, prepare: largeRead},
 	{name: "answers that are not read", sessions: 32, senders: 200, deaf: true, prepare: largeRead},
 	{name: "lists of keys", sessions: 2, senders: 200, prepare: request(session.ServiceVariables, func(f *flooder, _ uint64) protocol.Request {
-		return protocol.Request{Op: protocol.Keys, To: wire.NewID(edges.Clicks.At(f, greedy).ID().Kind(), "")}
+		return protocol.Request{Op: protocol.Keys, To: wire.NewID(devices.Clicks.At(f, greedy).ID().Kind(), "")}
 	})},
 	{name: "registrations", sessions: 16, senders: 100, prepare: request(session.ServiceLedger, func(*flooder, uint64) protocol.Request {
 		return protocol.Request{Op: protocol.Register}
@@ -137,7 +137,7 @@ func blocks(f *flooder) sender {
 	f.Handle(session.ServiceRun, func(ctx context.Context, b []byte) ([]byte, error) {
 		r, err := protocol.DecodeRequest(b)
 		if err == nil {
-			err = edges.Clicks.At(f, keyOf(r.ID.Seq)).Add(context.WithValue(ctx, attemptKey{}, r.Block), 1)
+			err = devices.Clicks.At(f, keyOf(r.ID.Seq)).Add(context.WithValue(ctx, attemptKey{}, r.Block), 1)
 		}
 		return new(protocol.Reply).Append(nil), err
 	})
@@ -188,7 +188,7 @@ func synced(message func(f *flooder, n uint64) *device.Message) func(*flooder) s
 func fetch(f *flooder, n uint64) *device.Message {
 	all := &device.Fetch{Number: n}
 	for i := range uint64(device.MaxWants) {
-		all.Wants = append(all.Wants, device.Want{Variable: edges.Clicks.At(f, keyOf(n*device.MaxWants+i)).ID()})
+		all.Wants = append(all.Wants, device.Want{Variable: devices.Clicks.At(f, keyOf(n*device.MaxWants+i)).ID()})
 	}
 	return &device.Message{Fetch: all}
 }
@@ -199,7 +199,7 @@ func handIn(f *flooder, n uint64) *device.Message {
 	h := &commit.HandIn{Device: opening.Device, Open: opening.Born}
 	op := crdt.AppendSetOp(nil, crdt.SetOp[string]{Add: []string{greedy}}, wire.StringCodec[string]())
 	for i := range uint64(64) {
-		c := commit.Change{Opening: opening, Variable: edges.Lonely.At(f, keyOf(n*64+i)).ID(), Number: 1, Last: 1, Op: op}
+		c := commit.Change{Opening: opening, Variable: devices.Lonely.At(f, keyOf(n*64+i)).ID(), Number: 1, Last: 1, Op: op}
 		c.Seal()
 		h.Changes = append(h.Changes, c)
 	}

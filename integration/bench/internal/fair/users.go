@@ -11,10 +11,10 @@ import (
 
 	"github.com/martinelli-go/martinelli/cluster"
 	"github.com/martinelli-go/martinelli/cluster/edge"
-	"github.com/martinelli-go/martinelli/integration/internal/edges"
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/devices"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 )
 
 // This file has the twenty users whose latency is measured. They run in the benchmark's own process. fair first calls
@@ -49,7 +49,7 @@ func (u *users) login(ctx context.Context, user int) (*cluster.Client, error) {
 	defer cancel()
 	return cluster.Connect(ctx, cluster.Config{
 		Silos: u.urls[user%len(u.urls)], Token: tokenOf(user),
-		Grains: edges.Shared(), Logger: rig.Quiet,
+		Grains: devices.Shared(), Logger: rig.Quiet,
 	})
 }
 
@@ -62,7 +62,7 @@ func connect(ctx context.Context, urls []string) (*users, error) {
 			return u, err
 		}
 		u.all = append(u.all, c)
-		n, err := edge.Open(ctx, edge.Config{Grains: edges.Shared(), Sync: urls[user%len(urls)], Token: tokenOf(user)})
+		n, err := edge.Open(ctx, edge.Config{Grains: devices.Shared(), Sync: urls[user%len(urls)], Token: tokenOf(user)})
 		if err != nil {
 			return u, err
 		}
@@ -72,7 +72,7 @@ func connect(ctx context.Context, urls []string) (*users, error) {
 	for i := range 256 {
 		notes = append(notes, fmt.Sprintf("%01024d", i))
 	}
-	return u, edges.Shouts.At(u.all[0], largeKey).Add(ctx, notes...)
+	return u, devices.Shouts.At(u.all[0], largeKey).Add(ctx, notes...)
 }
 
 func (u *users) close() {
@@ -93,11 +93,11 @@ func (u *users) request(ctx context.Context, user int) (err error) {
 	case 0:
 		_, err = desk.Add(ctx, 1)
 	case 1:
-		err = edges.Clicks.At(c, nameOf(user)).Add(ctx, 1)
+		err = devices.Clicks.At(c, nameOf(user)).Add(ctx, 1)
 	case 2:
-		_, err = edges.Clicks.At(c, nameOf(user)).Value(ctx)
+		_, err = devices.Clicks.At(c, nameOf(user)).Value(ctx)
 	case 3:
-		if err = edges.Clicks.At(u.devices[user], nameOf(user)).Add(ctx, 1); err == nil {
+		if err = devices.Clicks.At(u.devices[user], nameOf(user)).Add(ctx, 1); err == nil {
 			err = u.devices[user].Flush(ctx)
 		}
 	default:

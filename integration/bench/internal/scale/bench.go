@@ -3,8 +3,8 @@ package scale
 import (
 	"context"
 
+	"github.com/martinelli-go/martinelli/integration/bench/internal/synccount"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/internal/synccount"
 )
 
 // Benchmark is bench scale.

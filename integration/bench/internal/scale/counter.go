@@ -8,8 +8,8 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/martinelli-go/martinelli/integration/bench/internal/trial"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
-	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // This file has the parts lasp, large and counts, which run experiments of package trial in the simulator. In the first two,

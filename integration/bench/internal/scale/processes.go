@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/cluster/overlay"
+	"github.com/martinelli-go/martinelli/integration/bench/internal/trial"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/integration/internal/report"
 	"github.com/martinelli-go/martinelli/integration/internal/stats"
-	"github.com/martinelli-go/martinelli/integration/internal/trial"
 )
 
 // This file has the part processes. It starts 64 real processes that each run one overlay node, and measures the time until

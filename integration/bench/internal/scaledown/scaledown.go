@@ -1,4 +1,4 @@
-// Package scaledown measures how eight real silos become three under load. It runs the test of integration/internal/scaledown
+// Package scaledown measures how eight real silos become three under load. It runs the test of integration/suites/scaledown
 // at full size.
 package scaledown
 
@@ -34,7 +34,7 @@ var chosenVariables int
 func measure(ctx context.Context, r *report.Run, way string) error {
 	variables := cmp.Or(chosenVariables, report.Plan(r, 100_000, 2000))
 
-	figures, err := r.GoTest(ctx, "integration/internal/scaledown",
+	figures, err := r.GoTest(ctx, "integration/suites/scaledown",
 		"-run", "^TestEightProcessesBecomeThreeUnderLoad$/^"+way+"$", "-timeout", "0", "-variables", strconv.Itoa(variables))
 	if err != nil {
 		return err

@@ -13,7 +13,7 @@ import (
 	plain "github.com/martinelli-go/martinelli/integration/internal/board"
 )
 
-// This file implements board.Build with the types of version 2. The tests in integration/changing use it to drive all
+// This file implements board.Build with the types of version 2. The tests in integration/suites/migrations use it to drive all
 // versions by the same code.
 
 // Build uses this version as its clients and devices would. Moved does so once Unmoved is 0: it uses Tags.

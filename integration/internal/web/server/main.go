@@ -16,10 +16,10 @@ import (
 	"github.com/martinelli-go/martinelli/grains/rules"
 	"github.com/martinelli-go/martinelli/grains/stream"
 	"github.com/martinelli-go/martinelli/grains/variable"
-	"github.com/martinelli-go/martinelli/integration/internal/albums"
 	"github.com/martinelli-go/martinelli/integration/internal/trips"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
 	"github.com/martinelli-go/martinelli/integration/internal/web/site"
+	"github.com/martinelli-go/martinelli/integration/suites/filestorage"
 )
 
 func unlessBanned(ctx context.Context, r rules.Request[string]) (bool, error) {
@@ -34,7 +34,7 @@ func main() {
 	static := flag.String("static", "", "a directory of files to serve")
 	stdin := flag.Bool("stdin", false, "end when the standard input closes")
 	isTrips := flag.Bool("trips", false, "run the application of package trips")
-	files := flag.String("files", "", "a directory that all silos share; it adds the stores of package albums")
+	files := flag.String("files", "", "a directory that all silos share; it adds the stores of package filestorage")
 	flag.StringVar(&config.DataDir, "data", "", "the data directory")
 	flag.StringVar(&config.Listen, "listen", "", "the address of the silo, if it is not alone")
 	flag.StringVar(&config.Join, "join", "", "the addresses of other silos")
@@ -44,8 +44,8 @@ func main() {
 	}
 	if *files != "" {
 		config.Files = silo.FilesIn(*files)
-		config.Grains = slices.Concat(config.Grains, albums.Grains())
-		config.Rules = append(config.Rules, rules.Read(albums.Photos, unlessBanned), rules.Write(albums.Photos, unlessBanned))
+		config.Grains = slices.Concat(config.Grains, filestorage.Grains())
+		config.Rules = append(config.Rules, rules.Read(filestorage.Photos, unlessBanned), rules.Write(filestorage.Photos, unlessBanned))
 	}
 	if *stdin {
 		go func() {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/martinelli-go/martinelli/grains/graintest"
 	"github.com/martinelli-go/martinelli/grains/wire"
-	"github.com/martinelli-go/martinelli/integration/internal/twofields/after"
-	"github.com/martinelli-go/martinelli/integration/internal/twofields/before"
 	"github.com/martinelli-go/martinelli/integration/internal/web"
+	"github.com/martinelli-go/martinelli/integration/suites/mixedfields/after"
+	"github.com/martinelli-go/martinelli/integration/suites/mixedfields/before"
 )
 
 // team returns JSON on one line, with cards in place of A and B.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/integration/internal/ordered"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/plan"
+	"github.com/martinelli-go/martinelli/integration/suites/ordered"
 )
 
 // orderedCalls sends bursts of ordered calls, from clients, silos and grains. Each method appends its id to a transactional state, so

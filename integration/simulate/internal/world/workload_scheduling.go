@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/martinelli-go/martinelli/grains"
-	"github.com/martinelli-go/martinelli/integration/internal/scheduling"
 	"github.com/martinelli-go/martinelli/integration/simulate/internal/app"
+	"github.com/martinelli-go/martinelli/integration/suites/scheduling"
 	"github.com/martinelli-go/martinelli/txn"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/internal/child"
-	"github.com/martinelli-go/martinelli/integration/internal/edges"
 	"github.com/martinelli-go/martinelli/integration/internal/rig"
-	"github.com/martinelli-go/martinelli/integration/sessions"
+	"github.com/martinelli-go/martinelli/integration/suites/devices"
+	"github.com/martinelli-go/martinelli/integration/suites/sessions"
 )
 
 func main() {
@@ -27,7 +27,7 @@ func main() {
 // serve tells the URL of the silo's sessions. Each request is a limit of its memory, in bytes.
 func serve(ctx context.Context, p *child.Parent) error {
 	c := silo.Config{
-		Grains: slices.Concat(sessions.Grains(func(context.Context, string) {}), edges.Grains()),
+		Grains: slices.Concat(sessions.Grains(func(context.Context, string) {}), devices.Grains()),
 		Logger: p.Logger(slog.LevelWarn),
 		Secret: "hooks and rules require one",
 		Authorize: func(_ context.Context, call grains.Call) error {

@@ -1,5 +1,0 @@
-package integration
-
-import "github.com/stretchr/testify/assert"
-
-type assertT = assert.CollectT

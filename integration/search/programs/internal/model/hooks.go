@@ -1,0 +1,89 @@
+package model
+
+import (
+	"slices"
+
+	"github.com/martinelli-go/martinelli/integration/search/programs/internal/program"
+)
+
+// This file has rule 4. The steps of a hook are checked in a new frame: without its caller's transaction, deadline and call.
+
+func (c *checker) noteCaller(index int, requestValue string) {
+	c.grains[index].requestValues = append(c.grains[index].requestValues, requestValue)
+}
+
+// failedActivation returns the error of calls to a grain whose OnActivate has failed.
+func (c *checker) failedActivation(index int) (pattern, bool) {
+	hook := c.trace.OnActivate[index]
+	if hook == nil || hook.Outcome == program.OK || !c.program.Grains[index].Fragile {
+		return pattern{}, false
+	}
+
+	if hook.Outcome.Has(program.Panicking) {
+		return failure(program.NotExecuted | program.MethodPanicked), true
+	}
+
+	cause := failure(program.NotExecuted | hook.Outcome).without(program.Unknown | program.HasID | program.NotActive | program.IsForeignStruct)
+
+	return cause.or(hook.Outcome & (program.OneWayInTransaction | program.Aborted)), true
+}
+
+// activate checks OnActivate, before the first method of a grain.
+func (c *checker) activate(index int) {
+	grain := &c.grains[index]
+	if grain.isActivated {
+		return
+	}
+	grain.isActivated = true
+
+	hook := c.trace.OnActivate[index]
+	if hook == nil {
+		c.violate(nil, "OnActivate has not run", "a method of g%d has run without OnActivate", index)
+		return
+	}
+
+	c.hook(index, c.program.Grains[index].OnActivate, hook, hook.Saw.RequestValue)
+}
+
+// deactivate checks OnDeactivate, after a method that has asked for it.
+func (c *checker) deactivate(index int, record *program.Record) {
+	grain := &c.grains[index]
+	if grain.isDeactivated {
+		return
+	}
+	grain.isDeactivated = true
+
+	hook := c.trace.OnDeactivate[index]
+	if hook == nil {
+		c.violate(record, "OnDeactivate has not run", "expected OnDeactivate of g%d to run", index)
+		return
+	}
+
+	c.hook(index, c.program.Grains[index].OnDeactivate, hook, "")
+}
+
+func (c *checker) hook(index int, steps []program.Step, hook *program.Execution, requestValue string) {
+	c.expectArrival(nil, hook, program.Arrival{Grain: index, RequestValue: requestValue})
+	c.sequence(frame{grain: index, turn: &turn{grain: index}, requestValue: requestValue}, steps, hook)
+}
+
+// remainingHooks checks the activations that no method has followed, and that each hook had a reason to run.
+func (c *checker) remainingHooks() {
+	for index := range c.grains {
+		if c.trace.OnActivate[index] != nil {
+			c.activate(index)
+		}
+	}
+
+	for index, grain := range c.grains {
+		hook := c.trace.OnActivate[index]
+		if hook != nil && !slices.Contains(grain.requestValues, hook.Saw.RequestValue) {
+			c.violate(nil, "OnActivate: wrong request value", "OnActivate of g%d saw the request value %q; its callers have %q",
+				index, hook.Saw.RequestValue, grain.requestValues)
+		}
+
+		if c.trace.OnDeactivate[index] != nil && !grain.isDeactivated {
+			c.violate(nil, "unexpected deactivation", "g%d was deactivated without a reason", index)
+		}
+	}
+}
