@@ -24,7 +24,6 @@ import (
 const prelude = `set -euo pipefail
 export GOFLAGS="$(go env GOFLAGS) -ldflags=-w"
 trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
-git() { [ "$1" = clone ]; }
 make() { grep -q "^${!#}:" "$CHECKOUT/Makefile" || { echo "make has no target ${!#}"; exit 1; }; }
 prints() { local got; got=$(eval "$1" 2>&1) || true; [[ $got =~ $2 ]] || { echo "$1 has printed: $got"; echo "want: $2"; exit 1; }; }
 `
@@ -58,7 +57,7 @@ func TestCommandsOfTheManual(t *testing.T) {
 			}
 			shell := exec.CommandContext(ctx, "bash", "-c", ownPorts(t, clone.ReplaceAllString(scriptOf(p), "="+root)))
 			shell.Dir = t.TempDir()
-			shell.Env = append(os.Environ(), "CHECKOUT="+root, "MARTINELLI_URL=https://example.com/martinelli.git")
+			shell.Env = append(os.Environ(), "CHECKOUT="+root)
 			shell.WaitDelay = 10 * time.Second
 			shell.Cancel = func() error { return shell.Process.Signal(syscall.SIGTERM) } // it ends what it has started
 			out, err := shell.CombinedOutput()
