@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -53,15 +54,43 @@ func TestInlineMakeCommandsNameTargets(t *testing.T) {
 	t.Parallel()
 	makefile, err := os.ReadFile("../../Makefile")
 	require.NoError(t, err)
+	benchmarks := benchmarkNames(t)
 	isTarget := regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 	for _, args := range inlineCommands(t, allPages(t), "make") {
 		for word := range strings.FieldsSeq(args) {
 			if !isTarget.MatchString(word) { // a variable or a placeholder
 				break
 			}
+
+			if name, ok := strings.CutPrefix(word, "bench-"); ok && benchmarks[name] {
+				word = "bench-%"
+			}
 			assert.True(t, strings.Contains(string(makefile), "\n"+word+":"), "make %s: there is no target %s", args, word)
 		}
 	}
+}
+
+// benchmarkNames returns the names that the pattern rule bench-% accepts.
+func benchmarkNames(t *testing.T) map[string]bool {
+	t.Helper()
+	declaration := regexp.MustCompile(`Name: +"bench[ /]([a-z-]+)"`)
+	names := map[string]bool{}
+
+	require.NoError(t, filepath.WalkDir("../bench", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && changesMeanwhile(d.Name()) {
+			return fs.SkipDir
+		}
+		if err != nil || !strings.HasSuffix(path, ".go") {
+			return err
+		}
+
+		text, err := os.ReadFile(path)
+		for _, found := range declaration.FindAllSubmatch(text, -1) {
+			names[string(found[1])] = true
+		}
+		return err
+	}))
+	return names
 }
 
 // A command's help lists its flags, and an unknown command fails.

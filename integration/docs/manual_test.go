@@ -92,7 +92,7 @@ func allPages(t *testing.T) []page {
 	pages := manual(t)
 	for _, path := range []string{
 		"CHANGELOG.md", "CONTRIBUTING.md", "samples/wine/README.md",
-		"integration/README.md", "integration/bench/README.md", "integration/experiments/README.md", "cluster/web/README.md",
+		"integration/README.md", "integration/bench/README.md", "integration/bench/experiments/README.md", "cluster/web/README.md",
 		"cluster/web/files.md",
 	} {
 		text, err := os.ReadFile("../../" + path)
