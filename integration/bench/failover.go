@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -76,37 +75,13 @@ var failoverBenchmark = report.Benchmark{
 	},
 }
 
-// checkOut unpacks the release once, and copies the tests and the silo's command into it. The directory is always the same, so
-// that the next run finds its packages in Go's build cache.
-func (b *failoverBench) checkOut(ctx context.Context) error {
-	if b.source != "" {
-		return nil
+// checkOut finds the release's source once, with this checkout's test and silo command in it.
+func (b *failoverBench) checkOut(ctx context.Context) (err error) {
+	if b.source == "" {
+		b.source, err = releases.Source(ctx, failoverRelease, failoverTests+"/outage_test.go", shopSiloPackage)
 	}
 
-	dir := filepath.Join(b.Results, "_source-"+failoverRelease)
-	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
-		return err
-	}
-	b.Cleanup(func() { _ = os.RemoveAll(dir) }) // the next run removes what is left
-
-	if err := releases.Checkout(ctx, failoverRelease, 1, dir); err != nil {
-		return err
-	}
-
-	for _, file := range []string{failoverTests + "/outage_test.go", shopSiloPackage + "/main.go"} {
-		text, err := os.ReadFile(filepath.Join(b.Root, file))
-		if err != nil {
-			return err
-		}
-
-		copied := filepath.Join(dir, file)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(copied), 0o755), os.WriteFile(copied, text, 0o644)); err != nil {
-			return err
-		}
-	}
-
-	b.source = dir
-	return nil
+	return err
 }
 
 func (b *failoverBench) simulated(ctx context.Context) error {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -59,7 +58,7 @@ type releaseBench struct {
 
 var releaseBenchmark = report.Benchmark{
 	Name: "bench release", Results: "release.json",
-	About: "Measures the CPU time of purchases, durable calls and sagas beside " + releases.Release + "; four minutes.",
+	About: "Measures the CPU time of purchases, durable calls and sagas beside " + releases.Release + "; four minutes. It requires Linux.",
 	Parts: func(r *report.Run) []report.Part {
 		b := &releaseBench{
 			bench: newBench(r),
@@ -74,17 +73,13 @@ var releaseBenchmark = report.Benchmark{
 // buildShopSilo builds this checkout's command shopsilo with an earlier release, and returns its path.
 func (b *bench) buildShopSilo(ctx context.Context, release string) (string, error) {
 	b.Say("building %s", release)
-	if err := releases.Checkout(ctx, release, releases.Format, b.Dir); err != nil {
-		return "", err
-	}
-
-	copied := filepath.Join(b.Dir, shopSiloPackage)
-	if err := errors.Join(os.RemoveAll(copied), os.CopyFS(copied, os.DirFS(filepath.Join(b.Root, shopSiloPackage)))); err != nil {
+	source, err := releases.Source(ctx, release, shopSiloPackage)
+	if err != nil {
 		return "", err
 	}
 
 	exe := filepath.Join(b.Results, "shopsilo-"+release)
-	return exe, child.Build(ctx, b.Dir, shopSiloPackage, exe)
+	return exe, child.Build(ctx, source, shopSiloPackage, exe)
 }
 
 func (b *releaseBench) build(ctx context.Context) (err error) {

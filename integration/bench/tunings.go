@@ -187,10 +187,11 @@ func (b *bench) buildRelease(ctx context.Context) error {
 		return nil
 	}
 	b.Say("building %s", baseRelease)
-	if err := releases.Checkout(ctx, baseRelease, releases.Format, b.Dir); err != nil {
+	source, err := releases.Source(ctx, baseRelease)
+	if err != nil {
 		return err
 	}
-	return child.Build(ctx, b.Dir, "./integration/bench", b.releaseProgram())
+	return child.Build(ctx, source, "./integration/bench", b.releaseProgram())
 }
 
 // sumTrials adds a row for each trial, and a bar for each mechanism.

@@ -188,7 +188,7 @@ func TestMake(t *testing.T) {
 	root, err := releases.Root()
 	require.NoError(t, err)
 	program := "integration/compat/testdata/format" + *makeFormat
-	require.NoError(t, releases.CheckoutWith(ctx, *makeCommit, program, dir))
+	require.NoError(t, releases.Checkout(ctx, *makeCommit, program, dir))
 	lines, err := API(dir)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(root, program, "api.txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o644))

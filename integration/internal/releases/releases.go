@@ -54,13 +54,9 @@ func Root() (string, error) {
 // Program returns the path of a format's folder below the module's root.
 func Program(format int) string { return fmt.Sprintf("integration/compat/testdata/format%d", format) }
 
-// Checkout puts a commit's files into dir, with the program of a format as this checkout has it.
-func Checkout(ctx context.Context, commit string, format int, dir string) error {
-	return CheckoutWith(ctx, commit, Program(format), dir)
-}
-
-// CheckoutWith is [Checkout] with the program in a folder below the module's root.
-func CheckoutWith(ctx context.Context, commit, program, dir string) error {
+// Checkout puts a commit's files into dir, with a program of integration/compat/testdata as this checkout has it. The program is
+// a folder below the module's root: see [Program].
+func Checkout(ctx context.Context, commit, program, dir string) error {
 	root, err := Root()
 	if err != nil {
 		return err
@@ -156,9 +152,56 @@ func cacheFolder() (string, error) {
 	return folder, os.MkdirAll(folder, 0o755)
 }
 
-// Source returns a folder with the files of a commit, which is cached like the command of [Build]. Its path stays the same, so
-// Go compiles its packages only once.
-func Source(ctx context.Context, commit string) (string, error) {
+// Source returns a folder with the files of a commit, in which this checkout's programs replace the commit's. Each program is
+// a folder or a file below the module's root. All benchmarks build earlier releases in such a folder.
+//
+// The folder is cached like the command of [Build]. Its path stays the same, so Go compiles its packages only once. Two
+// processes must not use it at the same time.
+func Source(ctx context.Context, commit string, programs ...string) (string, error) {
+	root, err := Root()
+	if err != nil {
+		return "", err
+	}
+
+	source, err := cachedSource(ctx, commit)
+	if err != nil {
+		return "", err
+	}
+
+	for _, program := range programs {
+		if err := copyOver(filepath.Join(source, program), filepath.Join(root, program)); err != nil {
+			return "", fmt.Errorf("copy %s into commit %s: %w", program, commit, err)
+		}
+	}
+
+	return source, nil
+}
+
+// copyOver makes dest a copy of the file or the folder src.
+func copyOver(dest, src string) error {
+	info, err := os.Stat(src)
+	if err != nil {
+		return err
+	}
+
+	if err := errors.Join(os.RemoveAll(dest), os.MkdirAll(filepath.Dir(dest), 0o755)); err != nil {
+		return err
+	}
+
+	if info.IsDir() {
+		return os.CopyFS(dest, os.DirFS(src))
+	}
+
+	content, err := os.ReadFile(src)
+	if err != nil {
+		return err
+	}
+
+	return os.WriteFile(dest, content, 0o644)
+}
+
+// cachedSource returns the folder of a commit in the cache, and unpacks the commit if it is missing.
+func cachedSource(ctx context.Context, commit string) (string, error) {
 	folder, err := cacheFolder()
 	if err != nil {
 		return "", err
@@ -174,7 +217,7 @@ func Source(ctx context.Context, commit string) (string, error) {
 		return "", err
 	}
 
-	if err := Checkout(ctx, commit, rolling, partial); err != nil {
+	if err := Checkout(ctx, commit, Program(rolling), partial); err != nil {
 		return "", errors.Join(err, os.RemoveAll(partial))
 	}
 
@@ -196,7 +239,7 @@ func build(ctx context.Context, commit, pkg, name, variant string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	if err = Checkout(ctx, commit, rolling, source); err == nil {
+	if err = Checkout(ctx, commit, Program(rolling), source); err == nil {
 		err = child.Build(ctx, source, pkg, name, raceFlags()...)
 	}
 	if err == nil {

@@ -23,7 +23,8 @@ type comparison struct {
 // Benchmark is bench compile.
 var Benchmark = report.Benchmark{
 	Name: "bench compile", Results: "compile.json",
-	About: "Measures compile times, and variables and operators at run time, beside " + release + "; three minutes once both are built.",
+	About: "Measures compile times, and variables and operators at run time, beside " + release + "; three minutes once both are built. " +
+		"It reads " + tripsSource + ".",
 	Parts: func(r *report.Run) []report.Part {
 		c := &comparison{Run: r}
 		return []report.Part{
@@ -35,25 +36,22 @@ var Benchmark = report.Benchmark{
 	},
 }
 
-// checkOut puts the release into the user's cache, unless it is there.
+// checkOut finds the release's source, and creates the working directory.
 func (c *comparison) checkOut(ctx context.Context) error {
+	released, err := releases.Source(ctx, release, handlesProgram)
+	if err != nil {
+		return err
+	}
+
+	c.roots = [2]string{released, c.Root}
+
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return err
 	}
+
 	c.work = filepath.Join(cache, "martinelli", "bench-compile")
-	c.roots = [2]string{filepath.Join(c.work, release), c.Root}
-	if _, err := os.Stat(c.roots[0]); err == nil {
-		return nil
-	}
-	partial := c.roots[0] + ".partial"
-	if err := os.MkdirAll(partial, 0o755); err != nil {
-		return err
-	}
-	if err := releases.Checkout(ctx, release, releases.Format, partial); err != nil {
-		return err
-	}
-	return os.Rename(partial, c.roots[0])
+	return os.MkdirAll(c.work, 0o755)
 }
 
 // figures has the figures of the release and of this checkout, turn by turn.

@@ -2,9 +2,7 @@ package compile
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -25,10 +23,6 @@ var goals = map[string]bool{"Set.All": true, "five bare operators": true}
 // both checkouts, and runs the two in turns. Each line that they print has a name, a tab and a figure.
 func (c *comparison) handles(ctx context.Context) error {
 	c.Say("handles: building")
-	copied := filepath.Join(c.roots[0], handlesProgram)
-	if err := errors.Join(os.RemoveAll(copied), os.CopyFS(copied, os.DirFS(filepath.Join(c.roots[1], handlesProgram)))); err != nil {
-		return err
-	}
 	var programs [2]string
 	for i, root := range c.roots {
 		programs[i] = filepath.Join(c.work, fmt.Sprint("handles", i))

@@ -21,7 +21,8 @@ const baseRelease = "2c29b50"
 // CPU makes the same edits in the same application, once with baseRelease and once with this checkout.
 var CPU = report.Benchmark{
 	Name: "bench dev-cpu", Results: "dev-cpu.json",
-	About: "Measures the CPU time of a new method under martinelli dev, and of a second build, beside release 0.4; five minutes after the first build.",
+	About: "Measures the CPU time of a new method under martinelli dev, and of a second build, beside release 0.4; " +
+		"five minutes after the first build. It requires Linux and Node.js.",
 	Parts: func(r *report.Run) []report.Part {
 		c := &comparison{Run: r}
 		return []report.Part{{Measure: c.prepare}, {Name: "release", Measure: c.release}, {Name: "checkout", Measure: c.checkout}, {Measure: c.compare}}
@@ -38,14 +39,14 @@ type comparison struct {
 // costs are in seconds.
 type costs struct{ method, answer, build float64 }
 
-// prepare unpacks the release. Its path is the same in each run, so that Go's build cache serves the next.
-func (c *comparison) prepare(ctx context.Context) error {
-	c.released = filepath.Join(os.TempDir(), fmt.Sprintf("martinelli-%s-%d", baseRelease, os.Getuid()))
-	if err := errors.Join(adoptOrphans(), os.RemoveAll(c.released), os.Mkdir(c.released, 0o700)); err != nil {
+// prepare makes this process count the CPU time of all its descendants, and finds the release's source.
+func (c *comparison) prepare(ctx context.Context) (err error) {
+	if err := adoptOrphans(); err != nil {
 		return err
 	}
-	c.Cleanup(func() { _ = os.RemoveAll(c.released) })
-	return releases.Checkout(ctx, baseRelease, releases.Format, c.released)
+
+	c.released, err = releases.Source(ctx, baseRelease)
+	return err
 }
 
 func (c *comparison) release(ctx context.Context) (err error) {

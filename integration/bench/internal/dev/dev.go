@@ -19,7 +19,8 @@ import (
 // Benchmark changes a method of the template in turns: under martinelli dev, and in a copy that go generate and go build make.
 var Benchmark = report.Benchmark{
 	Name: "bench dev", Results: "dev.json",
-	About: "Measures martinelli dev from a saved method to its new answer, beside go generate and go build; three minutes after the first build.",
+	About: "Measures martinelli dev from a saved method to its new answer, beside go generate and go build; " +
+		"three minutes after the first build. It requires Node.js.",
 	Parts: func(r *report.Run) []report.Part {
 		return []report.Part{{Measure: func(ctx context.Context) error { return measure(ctx, r) }}}
 	},

@@ -7,9 +7,7 @@ package lists
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 
@@ -75,7 +73,7 @@ type comparison struct {
 // Benchmark is bench lists.
 var Benchmark = report.Benchmark{
 	Name: "bench lists", Results: "lists.json",
-	About: "Measures the memory and CPU time of watchers and queries of a large map, beside " + release + "; five minutes once both are built.",
+	About: "Measures the memory and CPU time of watchers and queries of a large map, beside " + release + "; five minutes once both are built, 2 GB.",
 	Parts: func(r *report.Run) []report.Part {
 		c := &comparison{Run: r}
 		parts := []report.Part{{Measure: c.build}}
@@ -86,30 +84,13 @@ var Benchmark = report.Benchmark{
 	},
 }
 
-// build builds the program in both checkouts. That of the release stays in the user's cache, so that Go's build cache serves the
-// next run.
+// build builds the program in both checkouts.
 func (c *comparison) build(ctx context.Context) error {
-	cache, err := os.UserCacheDir()
+	old, err := releases.Source(ctx, release, program)
 	if err != nil {
 		return err
 	}
-	old := filepath.Join(cache, "martinelli", "bench-lists", release)
-	if _, err := os.Stat(old); err != nil {
-		partial := old + ".partial"
-		if err := os.MkdirAll(partial, 0o755); err != nil {
-			return err
-		}
-		if err := releases.Checkout(ctx, release, releases.Format, partial); err != nil {
-			return err
-		}
-		if err := os.Rename(partial, old); err != nil {
-			return err
-		}
-	}
-	copied := filepath.Join(old, program)
-	if err := errors.Join(os.RemoveAll(copied), os.CopyFS(copied, os.DirFS(filepath.Join(c.Root, program)))); err != nil {
-		return err
-	}
+
 	for build, root := range [2]string{released: old, current: c.Root} {
 		c.Say("building in %s", root)
 		c.programs[build] = filepath.Join(c.Results, fmt.Sprint("lists-tasks", build))
