@@ -65,6 +65,7 @@ func SpawnCommand(ctx context.Context, command []string, args ...string) (*Proce
 // Options say how a child starts.
 type Options struct {
 	Command []string // default: this program
+	Env     []string // entries of the form "key=value", added to this process's environment
 	Log     *os.File // takes its standard error in place of [Process.Log]
 	// Take gets each line that the child prints, from one goroutine. [Process.Hear] gets those that it does not take.
 	Take func(line []byte) bool
@@ -82,6 +83,7 @@ func Start(o Options, args ...string) (_ *Process, err error) {
 	role := strings.Join(args[:min(2, len(args))], " ")
 	c := &Process{role: role, log: &tail{}, lines: make(chan string, 16), exited: make(chan struct{})} // more lines than any role prints
 	c.cmd = exec.Command(o.Command[0], slices.Concat(o.Command[1:], args)...)
+	c.cmd.Env = append(os.Environ(), o.Env...)
 	c.cmd.Stderr = c.log
 	if o.Log != nil {
 		c.cmd.Stderr = o.Log

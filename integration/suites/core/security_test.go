@@ -1,7 +1,7 @@
 package core
 
 import (
-	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/martinelli-go/martinelli/cluster/silo"
 	"github.com/martinelli-go/martinelli/grains"
 	"github.com/martinelli-go/martinelli/integration/bank"
+	"github.com/martinelli-go/martinelli/integration/internal/child"
 	"github.com/martinelli-go/martinelli/txn"
 )
 
@@ -77,28 +77,25 @@ func (c secureChild) become(t *testing.T) <-chan string {
 	t.Helper()
 	told, err := json.Marshal(c)
 	require.NoError(t, err)
-	cmd := exec.Command(os.Args[0], "-test.run=^TestSecureChild$")
-	cmd.Env = append(os.Environ(), secureEnv+"="+string(told))
-	cmd.Stderr = os.Stderr
-	_, err = cmd.StdinPipe()
+
+	process, err := child.Start(child.Options{
+		Env:  []string{secureEnv + "=" + string(told)},
+		Log:  os.Stderr,
+		Take: func(line []byte) bool { return !bytes.HasPrefix(line, []byte("child ")) },
+	}, "-test.run=^TestSecureChild$")
 	require.NoError(t, err)
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
+	t.Cleanup(process.Kill)
+
 	said := make(chan string, 1)
 	go func() {
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			if text, ok := strings.CutPrefix(lines.Text(), "child "); ok {
-				said <- text
-				return
-			}
+		line, err := process.Hear(t.Context(), 90*time.Second)
+		if err != nil {
+			line = err.Error()
 		}
-		said <- "ended without a word"
+
+		said <- strings.TrimPrefix(line, "child ")
 	}()
+
 	return said
 }
 
