@@ -11,7 +11,7 @@ help: ## list the main targets
 
 .PHONY: help-all
 help-all: ## list all targets
-	@$(call describe,[a-z0-9-]+)
+	@$(call describe,[a-z0-9%-]+)
 
 .PHONY: run
 run: ## run a wine shop on three silos on this machine, one of which is killed and restarted (under 90 s; ARGS=-h lists its flags)
@@ -287,10 +287,6 @@ test-ledgers: ## simulate two-phase commit with 20,000 seeds, and silos with sev
 	SIM_SEEDS=20000 $(GO) test -count=1 -vet=off -timeout 1h ./txn/commit -run TestSeveralLedgersUnderFaults
 	SIM_SEEDS=20 $(GO) test -count=1 -vet=off -timeout 1h ./cluster/silo -run RandomFaults
 
-.PHONY: test-omissions
-test-omissions: ## search more deeply than make test-all for lost messages that break a protocol
-	$(GO) test -count=1 -vet=off -v -timeout 1h ./integration/search/omissions -long
-
 .PHONY: test-mesh
 test-mesh: ## simulate 1,500 histories of a mesh, with faults and old copies (a minute)
 	SIM_SEEDS=1500 $(GO) test -count=1 -vet=off ./cluster/mesh/internal/spread
@@ -342,21 +338,12 @@ race: ## test the packages PKG under the race detector (default: all that have g
 	$(RACE) $(or $(PKG),$(filter-out $(SEQUENTIAL) $(CROWDED),$(TESTED)))
 ifeq ($(PKG),)
 	$(RACE) -p 1 $(CROWDED)
-	@$(MAKE) --no-print-directory race-apart
-endif
-
-# The tests that ./... does not reach.
-.PHONY: race-apart
-race-apart:
 	$(call inside,$(RACE))
 	export PATH="$$(.ci/postgres):$$PATH:$$(.ci/conda grpcurl)"; for package in grains/state/postgres cluster/sqlfeed integration/suites/routers; do (cd $$package && $(RACE) -tags faults,nomsgpack ./...) || exit 1; done
+endif
 
 RACE_SILO := ./cluster/silo/... ./actor
 RACE_HOSTS = ./cluster/edge/... ./cluster/mesh $(filter %/host,$(TESTED))
-
-.PHONY: race-short
-race-short: ## test the transport, the silo, the edge and the hosts under the race detector (20 minutes)
-	$(RACE) $(RACE_SILO) $(RACE_HOSTS)
 
 # Runs vet and staticcheck in other modules.
 lint-in = check=$$($(GO) tool -n staticcheck) && for module in $(1); do (cd $$module && $(GO) vet -tags faults,nomsgpack ./... && "$$check" -tags faults,nomsgpack ./...) || exit 1; done
@@ -481,65 +468,22 @@ generate: ## write all generated code anew
 bench: ## compare calls and purchases with the alternatives, side by side in one run (some minutes)
 	$(GO) run ./integration/bench $(ARGS)
 
-.PHONY: bench-calls
-bench-calls: ## measure calls, TLS, a million idle grains, encoders, overload, the generator and a rolling upgrade, each against its bar (some ten minutes, 2 GB)
-	$(GO) run ./integration/bench calls $(ARGS)
+# A benchmark is a name in the program integration/bench, or a program of its own in a folder of that name.
+bench-%: ## run one benchmark against its bars; make bench ARGS=--help lists them, with their times and requirements
+	$(BENCH_SETUP)
+	$(BENCH_ENV) $(GO) run $(BENCH_TAGS) ./integration/bench$(if $(wildcard integration/bench/$*/main.go),/, )$* $(ARGS)
 
-.PHONY: bench-txn
-bench-txn: ## measure purchases, reads, SmallBank and the capacity of several ledgers, against their bars (three minutes)
-	$(GO) run ./integration/bench txn $(ARGS)
-
-.PHONY: bench-txn-peers
-bench-txn-peers: ## compare purchases with PostgreSQL and etcd, side by side in one run (five minutes; ARGS="--only equal", curve, network or others: one part)
-	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench txn-peers $(ARGS)
-
-.PHONY: bench-placement
-bench-placement: ## measure grains with the ledger and the lane, beside spread grains, PostgreSQL and release 0.4, against their bars (four minutes)
-	PATH="$$(.ci/postgres):$$PATH" $(GO) run -tags faults ./integration/bench placement $(ARGS)
-
+# What some benchmarks need.
+bench-txn-peers bench-placement bench-defaults bench-sagas bench-disk: BENCH_ENV = PATH="$$(.ci/postgres):$$PATH"
+bench-grains: BENCH_ENV = PATH="$$PATH:$$(.ci/postgres)"
+bench-placement bench-tunings: BENCH_TAGS = -tags faults
+bench-edge bench-web: BENCH_SETUP = @.ci/chromium
+bench-zones: BENCH_SETUP = $(GO) test -count=1 -vet=off integration/suites/core/regions_test.go -all-regions
+bench-web: web-tools
+bench-text: integration/bench/internal/text/peers/node_modules/.installed
 # It shares the build cache of the checks. GOGC stays as it is, because the silos would inherit it.
-.PHONY: bench-defaults
 bench-defaults: export GOFLAGS := $(CHECK_FLAGS)
 bench-defaults: export CGO_ENABLED ?= 0
-bench-defaults: ## measure an application without directives, beside release 0.5, PostgreSQL and FixedPlacement, against its bars (eight minutes after ARGS="--only build"; Linux)
-	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench defaults $(ARGS)
-
-.PHONY: bench-release
-bench-release: ## measure the CPU time of purchases, durable calls and sagas beside the last release, against their bars (four minutes; Linux)
-	$(GO) run ./integration/bench release $(ARGS)
-
-.PHONY: bench-zones
-bench-zones: ## test a cluster over three regions at length, then measure a purchase and the loss of the leaders' region, against their bars (three minutes; Linux)
-	$(GO) test -count=1 -vet=off integration/suites/core/regions_test.go -all-regions
-	$(GO) run ./integration/bench zones $(ARGS)
-
-.PHONY: bench-regions
-bench-regions: ## measure global writes in linked regions, and check a history with faults, against their bars (three minutes; Linux)
-	$(GO) run ./integration/bench regions $(ARGS)
-
-.PHONY: bench-sagas
-bench-sagas: ## measure sagas alone and beside DBOS, and how soon silos follow a commit, against their bars (two minutes)
-	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench sagas $(ARGS)
-
-.PHONY: bench-workflows
-bench-workflows: ## measure the CPU time of children, limited calls and bursts on one silo, against their bars (two minutes; Linux)
-	$(GO) run ./integration/bench workflows $(ARGS)
-
-.PHONY: bench-tunings
-bench-tunings: ## measure each mechanism that exists for speed, on and off, and purchases beside release 0.3 (ten minutes; ARGS="--only GatherTime": one)
-	$(GO) run -tags faults ./integration/bench tunings $(ARGS)
-
-.PHONY: bench-idle
-bench-idle: ## measure three idle silos, and the outage when one is killed, beside release 0.3 (five minutes)
-	$(GO) run ./integration/bench idle $(ARGS)
-
-.PHONY: bench-failover
-bench-failover: ## measure the outage after a silo's death, and removals beside busy loops, beside release 0.5 (12 minutes; ARGS="--only simulated", processes or busy: one part)
-	$(GO) run ./integration/bench failover $(ARGS)
-
-.PHONY: bench-disk
-bench-disk: ## measure three silos with ten million states and a million sleeping sagas: memory, purchases, a restart, a join, a backup (40 minutes, 20 GB of disk)
-	PATH="$$(.ci/postgres):$$PATH" $(GO) run ./integration/bench disk $(ARGS)
 
 .PHONY: simulate
 simulate: ## search for bugs in deterministic simulations of whole clusters (some minutes; ARGS=-h lists the flags)
@@ -565,42 +509,6 @@ chaos: ## inject faults into a cluster under load and check the results, with SE
 chaos-ledgers: ## inject faults into 20 clusters with six ledgers for three minutes each, TOGETHER at once (default 1), and count their blocks (70 minutes of two idle cores; requires root)
 	$(GO) run -tags faults ./integration/search/chaos --only seeds --ledgers 6 --paced --duration 3m --seed $(or $(SEED),1) --seeds $(or $(SEEDS),20) --together $(or $(TOGETHER),1) $(ARGS)
 
-.PHONY: soak
-soak: ## inject random faults for 10 minutes, with one seed, SEED (default 1)
-	$(GO) run -tags faults ./integration/search/chaos --only seeds --seed $(or $(SEED),1) --duration 10m $(ARGS)
-
-.PHONY: soak-clients
-soak-clients: ## measure what silos keep of 1,000 clients that come and go, half of them killed, against its bars (13 minutes, 4 GB)
-	$(GO) run ./integration/bench/clients $(ARGS)
-
-.PHONY: bench-channels
-bench-channels: ## measure small calls during 64 MiB transfers, on channels and on shared connections (some minutes, 2 GB)
-	$(GO) run ./integration/bench channels $(ARGS)
-
-.PHONY: bench-crdt
-bench-crdt: ## compare an add-wins set of 10³ to 10⁷ elements with a bare map and a naive join, against its bars (some minutes, 5 GB)
-	$(GO) run ./integration/bench/crdt $(ARGS)
-
-.PHONY: bench-flow
-bench-flow: ## compare operators of 10³ to 10⁶ elements with a bare map and a recomputation, against their bars (some minutes)
-	$(GO) run ./integration/bench/flow $(ARGS)
-
-.PHONY: bench-flow-cluster
-bench-flow-cluster: ## measure five operators on three silos, a million idle variables and a query over a million grains (eight minutes, 6 GB)
-	$(GO) run ./integration/bench flow-cluster $(ARGS)
-
-.PHONY: bench-grains
-bench-grains: ## measure reminders, streams and saves, against their bars (five minutes)
-	PATH="$$PATH:$$(.ci/postgres)" $(GO) run ./integration/bench grains $(ARGS)
-
-.PHONY: bench-sync
-bench-sync: ## count what replicas send each other, beside five published algorithms (one minute; requires ../shared/data/overlays.json)
-	$(GO) run ./integration/bench sync $(ARGS)
-
-.PHONY: bench-scale
-bench-scale: ## measure overlays and synchronisation at up to 10,000 nodes, against their bars (15 minutes, 7 GB; ARGS="--only lasp": one part)
-	$(GO) run ./integration/bench scale $(ARGS)
-
 .PHONY: experiments
 experiments: ## run scenarios on many nodes, and draw them (ARGS=-h lists the flags)
 	$(GO) run ./integration/bench/experiments $(ARGS)
@@ -617,68 +525,6 @@ graphs-release: ## record the standard experiments as those of the release (requ
 .PHONY: counts
 counts: ## record the exact counts of the standard experiments, which make test-all compares (requires ../shared/data/xwines)
 	$(GO) test -count=1 -vet=off ./integration/bench/internal/trial -run TestStandardCounts -rewrite
-
-.PHONY: bench-edge
-bench-edge: ## measure devices, natively and in Chromium, and what they cost a silo, against their bars (ten minutes, 4 GB)
-	@.ci/chromium
-	$(GO) run ./integration/bench edge $(ARGS)
-
-.PHONY: bench-change
-bench-change: ## measure a backfill of a million states, against its bars (some minutes, 4 GB)
-	$(GO) run ./integration/bench change $(ARGS)
-
-.PHONY: bench-churn
-bench-churn: ## measure a join and the idle messages at 100 silos, and what 400 replaced silos leave behind, against their bars (15 minutes)
-	$(GO) run ./integration/bench churn $(ARGS)
-
-.PHONY: bench-scaledown
-bench-scaledown: ## let eight real silos with 100,000 variables become three under load, by SIGTERM and by drain, and look for every write (some minutes)
-	$(GO) run ./integration/bench scaledown $(ARGS)
-
-.PHONY: bench-compile
-bench-compile: ## measure compile times, and variables and operators at run time, beside release 0.3, against their bars (three minutes after the first build; requires ../shared/trials)
-	$(GO) run ./integration/bench compile $(ARGS)
-
-.PHONY: bench-dev
-bench-dev: ## measure martinelli dev from a saved method to its new answer, beside go generate and go build (three minutes after the first build; needs Node.js)
-	$(GO) run ./integration/bench dev $(ARGS)
-
-.PHONY: bench-dev-cpu
-bench-dev-cpu: ## measure the CPU time of a new method under martinelli dev, and of a second build, beside release 0.4, against their bars (five minutes after the first build; Linux, Node.js)
-	$(GO) run ./integration/bench dev-cpu $(ARGS)
-
-.PHONY: bench-dashboard
-bench-dashboard: ## measure the dashboard's first page of 10⁵ states, HTTP calls with the request log, and a search, against their bars (three minutes)
-	$(GO) run ./integration/bench dashboard $(ARGS)
-
-.PHONY: bench-files
-bench-files: ## measure a file of 1 GB up and down, beside a plain handler, against its bars (two minutes, 3 GB of disk)
-	$(GO) run ./integration/bench files $(ARGS)
-
-.PHONY: bench-fair
-bench-fair: ## measure 20 users beside a principal who floods the silos, against their bars (five minutes, 3 GB)
-	$(GO) run ./integration/bench fair $(ARGS)
-
-.PHONY: bench-web
-bench-web: web-tools ## measure JSON calls, purchases by HTTP while silos are killed, and the TypeScript client, against their bars (some minutes)
-	@.ci/chromium
-	$(GO) run ./integration/bench web $(ARGS)
-
-.PHONY: bench-lists
-bench-lists: ## measure the watchers and queries of a large map, beside release 0.4, against their bars (five minutes after the first build, 2 GB)
-	$(GO) run ./integration/bench lists $(ARGS)
-
-.PHONY: bench-text
-bench-text: integration/bench/internal/text/peers/node_modules/.installed ## measure texts beside Yjs and Loro, and on devices and silos, against their bars (12 minutes; requires ../shared/data/traces)
-	$(GO) run ./integration/bench text $(ARGS)
-
-.PHONY: bench-work
-bench-work: ## measure how far a key that fails slows a stream, against its bars (some minutes)
-	$(GO) run ./integration/bench work $(ARGS)
-
-.PHONY: bench-growth
-bench-growth: ## measure what operations cost with 10⁴, 10⁵ and 10⁶ keys, against their bars (some ten minutes, 8 GB)
-	$(GO) run ./integration/bench growth $(ARGS)
 
 # Minimising is kept short: which code an input reaches depends on the order of maps here and there, and by
 # default Go spends a minute on each input whose coverage it cannot reproduce, in which it tries no other.

@@ -12,7 +12,7 @@ import (
 
 var callsBenchmark = report.Benchmark{
 	Name: "bench calls", Results: "calls.json", Roles: upgrade.Roles,
-	About: "Measures calls, many idle grains, encoders, overload, the generator and a rolling upgrade; some ten minutes.",
+	About: "Measures calls, many idle grains, encoders, overload, the generator and a rolling upgrade; some ten minutes, 2 GB.",
 	Parts: func(r *report.Run) []report.Part {
 		b := newBench(r)
 		return []report.Part{

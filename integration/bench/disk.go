@@ -46,7 +46,7 @@ const (
 
 var diskBenchmark = report.Benchmark{
 	Name: "bench disk", Results: "disk.json",
-	About: "Measures three silos with ten million states and a million sleeping sagas; over 15 minutes, 20 GB of disk.",
+	About: "Measures three silos with ten million states and a million sleeping sagas; 40 minutes, 20 GB of disk.",
 	Parts: func(r *report.Run) []report.Part { return []report.Part{{Measure: newBench(r).disk}} },
 }
 

@@ -33,7 +33,7 @@ import (
 
 func main() { program.Main() }
 
-// program has all benchmarks. A new one is a line here, and a target in the Makefile.
+// program has all benchmarks. make bench-NAME runs one.
 var program = report.Program{
 	usualBenchmark,
 	callsBenchmark,
@@ -74,7 +74,11 @@ var program = report.Program{
 
 var usualBenchmark = report.Benchmark{
 	Name: "bench", Results: "bench.json", Roles: roles,
-	About: "Measures calls and purchases beside what others reach; some minutes.",
+	About: "Measures calls and purchases beside what others reach; some minutes.\n\n" +
+		"make bench-NAME runs one of the other benchmarks. The first three are programs of their own.\n" +
+		"  bench/clients        Measures what silos keep of 1,000 clients that come and go; 13 minutes, 4 GB.\n" +
+		"  bench/crdt           Measures the add-wins set beside a bare map and a naive join; some minutes, 5 GB.\n" +
+		"  bench/flow           Measures operators beside a bare map and a recomputation; some minutes.",
 	Parts: func(r *report.Run) []report.Part {
 		b := newBench(r)
 		return []report.Part{
@@ -101,7 +105,7 @@ var roles = child.Roles{
 // syncBenchmark runs in the simulator, so its counts depend on the seed alone. It reads ../shared/data/overlays.json.
 var syncBenchmark = report.Benchmark{
 	Name: "bench sync", Results: "sync.json",
-	About: "Counts what replicas send each other, beside five published algorithms; one minute.",
+	About: "Counts what replicas send each other, beside five published algorithms; one minute. It reads ../shared/data/overlays.json.",
 	Parts: func(r *report.Run) []report.Part {
 		return []report.Part{{Measure: func(context.Context) error {
 			return errors.Join(synccount.Published(&r.Report, r.Short, r.Progress), synccount.Bars(&r.Report, r.Short, r.Progress))

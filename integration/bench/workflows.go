@@ -17,7 +17,7 @@ import (
 // checks that the cost grows no faster than the load.
 var workflowsBenchmark = report.Benchmark{
 	Name: "bench workflows", Results: "workflows.json",
-	About: "Measures the CPU time of children, limited calls and bursts on one silo; two minutes.",
+	About: "Measures the CPU time of children, limited calls and bursts on one silo; two minutes. It requires Linux.",
 	Parts: func(r *report.Run) []report.Part {
 		b := &workflowBench{Run: r, rounds: report.Plan(r, 3, 1), burst: report.Plan(r, 1000, 200)}
 

@@ -11,7 +11,7 @@ import (
 // Benchmark is bench edge.
 var Benchmark = report.Benchmark{
 	Name: "bench edge", Results: "edge.json", Roles: child.Roles{roleSilo: serveSilo, roleDevices: serveDevices},
-	About: "Measures edge nodes, natively and in Chromium, against three silo processes; six minutes.",
+	About: "Measures edge nodes, natively and in Chromium, against three silo processes; ten minutes, 4 GB.",
 	Parts: func(r *report.Run) []report.Part {
 		b := &bench{Run: r, plan: report.Plan(r, fullPlan, shortPlan)}
 		return []report.Part{

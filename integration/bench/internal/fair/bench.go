@@ -8,7 +8,7 @@ import (
 // Benchmark is bench fair.
 var Benchmark = report.Benchmark{
 	Name: "bench fair", Results: "fair.json", Roles: child.Roles{roleBurn: burn, roleFlood: flood},
-	About: "Measures how far one principal slows the others; under five minutes.",
+	About: "Measures how far one principal slows the others; five minutes, 3 GB.",
 	Parts: func(r *report.Run) []report.Part { return []report.Part{{Name: "fair", Measure: run{r}.fair}} },
 }
 

@@ -34,7 +34,7 @@ var (
 // Benchmark is bench text.
 var Benchmark = report.Benchmark{
 	Name: "bench text", Results: "text.json", Roles: child.Roles{siloRole: serve},
-	About: "Measures texts that merge, beside Yjs and Loro; some minutes. It reads " + tracesDir + ".",
+	About: "Measures texts that merge, beside Yjs and Loro; 12 minutes. It reads " + tracesDir + ".",
 	Parts: func(shared *report.Run) []report.Part {
 		r := &run{shared, report.Plan(shared, fullPlan, shortPlan)}
 		return []report.Part{
