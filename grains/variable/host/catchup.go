@@ -231,7 +231,7 @@ func (kc *keeperChange) noteFetched(silo view.SiloID, ids []wire.ID) {
 // compare returns the variables that are new here and have another hash at a silo, kind by kind.
 func (cu *catchUp) compare(ctx context.Context, kc *keeperChange, silo view.SiloID) (behind []staleVariable, _ error) {
 	err := cu.listHashes(ctx, kc, silo, func(k *wire.VariableKind, id wire.ID, hash uint64) {
-		if !cu.table.has(id, hash) && isReplica(kc.to, k, id, cu.cfg.Self) && !isReplica(kc.from, k, id, cu.cfg.Self) {
+		if !cu.table.has(id, hash) && kc.gains(k, id, cu.cfg.Self) {
 			behind = appendDoubling(behind, staleVariable{id, hash})
 		}
 	})
@@ -294,6 +294,8 @@ type fetchBatch struct {
 	ids     []wire.ID     // not answered yet
 	fetched []wire.ID     // what was missing of them is queued
 	pause   time.Duration // before the silo is asked again for the others, which it has not sent
+
+	consecutiveFrom uint64 // of the silo's placement, as of its last answer
 }
 
 // fetch asks a silo for what it has more of a batch's variables, and queues it. What one answer has no room for stays in
@@ -321,6 +323,8 @@ func (cu *catchUp) ask(ctx context.Context, silo view.SiloID, b *fetchBatch, r r
 	if err != nil {
 		return err
 	}
+	b.consecutiveFrom = answer.view
+
 	items := make([]item, 0, len(r.items))
 	if err := answer.items.each(func(i item) { items = append(items, i) }); err != nil {
 		return fmt.Errorf("silo %s: %w", silo, err)
@@ -387,6 +391,8 @@ func (cu *catchUp) fetchOne(ctx context.Context, id wire.ID) {
 				b := &fetchBatch{kind: id.Kind(), ids: []wire.ID{id}}
 				err := cu.ask(ctx, silo, b, r)
 				if err == nil && len(b.fetched) > 0 {
+					kc.noteSkippedViews(silo, b.consecutiveFrom)
+
 					var durable func() error
 					if durable, err = cu.noteWhenDurable(ctx, kc, silo, b.fetched); err == nil {
 						err = durable()
@@ -448,7 +454,7 @@ func (cu *catchUp) serveSinceMany(ctx context.Context, from view.SiloID, k *wire
 			return reply{}, err
 		}
 	}
-	var answer reply
+	answer := reply{view: cu.placement.Load().consecutiveFrom}
 	size := 0
 	for _, asked := range r.items {
 		one, err := cu.replicator.since(from, wire.NewID(r.kind, asked.key), asked.digest)

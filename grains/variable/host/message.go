@@ -178,7 +178,7 @@ type reply struct {
 	at       uint64       `pb:"5"`                                               // of opPrepare and opRead: the position of the ledger that the replica had applied; of opMutate, that of a global write
 	stamps   []wire.Stamp `pb:"8,put=wire.AppendStamps,add=addStamp,type=bytes"` // for a session: one, or none if the variable is empty; for a global variable, those of the regions
 	summary  Summary      `pb:"9=Hash 10=Checksum"`                              // of opLacks and opAuditOne
-	view     uint64       `pb:"11"`                                              // of opConsult: the number of the silo's view; 0 from earlier releases
+	view     uint64       `pb:"11"`                                              // of opConsult: the number of the silo's view. Of opShared and opSinceMany: see consecutiveFrom. 0 from earlier releases
 }
 
 func (r reply) append(b []byte) []byte {

@@ -35,6 +35,7 @@ import (
 // other.
 //
 // A silo stores the keepers with which it has last caught up. After a restart it therefore knows what is left to fetch.
+// skipped.go covers silos that have skipped views.
 
 // newReplicaTime is how long an operation waits while all replicas that are up are new. The pauses between its tries double
 // from firstRetryPause to maxRetryPause.
@@ -67,11 +68,15 @@ type keeperChange struct {
 	since time.Time
 	// earlier is the attempt that this one replaces, or nil. What that has fetched from earlier replicas still counts.
 	earlier *keeperChange
+	// hidesKeepers is set if the views between from and to were skipped, and may have had keepers that neither of them has.
+	hidesKeepers bool
 
 	mu     sync.Mutex
 	states map[view.SiloID]*fetchState
 	// awaited says since when callers have waited for a keeper without any answer from it. See waitsForKeeper.
 	awaited map[view.SiloID]time.Time
+	// unaware has the silos that have answered, but may have skipped the view from.
+	unaware map[view.SiloID]bool
 
 	asked sync.Map // of view.SiloID: the silos that were asked once, with or without success; see replicator.fetching
 }
@@ -105,19 +110,21 @@ func (kc *keeperChange) hasFetchedAll(from view.SiloID) bool {
 
 // missing lists the silos that are up, and from which something is left to fetch. Those that were not keepers before the change
 // count only if a keeper went down before it was fetched from. It may have handed over to them, or not yet have fetched from one
-// that has lost its vote while it was joining.
+// that has lost its vote while it was joining. They also count if views were skipped: see skipped.go.
 func (kc *keeperChange) missing(now *view.Table, self view.SiloID) (silos []view.SiloID) {
-	anyGone := false
+	askAll := kc.hidesKeepers
 	for _, m := range kc.from.Keepers() {
 		switch {
 		case m.ID == self || kc.hasFetchedAll(m.ID):
 		case up(now, m.ID):
 			silos = append(silos, m.ID)
 		default:
-			anyGone = true
+			askAll = true
 		}
+
+		askAll = askAll || kc.isUnaware(m.ID)
 	}
-	if !anyGone {
+	if !askAll {
 		return silos
 	}
 
@@ -145,7 +152,9 @@ func (kc *keeperChange) again() *keeperChange {
 	kc.mu.Lock()
 	defer kc.mu.Unlock()
 
-	return &keeperChange{from: kc.from, to: kc.to, since: kc.since, earlier: kc, awaited: maps.Clone(kc.awaited)}
+	return &keeperChange{
+		from: kc.from, to: kc.to, since: kc.since, earlier: kc, hidesKeepers: kc.hidesKeepers, awaited: maps.Clone(kc.awaited),
+	}
 }
 
 // hasEverFetched is hasFetched in this attempt or an earlier one.
@@ -153,23 +162,27 @@ func (kc *keeperChange) hasEverFetched(from view.SiloID, id wire.ID) bool {
 	return kc.hasFetched(from, id) || kc.earlier != nil && kc.earlier.hasEverFetched(from, id)
 }
 
-// gains reports whether the change makes a silo a replica of a variable.
+// gains reports whether the change may make a silo a replica of a variable.
 func (kc *keeperChange) gains(k *wire.VariableKind, id wire.ID, silo view.SiloID) bool {
-	return isReplica(kc.to, k, id, silo) && !isReplica(kc.from, k, id, silo)
+	return isReplica(kc.to, k, id, silo) && (kc.hidesKeepers || !isReplica(kc.from, k, id, silo))
 }
 
 // sources returns the silos from which a variable can still be fetched, and how many of its earlier replicas it has been
 // fetched from. The sources are the other earlier replicas that are up. If there are none of either, they are all keepers
-// that are up, and orphaned is set.
+// that are up, and orphaned is set. The same holds if the earlier replicas are unknown.
 func (kc *keeperChange) sources(at *placement, replicas []view.Member, id wire.ID) (sources []view.SiloID, fetched int, orphaned bool) {
 	for _, m := range replicas {
-		if kc.hasEverFetched(m.ID, id) {
+		done := kc.hasEverFetched(m.ID, id)
+		if done && !kc.isUnaware(m.ID) {
 			fetched++
-		} else if up(at.view, m.ID) {
+		}
+		if !done && up(at.view, m.ID) {
 			sources = append(sources, m.ID)
 		}
 	}
-	if len(replicas) == 0 || fetched+len(sources) > 0 || faults.Is(faults.AskKeepers) {
+
+	suffice := len(replicas) == 0 || fetched+len(sources) > 0
+	if suffice && !kc.hidesKeepers || faults.Is(faults.AskKeepers) {
 		return sources, fetched, false
 	}
 

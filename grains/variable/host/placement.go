@@ -20,6 +20,9 @@ type placement struct {
 	follows following                 // what this silo follows
 	theirs  map[view.SiloID]following // what the other silos follow
 
+	// consecutiveFrom is the number of the view since which this process has skipped none. See skipped.go.
+	consecutiveFrom uint64
+
 	keeperChanges []*keeperChange // with which this silo has yet to catch up: see newcomer.go
 	formerViews   []formerView    // oldest first
 	stages        stages          // for the marks of the ledger: see marks.go

@@ -59,6 +59,9 @@ func (pl *placer) onView(v *view.Table) {
 		}
 	}
 	next.forgetFollowers(old.view)
+	if old.view == nil || v.Number > old.view.Number+1 {
+		next.consecutiveFrom = v.Number
+	}
 	moved := old.view == nil || !old.view.SameKeepers(v)
 	if moved {
 		next.formerViews, next.since = old.formerViewsAt(time.Now()), v.Number
@@ -100,8 +103,9 @@ func (pl *placer) keeperChangesAt(old *placement, v *view.Table) []*keeperChange
 		}
 	}
 
-	if v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
-		changes = append(changes, &keeperChange{from: before, to: v, since: time.Now()})
+	hidden := mayHideKeepers(before, v, pl.cfg.Self)
+	if hidden || v.Number > before.Number && mayAddVariables(before, v, pl.cfg.Self) {
+		changes = append(changes, &keeperChange{from: before, to: v, since: time.Now(), hidesKeepers: hidden})
 	}
 	return slices.DeleteFunc(changes, func(kc *keeperChange) bool { return len(kc.missing(v, pl.cfg.Self)) == 0 })
 }

@@ -40,7 +40,7 @@ func (cu *catchUp) listHashes(ctx context.Context, kc *keeperChange, silo view.S
 	if member.Format() >= view.CausalFormat {
 		r.op = opShared
 		r.items = kinds
-		return cu.listShared(ctx, silo, r, found)
+		return cu.listShared(ctx, kc, silo, r, found)
 	}
 
 	r.op = opAll
@@ -58,7 +58,7 @@ func (cu *catchUp) listHashes(ctx context.Context, kc *keeperChange, silo view.S
 }
 
 // listShared sends an opShared, page by page, and calls each with every item and its kind.
-func (cu *catchUp) listShared(ctx context.Context, silo view.SiloID, r request, each func(kind string, i item)) error {
+func (cu *catchUp) listShared(ctx context.Context, kc *keeperChange, silo view.SiloID, r request, each func(kind string, i item)) error {
 	for more := len(r.items) > 0; more; {
 		answer, err := cu.bulk.ask(ctx, silo, r.append(nil))
 		if err == nil {
@@ -68,6 +68,7 @@ func (cu *catchUp) listShared(ctx context.Context, silo view.SiloID, r request, 
 			return fmt.Errorf("silo %s: %w", silo, err)
 		}
 
+		kc.noteSkippedViews(silo, answer.view)
 		more = answer.more
 	}
 
@@ -115,9 +116,10 @@ func (cu *catchUp) serveShared(ctx context.Context, from view.SiloID, r request)
 		return reply{}, err
 	}
 
-	keepers := cu.placement.Load().history.keepersAt(r.after)
+	at := cu.placement.Load()
+	keepers := at.history.keepersAt(r.after)
 
-	var answer reply
+	answer := reply{view: at.consecutiveFrom}
 	size := overhead
 	for n, kind := range r.items {
 		shared := hashesOf
